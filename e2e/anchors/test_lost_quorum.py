@@ -328,6 +328,25 @@ def test_events_of_two_survivors_reach_the_restored_ledger_once(
     assert Path("proved").read_text().count("a" * 140_000) == large > 0
 
 
+def test_one_of_two_simultaneous_resubmissions_is_refused(
+    lab: Lab, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    disaster = Disaster(lab, monkeypatch)
+    with disaster.load():
+        wait_for("a tail", lambda: stop_with_a_tail(lab, "node", lab.hosts))
+    held = events(disaster.entries_of(HOST))
+    disaster.back_up(HOST)
+    _, resubmit = disaster.restore()
+    assert all(map(pending_tail, NEW_HOSTS))
+    with ThreadPoolExecutor() as pool:
+        runs = list(pool.map(lambda name: lab.attempt(*resubmit, f"--journal={name}"), "ab"))
+    assert sum("resubmitted " in run.stdout for run in runs) == 1, runs
+    # Whatever the refused run has left behind does not let it write the events later.
+    for name in "ab":
+        lab.run(*resubmit, f"--journal={name}")
+    assert events(restored_entries(len(held))) == held
+
+
 def test_tails_of_two_restores_are_resubmitted_in_order_and_not_after_a_third(
     lab: Lab, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -3,6 +3,7 @@
 //! An entry names its sender, so the control key alone must not be able to write one. A node takes
 //! only the payloads of its own [`Plan`](crate::plan::Plan), and only with the admins' signatures.
 
+use crate::claim::Claim;
 use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_types::{AdminSignatures, Hash, Payload, TaggedHasher, signing_message};
 
@@ -12,6 +13,9 @@ pub const PLAN_PATH: &str = "/v1/tail/plan";
 /// A POST takes a [`Request`], and returns the number of its leading payloads that have executed as
 /// a `u64`. The others have expired. The status is 503 while that is undecided.
 pub const RESUBMIT_PATH: &str = "/v1/tail/resubmit";
+/// A POST takes a [`ClaimRequest`], records it if it would change the owner of the tail, and
+/// returns the owner as an `Option<RunId>`. Nodes before 0.9 respond with 404.
+pub const CLAIM_PATH: &str = "/v1/tail/claim";
 
 /// The records whose resubmission the admins authorize.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
@@ -41,7 +45,8 @@ impl std::fmt::Display for Records {
 /// One step of a resubmission.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub enum Step {
-    /// Records the start in the ledger.
+    /// Records the start of an unnamed run in the ledger. A [`ClaimRequest`] takes its place if the
+    /// nodes know that.
     Start,
     /// Submits consecutive payloads of the plan.
     Submit {
@@ -61,4 +66,13 @@ pub struct Request {
     pub signatures: AdminSignatures,
     /// The step.
     pub step: Step,
+}
+
+/// A claim with its authority.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct ClaimRequest {
+    /// The admins' signatures of [`Records::message`].
+    pub signatures: AdminSignatures,
+    /// The claim.
+    pub claim: Claim,
 }

@@ -4,8 +4,10 @@
 //! result of each batch count only once a weak quorum of the validators has given them.
 
 use crate::{
-    api::{PLAN_PATH, RESUBMIT_PATH, Request, Step},
+    api::{CLAIM_PATH, ClaimRequest, PLAN_PATH, RESUBMIT_PATH, Request, Step},
+    claim::Claim,
     journal::{Journal, Origin, VALIDITY},
+    ownership::{self, OtherRun, Takeover},
     plan::{Plan, parts_of, with_parts},
     signing::sign,
 };
@@ -98,13 +100,35 @@ pub async fn resubmit(deployment: &impl Deployment, arguments: &ResubmitArgument
     if arguments.dry_run {
         return print(describe_plan(&plan));
     }
+    resubmit_from(deployment, &ports, &plan, arguments).await
+}
+
+/// Runs `resubmit` with the defaults of all flags, and prints nothing if there is no tail.
+///
+/// # Errors
+/// Those of [`resubmit`].
+pub async fn resubmit_pending(deployment: &impl Deployment) -> Result<()> {
+    let ports = ControlPorts::connect(deployment).await?;
+    match agreed_plan(&ports).await? {
+        Some(plan) => resubmit_from(deployment, &ports, &plan, &ResubmitArguments::default()).await,
+        None => Ok(()),
+    }
+}
+
+/// Resubmits the tail of `plan`, and then each later one.
+async fn resubmit_from(
+    deployment: &impl Deployment,
+    ports: &ControlPorts,
+    plan: &Plan,
+    arguments: &ResubmitArguments,
+) -> Result<()> {
     let key = deployment.admin_key().await?;
-    let mut next = resubmit_one(&ports, &key, &plan, arguments).await?;
+    let mut next = resubmit_one(ports, &key, plan, arguments).await?;
     while let Some(plan) = next {
         // The other flags are about the first tail alone.
         let journal = arguments.journal.clone();
         let later = ResubmitArguments { journal, ..ResubmitArguments::default() };
-        next = resubmit_one(&ports, &key, &plan, &later).await?;
+        next = resubmit_one(ports, &key, &plan, &later).await?;
     }
     Ok(())
 }
@@ -158,20 +182,42 @@ async fn resubmit_one(
     let (signatures, orders) =
         sign(plan, (chain_id, &ports.admins), key, &draft, unix_ms()).await?;
     let request = |step| encode(&Request { signatures: signatures.clone(), step });
+    let has_journal = path.try_exists()?;
     ensure!(
-        !plan.is_started || arguments.restart || path.try_exists()?,
+        !plan.is_started || arguments.restart || has_journal,
         "an earlier run may have resubmitted a part of {records}, and {} does not exist; name its \
          journal with --journal, or accept duplicates with --restart",
         path.display()
     );
     let mut journal = Journal::open(&path, chain_id)?;
+    let (name, has_entries) = (ownership::name_of(&path)?, Journal::first_origin(&path)?.is_some());
+    // A run that began before any other had started is simultaneous with the owner, even if it has
+    // --restart.
+    let takeover = match plan.is_started {
+        false => Takeover::Never,
+        true if arguments.restart || has_entries => Takeover::Any,
+        true => Takeover::Unnamed,
+    };
+    let send = async |claim: Claim| {
+        let body = encode(&ClaimRequest { signatures: signatures.clone(), claim });
+        Ok(decode(&agreed(ports, CLAIM_PATH, &body, ports.confirmations).await?)?)
+    };
     let run = async {
+        let is_exclusive = takes_claims(ports).await;
+        if is_exclusive {
+            ownership::acquire(name, takeover, &send).await?;
+        } else {
+            print("nodes before 0.9 cannot refuse a second run, so make sure that there is none")?;
+            agreed(ports, RESUBMIT_PATH, &request(Step::Start), 1).await?;
+        }
         for order in &orders {
             agreed(ports, cretoai_erasure::PATH, &order.encode(), ports.confirmations).await?;
         }
-        agreed(ports, RESUBMIT_PATH, &request(Step::Start), 1).await?;
         let mut ids = Vec::new();
         while ids.len() < plan.payloads.len() {
+            if is_exclusive && !ids.is_empty() {
+                ownership::confirm(name, &send).await?;
+            }
             let offset = ids.len() as u64;
             let submit = async |payloads: &[Payload]| {
                 let body = request(Step::Submit { offset, payloads: payloads.to_vec() });
@@ -185,7 +231,22 @@ async fn resubmit_one(
         }
         agreed(ports, RESUBMIT_PATH, &request(Step::Finish), 1).await
     };
-    run.await.context("the resubmission is incomplete; the same command resumes it")?;
+    match run.await {
+        Ok(_) => std::fs::remove_file(ownership::name_file(&path))?,
+        Err(error) if error.is::<OtherRun>() => {
+            // To an older release, an empty journal would look like that of the owner.
+            if std::fs::metadata(&path)?.len() == 0 {
+                std::fs::remove_file(&path)?;
+                std::fs::remove_file(ownership::name_file(&path))?;
+            }
+            return Err(error);
+        }
+        Err(error) => {
+            return Err(
+                error.context("the resubmission is incomplete; the same command resumes it")
+            );
+        }
+    }
     let deadline = Instant::now() + CATCH_UP_TIMEOUT;
     let has_more = loop {
         let (left, _) = plans(ports).await;
@@ -232,6 +293,20 @@ fn next_batch(plan: &Plan, ids: &[Hash]) -> Vec<(Origin, Payload)> {
 
 async fn post(node: &Server, path: &str, body: &[u8]) -> Result<Vec<u8>> {
     Ok(node.post(path, body.to_vec(), MAX_PLAN, REQUEST_TIMEOUT).await?.success()?.body.into())
+}
+
+/// Whether enough validators may know claims to agree on one. The probe is no valid claim. Only a
+/// 404 counts against a validator, so that an outage never turns the protection off.
+async fn takes_claims(ports: &ControlPorts) -> bool {
+    let mut capable = 0;
+    for (.., node) in &ports.validators {
+        let response = node.post(CLAIM_PATH, Vec::new(), MAX_PLAN, REQUEST_TIMEOUT).await;
+        capable += usize::from(!response.is_ok_and(|response| response.status == 404));
+        if capable >= ports.confirmations {
+            return true;
+        }
+    }
+    capable == ports.validators.len()
 }
 
 /// Sends a request to the validators in turn, until `needed` of them give the same response.

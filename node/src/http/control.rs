@@ -54,8 +54,8 @@ const PATHS: &str = "POST /v1/attest, POST /v1/datagrams, GET and PUT /v1/genesi
     POST /v1/archiver/cutoff, POST /v1/archiver/loss, POST /v1/admin-events, \
     GET and POST /v1/erasures, PUT /v1/rejoin, GET and PUT /v1/restore, \
     PUT /v1/restore/lineage, PUT /v1/restore/plan, PUT /v1/restore/records, \
-    PUT /v1/restore/blocks, GET /v1/archive/tail, PUT /v1/restore/tail, POST /v1/tail/plan and \
-    POST /v1/tail/resubmit";
+    PUT /v1/restore/blocks, GET /v1/archive/tail, PUT /v1/restore/tail, POST /v1/tail/plan, \
+    POST /v1/tail/claim and POST /v1/tail/resubmit";
 /// A projected token has about 1 KiB.
 const MAX_TOKEN: u64 = 64 * 1024;
 

@@ -1,7 +1,7 @@
 //! The resubmission of an ancestor's tail at port 9000. See [`cretoai_import::api`].
 //!
 //! Its start and its end are entries of `creto.admin`. The ledger itself therefore tells whether a
-//! tail has been resubmitted, whatever has become of the journal.
+//! tail has been resubmitted, whatever has become of the journal, and which run may do so.
 
 use super::{ApiError, ServerState, body::body, client_api};
 use crate::{
@@ -26,11 +26,14 @@ use cretoai_control::{
 use cretoai_entry::{Content, Entry, Metadata, Stored};
 use cretoai_erasure::Masks;
 use cretoai_import::{
-    api::{PLAN_PATH, RESUBMIT_PATH, Records, Request, Step},
+    api::{CLAIM_PATH, ClaimRequest, PLAN_PATH, RESUBMIT_PATH, Records, Request, Step},
+    claim::{self, Claim, RunId},
     journal::Origin,
     plan::{Plan, Restored, before_tail, orders_of},
 };
-use cretoai_types::{Hash, Payload, Sequence, Topic, VALIDITY_WINDOW_MS, decode, encode};
+use cretoai_types::{
+    AdminSignatures, Hash, Payload, Sequence, Topic, VALIDITY_WINDOW_MS, decode, encode,
+};
 use serde::{Deserialize, Serialize};
 use std::{fmt::Display, sync::Arc, time::Duration};
 
@@ -56,12 +59,24 @@ struct Event {
     last: u64,
     payloads: usize,
     skipped: usize,
+    /// The claim of a start, unless its run is of a release before 0.9.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    claim: Option<Claim>,
+}
+
+impl Event {
+    fn new(action: Action, plan: &Plan, claim: Option<Claim>) -> Self {
+        let Records { chain_id, first, last } = plan.records;
+        let (payloads, skipped) = (plan.payloads.len(), plan.skipped.len());
+        Self { action, target: chain_id.to_string(), first, last, payloads, skipped, claim }
+    }
 }
 
 pub(super) fn routes() -> Router<Arc<ServerState>> {
     Router::new()
         .route(RESTORE_TAIL_PATH, put(put_tail).layer(DefaultBodyLimit::max(MAX_TAIL)))
         .route(PLAN_PATH, post(plan))
+        .route(CLAIM_PATH, post(claim_tail))
         .route(RESUBMIT_PATH, post(resubmit))
 }
 
@@ -244,11 +259,11 @@ fn recorded_events(ledger: &dyn NodeHandle, from: Sequence) -> Result<Vec<Event>
     Ok(events)
 }
 
-/// Returns the plan, if the admins have signed it and it has the payloads of `request`.
+/// Returns the plan, if the admins have signed it.
 fn authorize(
     server: &ServerState,
     tails: &PendingTails,
-    request: &Request,
+    signatures: &AdminSignatures,
 ) -> Result<Arc<Plan>, ApiError> {
     let (ledger, mut cached) = (ledger(server)?, lock(&tails.plan));
     if cached.is_none() {
@@ -258,25 +273,65 @@ fn authorize(
     let plan = cached.clone().ok_or_else(absent)?;
     let (chain_id, validators) = server.chain_id().zip(ledger.validators()).ok_or_else(no_chain)?;
     let message = plan.records.message(chain_id);
-    let signed = validators.admins.verify(&message, &request.signatures, &MlDsa87);
+    let signed = validators.admins.verify(&message, signatures, &MlDsa87);
     signed.map_err(|why| ApiError::new(StatusCode::FORBIDDEN, "not_signed", why.to_string()))?;
-    match &request.step {
-        Step::Submit { offset, payloads } if !plan.contains(*offset, payloads) => {
-            Err(bad_tail("these payloads are not those of the tail"))
-        }
-        _ => Ok(plan),
+    Ok(plan)
+}
+
+/// Returns the run that may resubmit `records`, according to the ledger's `events`.
+fn owner_of(records: Records, events: &[Event]) -> Option<RunId> {
+    let target = records.chain_id.to_string();
+    let starts = events.iter().filter(|event| {
+        event.action == Action::Start && event.target == target && event.first == records.first
+    });
+    claim::owner(starts.map(|event| event.claim))
+}
+
+/// Records a claim that would change the owner of the tail, and returns the owner afterwards.
+async fn claim_tail(
+    State(server): State<Arc<ServerState>>,
+    bytes: Result<Bytes, BytesRejection>,
+) -> Result<Vec<u8>, ApiError> {
+    let ClaimRequest { signatures, claim } =
+        decode(&body(bytes)?).map_err(|error| bad_tail(error.to_string()))?;
+    let plan =
+        blocking(&server, move |server, tails| authorize(server, tails, &signatures)).await?;
+    let records = plan.records;
+    let read_owner = || {
+        blocking(&server, move |server, _| {
+            Ok(owner_of(records, &recorded_events(ledger(server)?, Sequence(records.first))?))
+        })
+    };
+    let is_due = |owner| owner == claim.replaces && owner != Some(claim.run);
+    let mut owner = read_owner().await?;
+    if is_due(owner) {
+        record(&server, Event::new(Action::Start, &plan, Some(claim))).await?;
+        // The claim of another run may have executed first.
+        owner = read_owner().await?;
     }
+    if is_due(owner) {
+        return Err(ApiError::not_ready("this node has not executed the claim yet"));
+    }
+    Ok(encode(&owner))
 }
 
 async fn resubmit(
     State(server): State<Arc<ServerState>>,
     bytes: Result<Bytes, BytesRejection>,
 ) -> Result<Vec<u8>, ApiError> {
-    let request: Request = decode(&body(bytes)?).map_err(|error| bad_tail(error.to_string()))?;
-    let (plan, request) =
-        blocking(&server, |server, tails| Ok((authorize(server, tails, &request)?, request)))
-            .await?;
-    let action = match request.step {
+    let Request { signatures, step } =
+        decode(&body(bytes)?).map_err(|error| bad_tail(error.to_string()))?;
+    let (plan, step) = blocking(&server, move |server, tails| {
+        let plan = authorize(server, tails, &signatures)?;
+        match &step {
+            Step::Submit { offset, payloads } if !plan.contains(*offset, payloads) => {
+                Err(bad_tail("these payloads are not those of the tail"))
+            }
+            _ => Ok((plan, step)),
+        }
+    })
+    .await?;
+    let action = match step {
         Step::Submit { payloads, .. } => {
             return Ok(encode(&(submit(&server, payloads.into()).await? as u64)));
         }
@@ -288,10 +343,7 @@ async fn resubmit(
             record(&server, event).await?;
         }
     }
-    let Records { chain_id, first, last } = plan.records;
-    let (payloads, skipped) = (plan.payloads.len(), plan.skipped.len());
-    let event = Event { action, target: chain_id.to_string(), first, last, payloads, skipped };
-    record(&server, event).await?;
+    record(&server, Event::new(action, &plan, None)).await?;
     Ok(encode(&0_u64))
 }
 

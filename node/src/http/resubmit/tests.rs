@@ -9,8 +9,8 @@ const NEWER: Hash = Hash([2; 32]);
 
 /// Returns the entry of a step in the resubmission of the older chain's records 11 to `last`.
 fn step(action: Action, last: u64, sender: &str) -> Payload {
-    let event =
-        Event { action, target: OLDER.to_string(), first: 11, last, payloads: 1, skipped: 0 };
+    let target = OLDER.to_string();
+    let event = Event { action, target, first: 11, last, payloads: 1, skipped: 0, claim: None };
     let metadata = Metadata { sender: sender.to_owned(), ..Metadata::default() };
     let data = metadata.inline(&serde_json::to_vec(&event).unwrap()).unwrap();
     Payload { key: [0; 16], valid_until_ms: 0, topic: Topic::new(ADMIN_TOPIC).ok(), data }
