@@ -3,7 +3,7 @@
 //! It is an annotation because a GitOps sync reverts the spec. It names the chain, so it has no
 //! effect on the chain that follows. The operator deletes nothing because of it.
 
-use crate::CretoCluster;
+use crate::{CretoCluster, CretoClusterStatus};
 use std::fmt;
 
 /// The annotation of the CretoCluster. Its value is `CHAIN`, and later `CHAIN:SEQUENCE`.
@@ -33,6 +33,17 @@ impl Replacement {
             None => Self { chain_id: value.clone(), verified: None },
         })
     }
+}
+
+/// Whether a quorum of the validators responds to the operator with its keys, so that the chain can
+/// go on. They need not reach each other, because the fence may be what keeps them apart.
+#[must_use]
+pub fn has_quorum_of_keys(status: &CretoClusterStatus) -> bool {
+    let responding = status.members.iter().filter(|member| {
+        member.node_id.is_some() && ["Validator", "CatchingUp", "Isolated"].contains(&&*member.role)
+    });
+    let required = status.quorum.as_ref().and_then(|quorum| usize::try_from(quorum.required).ok());
+    required.is_some_and(|required| responding.count() >= required)
 }
 
 impl fmt::Display for Replacement {

@@ -156,9 +156,12 @@ pub(super) fn policies(blueprint: &Blueprint<'_>) -> [NetworkPolicy; 4] {
     ]
     .map(|(suffix, port, protocol, from)| {
         let metadata = blueprint.metadata(&names.network_policy(suffix));
-        // Validators that return to a chain that is being replaced must find no quorum.
-        let is_fenced =
-            blueprint.cluster.is_being_replaced() && [API_PORT, PEER_PORT].contains(&port);
+        // A validator that returns may still serve a gateway, so it must find no quorum before the
+        // operator has told it to refuse clients. Once the operator reaches a whole quorum, they
+        // may connect, because a chain that decides again is kept.
+        let is_apart =
+            port == PEER_PORT && !replacement::has_quorum_of_keys(&blueprint.cluster.status);
+        let is_fenced = blueprint.cluster.is_being_replaced() && (port == API_PORT || is_apart);
         let mut policy = policy(metadata, names.selector(), vec![way_in(from, port, protocol)]);
         if let Some(spec) = policy.spec.as_mut().filter(|_| is_fenced) {
             spec.ingress = None;

@@ -1,7 +1,8 @@
 //! The operator's part in `kubectl creto restore --lost-quorum`.
 //!
 //! 1. While the annotation names the chain, the operator fences it: the gateways stop, the Service
-//!    selects no node, the nodes refuse clients, and their NetworkPolicies admit no client or peer.
+//!    selects no node, the nodes refuse clients, and their NetworkPolicies admit no client.
+//!    They admit no peer either, until a quorum of the validators responds with its keys.
 //! 2. Once the annotation has a verified sequence, the plugin deletes the StatefulSet, the volumes
 //!    and the genesis. The operator must not repair them, and takes no step at all.
 //! 3. When they are gone, the operator clears the status. The plugin can then set `spec.bootstrap`,

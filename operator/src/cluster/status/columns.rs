@@ -3,7 +3,7 @@
 
 use super::{
     conditions::{find, sentence},
-    reason::condition,
+    reason::{Reason, condition},
 };
 use crate::cluster::members::RollCall;
 use cretoai_crds::{CretoClusterStatus, QuorumStatus, Summary};
@@ -28,7 +28,11 @@ pub(super) fn summary(
     };
     let available = find(&status.conditions, condition::QUORUM).map(|found| found.status.as_str());
     let is_enough = quorum.participating >= quorum.required;
+    let is_deleting = find(&status.conditions, condition::QUORUM)
+        .is_some_and(|found| found.reason == Reason::WaitingForDeletion.as_str());
     let (nodes, tolerates) = match (available, &status.summary) {
+        // Validators that are being deleted may still respond, but serve nobody.
+        _ if is_deleting => columns(0, 0),
         // During the grace period, the columns describe the same reconcile as the condition.
         (Some("True"), Some(before)) if !is_enough => {
             (before.nodes.clone(), before.tolerates.clone())

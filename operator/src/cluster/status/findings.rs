@@ -28,7 +28,7 @@ pub(super) fn findings(
     now: Timestamp,
 ) -> Vec<Finding> {
     let quorum = steady(quorum(assessment), &assessment.roll, &cluster.status, now);
-    let fenced = fenced(cluster, assessment);
+    let fenced = fenced(cluster, assessment, after);
     let ready = fenced.clone().unwrap_or_else(|| ready(assessment, &quorum));
     let paused = Finding {
         kind: condition::PAUSED,

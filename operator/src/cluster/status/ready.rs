@@ -10,7 +10,10 @@ use crate::cluster::{
     plan::{Assessment, Stage},
     validate::Cluster,
 };
-use cretoai_crds::CretoClusterStatus;
+use cretoai_crds::{
+    CretoClusterStatus,
+    replacement::{ANNOTATION, has_quorum_of_keys},
+};
 use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::Time,
     jiff::{SignedDuration, Timestamp},
@@ -44,18 +47,30 @@ pub(super) fn ready(assessment: &Assessment, quorum: &Finding) -> Finding {
 }
 
 /// The condition Ready while the operator keeps clients away from a chain that is being replaced.
-pub(super) fn fenced(cluster: &Cluster, assessment: &Assessment) -> Option<Finding> {
+pub(super) fn fenced(
+    cluster: &Cluster,
+    assessment: &Assessment,
+    after: &CretoClusterStatus,
+) -> Option<Finding> {
     let is_acting = assessment.stage == Stage::Bootstrapped && !cluster.spec.paused;
-    (cluster.is_being_replaced() && is_acting).then(|| Finding {
+    let command = format!("`kubectl creto restore {} --lost-quorum`", cluster.names.cluster);
+    let message = if has_quorum_of_keys(after) {
+        format!(
+            "a quorum of the validators responds, so the chain can be kept, but clients are still \
+             refused; run {command} again, which lifts the fence, or remove the annotation \
+             {ANNOTATION}"
+        )
+    } else {
+        format!(
+            "clients are refused while {command} backs up the chain; if it has stopped, run it \
+             again, or remove the annotation {ANNOTATION} to resume"
+        )
+    };
+    (cluster.is_being_replaced() && is_acting).then_some(Finding {
         kind: condition::READY,
         status: "False",
         reason: Reason::ReplacingChain,
-        message: format!(
-            "clients are refused while `kubectl creto restore {} --lost-quorum` backs up the \
-             chain; if it has stopped, run it again, or remove the annotation {} to resume",
-            cluster.names.cluster,
-            cretoai_crds::replacement::ANNOTATION
-        ),
+        message,
     })
 }
 

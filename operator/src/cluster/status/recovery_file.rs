@@ -40,7 +40,9 @@ pub(crate) fn check(
     let key = backup.destination.encryption_secret.as_ref().map(|name| format!("Secret {name}"));
     let is_outdated =
         cluster.status.version.as_ref().is_some_and(|it| !version::at_least(it, (0, 3)));
-    let fix = format!("run `kubectl creto recovery-file {name}`");
+    // The command refuses to replace the file that was saved before, unless it has --force.
+    let force = if saved.is_empty() { "" } else { " --force" };
+    let fix = format!("run `kubectl creto recovery-file {name}{force}`");
     Ok(Some(match key.filter(|key| cluster.generates_backup_key() && changed.contains(key)) {
         Some(key) => (
             "False",
@@ -59,10 +61,6 @@ pub(crate) fn check(
                 .to_owned(),
         ),
         None if changed.is_empty() => ("True", "Saved", "the recovery file is current".to_owned()),
-        None => (
-            "False",
-            "RecoveryFileOutdated",
-            format!("{fix} again: {} changed", changed.join(", ")),
-        ),
+        None => ("False", "RecoveryFileOutdated", format!("{fix}: {} changed", changed.join(", "))),
     }))
 }

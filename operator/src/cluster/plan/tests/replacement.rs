@@ -34,6 +34,8 @@ fn fence_holds_when_the_quorum_returns_and_ends_with_its_annotation() {
                 (pod.isolated, pod.reachable) = (is_cut_off, !is_cut_off);
             }
             world.settle(2);
+            world.remember();
+            world.settle(1);
             let spec = |kind, name: &str| &world.live[&Key { kind, name: name.into() }]["spec"];
             match world.resource.spec.api {
                 Some(_) => assert_eq!(spec(Kind::Deployment, "prod-api")["replicas"], 0),
@@ -41,10 +43,13 @@ fn fence_holds_when_the_quorum_returns_and_ends_with_its_annotation() {
                     assert!(spec(Kind::Service, "prod-api")["selector"][ANNOTATION].is_string())
                 }
             }
-            for (port, is_closed) in [("api", true), ("peers", true), ("control", false)] {
+            for (port, is_closed) in [("api", true), ("peers", is_cut_off), ("control", false)] {
                 let name = world.view().cluster.names.network_policy(port);
                 assert_eq!(spec(Kind::NetworkPolicy, &name)["ingress"].is_null(), is_closed);
             }
+            let conditions = &world.resource.status.as_ref().unwrap().conditions;
+            let ready = conditions.iter().find(|condition| condition.type_ == "Ready").unwrap();
+            assert_eq!(ready.message.contains("lifts the fence"), !is_cut_off, "{ready:?}");
             let closed = world.disks.values().filter(|disk| disk.gateway == Some(Hash::ZERO));
             assert_eq!(closed.count(), if is_cut_off { 2 } else { 4 });
         }
@@ -64,6 +69,10 @@ fn verified_chain_is_not_repaired_and_gives_way_only_to_its_restore() {
     let mut world = World::alive(4);
     let chain = chain_id(&world);
     annotate(&mut world, format!("{chain}:90"));
+    let mut deleting = world.clone();
+    deleting.remember();
+    let summary = deleting.resource.status.unwrap().summary.unwrap();
+    assert_eq!((&*summary.nodes, &*summary.quorum), ("0/4", "no (needs 3)"));
     let removals: [fn(&mut World); 4] = [
         |world| world.live.retain(|key, _| key.kind != Kind::StatefulSet),
         |world| world.disks.clear(),
