@@ -251,6 +251,8 @@ def test_failover_loses_only_the_lag(
 
         [command] = commands("The region", MIB=1)
         flags = command[command.index(RECOVERY_FILE) + 1 :]
+        # The test measures the first write, and reads the warning that goes with the request.
+        flags.remove("--wait-ready")
         with repeating(lambda: west.sync(standby), 3):
             output = restore(west, *flags, on_wait=deliver_late_increment)
             AUDITOR.add_origin(state["logs"][-1])

@@ -13,7 +13,6 @@ RECOVERIES = {
     "A volume": ("recover/volume.md", ["Discard a broken volume", "Wait for the older records"]),
     "The quorum": ("recover/quorum.md", ["Replace the chain"]),
     "The namespace": ("recover/namespace.md", ["Restore the ledger"]),
-    "After a restore": ("recover/quorum.md", ["Remove the restore request"]),
     "The bucket": (
         "recover/bucket.md",
         ["Name a new bucket", "Take a backup", "Save a new recovery file", "Check what is missing"],

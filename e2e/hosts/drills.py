@@ -39,6 +39,8 @@ from ledger import (
 from outages import partitioned, powered_off, two_validators, wait_until_unschedulable
 
 is_deleting_namespace = Event()
+# The second run recovers the chain that the first one has restored.
+twice = pytest.mark.parametrize("attempt", ["first", "second"])
 
 
 @pytest.fixture(autouse=True)
@@ -91,11 +93,10 @@ def await_writes(writer: Writer) -> None:
 
 
 def finish_restore(writer: Writer) -> None:
-    for command in commands("After a restore"):
-        execute(["prod" if word == "NEW" else word for word in command])
+    assert "bootstrap" not in get("creto", "prod")["spec"]
     until("settled cluster", is_settled, 700)
     with writer.writing():
-        kubectl("creto", "backup", "prod", "--wait")
+        until("the operator's first backup", lambda: "lastBackup" in status(), 600)
 
 
 def test_pod(writer: Writer) -> None:
@@ -189,8 +190,9 @@ def check_closed() -> None:
                 process.kill()
 
 
+@twice
 @pytest.mark.parametrize("loss", [lost_volumes, lost_hosts])
-def test_quorum(writer: Writer, loss: Any) -> None:
+def test_quorum(writer: Writer, loss: Any, attempt: str) -> None:
     (restore,) = commands("The quorum")
     kept, old_chain = kept_objects(), status()["chainId"]
     with pytest.raises(RuntimeError, match="reports a quorum"):
@@ -215,7 +217,24 @@ def test_quorum(writer: Writer, loss: Any) -> None:
     until("end of the reminder", lambda: "resubmit" not in condition("ConfigWarning")[1])
 
 
-def test_namespace(writer: Writer) -> None:
+@twice
+def test_all_volumes(writer: Writer, attempt: str) -> None:
+    (restore,) = commands("The quorum")
+    with writer.writing():
+        archived, written = set(writer.acknowledged), time.time()
+        until("archive", lambda: archived_until() > written + 2)
+        with lost_volumes({pod["metadata"]["name"]: "" for pod in pods("name=cretoai-node")}):
+            reported, after_last_upload = status()["sequence"], writer.acknowledged - archived
+            output = kubectl(*restore[1:], "--yes")
+        await_writes(writer)
+    is_loss_named = "are LOST" in output.splitlines()[-1]
+    assert is_loss_named or status()["restored"]["sequence"] >= reported, output
+    finish_restore(writer)
+    writer.acknowledged -= writer.missing() & after_last_upload
+
+
+@twice
+def test_namespace(writer: Writer, attempt: str) -> None:
     """The admin's machine cannot reach the bucket, so the restore has to read it in a pod."""
     with writer.writing():
         archived, written = set(writer.acknowledged), time.time()

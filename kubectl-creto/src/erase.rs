@@ -8,7 +8,7 @@ use crate::{
     verify::of_cluster,
 };
 use anyhow::{Context, Result, ensure};
-use clap::{Args, FromArgMatches, Subcommand};
+use clap::{Args, Subcommand};
 use cretoai_client::{Credentials, Server};
 use cretoai_control::{api::decode_base64, keys::SecretKey};
 use cretoai_erasure_cli::{
@@ -97,11 +97,10 @@ pub async fn resubmit(scope: &Scope, wanted: &Named<ResubmitArguments>) -> Resul
     cretoai_import::command::resubmit(&cluster, &wanted.arguments).await
 }
 
-/// Runs `resubmit` for the cluster `name`, with the defaults of all flags.
+/// Resubmits the pending tails of the cluster `name`, if it has any.
 pub async fn resubmit_tail(scope: &Scope, name: &str) -> Result<()> {
-    let command = Named::<ResubmitArguments>::augment_args(clap::Command::new("resubmit"));
-    resubmit(scope, &Named::from_arg_matches(&command.try_get_matches_from(["resubmit", name])?)?)
-        .await
+    let cluster = Cluster { scope, name, client: None, forwarded: RefCell::default() };
+    cretoai_import::command::resubmit_pending(&cluster).await
 }
 
 struct Cluster<'a> {

@@ -200,6 +200,14 @@ pub enum Error {
     /// A recovery file cannot be saved or read, or the recovery with it has failed.
     #[error("{0}")]
     Recovery(String),
+    /// Volumes that nobody has read may hold the last copy of acknowledged events.
+    #[error("{why} with --lost {}", pods.join(" --lost "))]
+    UnreadVolumes {
+        /// Their pods.
+        pods: Vec<String>,
+        /// The reason, and the fix.
+        why: String,
+    },
     /// There is no way to the gateway, or the command that used it failed.
     #[error("{0}")]
     Connect(String),

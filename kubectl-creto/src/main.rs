@@ -17,6 +17,7 @@ mod recovery_file;
 mod report;
 mod seen;
 mod status;
+mod survivors;
 mod verify;
 
 use access::{Access, Scope};
@@ -99,7 +100,7 @@ enum Verb {
     Repair(orders::Repair),
     /// Makes a new cluster that continues the chain of a backup.
     #[command(after_help = "Examples:
-  kubectl creto restore --recovery-file prod.recovery.age
+  kubectl creto restore --recovery-file prod.recovery.age --wait-ready
   kubectl creto restore prod --lost-quorum
   kubectl creto restore copy --like prod --time 2h")]
     Restore(Box<Restore>),

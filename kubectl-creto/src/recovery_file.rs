@@ -156,6 +156,19 @@ impl RecoveryFile {
 
     /// Reads the objects that `cluster` depends on.
     pub async fn collect(scope: &Scope, cluster: CretoCluster) -> Result<Self, Error> {
+        let genesis = format!("{}-genesis", cluster.name_any());
+        let file = Self::collect_remains(scope, cluster).await?;
+        if file.genesis.is_none() {
+            return Err(failed(format!(
+                "ConfigMap {genesis} is missing; see `kubectl creto status`"
+            )));
+        }
+        Ok(file)
+    }
+
+    /// As [`Self::collect`], for a chain whose genesis may be deleted already. A restore takes the
+    /// genesis from the bucket.
+    pub async fn collect_remains(scope: &Scope, cluster: CretoCluster) -> Result<Self, Error> {
         let (name, manifest) = (cluster.name_any(), Manifest::of(&cluster));
         let CretoCluster { spec, status, .. } = cluster;
         let backup = spec.backup.as_ref().ok_or_else(|| Error::NoDestination(name.clone()))?;
@@ -168,6 +181,7 @@ impl RecoveryFile {
         let reader = history.and_then(|history| history.service_account_name.clone());
         let accounts = reader.into_iter().chain(backup.destination.service_account_name.clone());
         let (secrets, admin_key) = (scope.api(), format!("{name}-admin-key"));
+        let (config_maps, genesis) = (scope.api(), format!("{name}-genesis"));
         Ok(Self {
             version: VERSION,
             namespace: scope.namespace.clone(),
@@ -175,7 +189,7 @@ impl RecoveryFile {
             secrets: fetch(scope, references.secrets.into_iter().chain(list)).await?,
             config_maps: fetch(scope, references.config_maps).await?,
             service_accounts: fetch(scope, BTreeSet::from_iter(accounts)).await?,
-            genesis: fetch(scope, [format!("{name}-genesis")]).await?.pop(),
+            genesis: limited("reading the genesis", config_maps.get_opt(&genesis)).await?,
             admin_key: limited("reading the admin key", secrets.get_opt(&admin_key)).await?,
             name,
             spec,
@@ -223,6 +237,9 @@ impl RecoveryFile {
         let mut lost = Vec::new();
         if old.chain_id != self.chain_id {
             lost.push(format!("chain {}", old.chain_id));
+        }
+        if old.genesis.is_some() && self.genesis.is_none() {
+            lost.push("genesis".to_owned());
         }
         let destination = |file: &Self| file.spec.backup.clone().map(|backup| backup.destination);
         if destination(old) != destination(self) {
@@ -370,7 +387,7 @@ mod tests {
             "version": VERSION, "namespace": "team", "name": "prod", "chainId": "old",
             "spec": { "replicas": 4, "backup": { "destination": { "s3": { "bucket": "old" } } } },
             "secrets": [secret("backup-key")], "adminKey": secret("admin"),
-            "configMaps": [], "serviceAccounts": [],
+            "configMaps": [], "serviceAccounts": [], "genesis": { "metadata": {} },
         });
         let encrypted = age::encrypt(&cheap_recipient(), old.to_string().as_bytes()).unwrap();
         for (pointer, value, passphrase, is_kept) in [
@@ -380,6 +397,7 @@ mod tests {
             ("/chainId", json!("new"), "right", true),
             ("/secrets/0/data/key", json!("bmV3"), "right", true),
             ("/secrets", json!([]), "right", true),
+            ("/genesis", json!(null), "right", true),
             ("/adminKey", json!(null), "right", true),
         ] {
             let directory = tempfile::tempdir().unwrap();

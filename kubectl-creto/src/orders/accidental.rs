@@ -154,17 +154,14 @@ async fn verify(file: &RecoveryFile, sequence: u64, proxy: Option<&Route>) -> Re
         unrelated.retain(|other| *other != chain);
         let request = Request { id: LATEST.into(), unrelated, ..Request::default() };
         let outcome = run_preflight(async || reader.repository(chain), &request, |_| ()).await?;
-        outcome.approved()?.1.restore(Vec::new()).await
+        outcome.approved()?.1.prove(1, |_| ()).await
     };
     let verified = Box::pin(replay).await.map_err(|error| error.to_string())?;
-    let (first, last) = (verified.first.unwrap_or(1), verified.sequence);
+    let (first, last) = verified.records.into_inner();
     if first > 1 || last < sequence {
         return Err(format!("the bucket has only records {first} to {last} of {sequence}"));
     }
-    eprintln!(
-        "verified the backup of chain {chain}: {last} records, {} payloads",
-        verified.payloads
-    );
+    eprintln!("verified the backup of chain {chain}: {last} records");
     Ok(())
 }
 

@@ -22,6 +22,7 @@ mod migrate_storage;
 mod namespace;
 mod ownership;
 mod protocol;
+mod readiness;
 mod recover;
 mod rejoin;
 mod replace;

@@ -26,6 +26,7 @@ use crate::{
     error::Error,
     recovery_file::{Manifest, RecoveryFile, failed},
 };
+use age::secrecy::SecretString;
 use cretoai_bucket::{
     restore::{Form, Intent},
     rollback::Family,
@@ -268,19 +269,22 @@ fn is_running(cluster: &CretoCluster) -> bool {
 /// Restores the cluster of the recovery file at `path`.
 pub async fn recover(scope: &Scope, wanted: &Restore, path: &Path) -> Result<(), Error> {
     let mut pods = Pods::default();
-    let result = recover_with(scope, wanted, path, &mut pods).await;
+    let (file, passphrase) = RecoveryFile::read(path)?;
+    let (scope, name) = (&scope.or_within(&file.namespace), file.name.clone());
+    let result = recover_with(scope, wanted, file, (path, &passphrase), &mut pods).await;
     pods.delete().await;
-    result
+    result?;
+    wanted.finish(scope, &name).await
 }
 
 async fn recover_with(
     scope: &Scope,
     wanted: &Restore,
-    path: &Path,
+    mut file: RecoveryFile,
+    (path, passphrase): (&Path, &SecretString),
     pods: &mut Pods,
 ) -> Result<(), Error> {
-    let (mut file, passphrase) = RecoveryFile::read(path)?;
-    let (scope, name, trial) = (&scope.or_within(&file.namespace), file.name.clone(), wanted.trial);
+    let (name, trial) = (file.name.clone(), wanted.trial);
     if !wanted.new.is_empty() && wanted.new != name {
         return Err(failed(format!(
             "the recovery file is of cluster {name}; for a copy, pass another namespace"
@@ -419,7 +423,7 @@ async fn recover_with(
         if trial.dry_run {
             return trial.done(&format!("cretocluster/{name} replaced"), "");
         }
-        accidental::retire(scope, trial, (cluster, chain), (path, &passphrase), route.as_ref())
+        accidental::retire(scope, trial, (cluster, chain), (path, passphrase), route.as_ref())
             .await?;
     }
     if let Some(bootstrap) = new.spec.bootstrap.as_mut().filter(|_| overrules) {

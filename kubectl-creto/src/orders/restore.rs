@@ -7,6 +7,7 @@ use super::{
     inspect::inspect,
     namespace::prepare_namespace,
     ownership::hand_over,
+    readiness::finish_restore,
     source::{ConnectOptions, Connector, Pods},
     status_of,
 };
@@ -37,7 +38,7 @@ use kube::{ResourceExt, api::ListParams};
 /// From what to what.
 #[derive(clap::Args, Clone, Debug)]
 #[command(group = ArgGroup::new("confirms").args(["recovery_file", "lost_quorum"]).multiple(true))]
-#[command(group = ArgGroup::new("waits").args(["drill", "lost_quorum"]))]
+#[command(group = ArgGroup::new("waits").args(["drill", "lost_quorum", "wait_ready"]))]
 pub struct Restore {
     /// The name of the new CretoCluster, or with --lost-quorum of the existing one.
     #[arg(required_unless_present_any = ["list", "recovery_file", "lost_quorum"])]
@@ -71,8 +72,8 @@ pub struct Restore {
         help_heading = "From a recovery file"
     )]
     pub topic: cretoai_types::Topic,
-    /// How long a drill waits for its copy, after it has read the bucket. --lost-quorum waits as
-    /// long for its backup, and for the new chain.
+    /// How long a drill waits for its copy, after it has read the bucket. --lost-quorum and
+    /// --wait-ready wait as long for the new chain, and the former also for its backup.
     #[arg(long, value_name = "AGE", value_parser = age, default_value = "1h", requires = "waits")]
     #[arg(help_heading = "From a recovery file")]
     pub timeout: SignedDuration,
@@ -116,6 +117,10 @@ pub struct Restore {
     /// CretoBackup, or default settings if that cluster is gone.
     #[arg(long, value_name = "CLUSTER", help_heading = "The new cluster")]
     pub like: Option<String>,
+    /// Wait until the new chain is ready, and then remove the restore request, spec.bootstrap.
+    #[arg(long, help_heading = "The new cluster")]
+    #[arg(conflicts_with_all = ["list", "drill", "lost_quorum"])]
+    pub wait_ready: bool,
     /// The number of validators. The default is inherited, or 4.
     #[arg(long, value_name = "NUMBER", help_heading = "The new cluster")]
     pub replicas: Option<i32>,
@@ -169,6 +174,19 @@ impl Restore {
         }
     }
 
+    /// The file in which --lost-quorum saves the keys of the cluster `name`.
+    pub(super) fn new_recovery_file(&self, name: &str) -> std::path::PathBuf {
+        self.recovery_file.clone().unwrap_or_else(|| format!("{name}.recovery.age").into())
+    }
+
+    /// Finishes the restore of the cluster `name`, if --wait-ready asks for that.
+    pub(super) async fn finish(&self, scope: &Scope, name: &str) -> Result<(), Error> {
+        if !self.wait_ready || self.trial.dry_run {
+            return Ok(());
+        }
+        finish_restore(scope, name, self.trial, self.timeout.unsigned_abs()).await
+    }
+
     /// The chain that --chain-id or --end names.
     pub(super) fn named_chain(&self) -> Option<String> {
         self.chain_id.clone().or(self.end.map(|end| end.chain_id.to_string()))
@@ -198,7 +216,8 @@ pub async fn restore(scope: &Scope, wanted: &Restore) -> Result<(), Error> {
     let mut pods = Pods::default();
     let result = restore_with(scope, wanted, &mut pods).await;
     pods.delete().await;
-    result
+    result?;
+    wanted.finish(scope, &wanted.new).await
 }
 
 /// Lists the backups in `destination`.
@@ -502,6 +521,19 @@ pub(super) fn recovery(
         // Kubernetes drops fractions of a second.
         requested_at: Timestamp::from_second(Timestamp::now().as_second() + 1).ok().map(Time),
     })
+}
+
+/// The request to restore all that the cluster's own bucket has of a chain.
+pub(super) fn latest_of(
+    wanted: &Restore,
+    cluster: &CretoCluster,
+    chain_id: &str,
+) -> Result<Recovery, Error> {
+    let backup = cluster.spec.backup.as_ref();
+    let backup = backup.ok_or_else(|| Error::NoDestination(cluster.name_any()))?;
+    let latest = recovery(wanted, None, Some(&backup.destination))?;
+    // Without a time, the restore's Job refuses to leave out a later chain.
+    Ok(Recovery { chain_id: Some(chain_id.into()), requested_at: None, ..latest })
 }
 
 /// Default settings, for a restore whose old cluster is gone.

@@ -1,7 +1,10 @@
 //! The commands to type next, the most urgent first.
 
 use super::{Account, Member, Trouble, Wait, Word, condition, member::stuck};
-use crate::seen::{OPERATOR, Seen, disputes_cutoff};
+use crate::{
+    seen::{OPERATOR, Seen, disputes_cutoff},
+    survivors::has_quorum_of_keys,
+};
 use cretoai_crds::{
     LostVolume,
     conditions::{
@@ -122,11 +125,18 @@ fn about_lost_quorum(seen: &Seen) -> Option<(Step, bool)> {
     if let Some(begun) = Replacement::of(cluster) {
         let is_old_chain = status.chain_id == Some(begun.chain_id);
         if is_old_chain || begun.verified.is_some() {
-            let why = "finishes the replacement of the chain, unless that command is still running";
+            let why = if is_old_chain && has_quorum_of_keys(seen) {
+                "a quorum of the validators responds: this lifts the fence and keeps the chain, \
+                 unless a volume has been deleted"
+            } else {
+                "finishes the replacement of the chain, unless that command is still running"
+            };
             return Some((Step::new(command, why), is_old_chain));
         }
     }
-    condition(status, kind::QUORUM).filter(|quorum| quorum.reason == "QuorumLost")?;
+    // The genesis is missing if the annotation was removed while the chain was being deleted.
+    let is_lost = |reason: &str| ["QuorumLost", "GenesisMissing"].contains(&reason);
+    condition(status, kind::QUORUM).filter(|quorum| is_lost(&quorum.reason))?;
     cluster.spec.backup.as_ref().filter(|_| cluster.spec.members.is_none())?;
     let why = "continues the ledger in a new chain; run it only if the absent validators or their \
                volumes cannot be brought back";

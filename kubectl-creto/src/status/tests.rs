@@ -535,6 +535,10 @@ fn lost_quorum_ends_with_the_restore_and_a_begun_one_has_no_other_step() {
     let chain = seen.cluster.status.as_ref().unwrap().chain_id.clone().unwrap();
     seen.cluster.annotations_mut().insert(cretoai_crds::replacement::ANNOTATION.into(), chain);
     assert_eq!(commands(&account(&seen)), [restore]);
+    let mut without_two = seen.clone();
+    without_two.answers.retain(|pod, _| pod.as_str() < "prod-2");
+    let keeps = |seen: &Seen| account(seen).next[0].why.contains("keeps the chain");
+    assert!(keeps(&seen) && !keeps(&without_two));
     // The troubles of the new chain are shown again.
     seen.cluster
         .annotations_mut()

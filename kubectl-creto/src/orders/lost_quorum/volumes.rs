@@ -21,6 +21,10 @@ pub(super) enum Content {
     Records(RangeInclusive<u64>),
     /// It holds no record.
     Empty,
+    /// It holds no record, and has taken the place of a validator's volume that is gone.
+    Recreated,
+    /// Its validator has left the chain, so the others have all later records.
+    Retired,
     /// The user has given it up.
     Lost,
 }
@@ -35,12 +39,21 @@ pub(super) struct Volume {
 }
 
 impl Volume {
+    pub(super) const fn records(&self) -> Option<&RangeInclusive<u64>> {
+        match &self.content {
+            Content::Records(records) => Some(records),
+            _ => None,
+        }
+    }
+
     pub(super) fn describe(&self) -> String {
         let content = match &self.content {
             Content::Records(records) => {
                 format!("records {} to {}", records.start(), records.end())
             }
             Content::Empty => "empty".into(),
+            Content::Recreated => "recreated; the records of the earlier volume are gone".into(),
+            Content::Retired => "not read; its validator has left the chain".into(),
             Content::Lost => "named as lost; it may hold acknowledged events".into(),
         };
         format!("  data-{}: {content}", self.pod)
@@ -76,26 +89,49 @@ fn is_bound(claim: &PersistentVolumeClaim) -> bool {
 pub(super) fn check_surveyed(
     claim: &PersistentVolumeClaim,
     pod: &String,
-    surveyed: &str,
+    surveyed: &[&str],
     lost: &[String],
 ) -> Result<(), Error> {
-    let is_surveyed = claim.uid().is_some_and(|uid| surveyed.split(',').any(|known| known == uid));
+    let is_surveyed = claim.uid().is_some_and(|uid| surveyed.contains(&&*uid));
     if is_surveyed || !is_bound(claim) || lost.contains(pod) {
         return Ok(());
     }
-    Err(failed(format!(
+    let why = format!(
         "the claim data-{pod} is newer than the verified backup, and may hold acknowledged events; \
-         copy its volume or set its reclaim policy to Retain, and run this again with --lost {pod}"
-    )))
+         copy its volume or set its reclaim policy to Retain, and run this again"
+    );
+    Err(Error::UnreadVolumes { pods: vec![pod.clone()], why })
+}
+
+/// Returns the content of a volume that has neither a record nor a validator's key.
+fn blank(seen: &Seen, pod: &str) -> Content {
+    let mut members = seen.cluster.status.iter().flat_map(|status| &status.members);
+    let was_validator = members.any(|member| member.name == pod && member.node_id.is_some());
+    if was_validator { Content::Recreated } else { Content::Empty }
+}
+
+/// Whether `pod` is gone because of a scale-down. The status must list all validators without it:
+/// an operator that has restarted may know only those of the genesis.
+fn has_left(seen: &Seen, pod: &str) -> bool {
+    let Some(status) = &seen.cluster.status else { return false };
+    let validators = status.members.iter().filter(|member| member.node_id.is_some()).count();
+    let ordinal = pod.rsplit('-').next().and_then(|ordinal| ordinal.parse::<i32>().ok());
+    status.quorum.as_ref().is_some_and(|quorum| usize::try_from(quorum.size) == Ok(validators))
+        && status.members.iter().all(|member| member.name != pod)
+        && ordinal.is_some_and(|ordinal| ordinal >= seen.cluster.spec.replicas)
+        && seen.pods.as_ref().is_ok_and(|pods| !pods.contains_key(pod))
 }
 
 /// Returns what the node `pod` reports of its volume, or why that is unknown.
 fn read(seen: &Seen, pod: &str) -> Result<Content, String> {
     let status = seen.cluster.status.clone().unwrap_or_default();
+    if has_left(seen, pod) {
+        return Ok(Content::Retired);
+    }
     let node = seen.answers.get(pod).ok_or("it has no pod")?.as_ref()?;
     let member = status.members.iter().find(|member| member.name == pod);
     if node.chain_id.is_none() {
-        return Ok(Content::Empty);
+        return Ok(blank(seen, pod));
     } else if node.chain_id != status.chain_id {
         return Err("it holds another chain".into());
     } else if node.role == Role::Waiting {
@@ -103,9 +139,12 @@ fn read(seen: &Seen, pod: &str) -> Result<Content, String> {
     } else if member.is_some_and(|member| member.role == "Dissenting") {
         return Err("its records differ from those of the others".into());
     }
-    Ok(match node.sequence {
-        0 => Content::Empty,
-        last => Content::Records(node.first.max(1)..=last),
+    // An empty node of a restored chain is at the restore point, and its first record follows that.
+    let records = node.first.max(1)..=node.sequence;
+    Ok(match node.role {
+        _ if !records.is_empty() => Content::Records(records),
+        Role::Learner => blank(seen, pod),
+        _ => Content::Empty,
     })
 }
 
@@ -119,10 +158,10 @@ pub(super) fn survey(
     lost: &[String],
 ) -> Result<Vec<Volume>, Error> {
     let (name, members) = (seen.cluster.name_any(), members(&seen.cluster));
-    let (mut volumes, mut unread, mut flags) = (Vec::new(), Vec::new(), String::new());
+    let (mut volumes, mut unread, mut pods) = (Vec::new(), Vec::new(), Vec::new());
     for claim in claims {
         let Some(pod) = pod_of(claim, &name, &members) else { continue };
-        let content = if is_bound(claim) { read(seen, &pod) } else { Ok(Content::Empty) };
+        let content = if is_bound(claim) { read(seen, &pod) } else { Ok(blank(seen, &pod)) };
         // A node that has returned is backed up like any other, even if it was named as lost.
         let content =
             content.or_else(|why| lost.contains(&pod).then_some(Content::Lost).ok_or(why));
@@ -130,7 +169,7 @@ pub(super) fn survey(
             Ok(content) => volumes.push(Volume { pod, uid: claim.uid(), content }),
             Err(why) => {
                 unread.push(format!("{pod} ({why})"));
-                flags += &format!(" --lost {pod}");
+                pods.push(pod);
             }
         }
     }
@@ -139,11 +178,12 @@ pub(super) fn survey(
         return Err(failed(format!("--lost {unknown}: the nodes are {}", members.join(", "))));
     }
     if !unread.is_empty() {
-        return Err(failed(format!(
+        let why = format!(
             "the volumes of {} cannot be read, and may hold acknowledged events that no other node \
-             has; bring these nodes back, or have their volumes deleted unread with{flags}",
+             has; bring these nodes back, or have their volumes deleted unread",
             unread.join(", ")
-        )));
+        );
+        return Err(Error::UnreadVolumes { pods, why });
     }
     Ok(volumes)
 }
@@ -174,11 +214,20 @@ mod tests {
 
     /// Surveys one bound claim whose node gives this response.
     fn survey_of(node: Result<NodeStatus, String>, lost: &[String]) -> Result<Vec<Volume>, Error> {
+        // Only the first claim is of this cluster.
+        let claims = ["data-prod-0", "data-prod-7", "data-prod-0-1"].map(|name| {
+            let claim = json!({ "metadata": { "name": name }, "spec": { "volumeName": "pv" } });
+            serde_json::from_value(claim).unwrap()
+        });
+        survey(&seen_with(node), &claims, lost)
+    }
+
+    fn seen_with(node: Result<NodeStatus, String>) -> Seen {
         let cluster = json!({
             "metadata": { "name": "prod" }, "spec": { "replicas": 4 },
             "status": { "chainId": "old", "members": [{ "name": "prod-0", "role": "Validator" }] },
         });
-        let seen = Seen {
+        Seen {
             now: Default::default(),
             flags: String::new(),
             way: String::new(),
@@ -189,13 +238,7 @@ mod tests {
             claims: Ok(Vec::new()),
             backups: Ok(Vec::new()),
             answers: [("prod-0".into(), node)].into(),
-        };
-        // Only the first claim is of this cluster.
-        let claims = ["data-prod-0", "data-prod-7", "data-prod-0-1"].map(|name| {
-            let claim = json!({ "metadata": { "name": name }, "spec": { "volumeName": "pv" } });
-            serde_json::from_value(claim).unwrap()
-        });
-        survey(&seen, &claims, lost)
+        }
     }
 
     fn node(chain: Option<&str>, role: Role) -> Result<NodeStatus, String> {
@@ -221,11 +264,29 @@ mod tests {
     }
 
     #[test]
+    fn empty_node_of_a_validator_is_recreated_and_the_claim_of_one_that_left_needs_no_node() {
+        let learner = node(Some("old"), Role::Learner).map(|node| NodeStatus { first: 95, ..node });
+        let mut seen = seen_with(learner);
+        let status = seen.cluster.status.as_mut().unwrap();
+        status.members[0].node_id = Some(0);
+        assert_eq!(read(&seen, "prod-0"), Ok(Content::Recreated));
+        // The status lists one validator, so it is complete only if the chain has one.
+        for (size, pod, has_left) in
+            [(1, "prod-4", true), (5, "prod-4", false), (1, "prod-3", false)]
+        {
+            let quorum =
+                json!({ "size": size, "required": 1, "participating": 0, "faultTolerance": 0 });
+            seen.cluster.status.as_mut().unwrap().quorum = serde_json::from_value(quorum).unwrap();
+            assert_eq!(read(&seen, pod).ok(), has_left.then_some(Content::Retired));
+        }
+    }
+
+    #[test]
     fn claim_that_was_bound_after_the_verification_is_given_up_only_by_name() {
         let pod = "prod-2".to_owned();
         let check = |uid: &str, volume: Option<&str>, lost: &[String]| {
             let claim = json!({ "metadata": { "uid": uid }, "spec": { "volumeName": volume } });
-            check_surveyed(&serde_json::from_value(claim).unwrap(), &pod, "a,b", lost).is_ok()
+            check_surveyed(&serde_json::from_value(claim).unwrap(), &pod, &["a", "b"], lost).is_ok()
         };
         assert!(check("b", Some("pv"), &[]) && check("c", None, &[]));
         assert!(!check("c", Some("pv"), &[]) && check("c", Some("pv"), &["prod-2".into()]));
