@@ -41,6 +41,13 @@ impl ClockModel {
         Self { committee: Committee::new(members, &byzantine, 0, 1, 1), mutation }
     }
 
+    /// Sets the votes that make a certificate.
+    #[must_use]
+    pub const fn with_quorum(mut self, quorum: u8) -> Self {
+        self.committee.quorum = quorum;
+        self
+    }
+
     /// Whether the reports of some quorum make the proposal the choice of a NEW-VIEW.
     fn is_candidate(&self, state: &State) -> bool {
         let Committee { members, quorum, hostile, .. } = self.committee;

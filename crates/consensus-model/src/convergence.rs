@@ -177,6 +177,17 @@ mod tests {
     }
 
     #[test]
+    fn four_of_six_come_together_while_a_zone_is_away() {
+        for (mutation, is_certain) in [(Mutation::None, true), (Mutation::NeverFollow, false)] {
+            let mut convergence = Convergence::new(Wants::with_quorum(6, 4, mutation));
+            let all = constellations(4).iter().all(|views| convergence.is_certain(views));
+            assert_eq!(all, is_certain, "{mutation:?}");
+        }
+        let mut convergence = Convergence::new(Wants::with_quorum(6, 4, Mutation::None));
+        assert!(constellations(5).iter().all(|views| convergence.is_certain(views)));
+    }
+
+    #[test]
     fn without_following_they_do_not() {
         for (members, nodes) in [(4, 3), (5, 4), (6, 5), (7, 5)] {
             let mut convergence = Convergence::new(Wants::new(members, Mutation::NeverFollow));

@@ -12,6 +12,8 @@
 //! | [`fast`] | Does all that hold if n PREPAREs decide, also across the raise to protocol 2? |
 //! | [`clocks`] | Can wrong clocks halt the fast path, or can too few of them move chain time? |
 //!
+//! Votes, view changes and clocks are also explored with the smaller quorum of protocol 4.
+//!
 //! A check that cannot fail proves nothing. So each model is also run with one rule taken away
 //! ([`mutation`]), and must then find a counterexample.
 //!

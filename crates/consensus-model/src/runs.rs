@@ -6,6 +6,7 @@ use crate::mutation::Mutation;
 use crate::report::{Outcome, explore, refute};
 use crate::sync::{Reports, SyncModel};
 use crate::view_change::ViewChangeModel;
+use crate::votes::smallest_quorum;
 
 /// One exploration.
 pub struct Run {
@@ -44,7 +45,7 @@ pub enum Form {
 /// The runs of the protocol as it is, each of which must hold.
 #[must_use]
 pub fn protocol(form: Form) -> Vec<Run> {
-    [view_changes(form), synchronisation(form), epoch_changes(form), fast_paths(form)]
+    [view_changes(form), synchronisation(form), epoch_changes(form), fast_paths(form), protocol_4()]
         .into_iter()
         .flatten()
         .collect()
@@ -155,7 +156,45 @@ pub fn mutations() -> Vec<Run> {
             refute(EpochModel::new(Change::Replace, old, new, mutation))
         })
     });
-    views.into_iter().chain(wants).chain(epochs).chain(fast_mutations()).collect()
+    views
+        .into_iter()
+        .chain(wants)
+        .chain(epochs)
+        .chain(fast_mutations())
+        .chain(protocol_4_mutations())
+        .collect()
+}
+
+/// Six validators with this quorum and the fast path, of which any one lies.
+fn six(quorum: u8, views: u8, mutation: Mutation) -> ViewChangeModel {
+    ViewChangeModel::new(6, views, 1, mutation).with_quorum(quorum).fast().strict()
+}
+
+/// Six validators decide with four. A node that is absent takes no step, so every set of absent
+/// nodes is among the explored runs.
+fn protocol_4() -> Vec<Run> {
+    let (quorum, none) = (smallest_quorum(6), Mutation::None);
+    let three_phases = ViewChangeModel::new(6, 2, 1, none).with_quorum(quorum);
+    let models = [
+        ("n=6, q=4, 2 x 1, three phases", three_phases),
+        ("n=6, q=4, 2 x 1, fast path", six(quorum, 2, none)),
+    ];
+    let views = models.into_iter().map(|(name, model)| {
+        Run::new("protocol 4", name, move |threads| explore(model.clone(), threads))
+    });
+    let clocks = Run::new("protocol 4", "n=6, q=4, clocks", move |threads| {
+        explore(ClockModel::new(6, none).with_quorum(quorum), threads)
+    });
+    views.chain([clocks]).collect()
+}
+
+/// Neither the quorum nor the threshold of a candidate has a margin under protocol 4.
+fn protocol_4_mutations() -> [Run; 2] {
+    [
+        ("three of six are a quorum", six(3, 1, Mutation::None)),
+        ("a candidate needs one report more", six(4, 2, Mutation::MoreReports)),
+    ]
+    .map(|(name, model)| Run::new("protocol 4", name, move |_| refute(model.clone())))
 }
 
 fn fast(members: u8, views: u8, sequences: u8, mutation: Mutation) -> ViewChangeModel {

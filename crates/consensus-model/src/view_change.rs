@@ -52,6 +52,13 @@ impl ViewChangeModel {
         Self { committees: vec![committee], mutation, reduced: !mutation.forgets() }
     }
 
+    /// Sets the votes that make a certificate. It must precede [`Self::fast`].
+    #[must_use]
+    pub fn with_quorum(mut self, quorum: u8) -> Self {
+        self.committees.iter_mut().for_each(|committee| committee.quorum = quorum);
+        self
+    }
+
     /// Turns the fast path on.
     #[must_use]
     pub fn fast(mut self) -> Self {

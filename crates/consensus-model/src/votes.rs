@@ -125,6 +125,14 @@ impl FastPath {
     }
 }
 
+/// The quorum of protocol 4: the smallest of which any two share more members than may lie. Fewer
+/// than six members keep n - f.
+#[must_use]
+pub const fn smallest_quorum(members: u8) -> u8 {
+    let faulty = (members - 1) / 3;
+    if members < 6 { members - faulty } else { (members + faulty + 1).div_ceil(2) }
+}
+
 /// The voters of an epoch, and the liars among them.
 #[derive(Clone, Debug)]
 pub struct Committee {

@@ -25,8 +25,13 @@ impl Wants {
     /// For `members` validators.
     #[must_use]
     pub fn new(members: usize, mutation: Mutation) -> Self {
+        Self::with_quorum(members, members - (members - 1) / 3, mutation)
+    }
+
+    /// For `members` validators with this quorum.
+    #[must_use]
+    pub fn with_quorum(members: usize, quorum: usize, mutation: Mutation) -> Self {
         let liars = (members - 1) / 3;
-        let quorum = members - liars;
         let weak = 2 * quorum - members;
         let enter = if mutation == Mutation::EnterAtWeakQuorum { weak } else { quorum };
         let follow = match mutation {

@@ -20,6 +20,7 @@
 //! | [`compaction`] | catching up over vertices without signatures |
 //! | [`receipts`] | checkpoints on request |
 //! | [`fast_path`], [`fast_views`] | what the fast path saves and costs, and its view changes |
+//! | [`zones`] | the loss of a zone, where more members may be absent than Byzantine |
 //! | [`clocks`] | several wrong clocks at once |
 //! | [`traffic`] | the decision budget, and heartbeats |
 //! | [`uplink`] | an author that reaches only the leader, on narrow uplinks |
@@ -67,3 +68,4 @@ pub mod traffic;
 pub mod twins;
 pub mod uplink;
 pub mod world;
+pub mod zones;

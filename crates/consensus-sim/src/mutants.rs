@@ -21,6 +21,7 @@ use crate::{
     traffic,
     uplink::Setup,
     world::World,
+    zones,
 };
 use cretoai_types::{
     Change as Order, Epoch, NodeId, PROTOCOL_2, Parameters, Payload, Ready, Reconfig, Sequence,
@@ -205,6 +206,19 @@ impl Breakage {
             Self::Engine(Mutant::SlowPathIgnored) => return fast_path::selective_member(seed),
             Self::Engine(Mutant::FastByQuorum | Mutant::FastCertificateUnverified) => {
                 Scenario { protocol: PROTOCOL_2, ..busy(seed, 4, &[S::ForgeVotes], &[], &[]) }
+            }
+            Self::Engine(Mutant::AbsentAreFaulty | Mutant::SkipsOnlyFaulty) => {
+                return zones::leaders_zone_dies(6, seed).map(drop);
+            }
+            Self::Engine(Mutant::QuorumBeforeRaise) => {
+                return zones::zone_dies_before_the_raise(seed);
+            }
+            Self::Engine(Mutant::WeakQuorumOfFaulty) => {
+                return zones::faulty_members_want_a_view(seed);
+            }
+            Self::Engine(Mutant::AbsentProveProgress) => return zones::zone_dies_ahead(seed),
+            Self::Engine(Mutant::FollowsOnlyAvailable) => {
+                return zones::zone_dies_in_a_view_change(seed);
             }
             Self::Engine(Mutant::OmittedTipsStale) => return traffic::idle_cluster(seed),
             Self::Engine(Mutant::WantForever) => return wants_end(seed),

@@ -101,7 +101,7 @@ fn outage(weather: Weather, seed: u64) -> Result<u64, Broken> {
     let leader = world.leader().0 as usize;
     world.stop(leader, false);
     world.run_until(trouble - 1)?;
-    Ok(longest_pause(&world, leader, killed, trouble - 1))
+    Ok(longest_pause(&world, &[leader], killed, trouble - 1))
 }
 
 /// The time from the death of an idle cluster's leader to the next decision, microseconds.
@@ -164,9 +164,9 @@ pub fn needless_views(delay: u64, minutes: u64) -> Result<u64, Broken> {
 }
 
 /// The longest time between two times without a decision on a node other than the victim.
-fn longest_pause(world: &World, victim: usize, from: u64, to: u64) -> u64 {
+pub(crate) fn longest_pause(world: &World, victims: &[usize], from: u64, to: u64) -> u64 {
     let mut longest = 0;
-    for survivor in (0..4).filter(|node| *node != victim) {
+    for survivor in (0..world.scenario.n).filter(|node| !victims.contains(node)) {
         let mut last = from;
         for at in world
             .timeline
@@ -261,7 +261,7 @@ pub fn struck(seed: u64) -> Result<Vec<(Blow, u64)>, Broken> {
         }
         let until = WARM_UP + (number + 1) * BETWEEN;
         world.run_until(until)?;
-        outages.push((blow, longest_pause(&world, victim, from, until)));
+        outages.push((blow, longest_pause(&world, &[victim], from, until)));
     }
     Ok(outages)
 }

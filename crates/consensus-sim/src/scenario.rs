@@ -10,7 +10,8 @@ use crate::{
 };
 use cretoai_consensus::engine::{LONGEST_PACE, Timing};
 use cretoai_types::{
-    FaultModel, GENESIS_PROTOCOL, MAX_MEMBERS, NodeId, PROTOCOL_2, Parameters, Quorum, Sequence,
+    FaultModel, GENESIS_PROTOCOL, MAX_MEMBERS, NodeId, PROTOCOL_2, PROTOCOL_3, PROTOCOL_4,
+    Parameters, Quorum, Sequence,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -95,6 +96,10 @@ faults! {
     RestoredVolume,
     /// Clients submit nothing for a while.
     Idle,
+    /// The nodes of one zone hear only each other, and perhaps the attackers.
+    ZoneCut,
+    /// The nodes of one zone lose power at once, and start again together.
+    ZonePowerLoss,
 }
 
 /// An order of the admin.
@@ -154,6 +159,15 @@ pub struct Absence {
     pub until: u64,
     /// The most records that it replays where a snapshot would spare them.
     pub max_replay: Option<u64>,
+}
+
+/// Machines lose power, and return only after the others have finalized every payload.
+#[derive(Clone, Debug)]
+pub struct ZoneLoss {
+    /// The machines.
+    pub machines: Vec<usize>,
+    /// When they stop, microseconds.
+    pub from: u64,
 }
 
 /// A fault and when.
@@ -216,6 +230,8 @@ pub struct Scenario {
     pub uplinks: BTreeMap<usize, u64>,
     /// A member that has to rejoin from a snapshot.
     pub absence: Option<Absence>,
+    /// A zone that stays away beyond the end of all other faults.
+    pub zone_loss: Option<ZoneLoss>,
     /// If set, nodes keep their history as real ones do by default, and an empty one takes a
     /// snapshot that spares it more than so many records.
     pub initial_replay: Option<u64>,
@@ -245,7 +261,37 @@ impl Scenario {
     pub fn of_seed(seed: u64) -> Self {
         let mut scenario = Self::faults_of_seed(seed);
         scenario.choose_protocol(&mut Rng::new(seed ^ 0x2222));
+        if runs_protocol_4(seed) {
+            scenario.adopt_protocol_4(&mut Rng::new(seed ^ 0x5555));
+        }
         scenario
+    }
+
+    /// The chain runs protocol 4, from the genesis or from a raise among the faults. Where the
+    /// scenario has random faults, zones fail too.
+    fn adopt_protocol_4(&mut self, rng: &mut Rng) {
+        let is_raised = self.changes.first() == Some(&Change::Upgrade);
+        self.protocol = if is_raised { PROTOCOL_3 } else { PROTOCOL_4 };
+        if self.faults.is_empty() || !self.lull.is_empty() {
+            return;
+        }
+        for _ in 0..rng.below(3) {
+            let fault = rng.pick(&[Fault::ZoneCut, Fault::ZonePowerLoss]);
+            let from = rng.below(self.trouble);
+            self.faults.push(Planned { fault, from, until: from + rng.range(30_000, 900_000) });
+        }
+        // The others have to decide without the zone, so no volume may be lost as well. Attackers
+        // may stay silent, and count as absent.
+        let loses_volume =
+            |it: &Planned| matches!(it.fault, Fault::LostVolume | Fault::RestoredVolume);
+        if self.changes.is_empty() && !self.faults.iter().any(loses_volume) {
+            let absent = Quorum::of_protocol(self.n, self.model, self.protocol).may_be_absent();
+            let first = rng.index(self.n);
+            let machines = (first..first + self.n).map(|machine| machine % self.n);
+            let honest = machines.filter(|it| !self.attackers.contains_key(&NodeId(*it as u32)));
+            let machines = honest.take(absent.saturating_sub(self.attackers.len())).collect();
+            self.zone_loss = Some(ZoneLoss { machines, from: rng.below(self.trouble) });
+        }
     }
 
     /// Most chains run protocol 2, from the genesis or from a raise among the faults.
@@ -279,7 +325,11 @@ impl Scenario {
             REPLACED => return Self::replaced(seed),
             _ => {}
         }
-        let n = rng.pick(&[1, 3, 4, 4, 4, 4, 4, 5, 6, 7, 7, 10]);
+        let n = if runs_protocol_4(seed) {
+            rng.pick(&[3, 4, 5, 6, 6, 6, 6, 6, 6, 7, 9, 9])
+        } else {
+            rng.pick(&[1, 3, 4, 4, 4, 4, 4, 5, 6, 7, 7, 10])
+        };
         let model =
             if n <= 3 && rng.chance(300) { FaultModel::Crash } else { FaultModel::Byzantine };
         let low = rng.range(50, 1_500);
@@ -343,6 +393,7 @@ impl Scenario {
             lull: 0..0,
             uplinks: BTreeMap::new(),
             absence: None,
+            zone_loss: None,
             initial_replay: None,
             stable_leader: false,
             broken: None,
@@ -477,7 +528,7 @@ impl Scenario {
         }
     }
 
-    /// How many may be faulty.
+    /// How many may be Byzantine.
     #[must_use]
     pub const fn f(&self) -> usize {
         Quorum::new(self.n, self.model).f
@@ -557,6 +608,11 @@ impl Scenario {
     pub fn strategies(&self) -> BTreeSet<Strategy> {
         self.attackers.values().flatten().copied().collect()
     }
+}
+
+/// Half of all seeds run protocol 4.
+fn runs_protocol_4(seed: u64) -> bool {
+    Rng::new(seed ^ 0x4444).chance(500)
 }
 
 fn parameters(rng: &mut Rng, payloads: u64) -> Parameters {

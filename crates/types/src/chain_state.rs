@@ -187,11 +187,11 @@ impl ChainState {
 
     /// The validators whose views no node wants: the banned ones, then those whose last two views
     /// below the origin of the newest record gave no record, the most recent failure first; at most
-    /// f in all. In one rotation of eight only the banned ones are skipped.
+    /// n - q in all. In one rotation of eight only the banned ones are skipped.
     #[must_use]
     pub fn skipped(&self, validators: &Validators) -> BTreeSet<NodeId> {
         let n = validators.members.len() as u64;
-        let most = validators.quorum().f;
+        let most = validators.quorum().may_be_absent();
         let mut failed: Vec<(u64, NodeId)> = Vec::new();
         let forgiving =
             n > 0 && (self.leaders.newest_origin.0 / n) % SKIP_ROTATIONS == SKIP_ROTATIONS - 1;

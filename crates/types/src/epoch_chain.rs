@@ -13,7 +13,7 @@ use crate::{
     pin::{EpochPin, PinError},
     quorum::MAX_MEMBERS,
     receipt_error::ReceiptError,
-    validators::Validators,
+    validators::{PROTOCOL, Validators},
 };
 use borsh::{BorshDeserialize, BorshSerialize};
 
@@ -24,6 +24,21 @@ pub struct EpochStep {
     pub certificate: CheckpointCertificate,
     /// The validators of the next epoch.
     pub validators: Validators,
+}
+
+impl Validators {
+    /// Checks that this release knows the epoch's protocol version. A later version may have
+    /// another quorum, so this release can call its certificates neither valid nor invalid.
+    ///
+    /// # Errors
+    /// [`ReceiptError::Epoch`], which says that the version is unsupported.
+    pub fn check_protocol(&self) -> Result<(), ReceiptError> {
+        if self.protocol <= PROTOCOL {
+            return Ok(());
+        }
+        let why = format!("protocol version {} is unsupported; use a newer release", self.protocol);
+        Err(ReceiptError::Epoch { epoch: self.epoch, why })
+    }
 }
 
 impl EpochStep {
@@ -151,7 +166,8 @@ impl EpochChain {
     /// Verifies and appends the end of the newest epoch, whose validators are `ended`.
     ///
     /// # Errors
-    /// [`ReceiptError::Epoch`]. Then nothing changes.
+    /// [`ReceiptError::Epoch`], also if the next epoch has an unsupported protocol version. Then
+    /// nothing changes.
     pub fn push(
         &mut self,
         ended: &Validators,
@@ -165,6 +181,7 @@ impl EpochChain {
             let why = format!("it ends at sequence {end}, but starts after sequence {opening}");
             return Err(ReceiptError::Epoch { epoch: ended.epoch, why });
         }
+        step.validators.check_protocol()?;
         self.ends.push(step.into());
         Ok(())
     }

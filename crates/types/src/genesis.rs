@@ -224,7 +224,7 @@ impl Genesis {
     /// The quorum sizes of epoch 0.
     #[must_use]
     pub const fn quorum(&self) -> Quorum {
-        Quorum::new(self.members.len(), self.fault_model)
+        Quorum::of_protocol(self.members.len(), self.fault_model, self.protocol)
     }
 
     /// Checks counts, names, keys and proofs.

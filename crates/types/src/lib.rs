@@ -108,7 +108,7 @@ pub use outcome::{
 pub use payload::{MAX_PAYLOAD_DATA, Payload, REMEMBERED_MS, VALIDITY_WINDOW_MS};
 pub use pin::{EpochPin, NotAPin, PinError};
 pub use proposal::{Cut, MAX_FOLLOWING, Proposal, Record, RecordLink};
-pub use quorum::{FaultModel, MAX_MEMBERS, Quorum, believed};
+pub use quorum::{FaultModel, MAX_MEMBERS, PROTOCOL_4, Quorum, believed};
 pub use receipt::{MAX_RECEIPT, Receipt, ReceiptProof};
 pub use receipt_error::ReceiptError;
 pub use reconfig::{Approval, Change, ORDER_VALID_MS, Ready, Reconfig, SignedReconfig, Void};
@@ -117,7 +117,8 @@ pub use text::{decode_text, decode_text_lossy};
 pub use tip::{Link, Tip};
 pub use topic::{NotATopic, Topic, quoted};
 pub use validators::{
-    GENESIS_PROTOCOL, Member, PROTOCOL, PROTOCOL_2, PROTOCOL_3, Parameters, Validators,
+    DEFAULT_PROTOCOL, GENESIS_PROTOCOL, Member, PROTOCOL, PROTOCOL_2, PROTOCOL_3, Parameters,
+    Validators,
 };
 pub use version::Version;
 pub use vertex::{CheckedVertex, MAX_BODY, MAX_PAYLOADS, Vertex, VertexError};

@@ -211,6 +211,12 @@ mod switch {
         DebtIgnored: "COMMIT waits only while that saves more time than it loses",
         SlowPathIgnored: "all nodes COMMIT while one of them asks for it",
         SealedAfterPrepare: "on the fast path an author seals with its PREPARE",
+        AbsentAreFaulty: "under protocol 4, n - q members may be absent, and not only f",
+        QuorumBeforeRaise: "only an epoch of protocol 4 decides with fewer than n - f members",
+        WeakQuorumOfFaulty: "f members are no weak quorum",
+        SkipsOnlyFaulty: "up to n - q silent leaders are skipped",
+        AbsentProveProgress: "a node waits to catch up only with more members than may be absent",
+        FollowsOnlyAvailable: "a node follows w members to a view, although they may all be absent",
         CheckpointUnagreed: "under load requested checkpoints are signed at agreed sequences",
     }
 

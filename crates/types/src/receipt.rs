@@ -114,6 +114,7 @@ impl Receipt {
         if self.chain_id != chain_id {
             return Err(ReceiptError::OtherChain { receipt: self.chain_id, genesis: chain_id });
         }
+        validators.check_protocol()?;
         let domain = Domain { chain_id, epoch: validators.epoch };
         if self.path.index != self.leaf.index
             || self.path.root(self.leaf.hash()) != Some(self.record.outcomes)

@@ -8,7 +8,7 @@ use crate::{
     ids::{Epoch, NodeId, View},
     mutants::rule,
     proposal::MAX_FOLLOWING,
-    quorum::{FaultModel, MAX_MEMBERS, Quorum},
+    quorum::{FaultModel, MAX_MEMBERS, PROTOCOL_4, Quorum},
 };
 use borsh::{BorshDeserialize, BorshSerialize};
 
@@ -16,8 +16,12 @@ use borsh::{BorshDeserialize, BorshSerialize};
 /// higher one stops, because it could not read what its members agree on.
 pub const PROTOCOL: u32 = PROTOCOL_3;
 
+/// The highest version that a chain gets, or is advised to get, unless its owner asks for more.
+/// [`PROTOCOL_4`] changes which faults a chain tolerates and which verifiers accept its receipts.
+pub const DEFAULT_PROTOCOL: u32 = PROTOCOL_3;
+
 /// The protocol version that the genesis of a new chain names. Verifiers and images of 0.1 reject
-/// any other, so a chain is raised to [`PROTOCOL`] by a reconfiguration.
+/// any other, so a chain is raised to [`DEFAULT_PROTOCOL`] by a reconfiguration.
 pub const GENESIS_PROTOCOL: u32 = 1;
 
 /// The first protocol version in which validators drop the signatures of certified vertices.
@@ -107,10 +111,10 @@ pub struct Validators {
 }
 
 impl Validators {
-    /// The quorum sizes for this number of members.
+    /// The quorum sizes for this number of members and this protocol version.
     #[must_use]
     pub const fn quorum(&self) -> Quorum {
-        Quorum::new(self.members.len(), self.fault_model)
+        Quorum::of_protocol(self.members.len(), self.fault_model, self.protocol)
     }
 
     /// Whether the PREPAREs of all members decide a proposal without COMMITs. A single validator

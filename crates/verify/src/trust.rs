@@ -80,6 +80,7 @@ impl TrustFile {
             let pinned = steps.find(|step| step.validators.epoch == pin.epoch);
             let pinned = pinned.ok_or(Error::NeedsPin(start))?;
             pin.check_validators(&pinned.validators)?;
+            pinned.validators.check_protocol()?;
             trust.chain = EpochChain::from_pinned(genesis.chain_id(), &pinned);
             trust.steps.push(pinned);
         }

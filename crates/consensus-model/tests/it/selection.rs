@@ -2,7 +2,7 @@
 //! honest nodes have prepared only the decided digest since its view, the next NEW-VIEW chooses it.
 
 use cretoai_consensus_model::mutation::Mutation;
-use cretoai_consensus_model::votes::{FastPath, Prepared, VIEWS};
+use cretoai_consensus_model::votes::{FastPath, Prepared, VIEWS, smallest_quorum};
 
 const DECIDED: u8 = 0;
 const RIVAL: u8 = 1;
@@ -27,7 +27,10 @@ fn multisets(size: u8) -> Vec<Vec<Prepared>> {
 
 /// Whether every NEW-VIEW after a decision chooses it.
 fn keeps_decisions(members: u8, byzantine: usize, mutation: Mutation) -> bool {
-    let quorum = members - (members - 1) / 3;
+    keeps_decisions_with(members, members - (members - 1) / 3, byzantine, mutation)
+}
+
+fn keeps_decisions_with(members: u8, quorum: u8, byzantine: usize, mutation: Mutation) -> bool {
     let fast = FastPath::new(members, quorum, mutation);
     let since = |claim: Prepared, view: u8, digest: u8| {
         claim.get().is_some_and(|claim| claim.0 >= view && claim.1 == digest)
@@ -55,6 +58,16 @@ fn a_decision_is_chosen_with_up_to_this_many_byzantine_nodes() {
     {
         assert!(keeps_decisions(members, byzantine, Mutation::None), "n = {members}");
         assert!(!keeps_decisions(members, byzantine + 1, Mutation::None), "n = {members}");
+    }
+}
+
+#[test]
+fn the_quorum_of_protocol_4_withstands_exactly_f_byzantine_nodes() {
+    for (members, byzantine) in [(6, 1), (9, 2), (12, 3)] {
+        let keeps = |byzantine| {
+            keeps_decisions_with(members, smallest_quorum(members), byzantine, Mutation::None)
+        };
+        assert!(keeps(byzantine) && !keeps(byzantine + 1), "n = {members}");
     }
 }
 

@@ -6,7 +6,7 @@
 use cretoai_consensus_model::runs::{Form, mutations, protocol};
 
 /// Distinct states of the short form.
-const DISTINCT: [(&str, &str, usize); 19] = [
+const DISTINCT: [(&str, &str, usize); 22] = [
     ("view change", "n=4, 3 views x 2 sequences", 627_491),
     ("view change", "n=4, 4 views x 1 sequences", 1_412_073),
     ("view change", "n=3, 3 views x 2 sequences", 5_096),
@@ -26,6 +26,9 @@ const DISTINCT: [(&str, &str, usize); 19] = [
     ("fast path", "crash, 3 x 1, w reports", 9_852),
     ("fast path", "raise to protocol 2, 1x1 then 2x1", 13_610),
     ("fast path", "4 -> 3, 2x1 then 1x1", 49_573),
+    ("protocol 4", "n=6, q=4, 2 x 1, three phases", 498_986),
+    ("protocol 4", "n=6, q=4, 2 x 1, fast path", 774_540),
+    ("protocol 4", "n=6, q=4, clocks", 4_835),
 ];
 
 fn holds(model: &str) {
@@ -140,5 +143,18 @@ fn the_rules_of_the_fast_path_are_needed() {
             ("n=3 with a liar, w reports", 6),
             ("n PREPAREs decide before the raise", 9),
         ],
+    );
+}
+
+#[test]
+fn four_of_six_keep_agreement() {
+    holds("protocol 4");
+}
+
+#[test]
+fn the_counts_of_protocol_4_have_no_margin() {
+    fails(
+        "protocol 4",
+        &[("three of six are a quorum", 8), ("a candidate needs one report more", 14)],
     );
 }

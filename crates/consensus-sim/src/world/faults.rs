@@ -17,6 +17,8 @@ pub(super) struct Undo {
     filter: Option<Filter>,
     /// The machines whose clocks leapt.
     leapt: Vec<usize>,
+    /// The machines that have no power.
+    powerless: Vec<usize>,
     /// The machine that is paused, full, slow, short of bandwidth or out of time.
     machine: Option<usize>,
 }
@@ -93,6 +95,19 @@ impl World {
             }
             Fault::LostVolume => self.lose_volume(victim)?,
             Fault::RestoredVolume => self.restore_volume()?,
+            Fault::ZoneCut => {
+                let zone = self.zone_of(victim);
+                undo.cut = self.pairs_across(&zone);
+                // An attacker that still reaches the zone can tell each side another story.
+                if self.rng.chance(500) {
+                    let is_honest = |node: usize| self.machines[node].attacker.is_none();
+                    undo.cut.retain(|(from, to)| is_honest(*from) && is_honest(*to));
+                }
+            }
+            Fault::ZonePowerLoss => {
+                undo.powerless = self.zone_of(victim);
+                undo.powerless.iter().for_each(|node| self.stop(*node, true));
+            }
             Fault::Idle => self.idle_until = self.idle_until.max(planned.until),
         }
         undo.cut.iter().for_each(|pair| self.network.cut(*pair));
@@ -115,6 +130,7 @@ impl World {
             self.network.filters.swap_remove(place);
         }
         undo.leapt.iter().for_each(|node| self.machines[*node].skew_ms = 0);
+        undo.powerless.iter().try_for_each(|node| self.start(*node))?;
         let Some(victim) = undo.machine else { return Ok(()) };
         let machine = &mut self.machines[victim];
         match fault {
@@ -167,6 +183,35 @@ impl World {
         let side: Vec<bool> = (0..count).map(|_| self.rng.chance(500)).collect();
         let pairs = (0..count).flat_map(|from| (0..count).map(move |to| (from, to)));
         pairs.filter(|(from, to)| side[*from] != side[*to] && (!one_way || side[*from])).collect()
+    }
+
+    /// The third of the machines that shares a zone with `node`. They lead one after the other, or
+    /// in every third view.
+    fn zone_of(&mut self, node: usize) -> Vec<usize> {
+        let (count, distance) = (self.machines.len(), self.rng.pick(&[1, 3]));
+        (0..count.div_ceil(3)).map(|nth| (node + nth * distance) % count).collect()
+    }
+
+    /// All links between the machines of a zone and the others, in both directions.
+    #[must_use]
+    pub fn pairs_across(&self, zone: &[usize]) -> Vec<Pair> {
+        let pairs = zone.iter().flat_map(|node| self.pairs_of(*node, true, true));
+        pairs.filter(|(from, to)| zone.contains(from) != zone.contains(to)).collect()
+    }
+
+    /// A machine loses power, and starts no more until [`Self::power_on`].
+    pub fn power_off(&mut self, node: usize) {
+        self.stop(node, true);
+        self.machines[node].off = true;
+    }
+
+    /// Ends [`Self::power_off`].
+    ///
+    /// # Errors
+    /// The rule that is broken.
+    pub fn power_on(&mut self, node: usize) -> Result<(), Broken> {
+        self.machines[node].off = false;
+        self.start(node)
     }
 
     fn some_pairs(&mut self) -> Vec<Pair> {
@@ -258,8 +303,7 @@ impl World {
         self.note(|| format!("the others have pruned, and machine {node} returns"));
         let others = self.machines.iter_mut().filter(|m| m.index != node && m.is_honest());
         others.for_each(|machine| machine.disk.prune());
-        self.machines[node].off = false;
-        self.start(node)
+        self.power_on(node)
     }
 
     /// Copies a volume while its node runs.

@@ -20,7 +20,7 @@ use crate::{
     machine::{BEGINNING_MS, Machine},
     network::{Network, Pair, Weather},
     rng::Rng,
-    scenario::{self, Scenario},
+    scenario::{self, Scenario, ZoneLoss},
     steps::Steps,
     trace::{Entry, Trace},
 };
@@ -278,6 +278,9 @@ impl World {
             self.schedule(absence.from, Event::Leave(absence.node));
             self.schedule(absence.until, Event::Return(absence.node));
         }
+        if let Some(ZoneLoss { machines, from }) = self.scenario.zone_loss.clone() {
+            machines.into_iter().for_each(|node| self.schedule(from, Event::Leave(node)));
+        }
         for (node, rate) in &self.scenario.uplinks {
             self.network.limit_uplink(*node, Some(*rate));
         }
@@ -324,8 +327,12 @@ impl World {
     /// The rule that is broken.
     pub fn run(&mut self) -> Result<Report, Broken> {
         let changes = self.scenario.changes.len() + self.scenario.faults.len();
-        let deadline =
-            self.scenario.trouble + (RECOVERY_TIMEOUTS + CHANGE_TIMEOUTS * changes as u64) * T0;
+        let allowed = (RECOVERY_TIMEOUTS + CHANGE_TIMEOUTS * changes as u64) * T0;
+        let mut deadline = self.scenario.trouble + allowed;
+        if let Some(zone) = self.scenario.zone_loss.clone() {
+            self.finalize_without(&zone.machines, deadline)?;
+            deadline = self.now + allowed;
+        }
         let mut looked = 0;
         loop {
             if self.calm && self.now >= looked {
@@ -347,6 +354,20 @@ impl World {
             self.decide_without_attackers()?;
         }
         Ok(self.report.clone())
+    }
+
+    /// Runs until every payload is final on the honest members outside a lost zone, and then lets
+    /// the zone return.
+    fn finalize_without(&mut self, zone: &[usize], deadline: u64) -> Result<(), Broken> {
+        self.run_until(self.scenario.trouble)?;
+        while !self.is_final_without(zone) {
+            if self.now > deadline {
+                return Err(format!("liveness: without {zone:?}: {}", self.what_is_missing()));
+            }
+            self.run_until(self.now + 1_000)?;
+        }
+        self.note(|| format!("machines {zone:?} return"));
+        zone.iter().try_for_each(|node| self.power_on(*node))
     }
 
     /// The effects of attackers must not outlive them. The honest nodes decide once the attackers
@@ -425,13 +446,17 @@ impl World {
     /// Whether clients, admin and all honest members have nothing left to wait for.
     #[must_use]
     pub fn all_final(&self) -> bool {
+        self.is_final_without(&[])
+    }
+
+    fn is_final_without(&self, absent: &[usize]) -> bool {
         let (length, epoch) = (self.checks.length(), self.checks.epoch());
         let there = |m: &Machine| {
             m.engine.as_ref().is_some_and(|e| e.executed() == length && e.epoch() == epoch)
         };
         self.clients.iter().all(|c| c.settled)
             && self.admin.is_done()
-            && self.honest_members().all(there)
+            && self.honest_members().filter(|m| !absent.contains(&m.index)).all(there)
     }
 
     fn what_is_missing(&self) -> String {
@@ -543,8 +568,7 @@ impl World {
             Event::Restart(node) => self.restart(node),
             Event::Backup => self.back_up(),
             Event::Leave(node) => {
-                self.stop(node, true);
-                self.machines[node].off = true;
+                self.power_off(node);
                 Ok(())
             }
             Event::Return(node) => self.return_to_pruned_chain(node),

@@ -12,3 +12,4 @@ mod protocol_2;
 mod rules;
 mod scenarios;
 mod twins;
+mod zones;

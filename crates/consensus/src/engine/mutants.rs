@@ -7,8 +7,8 @@
 use super::{Engine, Now, OwnKey, Recovered, Write, lanes::lane::Lane};
 use crate::message::NewView;
 use cretoai_types::{
-    Ballot, CheckedVertex, Choice, Hash, Item, Link, NodeId, Quorum, TaggedHasher, Vertex, View,
-    mutants::mutant,
+    Ballot, CheckedVertex, Choice, FaultModel, Hash, Item, Link, NodeId, PROTOCOL_4, Quorum,
+    TaggedHasher, Vertex, View, mutants::mutant,
 };
 use std::time::Duration;
 
@@ -20,7 +20,31 @@ pub(super) fn quorum(quorum: Quorum) -> Quorum {
     if mutant!(WeakQuorumTooSmall) {
         broken.w = broken.f + 1;
     }
+    if mutant!(WeakQuorumOfFaulty) {
+        broken.w = broken.f;
+    }
+    if mutant!(AbsentAreFaulty) {
+        broken.q = broken.n - broken.f;
+    }
+    if mutant!(QuorumBeforeRaise) {
+        broken = Quorum::of_protocol(broken.n, FaultModel::Byzantine, PROTOCOL_4);
+    }
     broken
+}
+
+/// `SkipsOnlyFaulty`.
+pub(super) fn most_skipped(most: usize, quorum: Quorum) -> usize {
+    if mutant!(SkipsOnlyFaulty) { quorum.f } else { most }
+}
+
+/// `AbsentProveProgress`.
+pub(super) fn members_ahead(needed: usize, quorum: Quorum) -> usize {
+    if mutant!(AbsentProveProgress) { quorum.w } else { needed }
+}
+
+/// `FollowsOnlyAvailable`.
+pub(super) fn members_followed(needed: usize, quorum: Quorum) -> usize {
+    if mutant!(FollowsOnlyAvailable) { quorum.includes_available() } else { needed }
 }
 
 /// `CheckpointOffByOne`.

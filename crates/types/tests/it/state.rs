@@ -643,6 +643,19 @@ fn at_most_f_are_skipped_the_banned_first_then_the_most_recent() {
 }
 
 #[test]
+fn six_validators_of_protocol_4_skip_two_leaders_and_still_ban_one() {
+    for (protocol, skipped) in [(3, 1), (4, 2)] {
+        let mut chain = Chain::of(6);
+        chain.validators.protocol = protocol;
+        chain.led(&[20]);
+        assert_eq!(chain.skipped().len(), skipped, "protocol {protocol}");
+        chain.violate(3, 8);
+        chain.violate(4, 8);
+        assert_eq!(chain.banned(), [3], "protocol {protocol}");
+    }
+}
+
+#[test]
 fn leaders_are_counted_afresh_in_each_epoch_and_from_its_first_leader() {
     let mut chain = Chain::of(4);
     chain.led(&[7]);

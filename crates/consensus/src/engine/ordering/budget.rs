@@ -70,8 +70,7 @@ impl Engine {
                 .map_or(Duration::ZERO, |interval| LONGEST_INTERVAL.min(*interval))
         };
         let quorum = self.quorum();
-        let one_correct =
-            if mutant!(BudgetOfOne) { 1 } else { quorum.n.saturating_sub(quorum.q) + 1 };
+        let one_correct = if mutant!(BudgetOfOne) { 1 } else { quorum.meets_every_quorum() };
         let (paced, allowed) = (of(quorum.q), of(one_correct));
         let moves_release = paced != self.process.budget.paced && self.leads();
         let budget = &mut self.process.budget;

@@ -181,7 +181,7 @@ impl Engine {
     /// dead node, and then those with full disks. These are only hints for the view that it wants.
     fn view_after(&self, now: Now, view: View) -> View {
         let mut skipped = self.chain.state.skipped(&self.epoch.validators);
-        let most = self.quorum().f;
+        let most = mutants::most_skipped(self.quorum().may_be_absent(), self.quorum());
         let started = self.process.started.unwrap_or(now.at);
         let is_silent = |id: &NodeId| {
             let heard = self.peer_status(*id).map_or(started, |(_, came)| *came);
@@ -219,7 +219,9 @@ impl Engine {
         self.calm_down(now);
         self.watch_lanes(now);
         self.watch_proposal(now);
-        let pushed = self.wanted_by(self.quorum().w.max(2), self.view.number);
+        // Of a quorum that has entered a view, only w members may remain to lead the others there.
+        let followed = mutants::members_followed(self.quorum().w.max(2), self.quorum());
+        let pushed = self.wanted_by(followed, self.view.number);
         self.view.election.reason =
             self.own_reason(now).or((pushed > self.view.number).then_some(Reason::Others));
         let want = if self.view.election.reason.is_some() {
@@ -359,14 +361,20 @@ impl Engine {
         Undecided { fetching, ..noted }
     }
 
-    /// Whether a certificate, or more nodes than can lie, show that the cluster has moved on.
+    /// Whether a certificate, or more nodes than can lie or be absent, show that the cluster has
+    /// moved on.
+    ///
+    /// A node that is behind blames no leader, so somebody must be left to supply the records. For
+    /// example, the two members of a zone may execute a decision, report it, and lose power. The
+    /// other four then have to decide it again in a new view.
     pub(in crate::engine) fn is_behind(&self) -> bool {
         let executed = self.chain.state.sequence;
         let is_ahead = |peer: &&Peer| {
             peer.status.as_ref().is_some_and(|(status, _)| status.executed > executed)
         };
         let ahead = self.others().filter(is_ahead).count();
-        self.epoch.checkpoints.is_behind() || ahead >= self.quorum().w.max(2)
+        let needed = mutants::members_ahead(self.quorum().includes_available(), self.quorum());
+        self.epoch.checkpoints.is_behind() || ahead >= needed.max(2)
     }
 
     /// The first of this node's own reasons to leave the view that holds.
