@@ -148,8 +148,14 @@ impl Survey {
 
     /// Returns the masks of [`Self::orders`], unless too few validators have listed theirs.
     pub(crate) fn confirmed_masks(&self) -> Result<Masks> {
+        // The masks also say which orders do not exist, and a zone that is cut off cannot know that.
+        let (validators, lists) =
+            (&self.epoch.validators, self.validators().flat_map(|it| &it.list));
+        let is_shared = validators.admins.keys.len() > 1;
+        let needed =
+            if is_shared { self.confirmations() } else { validators.quorum().proves_absence() };
         ensure!(
-            self.validators().filter(|node| node.list.is_ok()).count() >= self.confirmations(),
+            lists.count() >= needed,
             "too few validators list their orders; they must be running, with release 0.5 or later"
         );
         Ok(Masks::from_iter(self.orders()))

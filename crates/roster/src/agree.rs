@@ -4,7 +4,7 @@
 //! the operator believe something about the chain.
 
 use crate::account::Account;
-use cretoai_types::NodeId;
+use cretoai_types::{NodeId, Quorum};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// As many records of one node are compared at most.
@@ -85,16 +85,20 @@ pub fn agree(accounts: &BTreeMap<NodeId, &Account>, w: usize) -> Agreement {
 }
 
 /// Whether the chain holds proof that the member `name` broke the protocol, as `w` of `accounts`
-/// report alike. The result is `None` if neither answer has `w` voices: nodes that are behind have
-/// not executed the proof yet, and liars never report it.
+/// report alike. The result is `None` if neither answer has enough voices: nodes that are behind
+/// have not executed the proof yet, and liars never report it. So a zone that is cut off clears
+/// nobody, even if it is a weak quorum.
 #[must_use]
-pub fn suspects(accounts: &BTreeMap<NodeId, &Account>, w: usize, name: &str) -> Option<bool> {
+pub fn suspects(accounts: &BTreeMap<NodeId, &Account>, quorum: Quorum, name: &str) -> Option<bool> {
     let accuses = |account: &&&Account| account.suspected.iter().any(|suspect| suspect == name);
     let accusers = accounts.values().filter(accuses).count();
-    if accusers >= w {
+    if accusers >= quorum.w {
         return Some(true);
     }
-    (accounts.len() - accusers >= w).then_some(false)
+    let current = accounts.values().filter(|account| !accuses(account) && account.has_caught_up());
+    let is_cleared =
+        current.count() >= quorum.w || accounts.len() - accusers >= quorum.proves_absence();
+    is_cleared.then_some(false)
 }
 
 #[cfg(test)]
@@ -102,6 +106,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::account::Role;
+    use cretoai_types::FaultModel;
     use proptest::prelude::*;
 
     /// A node's account: its chain hashes are `family-sequence`.
@@ -182,13 +187,26 @@ mod tests {
             let suspected = suspected.iter().map(ToString::to_string).collect();
             Account { suspected, ..account(10, "h") }
         };
-        let told = |voices: &[Account]| suspects(&keyed(voices), 2, "d");
+        let four = Quorum::new(4, FaultModel::Byzantine);
+        let told = |voices: &[Account]| suspects(&keyed(voices), four, "d");
         let (a, b, c, d) = (voice(&["d"]), voice(&["d", "d"]), voice(&[]), voice(&["a"]));
         assert_eq!(told(&[a.clone(), b, c.clone(), d.clone()]), Some(true));
         let one = [a.clone(), c.clone(), d.clone()];
         assert_eq!(told(&one), Some(false), "one accuser may be a liar");
         assert_eq!(told(&[a, d]), None, "a suspect cannot clear itself");
         assert_eq!(told(&[c]), None);
+    }
+
+    #[test]
+    fn zone_that_is_cut_off_ends_no_suspicion_even_with_the_suspect() {
+        let six = Quorum::of_protocol(6, FaultModel::Byzantine, 4);
+        let told = |ready: &[bool]| {
+            let voices = ready.iter().map(|ready| Account { ready: *ready, ..account(10, "h") });
+            suspects(&keyed(&Vec::from_iter(voices)), six, "d")
+        };
+        assert_eq!(told(&[false, false, true]), None);
+        assert_eq!(told(&[true, true]), Some(false));
+        assert_eq!(told(&[false; 4]), Some(false));
     }
 
     proptest! {
@@ -199,7 +217,7 @@ mod tests {
             honest in prop::collection::vec(1_u64..200, 10),
             lies in prop::collection::vec((0_u64..300, 0_u8..3), 10),
         ) {
-            let quorum = cretoai_types::Quorum::new(n, cretoai_types::FaultModel::Byzantine);
+            let quorum = Quorum::new(n, FaultModel::Byzantine);
             let liars = quorum.w - 1;
             let accounts: Vec<Account> = (0..n).map(|i| {
                 if i < liars { account(lies[i].0, &format!("lie{}", lies[i].1)) }

@@ -210,7 +210,7 @@ impl Budget<'_> {
         }
         let answers = matches!(target.state, MemberState::Participating | MemberState::CatchingUp);
         let all_stay = stay == quorum.n.saturating_sub(1) || planted!(PausesTwice);
-        if quorum.f == 0 && answers && all_stay {
+        if quorum.may_be_absent() == 0 && answers && all_stay {
             return Ok(Allowance::Pauses);
         }
         // One that votes and does not count yet is about to.
@@ -407,7 +407,7 @@ fn are_disconnected(one: &Member, other: &Member) -> bool {
     words.contains(&Some(false)) && !words.contains(&Some(true)) && !planted!(DisconnectedCount)
 }
 
-/// Whether all others hear each other once so many members are left out. At most `f` are, so that
+/// Whether all others hear each other once so many members are left out. At most n - q are, so that
 /// to try both members of each pair takes no time.
 fn can_spare(pairs: &[(&str, &str)], spare: usize) -> bool {
     let Some((one, other)) = pairs.first() else { return true };

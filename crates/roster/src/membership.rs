@@ -275,7 +275,7 @@ pub fn too_few(roll: &RollCall, goes: Option<NodeId>, joins: usize) -> Option<Ob
     let needed = if planted!(OldQuorumSuffices) {
         roll.quorum.q.min(size)
     } else {
-        Quorum::new(size, FaultModel::Byzantine).q
+        Quorum::of_protocol(size, FaultModel::Byzantine, roll.protocol).q
     };
     let up = stay().filter(counts).count() + joins;
     if up >= needed {

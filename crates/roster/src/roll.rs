@@ -152,6 +152,8 @@ pub struct RollCall {
     pub agreement: Agreement,
     /// How many a decision needs.
     pub quorum: Quorum,
+    /// The protocol version in force, which sets the quorum of any other number of validators.
+    pub protocol: u32,
 }
 
 impl RollCall {
@@ -268,7 +270,7 @@ pub fn call(roster: &Roster, sightings: &BTreeMap<NodeId, Sighting>) -> RollCall
                 }
             }
         };
-        let told = agree::suspects(&accounts, quorum.w, &validator.name)
+        let told = agree::suspects(&accounts, quorum, &validator.name)
             .filter(|_| agreement.divided_at.is_none());
         // A node that is still opening its store reports no history.
         let running = account.as_ref().filter(|account| account.role != Role::Waiting);
@@ -289,7 +291,12 @@ pub fn call(roster: &Roster, sightings: &BTreeMap<NodeId, Sighting>) -> RollCall
             absent_since_ms: sighting.absent_since_ms,
         }
     });
-    RollCall { members: members.collect(), agreement: agreement.clone(), quorum }
+    RollCall {
+        members: members.collect(),
+        agreement: agreement.clone(),
+        quorum,
+        protocol: roster.protocol,
+    }
 }
 
 /// A member that contradicted the others and does not answer now: it stays evidence.

@@ -39,6 +39,8 @@ pub struct Roster {
     pub validators: Vec<Validator>,
     /// The sizes of the chain's quorums. `w` is what [`needed`] says.
     pub quorum: Quorum,
+    /// The protocol version in force, which sets the quorum of any other number of validators.
+    pub protocol: u32,
 }
 
 impl Roster {
@@ -57,7 +59,7 @@ impl Roster {
         });
         let w = needed(validators, |name| ordinal(name).is_some());
         let quorum = Quorum { w, ..validators.quorum() };
-        Self { chain, validators: members.collect(), quorum }
+        Self { chain, validators: members.collect(), quorum, protocol: validators.protocol }
     }
 
     /// The validator whose pod has this ordinal.

@@ -62,8 +62,8 @@ pub const RULES: &[Rule] = &[
     },
     Rule {
         kind: kind::QUORUM,
-        meaning: "enough validators participate; False also if a weak quorum reports that it \
-            hears too few; Unknown if they run but the operator cannot reach them",
+        meaning: "enough validators participate; False also if enough of them report that they \
+            hear too few; Unknown if they run but the operator cannot reach them",
         healthy: "True",
         severity: Degraded,
         deadline_minutes: 1,
@@ -304,7 +304,7 @@ pub const RULES: &[Rule] = &[
         deadline_minutes: 0,
         exceptions: &[("NotBorn", None)],
         command: None,
-        advice: "spread the validators over at least four hosts, zones or owners",
+        advice: "spread the validators evenly over more hosts, zones or owners",
     },
     Rule {
         kind: kind::PREFLIGHT,

@@ -10,7 +10,7 @@ use axum::http::{Request, StatusCode, header::ACCEPT, request::Builder};
 use bytes::Bytes;
 use cretoai_client::{Answer, Naming, Submission, agree, api::PayloadStatus};
 use cretoai_control::report::NodeReport;
-use cretoai_http_api::{ApiError, Lookup, ReadBackend, history::HistoryRange};
+use cretoai_http_api::{ApiError, Lookup, ReadBackend, ServerStatus, history::HistoryRange};
 use cretoai_types::{Hash, Payload, Sequence};
 use futures::{StreamExt, stream::FuturesUnordered};
 use std::{
@@ -110,12 +110,14 @@ impl QuorumBackend {
     /// One node's knowledge, with the records that it holds. The status is read first, so the
     /// lookup covers at least the records up to its sequence.
     async fn report(&self, node: &Node, wanted: Wanted, given: &Given) -> Option<Report> {
-        let NodeReport { status, backfill, .. } =
+        let ServerStatus { report: NodeReport { status, backfill, .. }, catching_up } =
             node.server.get("/v1/status", READ).await.ok()?.json().ok()?;
         let known = self.ask(node, wanted, given).await?;
         // A node that still backfills may not have copied or indexed the payload yet.
         let counts = backfill.is_none() || known != Known::Nothing;
-        counts.then(|| Report { known, holds: status.first.max(1)..=status.sequence })
+        let (holds, is_current) =
+            (status.first.max(1)..=status.sequence, catching_up == Some(false));
+        counts.then_some(Report { known, holds, is_current })
     }
 
     /// Asks all nodes, and waits for slow ones only while they can change the verdict.

@@ -3,6 +3,10 @@
 //! `w` matching positions win over any number of other responses. A node that does not have a
 //! payload speaks only for the records that it holds: pruned, never copied and not yet executed
 //! records may all contain it.
+//!
+//! Where the absent nodes can be a weak quorum, `w` denials count only from nodes that hear a
+//! quorum. Otherwise a zone that is cut off could deny a payload that the other zones have
+//! acknowledged. Nodes that hear no quorum count once they are [`Quorum::proves_absence`].
 
 use cretoai_client::api::Place;
 use cretoai_types::{Hash, Quorum};
@@ -25,13 +29,15 @@ pub(super) struct Report {
     pub(super) known: Known,
     /// The sequences of the records that the node held when it was asked.
     pub(super) holds: RangeInclusive<u64>,
+    /// Whether the node said that it hears a quorum and has caught up.
+    pub(super) is_current: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     /// Anything but [`Known::Nothing`].
     Found(Known),
-    /// `w` nodes have no such payload in their records from this sequence on.
+    /// Enough nodes have no such payload in their records from this sequence on.
     Absent { since: u64 },
 }
 
@@ -61,6 +67,20 @@ impl Tally {
         all.find(|known| self.count_of(*known) >= self.quorum.w)
     }
 
+    /// The first sequence from which on enough of the nodes that `deny` the payload hold the
+    /// records, if they are enough at all.
+    fn denied_since(&self, denies: impl Fn(&Report) -> bool) -> Option<u64> {
+        let held_by = |count: usize, only_current: bool| {
+            let counts = |report: &&Report| denies(report) && (report.is_current || !only_current);
+            let reports = self.reports.iter().filter(counts);
+            let mut firsts: Vec<u64> = reports.map(|report| *report.holds.start()).collect();
+            firsts.sort_unstable();
+            firsts.get(count.saturating_sub(1)).copied()
+        };
+        let by_current = held_by(self.quorum.w, true);
+        by_current.into_iter().chain(held_by(self.quorum.proves_absence(), false)).min()
+    }
+
     /// The execution that `w` nodes report. No further response can change it.
     pub(super) fn executed(&self) -> Option<Known> {
         self.agreed(|known| matches!(known, Known::Executed(..)))
@@ -71,7 +91,7 @@ impl Tally {
         self.count(|report| matches!(report.known, Known::Void(_) | Known::Executed(..))) > 0
     }
 
-    /// Whether a verdict needs no slow node: the payload is pending, or `w` nodes with the whole
+    /// Whether a verdict needs no slow node: the payload is pending, or enough nodes with the whole
     /// history have not executed it.
     pub(super) fn is_settled(&self) -> bool {
         let denies_all = |report: &Report| {
@@ -80,7 +100,7 @@ impl Tally {
                 && *report.holds.end() >= self.newest
         };
         (self.count_of(Known::Pending) > 0 && !self.has_position())
-            || self.count(denies_all) >= self.quorum.w
+            || self.denied_since(denies_all).is_some()
     }
 
     /// Whether a reported execution is neither refuted by `w` nodes that hold its record, nor
@@ -100,7 +120,7 @@ impl Tally {
     /// Returns `None` if the responses establish nothing. Before the last round, one position is
     /// enough to ask again, because the other nodes may execute the payload in a moment.
     pub(super) fn verdict(&self, is_last_round: bool) -> Option<Verdict> {
-        let Quorum { f, w, .. } = self.quorum;
+        let w = self.quorum.w;
         if let Some(executed) = self.executed() {
             return Some(Verdict::Found(executed));
         }
@@ -118,12 +138,10 @@ impl Tally {
         if pending > 0 {
             return Some(Verdict::Found(Known::Pending));
         }
-        let unknown = self.reports.iter().filter(|report| report.known == Known::Nothing);
-        let mut firsts: Vec<u64> = unknown.map(|report| *report.holds.start()).collect();
-        firsts.sort_unstable();
-        let since = *firsts.get(w.saturating_sub(1))?;
-        // The silent nodes alone may be a weak quorum that holds the older records.
-        let may_be_older = since > 1 && self.missing() >= w && self.missing() > f;
+        let since = self.denied_since(|report| report.known == Known::Nothing)?;
+        // The silent nodes alone may be a weak quorum that holds the older records. As many as may
+        // be absent hold up no response.
+        let may_be_older = since > 1 && self.missing() >= self.quorum.includes_available();
         (!may_be_older).then_some(Verdict::Absent { since })
     }
 }
@@ -151,9 +169,10 @@ mod tests {
                 'w' => (Known::Pending, 1..=100),
                 'u' => (Known::Nothing, 1..=100),
                 'p' => (Known::Nothing, 50..=100),
+                'c' => (Known::Nothing, 1..=100),
                 _ => (Known::Nothing, 1..=4),
             };
-            Report { known, holds }
+            Report { known, holds, is_current: !matches!(letter, 'b' | 'c') }
         };
         let reports = responses.chars().map(report).collect();
         Tally { quorum: Quorum::new(4, FaultModel::Byzantine), newest: 100, reports }
@@ -182,6 +201,30 @@ mod tests {
             assert_eq!(tally(responses).verdict(true), expected, "{case}");
         }
         assert_eq!(tally("uuuF").verdict(false), None, "the others may be about to execute it");
+    }
+
+    /// A `c` has the gateway's newest record, and is cut off from the quorum.
+    #[test]
+    fn zone_that_is_cut_off_proves_no_absence_among_six() {
+        let six = |responses| Tally {
+            quorum: Quorum::of_protocol(6, FaultModel::Byzantine, 4),
+            ..tally(responses)
+        };
+        let absent = |since| Some(Verdict::Absent { since });
+        for (responses, expected, case) in [
+            ("cc", None, "the gateway reaches only the zone"),
+            ("ccu", None, "a Byzantine node joins the zone"),
+            ("cccc", absent(1), "every quorum has an honest one of them"),
+            ("uu", absent(1), "both hear a quorum"),
+            ("pppp", absent(50), "a zone is down"),
+            ("bbpp", absent(50), "only the zone holds older records, and it is behind"),
+            ("ppp", None, "more are silent than may be absent"),
+            ("ccEE", Some(Verdict::Found(EXECUTED)), "another zone has executed it"),
+        ] {
+            assert_eq!(six(responses).verdict(true), expected, "{case}");
+        }
+        assert!(!six("ccu").is_settled() && six("ccuu").is_settled());
+        assert_eq!(tally("cc").verdict(true), absent(1), "four validators keep their count");
     }
 
     #[test]

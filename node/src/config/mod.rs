@@ -310,8 +310,9 @@ impl Config {
     }
 
     /// Checks `consensus.quorum_threshold` against the members, once they are known. The threshold
-    /// times n, rounded up, must be the quorum that the protocol uses. Crash tolerance has another
-    /// quorum by design, so its threshold is not checked.
+    /// times n, rounded up, must be the quorum that the protocol uses, or n - f, so that the adoption
+    /// of protocol 4 invalidates no file. Crash tolerance has another quorum by design, so its
+    /// threshold is not checked.
     ///
     /// # Errors
     /// [`ConfigError::Value`] with a threshold that fits.
@@ -321,7 +322,7 @@ impl Config {
         // The tolerance is for products such as 0.7 * 10, which binary fractions make slightly
         // larger than 7.
         let required = (threshold * n as f64 - 1e-9).ceil();
-        if model == FaultModel::Crash || required == q as f64 {
+        if model == FaultModel::Crash || required == q as f64 || required == (n - f) as f64 {
             return Ok(());
         }
         let fitting = (q as f64 / n as f64 * 100.0).floor() / 100.0;

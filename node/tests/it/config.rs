@@ -219,6 +219,16 @@ fn unknown_keys_and_sections_are_refused_with_the_known_ones() {
 }
 
 #[test]
+fn protocol_4_accepts_the_default_threshold_and_that_of_its_own_quorum() {
+    let six = Quorum::of_protocol(6, FaultModel::Byzantine, 4);
+    for (threshold, is_accepted) in [("0.67", true), ("0.66", true), ("0.9", false)] {
+        let config = parse(&format!("[consensus]\nquorum_threshold = {threshold}")).unwrap();
+        let checked = config.check_quorum(six, FaultModel::Byzantine);
+        assert_eq!(checked.is_ok(), is_accepted, "{threshold}");
+    }
+}
+
+#[test]
 fn the_threshold_must_give_the_quorum_of_the_genesis() {
     let config = parse("").unwrap();
     for n in (1..=31).filter(|n| *n != 2) {

@@ -242,5 +242,6 @@ fn unborn(view: &View) -> RollCall {
         members: members.collect(),
         agreement: Agreement::default(),
         quorum: view.cluster.quorum(),
+        protocol: cretoai_types::GENESIS_PROTOCOL,
     }
 }

@@ -49,11 +49,16 @@ pub(super) fn service_account(blueprint: &Blueprint<'_>) -> ServiceAccount {
 /// own eviction is always allowed. With 1 or 3 nodes no pod can be drained, because the chain stops
 /// with any one of them. Validators of other owners count while they take part.
 ///
+/// A chain that is sized to lose a zone gives up one pod at a time, and none while another is away.
+/// Otherwise drains could take two of six validators, and the next fault would stop the chain.
+///
 /// The selector is narrower than the StatefulSet's. A foreign pod that matches it all the same
 /// raises the minimum, so that it cannot stand in for a validator.
 pub(super) fn disruption_budget(blueprint: &Blueprint<'_>) -> PodDisruptionBudget {
     let names = &blueprint.cluster.names;
-    let least = blueprint.quorum.q.saturating_sub(blueprint.others) + blueprint.foreign_pods;
+    let quorum = blueprint.quorum;
+    let staying = if quorum.tolerates_extra_absence() { quorum.n - 1 } else { quorum.q };
+    let least = staying.saturating_sub(blueprint.others) + blueprint.foreign_pods;
     PodDisruptionBudget {
         metadata: blueprint.metadata(&names.cluster),
         spec: Some(PodDisruptionBudgetSpec {

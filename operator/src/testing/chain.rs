@@ -93,6 +93,7 @@ impl World {
                 next.admins_ever.extend(policy.keys.iter().map(PublicKey::fingerprint));
                 validators.admins = policy.clone();
             }
+            Change::Upgrade { protocol } => validators.protocol = *protocol,
             other => panic!("{other:?}"),
         }
         let stays = |name: &str| next.validators.members.iter().any(|one| one.name == name);

@@ -3,12 +3,13 @@
 use cretoai_roster::{
     account::{Account, Answer, Heard, PodFacts, Role, Sighting},
     budget::{Allowance, Budget, Denial, LEAST_AFTER_RESTART_MS, LEAST_MS, RETURN_LIMIT_MS},
+    membership::too_few,
     mutants::{Mutant, is_caught},
     roll::{self, MemberState, RollCall},
     rollout,
     roster::{Roster, Validator},
 };
-use cretoai_types::{FaultModel, Hash, NodeId, PublicKey, Quorum};
+use cretoai_types::{FaultModel, Hash, NodeId, PROTOCOL_3, PROTOCOL_4, PublicKey, Quorum};
 use std::collections::BTreeMap;
 
 const NOW: u64 = 10_000_000;
@@ -28,6 +29,10 @@ fn id(ordinal: usize) -> NodeId {
 
 impl Chain {
     fn of(n: usize) -> Self {
+        Self::of_protocol(n, PROTOCOL_3)
+    }
+
+    fn of_protocol(n: usize, protocol: u32) -> Self {
         let validators = (0..n).map(|ordinal| Validator {
             id: id(ordinal),
             name: format!("prod-{ordinal}"),
@@ -37,7 +42,8 @@ impl Chain {
         let roster = Roster {
             chain: Hash::of_bytes(b"chain"),
             validators: validators.collect(),
-            quorum: Quorum::new(n, FaultModel::Byzantine),
+            quorum: Quorum::of_protocol(n, FaultModel::Byzantine, protocol),
+            protocol,
         };
         let account = |own: usize| Account {
             role: Role::Validator,
@@ -158,6 +164,28 @@ impl Chain {
         let roll = self.roll();
         let ids: Vec<NodeId> = outdated.iter().map(|ordinal| id(*ordinal)).collect();
         rollout::next(&self.budget(&roll), &ids).ok().flatten().map(|(id, _)| id)
+    }
+}
+
+#[test]
+fn no_validator_of_six_goes_while_a_zone_is_away_but_those_of_the_zone_are_replaced() {
+    let mut chain = Chain::of_protocol(6, PROTOCOL_4);
+    assert_eq!(chain.allows(2), Ok(Allowance::QuorumStays));
+    chain.down(0);
+    chain.down(1);
+    assert!(matches!(chain.allows(2), Err(Denial::TooFewStay { stay: 3, needed: 4, .. })));
+    assert_eq!(chain.allows(0), Ok(Allowance::Free));
+    assert_eq!(too_few(&chain.roll(), Some(id(0)), 1), None, "a replacement");
+    assert!(too_few(&chain.roll(), Some(id(2)), 0).is_some(), "a removal in another zone");
+}
+
+#[test]
+fn quorum_after_a_removal_is_that_of_the_protocol_in_force() {
+    for (protocol, may_shrink) in [(PROTOCOL_3, false), (PROTOCOL_4, true)] {
+        let mut chain = Chain::of_protocol(7, protocol);
+        chain.down(0);
+        chain.down(1);
+        assert_eq!(too_few(&chain.roll(), Some(id(6)), 0).is_none(), may_shrink, "{protocol}");
     }
 }
 

@@ -110,6 +110,7 @@ impl World {
             chain: Hash::of_bytes(b"chain"),
             validators: validators.collect(),
             quorum: Quorum::new(n, FaultModel::Byzantine),
+            protocol: cretoai_types::PROTOCOL_3,
         };
         let node = |uid| Node {
             uid,

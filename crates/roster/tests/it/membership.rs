@@ -163,6 +163,7 @@ impl World {
                 })
                 .collect(),
             quorum: self.quorum(),
+            protocol: cretoai_types::PROTOCOL_3,
         };
         let sighting = |voter: &Voter| {
             let pod = self.pods.get(&voter.ordinal);

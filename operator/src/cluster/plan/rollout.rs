@@ -148,6 +148,6 @@ pub(super) fn shared(
             domains.entry(name).or_default().push(&pod.name);
         }
     }
-    let many = domains.into_iter().filter(|(_, pods)| pods.len() > quorum.f.max(1));
+    let many = domains.into_iter().filter(|(_, pods)| pods.len() > quorum.may_be_absent().max(1));
     many.map(|(name, pods)| format!("{} {preposition} {name}", pods.join(", "))).collect()
 }

@@ -24,26 +24,28 @@ pub(super) fn failure_domains(cluster: &Cluster, assessment: &Assessment) -> Fin
             return finding("Unknown", Reason::NotBorn, message);
         }
     }
+    let quorum = assessment.roll.quorum;
     let dominant = assessment.roll.dominant();
     if cluster.spec.owners().is_some() && !dominant.is_empty() {
         let message = format!(
             "the chain tolerates {} faulty validators, and these owners have more, so that each of \
              them alone can stop it: {}; it takes at least four owners, none with more than that",
-            assessment.roll.quorum.f,
+            quorum.f,
             dominant.join(", ")
         );
         return finding("False", Reason::OwnerDominates, message);
     }
     if assessment.shared_hosts.is_empty() && !assessment.shared_zones.is_empty() {
         let message = format!(
-            "{}: the loss of one zone takes the quorum; tolerating it takes at least four zones, \
-             none with more validators than the chain tolerates as faulty",
-            assessment.shared_zones.join("; ")
+            "{}: the loss of one zone takes the quorum; the chain tolerates {} absent validators, \
+             so no zone may have more",
+            assessment.shared_zones.join("; "),
+            quorum.may_be_absent()
         );
         return finding("False", Reason::ZonesShared, message);
     }
     if assessment.shared_hosts.is_empty() {
-        let message = match assessment.roll.quorum.f {
+        let message = match quorum.may_be_absent() {
             0 => "no two members run on one host, but this chain tolerates no absent member anyway",
             _ if assessment.zones_known => "the loss of any one host or zone leaves a quorum",
             _ => {
@@ -51,7 +53,16 @@ pub(super) fn failure_domains(cluster: &Cluster, assessment: &Assessment) -> Fin
                  have no zone label or the operator may not get nodes"
             }
         };
-        return finding("True", Reason::HostsSpread, message.to_string());
+        let byzantine = if quorum.tolerates_extra_absence() {
+            format!(
+                "; only {} may be Byzantine, so {} validators that are compromised or rolled back \
+                 together can fork the chain",
+                quorum.f, quorum.w
+            )
+        } else {
+            String::new()
+        };
+        return finding("True", Reason::HostsSpread, format!("{message}{byzantine}"));
     }
     let message = format!(
         "{}: the loss of one host takes the quorum; add hosts, or set \

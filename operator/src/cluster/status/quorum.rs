@@ -1,7 +1,8 @@
 //! The condition that says whether enough validators take part.
 //!
 //! A validator that does not respond to the operator may still vote, so silence alone proves no
-//! loss. The validators that do respond know whom they hear, and a weak quorum of them is believed.
+//! loss. The validators that do respond know whom they hear, and a weak quorum of them is believed,
+//! unless it could be a zone that is cut off while the others decide.
 
 use super::reason::{Finding, Reason, condition};
 use crate::cluster::{
@@ -10,14 +11,14 @@ use crate::cluster::{
 };
 use cretoai_roster::{
     account::{Account, Heard, Role},
-    roll::HEARD_WITHIN_MS,
+    roll::{HEARD_WITHIN_MS, Member},
 };
 
 /// A connected peer that has been silent for less than this may only be slow. For example, a busy
 /// host can stall one validator for two seconds while a rollout restarts another one.
 const PEER_TIMEOUT_MS: u64 = 10_000;
 
-/// Whether a weak quorum of the validators reports that it has no quorum.
+/// Whether enough validators report that they have no quorum.
 fn is_loss_reported(roll: &RollCall) -> bool {
     let may_vote = |peer: &&Heard| {
         let member = roll.members.iter().find(|member| member.name == peer.name);
@@ -35,9 +36,16 @@ fn is_loss_reported(roll: &RollCall) -> bool {
         let is_ready = account.ready || account.storage_low;
         account.role == Role::Validator && !is_ready && !(hears_quorum && may_recover)
     };
-    let reporting = roll.members.iter().filter(|member| {
+    let reports = |member: &&Member| {
         member.account.as_ref().is_some_and(|account| reports_loss(&member.name, account))
-    });
+    };
+    // A validator that surely casts no vote is as good as one that reports.
+    let outside =
+        roll.members.iter().filter(|member| reports(member) || member.state.cannot_vote());
+    if outside.count() < roll.quorum.proves_absence() {
+        return false;
+    }
+    let reporting = roll.members.iter().filter(reports);
     // In a chain of several owners, `w` counts only ours, and the others may decide without them.
     roll.ready() < roll.quorum.w && reporting.count() >= roll.quorum.w.max(roll.quorum.f + 1)
 }
@@ -163,12 +171,15 @@ pub(super) fn takes_part(roll: &RollCall, absent: &[String]) -> String {
     if absent.is_empty() { all } else { format!("{all}; missing: {}", absent.join(", ")) }
 }
 
-/// The faults that the number of validators tolerates, where these are fewer than people think.
+/// The faults that the number of validators tolerates, where these are not what people think.
 fn tolerance(roll: &RollCall) -> String {
     let (n, f) = (roll.quorum.n, roll.quorum.f);
     let least = 3 * f + 1;
     if f == 0 {
         "; no fault tolerance (tolerating one fault takes 4 validators)".to_owned()
+    } else if roll.quorum.tolerates_extra_absence() {
+        let absent = roll.quorum.may_be_absent();
+        format!("; {absent} may be absent or faulty, of which {f} may be Byzantine")
     } else if n == least {
         String::new()
     } else {

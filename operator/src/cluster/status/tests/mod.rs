@@ -11,6 +11,7 @@ mod members;
 mod mistakes;
 mod quorum;
 mod rollout;
+mod zones;
 
 use super::*;
 use crate::{
