@@ -10,7 +10,7 @@ use cretoai_control::{
     archive::ArchiveClient,
     bootstrap::{
         ADMIN_KEY, CONTROL_KEY, GENESIS_FILE, PENDING_FILE, PendingRestore, RESTORE_FILE,
-        agreed_origin,
+        agreed_origin, genesis_protocol,
     },
     client::ControlClient,
     clock::unix_ms,
@@ -18,7 +18,7 @@ use cretoai_control::{
     keys::{MlDsa87, SecretKey},
     upgrade::raise_up_to,
 };
-use cretoai_types::{Genesis, Hash, PROTOCOL, REMEMBERED_MS, SignedGenesis, decode};
+use cretoai_types::{DEFAULT_PROTOCOL, Genesis, Hash, REMEMBERED_MS, SignedGenesis, decode};
 use serde_json::Value;
 use std::{
     fs,
@@ -170,7 +170,8 @@ impl NewChain {
             sleep(wait).await;
         }
         let created_ms = unix_ms().max(origin.time_ms);
-        let genesis = Genesis { created_ms, origin: Some(origin), ..self.draft.clone() };
+        let protocol = genesis_protocol(&reports);
+        let genesis = Genesis { created_ms, protocol, origin: Some(origin), ..self.draft.clone() };
         let signed = SignedGenesis::sign(genesis, &[&self.admin]);
         signed.verify(&MlDsa87).context("the new genesis does not verify")?;
         self.save(GENESIS_FILE, &signed.encode(), false)?;
@@ -216,7 +217,7 @@ impl NewChain {
         save().with_context(|| format!("writing {}", path.display()))
     }
 
-    /// Gives every node the genesis, and raises the new chain to the newest protocol version.
+    /// Gives every node the genesis, and raises the new chain to the default protocol version.
     ///
     /// # Errors
     /// If a node refuses the genesis, or the chain does not start in time.
@@ -236,7 +237,7 @@ impl NewChain {
             &self.admin,
             &signed.genesis,
             &addresses,
-            PROTOCOL,
+            DEFAULT_PROTOCOL,
             START_TIMEOUT,
         )
         .await

@@ -131,6 +131,7 @@ async fn config(State(probes): State<Arc<Probes>>) -> Json<Config> {
         tokens,
         tokens_error,
         supports_topic_prefixes: true,
+        protocol: Some(cretoai_types::PROTOCOL),
         retiring_in_use: probes
             .retiring()
             .filter(|(_, used)| *used)

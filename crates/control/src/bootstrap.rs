@@ -1,7 +1,7 @@
 //! The start of a chain that continues a backup, and the directory that `cretoai-node init` makes.
 
 use crate::{api::decode_base64, archive::Restored};
-use cretoai_types::{Hash, Origin, REMEMBERED_MS, decode};
+use cretoai_types::{GENESIS_PROTOCOL, Hash, Origin, PROTOCOL_4, REMEMBERED_MS, decode};
 use serde::{Deserialize, Serialize};
 
 /// The signed genesis, in the directory of the chain and in the data directory of each node.
@@ -36,6 +36,7 @@ pub fn agreed_origin(nodes: &[Option<Restored>], chain_id: Hash) -> Option<Origi
             node.checkpoint.is_some()
                 && (node.sequence, &node.chain_hash, node.time_ms)
                     == (first.sequence, &first.chain_hash, first.time_ms)
+                && inherited_protocol(node) == inherited_protocol(first)
         })
     };
     let checkpoint = decode_base64(first.checkpoint.as_ref()?)?;
@@ -46,4 +47,17 @@ pub fn agreed_origin(nodes: &[Option<Restored>], chain_id: Hash) -> Option<Origi
         // A node may report any number.
         time_ms: first.time_ms.saturating_add(REMEMBERED_MS),
     })
+}
+
+/// The protocol version for the genesis of the chain that continues an [`agreed_origin`].
+///
+/// A restored chain takes the quorum of its origin from its first record on. Six validators that
+/// survived the loss of a zone before the restore must also survive it afterwards.
+#[must_use]
+pub fn genesis_protocol(nodes: &[Option<Restored>]) -> u32 {
+    nodes.iter().flatten().next().map_or(GENESIS_PROTOCOL, inherited_protocol)
+}
+
+fn inherited_protocol(node: &Restored) -> u32 {
+    if node.protocol >= Some(PROTOCOL_4) { PROTOCOL_4 } else { GENESIS_PROTOCOL }
 }

@@ -15,6 +15,8 @@ pub struct LoadedConfig {
     pub tokens_error: Option<String>,
     /// Whether the gateway accepts a tokens file with `topic_prefixes`, as it does from 0.4 on.
     pub supports_topic_prefixes: bool,
+    /// The newest protocol version that the gateway supports. Releases before 0.9 do not report it.
+    pub protocol: Option<u32>,
     /// The callers that used a `previous_sha256` token in the last five minutes.
     pub retiring_in_use: Vec<String>,
     /// The start and end of the certificate's validity, in Unix seconds.

@@ -15,10 +15,10 @@ use cretoai_control::{
 };
 use cretoai_e2e::{load::lines, progress::Progress};
 use cretoai_types::{
-    AdminPolicy, CheckedVertex, CheckpointCertificate, CheckpointState, CompactVertex, Domain,
-    Epoch, Genesis, GenesisMember, Hash, NodeId, Origin, Outcome, PROTOCOL, Payload, Proposal,
-    PublicKey, REMEMBERED_MS, Record, Sequence, Signature, SignedGenesis, Signer, Tip, View,
-    encode, outcome_leaves, outcomes_root,
+    AdminPolicy, CheckedVertex, CheckpointCertificate, CheckpointState, CompactVertex,
+    DEFAULT_PROTOCOL, Domain, Epoch, Genesis, GenesisMember, Hash, NodeId, Origin, Outcome,
+    Payload, Proposal, PublicKey, REMEMBERED_MS, Record, Sequence, Signature, SignedGenesis,
+    Signer, Tip, View, encode, outcome_leaves, outcomes_root,
 };
 use futures::future::try_join_all;
 use rand::{Rng, SeedableRng, rngs::SmallRng};
@@ -75,7 +75,7 @@ impl History {
         });
         let admins = AdminPolicy::one(admin.public_key().clone());
         let mut genesis = Genesis::new(NAME, admins, members.collect(), TIME_MS);
-        genesis.protocol = PROTOCOL;
+        genesis.protocol = DEFAULT_PROTOCOL;
         let chain_id = genesis.chain_id();
         keys.pop();
         Ok(Self {

@@ -12,7 +12,7 @@ use crate::{
     load::random_payload,
 };
 use anyhow::{Context, Result, bail, ensure};
-use cretoai_types::PROTOCOL;
+use cretoai_types::DEFAULT_PROTOCOL;
 use std::time::{Duration, Instant};
 use tokio::process::Command;
 
@@ -47,7 +47,11 @@ pub async fn install(lab: &mut Lab) -> Result<String> {
     ensure!(columns.contains("4/4"), "kubectl get creto does not say 4/4:\n{columns}");
     until(Duration::from_secs(20), "the new chain to run the newest protocol version", || async {
         let version = lab.cluster.get().await?.status.and_then(|status| status.protocol_version);
-        Ok(if version == Some(PROTOCOL.into()) { Ok(()) } else { Err(format!("{version:?}")) })
+        Ok(if version == Some(DEFAULT_PROTOCOL.into()) {
+            Ok(())
+        } else {
+            Err(format!("{version:?}"))
+        })
     })
     .await?;
     agree(&lab.cluster, Duration::from_secs(20)).await?;

@@ -131,6 +131,8 @@ pub struct Account {
     pub progress: Progress,
     /// The checkpoint that proves all of it; nothing until all records are here.
     pub checkpoint: Option<CheckpointCertificate>,
+    /// The protocol version of the epoch that signed the checkpoint.
+    pub protocol: Option<u32>,
 }
 
 /// Who may bring the archive of which chain.
@@ -192,7 +194,11 @@ impl Account {
             (end.state.sequence, end.state.chain_hash) == (progress.sequence, progress.chain_hash)
         };
         let end = lineage.0.last().and_then(|newest| newest.checkpoint.as_ref());
-        Self { chain_id, progress, checkpoint: end.filter(whole).cloned() }
+        let protocol = lineage.0.last().map(|newest| {
+            let last = newest.epochs.last();
+            last.map_or(newest.genesis.genesis.protocol, |step| step.validators.protocol)
+        });
+        Self { chain_id, progress, checkpoint: end.filter(whole).cloned(), protocol }
     }
 }
 

@@ -106,12 +106,13 @@ async fn work(
         }
         _ => ApiError::new(StatusCode::CONFLICT, "refused", error.to_string()),
     })?;
-    let Account { chain_id, progress, checkpoint } = account.ok_or_else(nothing)?;
+    let Account { chain_id, progress, checkpoint, protocol } = account.ok_or_else(nothing)?;
     Ok(Json(Restored {
         chain_id: chain_id.to_string(),
         sequence: progress.sequence.0,
         chain_hash: progress.chain_hash.to_string(),
         time_ms: progress.time_ms,
         checkpoint: checkpoint.map(|checkpoint| encode_base64(&encode(&checkpoint))),
+        protocol,
     }))
 }

@@ -13,8 +13,8 @@ use cretoai_control::{
 use cretoai_crds::CretoBackupStatus;
 use cretoai_roster::{epoch::ProvenEpoch, roster};
 use cretoai_types::{
-    AdminSignatures, FaultModel, Hash, MAX_MEMBERS, Offer, PublicKey, Quorum, Signature,
-    SignedGenesis, SignedReconfig, Validators, believed,
+    AdminSignatures, FaultModel, GENESIS_PROTOCOL, Hash, MAX_MEMBERS, Offer, PublicKey, Quorum,
+    Signature, SignedGenesis, SignedReconfig, Validators, believed,
 };
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
@@ -78,6 +78,8 @@ pub struct View {
     pub gateway_warnings: Option<u32>,
     /// Whether the gateway is too old for the rules in `spec.api.intake`, if that is known.
     pub gateway_is_outdated: Option<bool>,
+    /// The gateways and backup pods that may not support protocol 4, while that is asked for.
+    pub before_protocol_4: Vec<String>,
     /// The storage class that the spec names, if it is known not to exist.
     pub missing_class: Option<String>,
     /// Whether the last order failed, so that none is in force, and is given again later.
@@ -381,9 +383,11 @@ impl View {
         };
         let is_known =
             |epoch: &&Arc<ProvenEpoch>| epoch.validators.epoch.0 > 0 && !self.lacks_epochs();
+        let proven = self.epoch.as_ref().map(|epoch| epoch.validators.protocol);
+        let protocol = self.protocol().max(proven).unwrap_or(GENESIS_PROTOCOL);
         let epoch = self.epoch.as_ref().filter(|epoch| is_shared(epoch) || is_known(epoch));
         epoch.map_or_else(
-            || Quorum::new(self.validators().len(), FaultModel::Byzantine),
+            || Quorum::of_protocol(self.validators().len(), FaultModel::Byzantine, protocol),
             |epoch| epoch.validators.quorum(),
         )
     }

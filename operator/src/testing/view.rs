@@ -180,6 +180,7 @@ impl World {
             gateway_trouble: None,
             gateway_warnings: None,
             gateway_is_outdated: None,
+            before_protocol_4: Vec::new(),
             missing_class: None,
             unordered: false,
             awaits_client_list: false,

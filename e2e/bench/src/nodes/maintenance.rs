@@ -4,7 +4,9 @@ use super::{CONTROL_PORT, Nodes, Programs, TIMEOUT, control, patiently, start_on
 use anyhow::{Context, Result, ensure};
 use cretoai_control::{client::ControlClient, upgrade};
 use cretoai_e2e::process;
-use cretoai_types::{Change, Epoch, Genesis, Hash, NodeId, PROTOCOL, Reconfig, SignedReconfig};
+use cretoai_types::{
+    Change, DEFAULT_PROTOCOL, Epoch, Genesis, Hash, NodeId, Reconfig, SignedReconfig,
+};
 use std::{
     fs,
     path::PathBuf,
@@ -23,7 +25,7 @@ impl<'a> Nodes<'a> {
             return Ok(());
         }
         let (key, nodes) = (&self.admin, self.addresses(CONTROL_PORT));
-        upgrade::raise_up_to(key, key, self.genesis()?, &nodes, PROTOCOL, TIMEOUT).await?;
+        upgrade::raise_up_to(key, key, self.genesis()?, &nodes, DEFAULT_PROTOCOL, TIMEOUT).await?;
         self.ready().await
     }
 

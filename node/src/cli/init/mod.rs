@@ -22,7 +22,8 @@ use cretoai_control::{
     keys::{MlDsa87, SecretKey},
 };
 use cretoai_types::{
-    AdminPolicy, FaultModel, Genesis, GenesisMember, MAX_MEMBERS, PROTOCOL, SignedGenesis, encode,
+    AdminPolicy, DEFAULT_PROTOCOL, FaultModel, Genesis, GenesisMember, MAX_MEMBERS, SignedGenesis,
+    encode,
 };
 pub use layout::{Host, Layout, api_address, node_name};
 use std::{
@@ -262,7 +263,7 @@ fn write_all(
             give(&home, owner)?;
         }
     }
-    write_new(&folder.join(PENDING_FILE), format!("{PROTOCOL}\n").as_bytes())?;
+    write_new(&folder.join(PENDING_FILE), format!("{DEFAULT_PROTOCOL}\n").as_bytes())?;
     if is_restore {
         let draft = encode_base64(&encode(&signed.genesis));
         let pending = PendingRestore { draft, addresses: layout.control_addresses() };
@@ -395,7 +396,7 @@ fn next_steps(folder: &Path, layout: &Layout, signed: &SignedGenesis) -> anyhow:
     write!(
         text,
         "\nOnce all of them run, raise the protocol version, which lets them store far less:\n  \
-         cretoai-node protocol {PROTOCOL} --dir {}\n\n\
+         cretoai-node protocol {DEFAULT_PROTOCOL} --dir {}\n\n\
          Then submit a payload:\n  curl -s -H 'Content-Type: application/octet-stream' \
          --data-binary hello http://{}/v1/payloads\n\n\
          {} signs changes to the chain: move it away from the nodes.\n\

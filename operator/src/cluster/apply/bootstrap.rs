@@ -17,7 +17,7 @@ use crate::{
     version,
 };
 use cretoai_control::keys::{MlDsa87, SecretKey};
-use cretoai_types::{Genesis, Hash, PROTOCOL, SignedGenesis};
+use cretoai_types::{DEFAULT_PROTOCOL, Genesis, Hash, SignedGenesis};
 use k8s_openapi::{
     ByteString,
     api::core::v1::{ConfigMap, PersistentVolumeClaim, Secret},
@@ -194,7 +194,7 @@ async fn store_genesis(
     }
     // Several owners raise the version together, and one who joins stores an existing genesis.
     if view.genesis == GenesisFound::Missing && view.cluster.spec.owners().is_none() {
-        annotations.insert(BOOTSTRAP_PROTOCOL.to_string(), PROTOCOL.to_string());
+        annotations.insert(BOOTSTRAP_PROTOCOL.to_string(), DEFAULT_PROTOCOL.to_string());
     }
     let attested = view.reports.values().find_map(|report| match report {
         Report::Attested(node) if version::at_least(&node.version, (0, 3)) => Some(&node.version),

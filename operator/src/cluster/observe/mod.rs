@@ -10,6 +10,7 @@ pub(crate) mod jobs;
 mod metadata;
 mod nodes;
 mod objects;
+mod protocol;
 pub(crate) mod restore;
 
 pub use events::{hindrances, newest_refusal, pods_refused, unprovisioned};
@@ -158,6 +159,7 @@ pub async fn observe(
         gateway_trouble: None,
         gateway_warnings: None,
         gateway_is_outdated: None,
+        before_protocol_4: Vec::new(),
         missing_class: missing_class(client, &cluster).await?,
         unordered: false,
         awaits_client_list: false,
@@ -206,6 +208,7 @@ pub async fn observe(
     }
     view.gateway_trouble = gateway_trouble(client, &view, now).await?;
     gateway::observe(client, &mut view).await?;
+    view.before_protocol_4 = protocol::outdated(client, connector, &view, &pods.items, now).await?;
 
     // They are large, and the nodes may take seconds to answer.
     drop((claims, pods));

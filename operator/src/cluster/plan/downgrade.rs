@@ -30,6 +30,7 @@ fn supported_by_tag(image: &str) -> Option<u32> {
     match tag?.trim_start_matches('v').get(..4)? {
         "0.1." => Some(1),
         "0.2." | "0.3." | "0.4." => Some(2),
+        "0.5." | "0.6." | "0.7." | "0.8." => Some(3),
         _ => None,
     }
 }
@@ -63,7 +64,8 @@ mod tests {
             assert_eq!(supported_by_tag(image), Some(1), "{image}");
         }
         assert_eq!(["node:0.2.0", "node:0.4.1"].map(supported_by_tag), [Some(2); 2]);
-        for image in ["node", "node:0.5.0", "node:0.10.1", "node:10.1.0", "10.0.1.2:5000/node"] {
+        assert_eq!(["node:0.5.0", "node:0.8.0"].map(supported_by_tag), [Some(3); 2]);
+        for image in ["node", "node:0.9.0", "node:0.10.1", "node:10.1.0", "10.0.1.2:5000/node"] {
             assert_eq!(supported_by_tag(image), None, "{image}");
         }
     }

@@ -213,6 +213,7 @@ pub(super) fn steps(
     if membership.progress.is_empty() {
         let (may_order, wanted) = (marked && quiet(&steps), protocol::wanted(view, epoch, lives));
         steps.extend(change(view, epoch, budget, may_order, wanted, &mut membership));
+        membership.blocked &= !protocol::waits_only_for_pods(view, epoch);
     }
     // A machine may be away for weeks, and holds up nothing else.
     if membership.progress.is_empty() && !outside.waits.is_empty() {

@@ -24,7 +24,7 @@ use crate::{
 };
 use cretoai_control::{
     archive::Restored,
-    bootstrap::agreed_origin,
+    bootstrap::{agreed_origin, genesis_protocol},
     client::ControlError,
     keys::{KeyError, SecretKey},
 };
@@ -47,7 +47,7 @@ const HARMLESS_WARNINGS: [&str; 7] = [
 ];
 
 /// The end of the old chain, and a warning if the restore leaves something out.
-pub(crate) type Complete = (Origin, Option<RestoreWarning>);
+pub(crate) type Complete = (Origin, u32, Option<RestoreWarning>);
 
 pub(crate) enum RestoreStep {
     CreateKey(Box<Secret>),
@@ -135,13 +135,14 @@ pub(crate) fn pending<'a>(cluster: &'a Cluster, plan: &Plan) -> Option<&'a Recov
 pub(crate) fn gate_genesis(plan: Plan, result: Result<Complete, Pending>) -> Plan {
     let Plan { mut assessment, mut steps } = plan;
     match result {
-        Ok((origin, warning)) => {
+        Ok((origin, protocol, warning)) => {
             assessment.restore_warning = warning;
             for step in &mut steps {
                 let Step::CreateGenesis(genesis) = step else { continue };
                 // The genesis was planned before its nodes were asked.
                 genesis.created_ms = genesis.created_ms.max(origin.time_ms);
                 genesis.origin = Some(origin.clone());
+                genesis.protocol = protocol;
             }
         }
         Err(waits) => {
@@ -212,7 +213,10 @@ fn advance(
     let run = live.map(|live| &live.run);
     if let Some(origin) = agreed(run, &snapshot.responses, target.chain_id) {
         return match origin.time_ms.saturating_sub(now.as_millisecond().unsigned_abs()) {
-            0 => Ok((origin, live.and_then(|live| with_untested_write(warning(run), &live.job)))),
+            0 => {
+                let warning = live.and_then(|live| with_untested_write(warning(run), &live.job));
+                Ok((origin, genesis_protocol(&snapshot.responses), warning))
+            }
             left => Err(Pending::Payloads(left.div_ceil(1000))),
         };
     }
@@ -520,7 +524,20 @@ mod tests {
             chain_hash: Hash([3; 32]).to_string(),
             time_ms: 5,
             checkpoint: complete.then(|| encode_base64(&encode(&certificate))),
+            protocol: None,
         })
+    }
+
+    #[test]
+    fn restored_chain_starts_with_protocol_4_only_if_every_node_reports_that_of_its_origin() {
+        let of = |protocol| answer(9, true).map(|answer| Restored { protocol, ..answer });
+        let protocol = |answers: &[_]| {
+            agreed_origin(answers, Hash([1; 32])).map(|_| genesis_protocol(answers))
+        };
+        assert_eq!(protocol(&[of(Some(4)), of(Some(4))]), Some(4));
+        assert_eq!(protocol(&[of(Some(3)), of(None)]), Some(1));
+        assert_eq!(protocol(&[of(Some(4)), of(Some(3))]), None);
+        assert_eq!(protocol(&[of(None), of(Some(4))]), None);
     }
 
     #[test]

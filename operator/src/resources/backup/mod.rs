@@ -21,7 +21,7 @@ pub const BACKUP: &str = "cretoai-backup";
 const PROGRAM: &str = "/usr/bin/cretoai-backup";
 
 /// Labels of the objects of a cluster's backups. They do not select the nodes' pods.
-fn labels(names: &Names) -> BTreeMap<String, String> {
+pub(crate) fn labels(names: &Names) -> BTreeMap<String, String> {
     let mut labels = names.labels();
     labels.insert("app.kubernetes.io/name".into(), BACKUP.into());
     labels

@@ -41,6 +41,63 @@ async fn the_protocol_version_rises_on_request_once_every_validator_speaks_the_h
 }
 
 #[tokio::test]
+async fn protocol_4_is_never_offered_and_waits_for_every_gateway_and_backup_pod() {
+    const PODS: &str = "/api/v1/namespaces/apps/pods";
+    let (server, nodes, resource, context) = settled().await;
+    (*nodes.newer.lock().unwrap(), *nodes.newest.lock().unwrap()) = (4, 4);
+    let progressing = async || {
+        for _ in 0..3 {
+            reconcile(Arc::clone(&resource), Arc::clone(&context)).await.unwrap();
+        }
+        let conditions = server.lock().unwrap().objects[CLUSTER]["status"]["conditions"].clone();
+        let mut conditions = conditions.as_array().unwrap().iter();
+        let found = conditions.find(|condition| condition["type"] == "Progressing").unwrap();
+        assert_ne!(found["reason"], "ValidatorsBlocked", "{found}");
+        found["message"].as_str().unwrap().to_string()
+    };
+    let told = progressing().await;
+    assert!(told.contains("`kubectl creto protocol prod 3`"), "{told}");
+
+    let names = crate::names::Names::new("apps", "prod");
+    let running = json!({ "phase": "Running", "podIP": "127.0.0.1" });
+    let pod = |name: &str, labels, container: &str, image: &str| {
+        let spec = json!({ "containers": [{ "name": container, "image": image }] });
+        let metadata = json!({ "name": name, "labels": labels });
+        let pod = json!({ "metadata": metadata, "spec": spec, "status": running });
+        server.lock().unwrap().objects.insert(format!("{PODS}/{name}"), pod);
+    };
+    let archiver = |image| {
+        let labels = crate::resources::backup::labels(&names);
+        pod("archiver", labels, crate::job::CONTAINER, image);
+    };
+    let report = |config| {
+        nodes.pod_reports.lock().unwrap().insert(cretoai_control::gateway::CONFIG_PATH, config);
+    };
+    {
+        let objects = &mut server.lock().unwrap().objects;
+        objects.get_mut(&format!("{PODS}/prod-0")).unwrap()["spec"] =
+            json!({ "containers": [{ "name": "node", "image": "node:new" }] });
+        objects.get_mut(CLUSTER).unwrap()["metadata"]["annotations"] =
+            json!({ PROTOCOL_VERSION: "4" });
+    }
+    pod("gateway", crate::resources::gateway_managed_selector(&names), "api", "api:old");
+    report(json!({ "tokens": [] }));
+    archiver("node:old");
+    let told = progressing().await;
+    assert!(told.contains("missing: gateway, archiver;"), "{told}");
+    for (gateway, image, protocol) in [
+        (None, "node:new", GENESIS_PROTOCOL),
+        (Some(4), "node:old", GENESIS_PROTOCOL),
+        (Some(4), "node:new", 4),
+    ] {
+        report(json!({ "tokens": [], "protocol": gateway }));
+        archiver(image);
+        progressing().await;
+        assert_eq!(nodes.protocol(), protocol, "gateway {gateway:?}, archiver {image}");
+    }
+}
+
+#[tokio::test]
 async fn a_pod_that_waits_for_its_volume_is_told_with_the_reason() {
     const FOLDER: &str = "/api/v1/namespaces/apps";
     let (server, _, resource, context) = settled().await;
