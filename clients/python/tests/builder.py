@@ -75,6 +75,7 @@ class Chain:
         crash: bool = False,
         parameters: Sequence[int] = PARAMETERS,
         protocol: int = 1,
+        raised: int = 2,
         origin: bytes | None = None,
         possessed: str | None = None,
         created_ms: int = TIME_MS - 1000,
@@ -84,6 +85,7 @@ class Chain:
             proof = secret(owner).sign(b"creto possession v1" + named)
             return blob(pod.encode()) + public(owner) + proof
 
+        self.raised = raised
         self.policy = bytes([required]) + vector([public(admin) for admin in admins])
         self.shared = bytes([crash]) + b"".join(map(number, parameters)) + number(protocol, 4)
         pods = names or [f"node-{n}" for n in range(len(members))]
@@ -97,8 +99,8 @@ class Chain:
         self.genesis = body + vector(signatures)
 
     def validators(self, epoch: int, ids: Sequence[int]) -> bytes:
-        """The chain is raised to protocol 2 in epoch 1."""
-        shared = self.shared[:-4] + number(2, 4) if epoch else self.shared
+        """The chain is raised to the protocol version `raised` in epoch 1."""
+        shared = self.shared[:-4] + number(self.raised, 4) if epoch else self.shared
         members = [number(n, 4) + blob(f"node-{n}".encode()) + public(n) + number(0) for n in ids]
         next_id = number(max(ids, default=0) + 1, 4)
         return number(epoch) + vector(members) + next_id + self.policy + shared + number(0, 4)

@@ -33,7 +33,7 @@ ODD_GENESES: list[dict[str, Any]] = [
     *({"required": required} for required in (0, 2)),
     {"admins": [99, 99]},
     *({"admins": range(50, 50 + count)} for count in (10, 11)),
-    *({"protocol": protocol} for protocol in (0, 2, 3, 4)),
+    *({"protocol": protocol} for protocol in (0, 2, 3, 4, 5)),
     *({"parameters": (64, window, *PARAMETERS[2:])} for window in (127, 128)),
     *({"parameters": (*PARAMETERS[:4], recent)} for recent in (30, 31)),
     {"parameters": (64, 256, 0, 1, 31)},

@@ -8,6 +8,7 @@ import base64
 import gzip
 import hashlib
 import json
+from copy import copy
 from pathlib import Path
 
 from builder import TIME_MS, Chain, End
@@ -88,6 +89,34 @@ def epochs(chain: Chain) -> None:
     save("early.genesis", Chain(origin=chain.origin(6)).genesis)
     restored = save("before-restore.receipt", once.prove(100).receipt)
     refuse("before a restored chain", "100 is before epoch 0", restored, "once.genesis")
+
+
+def quorums() -> None:
+    """Epoch 1 has six validators, or three, and each protocol version in turn."""
+    chain, six = Chain(), list(range(6))
+    genesis = save("raised.genesis", chain.genesis)
+    grown, three = [End(10, [0], six)], [End(10, [0], six[:3])]
+    versions = {version: copy(chain) for version in (3, 4, 5)}
+    for version, raised in versions.items():
+        raised.raised = version
+
+    def receipt(name: str, version: int, signers: int, ends: list[End]) -> str:
+        return save(f"{name}.receipt", versions[version].prove(15, six[:signers], ends).receipt)
+
+    accept("four of six", "signed by 4 of 6", receipt("four-of-six", 4, 4, grown), genesis)
+    for name, version, signers, ends in [
+        ("three-of-six", 4, 3, grown),
+        ("four-of-six-in-protocol-3", 3, 4, grown),
+        ("two-of-three", 4, 2, three),
+    ]:
+        refuse(name.replace("-", " "), "quorum", receipt(name, version, signers, ends), genesis)
+    unsupported, later = "protocol version 5 is unsupported", versions[5]
+    ends = [End(10, [0], [1]), End(20, [1], [2])]
+    refuse("later protocol", unsupported, receipt("protocol-5", 5, 1, [End(10, [0], [0])]), genesis)
+    short = save("protocol-5-short.receipt", later.prove(25, [2], ends, short=True).receipt)
+    pinned = save("protocol-5.epochs", later.epochs(ends, 1))
+    pin = later.pin(2, [2])
+    refuse("later protocol at the pin", unsupported, short, genesis, epochs=pinned, pin=pin)
 
 
 def short_receipts(chain: Chain) -> None:
@@ -218,6 +247,7 @@ def main() -> None:
     for write in (outcomes, epochs, proofs, short_receipts, geneses):
         write(chain)
     wrong_files()
+    quorums()
     save("index.json", json.dumps(index, indent=1) + "\n")
 
 

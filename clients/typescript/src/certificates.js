@@ -101,6 +101,18 @@ function readSignatures(reader) {
 }
 
 /**
+ * The number of signatures in a certificate. From protocol 4 on, it is the smallest number of which
+ * any two sets share more validators than may be Byzantine.
+ *
+ * @param {Validators} validators
+ */
+function quorumOf({ keys: { size }, toleratesLies, protocol }) {
+  if (!toleratesLies) return Math.floor(size / 2) + 1;
+  const faulty = Math.floor((size - 1) / 3);
+  return protocol >= 4 && size >= 6 ? Math.floor((size + faulty) / 2) + 1 : size - faulty;
+}
+
+/**
  * Verifies the signatures of a quorum of distinct members over the content `signed`.
  *
  * @param {Signatures} votes
@@ -109,17 +121,14 @@ function readSignatures(reader) {
  * @param {string} tag
  * @param {(voter: number) => Uint8Array} signed
  */
-function verifyQuorum(votes, { epoch, keys, toleratesLies }, chainId, tag, signed) {
-  const count = keys.size;
-  const quorum = toleratesLies
-    ? count - Math.floor((count - 1) / 3)
-    : Math.floor(count / 2) + 1;
+function verifyQuorum(votes, validators, chainId, tag, signed) {
+  const { epoch, keys } = validators;
   let previous = -1;
   for (const { voter } of votes) {
     if (voter <= previous || !keys.has(voter)) previous = Infinity;
     else previous = voter;
   }
-  if (previous === Infinity || votes.length < quorum) {
+  if (previous === Infinity || votes.length < quorumOf(validators)) {
     refuse("the certificate is not signed by a quorum of distinct members");
   }
   for (const { voter, signature } of votes) {

@@ -10,6 +10,7 @@
 import { bytesToHex } from "@noble/hashes/utils.js";
 import { MAX_MEMBERS, readCheckpoint, readProposal, readValidators } from "./certificates.js";
 import { equal, refuse } from "./encoding.js";
+import { PROTOCOL } from "./genesis.js";
 import { chainHashOf } from "./record.js";
 
 /** @import { Reader } from "./encoding.js" */
@@ -55,6 +56,20 @@ export function isSameEnd(a, b) {
   return a.sequence === b.sequence && hasSameHashes;
 }
 
+/**
+ * A later protocol version may have another quorum, so its certificates cannot be judged.
+ *
+ * @param {Validators} validators
+ */
+function checkProtocol({ epoch, protocol }) {
+  if (protocol > PROTOCOL) {
+    refuse(
+      `epoch ${epoch} does not verify: protocol version ${protocol} is unsupported; use a newer ` +
+        "release",
+    );
+  }
+}
+
 /** The verified epochs of a chain, from the genesis or, if the steps start later, from a pin. */
 export class EpochChain {
   /**
@@ -88,7 +103,10 @@ export class EpochChain {
      * @type {Map<bigint, bigint> | undefined}
      */
     this.times = undefined;
-    if (pin && rest !== steps) this.checkPin(pin);
+    if (pin && rest !== steps) {
+      this.checkPin(pin);
+      checkProtocol(validators);
+    }
     for (const { end, successors } of rest) {
       const epoch = Number(validators.epoch);
       const wrong = `epoch ${epoch} does not verify`;
@@ -107,6 +125,7 @@ export class EpochChain {
           `${wrong}: it ends at sequence ${end.sequence}, but starts after sequence ${opening}`,
         );
       }
+      checkProtocol(successors);
       [validators, opening] = [successors, end.sequence];
       this.ends.set(epoch, end);
       this.validators.set(epoch + 1, validators);

@@ -21,7 +21,8 @@ import { quoted, refuse, tagged, u32, u64 } from "./encoding.js";
 
 const MAX_ADMINS = 10;
 const MAX_NAME = 253;
-const PROTOCOL = 3;
+/** The newest protocol version that this release supports. */
+export const PROTOCOL = 4;
 
 /** @param {string} text */
 function string(text) {

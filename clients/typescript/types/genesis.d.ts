@@ -106,6 +106,8 @@ export function readUnsignedGenesis(reader: Reader): {
  * @param {Genesis} genesis
  */
 export function verifyGenesis(genesis: Genesis): void;
+/** The newest protocol version that this release supports. */
+export const PROTOCOL: 4;
 export type Genesis = ReturnType<typeof readGenesis>;
 export type Chain = ReturnType<typeof readUnsignedGenesis>;
 import type { Reader } from "./encoding.js";

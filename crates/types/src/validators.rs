@@ -14,7 +14,7 @@ use borsh::{BorshDeserialize, BorshSerialize};
 
 /// The newest version of the protocol that this release speaks. A node that follows a chain of a
 /// higher one stops, because it could not read what its members agree on.
-pub const PROTOCOL: u32 = PROTOCOL_3;
+pub const PROTOCOL: u32 = PROTOCOL_4;
 
 /// The highest version that a chain gets, or is advised to get, unless its owner asks for more.
 /// [`PROTOCOL_4`] changes which faults a chain tolerates and which verifiers accept its receipts.

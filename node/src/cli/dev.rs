@@ -57,7 +57,7 @@ pub struct DevArguments {
     /// address.
     #[arg(long = "allowed-host", value_name = "NAME")]
     pub allowed_hosts: Vec<String>,
-    /// Raise the chain to this protocol version, which is irreversible [default: the newest one for
+    /// Raise the chain to this protocol version, which is irreversible [default: version 3 for
     /// a new chain; a chain that is already in --dir keeps its version].
     #[arg(long, value_name = "VERSION", value_parser = protocol::version)]
     pub protocol: Option<u32>,
@@ -229,11 +229,15 @@ async fn supervise(
 
 /// The node that leads now.
 async fn leader(places: &[Place]) -> anyhow::Result<&Place> {
-    let servers: Vec<String> = places.iter().map(|place| url(place.clients)).collect();
-    let client = Client::new(&servers, &Credentials::default())?;
-    let status: NodeStatus = client.get("/v1/status").await?.json()?;
+    let status = status(places).await?;
     let leader = places.iter().find(|place| status.leader.as_ref() == Some(&place.name));
     leader.context("the chain has no leader")
+}
+
+async fn status(places: &[Place]) -> anyhow::Result<NodeStatus> {
+    let servers: Vec<String> = places.iter().map(|place| url(place.clients)).collect();
+    let client = Client::new(&servers, &Credentials::default())?;
+    Ok(client.get("/v1/status").await?.json()?)
 }
 
 /// Prints the addresses of the nodes once all are ready, and then kills the leader at each signal
@@ -250,14 +254,15 @@ async fn serve(
         ready(place, began + PATIENCE).await?;
     }
     raise_protocol(places, genesis, folder, arguments.protocol).await?;
-    let quorum = genesis.genesis.quorum();
+    // The genesis does not show what a raise or a reconfiguration has made of the quorum.
+    let quorum = status(places).await?.quorum.context("the nodes report no quorum")?;
     let mut text = format!(
         "{} nodes are ready after {:.1} s: a decision needs {} of them, and {} may be faulty\n\
          chain id  {}\n",
-        quorum.n,
+        quorum.members,
         began.elapsed().as_secs_f64(),
-        quorum.q,
-        quorum.f,
+        quorum.required,
+        quorum.fault_tolerance,
         genesis.genesis.chain_id()
     );
     for Place { name, clients, metrics, .. } in places {
@@ -288,7 +293,7 @@ async fn serve(
     }
 }
 
-/// Raises the chain to the `requested` version, or a new chain to the newest one if its admin key
+/// Raises the chain to the `requested` version, or a new chain to the default one if its admin key
 /// is still in `directory`.
 async fn raise_protocol(
     places: &[Place],

@@ -15,11 +15,13 @@ use std::{
 /// Arguments of `protocol`.
 #[derive(Debug, Args)]
 pub struct ProtocolArguments {
-    /// The version. Releases that do not support it can never run the chain again.
+    /// The version. Releases that do not support it can never run the chain again. Before version
+    /// 4, upgrade all gateways, archivers, auditors, monitors and standbys: 0.8 calls the
+    /// signatures of four of six validators invalid.
     #[arg(value_name = "VERSION", required_unless_present = "if_new", value_parser = version)]
     pub protocol: Option<u32>,
-    /// Instead of VERSION: raise a new chain to the newest version that its `init` and all its
-    /// validators support, and leave any other chain as it is.
+    /// Instead of VERSION: raise a new chain to the newest version up to 3 that its `init` and all
+    /// its validators support, and leave any other chain as it is.
     #[arg(long, conflicts_with = "protocol")]
     pub if_new: bool,
     /// The chain.

@@ -72,7 +72,7 @@ async fn protocol_raises_a_running_chain_once_every_validator_consents() {
         refusal(&["2", "--timeout", "0"]).contains("node-3 is missing").then_some(())
     })
     .await;
-    assert!(refusal(&["4"]).contains("versions 1 to 3"));
+    assert!(refusal(&["5"]).contains("versions 1 to 4"));
     let other = volume.path().join("other.key");
     SecretKey::create(&other).unwrap();
     assert!(refusal(&["2", "--admin-key", other.to_str().unwrap()]).contains("cannot sign"));

@@ -2711,8 +2711,8 @@ spec:
               replicas:
                 description: |-
                   Number of validators: 1 for development, or 3 to 31. n validators tolerate (n-1)/3 faulty
-                  ones, rounded down: 3 tolerate none, 4 tolerate one. A number that is not 3f+1 adds cost and
-                  no tolerance. Validators are added and removed one at a time.
+                  ones, rounded down: 3 tolerate none, 4 tolerate one. Under protocol 4, 6 also tolerate two
+                  absent ones, and 9 three. Validators are added and removed one at a time.
                 format: int32
                 maximum: 2147483647.0
                 minimum: -2147483648.0

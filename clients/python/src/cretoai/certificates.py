@@ -32,7 +32,11 @@ class Validators:
     @property
     def quorum(self) -> int:
         count = len(self.keys)
-        return count - (count - 1) // 3 if self.tolerates_lies else count // 2 + 1
+        if not self.tolerates_lies:
+            return count // 2 + 1
+        faulty = (count - 1) // 3
+        # From protocol 4 on, it is the smallest number of which two sets share `faulty + 1`.
+        return (count + faulty) // 2 + 1 if self.protocol >= 4 and count >= 6 else count - faulty
 
 
 def read_validators(reader: Reader) -> Validators:

@@ -16,7 +16,7 @@ from .certificates import (
     read_validators,
 )
 from .encoding import Reader, refuse
-from .genesis import Genesis
+from .genesis import PROTOCOL, Genesis
 from .records import anchor_of
 
 NOT_EPOCHS = "it is not a valid trust file"
@@ -42,6 +42,15 @@ def conflict(epoch: int) -> str:
     return (
         f"conflicting epoch chains: the validators of epoch {epoch} signed two different histories"
     )
+
+
+def check_protocol(validators: Validators) -> None:
+    """A later protocol version may have another quorum, so its certificates cannot be judged."""
+    if validators.protocol > PROTOCOL:
+        refuse(
+            f"epoch {validators.epoch} does not verify: protocol version {validators.protocol} is "
+            "unsupported; use a newer release"
+        )
 
 
 def is_same_end(a: Checkpoint, b: Checkpoint) -> bool:
@@ -73,6 +82,7 @@ class EpochChain:
             self.steps, self.oldest, self.newest = [(end, pinned)], pin[0], pin[0]
             self.validators, self.openings = {pin[0]: pinned}, {pin[0]: end.sequence}
             self.check_pin(*pin)
+            check_protocol(pinned)
         self.extend(steps)
 
     def extend(self, steps: list[Step]) -> None:
@@ -92,6 +102,7 @@ class EpochChain:
                     f"{wrong}: it ends at sequence {end.sequence}, "
                     f"but starts after sequence {self.openings[epoch]}"
                 )
+            check_protocol(successors)
             self.steps.append((end, successors))
             self.ends[epoch], self.newest = end, epoch + 1
             self.openings[epoch + 1], self.validators[epoch + 1] = end.sequence, successors

@@ -17,7 +17,7 @@ from .encoding import Reader, has_controls, read_version, refuse, tagged, u32, u
 
 MAX_ADMINS = 10
 MAX_NAME = 253
-PROTOCOL = 3
+PROTOCOL = 4
 
 
 @dataclass(frozen=True, slots=True)
