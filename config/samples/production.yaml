@@ -1,4 +1,4 @@
-# An audit trail for a fleet of log shippers with up to 1,000 events a second: four validators, a
+# An audit trail for a fleet of log shippers with up to 1,000 events a second: six validators, a
 # gateway with TLS and tokens, and encrypted backups. The nodes keep recent records, and the bucket
 # serves the older ones. docs/start/production.md installs it, and adds a public load balancer.
 #
@@ -14,8 +14,11 @@ metadata:
   annotations:
     # Lets Helm, Flux and Argo CD take a hibernated cluster for finished.
     cretoai.io/ready-when-hibernated: omit
+    # Six validators decide with four, and so survive the loss of one of three zones. This cannot be
+    # undone, and verifiers before 0.9 reject the receipts; see docs/how-to/upgrade.md.
+    cretoai.io/protocol-version: "4"
 spec:
-  replicas: 4
+  replicas: 6
   storage:
     size: 50Gi # per node; can be increased but not decreased
     autoExpand:

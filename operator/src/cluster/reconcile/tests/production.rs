@@ -46,7 +46,9 @@ pub(super) struct Production {
 
 impl Production {
     pub(super) fn new() -> Self {
-        let manifest: Value = serde_saphyr::from_str(MANIFEST).unwrap();
+        let mut manifest: Value = serde_saphyr::from_str(MANIFEST).unwrap();
+        // The imitated cluster has four pods.
+        manifest["spec"]["replicas"] = json!(4);
         let (server, resource) = (Shared::default(), Arc::new(resource(manifest["spec"].clone())));
         server.lock().unwrap().objects.insert(CLUSTER.into(), json!(*resource));
         let fuse = Arc::clone(&server.lock().unwrap().fuse);
