@@ -75,6 +75,7 @@ class Production(ProcessGroup):
         self.chain, self.ca = self.directory / "chain", self.directory / "ca.crt"
         resource = manifest(scale or {}, shippers or {})
         self.name, self.spec = resource["metadata"]["name"], resource["spec"]
+        self.protocol = resource["metadata"]["annotations"]["cretoai.io/protocol-version"]
         s3 = self.spec["backup"]["destination"]["s3"]
         s3["endpoint"] = f"http://{self.address('bucket')}:{S3_PORTS[0]}"
         self.nodes = [f"node-{number}" for number in range(self.spec["replicas"])]
@@ -263,7 +264,7 @@ class Production(ProcessGroup):
         for pod in "bucket", *self.nodes:
             self.start_pod(pod)
         self.await_ready(*self.nodes)
-        self.run("cretoai-node", "protocol", "--if-new", f"--dir={self.chain}")
+        self.run("cretoai-node", "protocol", self.protocol, f"--dir={self.chain}")
         for pod in "archiver", *self.readers, *self.gateways:
             self.start_pod(pod)
         self.await_ready("archiver", *self.readers, *self.gateways)

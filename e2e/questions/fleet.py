@@ -1,12 +1,13 @@
 """Measures what a fleet of shippers stores and costs. A missed bar is a result, not an error.
 
-All parts run with the settings of production.yaml, and four nodes.
+All parts run with the settings of production.yaml, and all but `zone` with four nodes.
 
 senders   one event at a time, the rate limit and equal events, behind nginx and two gateways
 outages   copies after a lost quorum, at one gateway and with retries that alternate between two
 backlog   200 shippers with a backlog against four, on nodes with a CPU limit
 ordinary  traffic, CPU, disk and bucket at 10, 100 and 1,000 events a second, also without lingering
 traffic   at those rates, for shippers that flush every 10 s, and for events that arrive late
+zone      the pause and the p99 at one gateway while the leader and its successor are down
 peak      the gateway's peak and its p50 at 20 requests a second, against that of --old
 """
 
@@ -273,6 +274,24 @@ def traffic(options: argparse.Namespace) -> None:
                     report("    KB between nodes for each request", cost.traffic / 50e3, 8)
 
 
+def zone(options: argparse.Namespace) -> None:
+    """Six nodes, 1,000 events a second, no lingering. The zone is down in every other period."""
+    with running(options.binaries, NO_LINGER | {"replicas": 6}) as chain:
+        up, failing, down = (Fleet(chain, "zone", chain.urls[:1]) for _ in range(3))
+        for _ in range(3):
+            asyncio.run(up.flush_at_random(50, 20, 6))
+            with chain.without(*chain.leader_and_successor()):
+                asyncio.run(failing.flush_at_random(50, 20, 4))
+                asyncio.run(down.flush_at_random(50, 20, 6))
+            chain.await_ready(*chain.nodes)
+            await_idle("the ledger", chain.cpu)
+        report("a zone dies: the longest wait of a write, s", max(failing.latencies), 2)
+        before, after = (fleet.percentile(0.99) * 1e3 for fleet in (up, down))
+        report(f"p99 with a zone down: {after:.0f} ms against {before:.0f}", after / before, 2)
+        acknowledged = up.acknowledged + failing.acknowledged + down.acknowledged
+        report("stored for each acknowledged event", chain.stored("zone") / acknowledged, least=1)
+
+
 def peak_of(chain: FleetChain, url: str, path: str, body: bytes, connections: int) -> float:
     """The successful requests a second of a closed loop."""
     kind = "octet-stream" if path.startswith("payloads") else "x-ndjson"
@@ -317,7 +336,8 @@ def peak(options: argparse.Namespace) -> None:
 
 
 def main() -> None:
-    parts = {part.__name__: part for part in (senders, outages, backlog, ordinary, traffic, peak)}
+    functions = senders, outages, backlog, ordinary, traffic, zone, peak
+    parts = {part.__name__: part for part in functions}
     parser = argparse.ArgumentParser(__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("binaries", type=Path)
     parser.add_argument("--only", choices=parts, action="append")
