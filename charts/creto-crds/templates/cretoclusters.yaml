@@ -786,6 +786,8 @@ spec:
                               description: |-
                                 Milliseconds that a small request may wait for others, so that they share a decision. That
                                 saves traffic, CPU and disk space. At most 2000; the default is 0, which turns it off.
+                                A sender that waits for each response on a new connection, as behind a proxy, gets one
+                                request through in each period if its events have no time, or get it as they are sent.
                                 Gateways before 0.8 ignore it.
                               format: int32
                               maximum: 2147483647.0
@@ -951,7 +953,10 @@ spec:
                         maxItems: 256
                         type: array
                       port:
-                        description: Port of the Service. The default is 8080; the pods always listen on 8080.
+                        description: |-
+                          Port of the Service. The default is 8080; the pods always listen on 8080. It is the
+                          Service's only port, so a change cuts off the clients that have the old URL, also those
+                          inside Kubernetes.
                         format: int32
                         maximum: 65535.0
                         minimum: 1.0
