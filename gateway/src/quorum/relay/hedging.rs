@@ -42,7 +42,7 @@ impl Hedging {
         (self.budget > 0.0).then(|| least.max(self.finality * 2))
     }
 
-    /// The time after which a batch is retried, if `faults` nodes may be Byzantine.
+    /// The time after which a batch is retried, if `faults` nodes may fail.
     pub(super) fn timeout(&self, faults: u32) -> Duration {
         (self.finality * 3).min(RETRY_PERIOD / faults.max(1)).max(MIN_TIMEOUT)
     }

@@ -193,7 +193,8 @@ impl Relay {
             }
             self.skip_to(confirmed, &mut applied);
             let ranking = chain.ranking((chain.clock.time_ms() / ROTATION_MS) as usize);
-            let faults = chain.members().validators.quorum().f;
+            // Two holders of a batch may share a lost zone, although only one may be Byzantine.
+            let faults = chain.members().validators.quorum().may_be_absent();
             let has_quorum = !chain.is_catching_up();
             let (started, next_poll) =
                 self.scheduler().poll(Instant::now(), &ranking, faults, has_quorum);

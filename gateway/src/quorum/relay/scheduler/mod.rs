@@ -311,7 +311,7 @@ impl Scheduler {
     }
 
     /// Returns the attempts to start, and when to poll again unless something else happens first.
-    /// Up to `faults` of the ranked nodes may be Byzantine.
+    /// Up to `faults` of the ranked nodes may be Byzantine or absent.
     pub(super) fn poll(
         &mut self,
         now: Instant,
