@@ -22,13 +22,15 @@ pub fn quorum_size(seen: &Seen) -> Option<usize> {
 /// return from reaching each other.
 pub fn has_quorum_of_keys(seen: &Seen) -> bool {
     let Some(status) = &seen.cluster.status else { return false };
-    let responding = status.members.iter().filter(|member| {
-        let mut node = seen.answers.get(&member.name).into_iter().flatten();
-        member.role != "Dissenting"
-            && node.any(|node| {
-                node.chain_id == status.chain_id
-                    && matches!(node.role, Role::Validator | Role::Checking)
-            })
-    });
+    let responding = (status.members.iter())
+        .filter(|member| member.role != "Dissenting" && responds_with_key(seen, &member.name));
     quorum_size(seen).is_some_and(|size| responding.count() >= size)
+}
+
+/// Whether the validator of this name responds, and still has its key.
+pub fn responds_with_key(seen: &Seen, name: &str) -> bool {
+    let chain_id = seen.cluster.status.as_ref().and_then(|status| status.chain_id.as_ref());
+    seen.answers.get(name).into_iter().flatten().any(|node| {
+        node.chain_id.as_ref() == chain_id && matches!(node.role, Role::Validator | Role::Checking)
+    })
 }

@@ -5,7 +5,7 @@ use crate::{
     recovery_file::failed,
     seen::Seen,
     status::condition,
-    survivors::{has_quorum_of_keys, quorum_size},
+    survivors::{has_quorum_of_keys, quorum_size, responds_with_key},
 };
 use cretoai_crds::conditions::kind;
 use kube::ResourceExt;
@@ -57,15 +57,17 @@ impl<'a> Watch<'a> {
     }
 }
 
-/// Returns the question to ask if the validators that are named as `lost` are a quorum.
+/// Returns the question to ask if some validators are named as `lost`, and they are a quorum
+/// together with the others that are gone. The process of a force-deleted pod may still run.
 ///
 /// They may only be cut off from here, for example if this command runs in the zone that is cut
 /// off. They would then go on deciding beside the new chain, and no fence reaches them.
 pub(super) fn power_off_question(seen: &Seen, lost: &[String]) -> Option<String> {
     let members = seen.cluster.status.iter().flat_map(|status| &status.members);
     let validators = members.filter(|member| member.node_id.is_some());
-    let named = Vec::from_iter(validators.map(|it| it.name.clone()).filter(|it| lost.contains(it)));
-    (named.len() >= quorum_size(seen).unwrap_or(1)).then(|| {
+    let is_gone = |name: &String| lost.contains(name) || !responds_with_key(seen, name);
+    let named = Vec::from_iter(validators.map(|it| it.name.clone()).filter(is_gone));
+    (!lost.is_empty() && named.len() >= quorum_size(seen).unwrap_or(1)).then(|| {
         format!(
             "The validators {} are a quorum by themselves. If they still run, they go on \
              acknowledging events, and the ledger forks. Go on only if their machines are POWERED \

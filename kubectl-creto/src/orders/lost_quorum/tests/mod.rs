@@ -268,3 +268,12 @@ fn whole_quorum_is_named_as_lost_only_after_a_further_confirmation() {
         assert_eq!(world.state().deleted_claims == 0, is_asked);
     }
 }
+
+#[test]
+fn validator_whose_claim_was_deleted_counts_towards_that_quorum() {
+    let world = World::new(6, 4);
+    world.state().disks[2] = None;
+    set_reachable(&mut world.state(), 3..6, false);
+    world.state().declines = Some("POWERED OFF".into());
+    assert!(matches!(run(&world, &pods(3..6)), Err(Error::NotConfirmed)));
+}
