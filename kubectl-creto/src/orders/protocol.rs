@@ -6,6 +6,7 @@ use crate::{
     error::Error,
 };
 use cretoai_crds::{CretoCluster, PROTOCOL_VERSION};
+use cretoai_types::PROTOCOL_4;
 use kube::api::Patch;
 use serde_json::json;
 
@@ -37,6 +38,12 @@ pub async fn protocol(scope: &Scope, wanted: &Protocol) -> Result<(), Error> {
         "There is no way back: once protocol version {protocol} is in force, releases that do not \
          support it cannot run the chain of {name} any more."
     );
+    if protocol >= PROTOCOL_4 && current < i64::from(PROTOCOL_4) {
+        eprintln!(
+            "Upgrade all auditors, monitors and standbys to 0.9 first. Under protocol 4, six \
+             validators decide with four, and verifiers of 0.8 call such receipts invalid."
+        );
+    }
     confirm(wanted.yes, trial, &risk)?;
     let annotations = json!({ PROTOCOL_VERSION: protocol.to_string() });
     let patch = Patch::Merge(json!({ "metadata": { "annotations": annotations } }));

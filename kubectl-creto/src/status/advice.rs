@@ -535,6 +535,8 @@ fn upkeep(seen: &Seen, account: &Account) -> Option<Step> {
     }
     let progressing = status.and_then(|status| condition(status, "Progressing"));
     let spoken = seen.answers.values().flatten().filter_map(|node| node.protocol).min();
+    // A later version changes the quorum, so only the owner asks for it.
+    let spoken = spoken.map(|newest| newest.min(cretoai_types::DEFAULT_PROTOCOL));
     let days = status.and_then(|status| status.storage.as_ref()?.days_until_full);
     let offered = progressing.is_some_and(|found| found.reason == "ProtocolPending");
     if days.is_some_and(|days| days < FULL_SOON_DAYS) && !offered {

@@ -243,10 +243,11 @@ fn heard(seen: &Seen, status: &CretoClusterStatus) -> Heard {
     if answers.is_empty() || size == 0 {
         return Heard::default();
     }
+    let protocol = status.protocol_version.and_then(|it| u32::try_from(it).ok()).unwrap_or(1);
     // In a chain of several owners, an owner may have fewer than w nodes. It believes its own.
     let w = match seen.cluster.spec.members {
         Some(_) => 1,
-        None => Quorum::new(size, FaultModel::Byzantine).w,
+        None => Quorum::of_protocol(size, FaultModel::Byzantine, protocol).w,
     };
     let accounts: BTreeMap<NodeId, Said> =
         answers.iter().map(|(id, answer)| (*id, from_status(answer))).collect();

@@ -288,6 +288,8 @@ fn a_higher_protocol_version_is_offered_while_nothing_else_is_to_do() {
     seen.answers.values_mut().flatten().for_each(|node| node.protocol = Some(2));
     set_condition(&mut seen, "Progressing", "False", "ProtocolPending", "all speak version 2");
     assert_eq!(commands(&account(&seen)), ["kubectl creto protocol prod 2 -n team"]);
+    seen.answers.values_mut().flatten().for_each(|node| node.protocol = Some(4));
+    assert_eq!(commands(&account(&seen)), ["kubectl creto protocol prod 3 -n team"]);
 }
 
 #[test]
