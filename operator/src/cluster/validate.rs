@@ -208,7 +208,10 @@ impl Cluster {
         {
             return Err(Invalid::Count(replicas + first));
         }
-        let needed = Quorum::new(replicas + external.len(), FaultModel::Byzantine).w;
+        let protocol = cluster.status.as_ref().and_then(|status| status.protocol_version);
+        let protocol = protocol.and_then(|it| u32::try_from(it).ok()).unwrap_or(1);
+        let size = replicas + external.len();
+        let needed = Quorum::of_protocol(size, FaultModel::Byzantine, protocol).w;
         if spec.api.is_some() && needed > replicas {
             return Err(Invalid::Gateway { needed, pods: replicas });
         }

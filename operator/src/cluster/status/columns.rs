@@ -23,8 +23,10 @@ pub(super) fn summary(
         .filter(|member| member.votes() && status.suspected.contains(&member.name));
     let spare = quorum.participating - count(suspected.count()) - quorum.required;
     let columns = |nodes: i32, spare: i32| {
-        let spare = spare.min(quorum.fault_tolerance).max(0);
-        (format!("{nodes}/{}", quorum.size), format!("{spare} faulty"))
+        let faulty = spare.min(quorum.fault_tolerance).max(0);
+        // Under protocol 4, more validators may be absent than may be Byzantine.
+        let absent = if spare > faulty { format!(" or {spare} down") } else { String::new() };
+        (format!("{nodes}/{}", quorum.size), format!("{faulty} faulty{absent}"))
     };
     let available = find(&status.conditions, condition::QUORUM).map(|found| found.status.as_str());
     let is_enough = quorum.participating >= quorum.required;

@@ -21,6 +21,15 @@ fn lasting_quorum(mut world: World) -> String {
 }
 
 #[test]
+fn column_shows_both_kinds_of_tolerance() {
+    let mut world = six();
+    for (ordinal, expected) in (0..).zip(["1 faulty or 2 down", "1 faulty", "0 faulty"]) {
+        assert_eq!(status_now(&world).summary.unwrap().tolerates, expected);
+        world.pods.get_mut(&ordinal).unwrap().up = false;
+    }
+}
+
+#[test]
 fn cluster_stays_ready_without_a_zone() {
     let mut world = six();
     (0..2).for_each(|ordinal| world.pods.get_mut(&ordinal).unwrap().up = false);
