@@ -330,11 +330,11 @@ impl Scheduler {
         for id in self.blocked.keys().copied().collect::<Vec<_>>() {
             let (client, nodes) = &self.blocked[&id];
             if nodes.iter().any(|node| self.links.has_room_for(*node, *client)) {
-                attempts.extend(self.retry(now, id, faults as u32));
+                attempts.extend(self.retry(now, id, ranking, faults));
             }
         }
         for id in std::mem::take(&mut self.to_retry) {
-            attempts.extend(self.retry(now, id, faults as u32));
+            attempts.extend(self.retry(now, id, ranking, faults));
         }
         let (nodes, usable) = self.links.preference(now, ranking, faults);
         while let Some(attempt) = self.start_batch(now, &nodes, usable) {
@@ -451,10 +451,22 @@ impl Scheduler {
     }
 
     /// Starts another attempt of a batch if one is due, at the node that was tried longest ago.
-    fn retry(&mut self, now: Instant, id: BatchId, faults: u32) -> Option<Attempt> {
+    /// Among untried nodes, those that respond now go first: a zone takes several nodes with it.
+    fn retry(
+        &mut self,
+        now: Instant,
+        id: BatchId,
+        ranking: &[Ranked],
+        faults: usize,
+    ) -> Option<Attempt> {
         self.blocked.remove(&id);
         let batch = self.batches.get(&id)?;
-        let mut due = self.due(now, batch, faults);
+        let mut due = self.due(now, batch, faults as u32);
+        if due.is_empty() {
+            return None;
+        }
+        let (preferred, usable) = self.links.preference(now, ranking, faults);
+        let is_avoided = |node: &NodeId| !preferred[..usable].contains(node);
         let wanted = due.iter().fold(0, |all, (.., nodes)| all | nodes);
         let candidates = batch.nodes.iter().enumerate().filter(|(position, (_, tried))| {
             wanted & (1 << position) != 0 && tried.is_none_or(|at| now - at >= BACKOFF)
@@ -462,7 +474,8 @@ impl Scheduler {
         let free = candidates
             .clone()
             .filter(|(_, (node, _))| self.links.has_room_for(*node, batch.client));
-        let Some((position, _)) = free.min_by_key(|(_, (_, tried))| *tried) else {
+        let Some((position, _)) = free.min_by_key(|(_, (node, tried))| (*tried, is_avoided(node)))
+        else {
             let busy: Vec<NodeId> = candidates.map(|(_, (node, _))| *node).collect();
             if !busy.is_empty() {
                 self.blocked.insert(id, (batch.client, busy));

@@ -557,6 +557,17 @@ fn retries_reach_a_correct_node_although_the_budget_is_spent() {
 }
 
 #[test]
+fn retry_skips_a_second_node_of_a_lost_zone_that_other_batches_wait_for() {
+    let mut world = World::new(0, &[Frozen, Frozen, Honest, Honest, Honest, Honest]);
+    for client in 0..2 {
+        world.write(client, Kind::Entries, 1, 5_000).unwrap();
+        world.pass(50);
+    }
+    world.pass(1_400);
+    assert!(world.is_all_final());
+}
+
+#[test]
 fn node_that_drops_payloads_is_avoided_after_the_first() {
     let mut world = World::new(0, &[Drops, Honest, Honest, Honest]);
     for _ in 0..40 {
