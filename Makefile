@@ -184,6 +184,7 @@ hosts: ## four Nodes with NetworkPolicies: a drain, lost hosts, full volumes, re
 drills: ## each case of docs/how-to/disaster-recovery.md with four validators under load; needs root and Go
 	@$(TEST_BINARIES) && scripts/check/anchors e2e/anchors/test_recoveries.py e2e/anchors/test_lost_quorum.py
 	@scripts/long/hosts -o python_files=drills.py
+	@ZONES=3 scripts/long/hosts -o python_files=zones.py
 	@VALIDATORS=4 scripts/long/failover
 
 platform: ## a namespace with strict policies, a new storage class, each kill of the operator; needs root (15 min)

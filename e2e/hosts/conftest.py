@@ -21,7 +21,8 @@ class Manifest:
         self.chart, self.uses_helm = chart, True
         self.resource = yaml.safe_load((ROOT / "config/samples/production.yaml").read_text())
         spec, small = self.resource["spec"], {"requests": {"cpu": "50m", "memory": "64Mi"}}
-        spec["replicas"] = 4
+        if "ZONES" not in os.environ:
+            spec["replicas"] = 4
         spec["storage"] |= {"size": "512Mi", "autoExpand": {"maxSize": "2Gi"}}
         spec["tuning"] = {"cacheSizeMb": 16, "writeBufferMb": 8}
         spec["api"]["intake"]["topics"][0]["lingerMs"] = 50

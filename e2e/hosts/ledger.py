@@ -1,6 +1,7 @@
 """The CretoCluster `prod` as a platform team and its clients use it."""
 
 import json
+import os
 import ssl
 import subprocess
 import time
@@ -76,7 +77,7 @@ def is_healthy() -> bool:
     conditions = {one["type"]: one["status"] for one in now.get("conditions", [])}
     wanted = ["Ready", "ContinuousArchiving", "HistoryAvailable", "CredentialsApplied"]
     return (
-        now.get("summary", {}).get("nodes") == "4/4"
+        now.get("summary", {}).get("nodes") == ("6/6" if "ZONES" in os.environ else "4/4")
         and all(conditions.get(kind) == "True" for kind in wanted)
         and conditions.get("Degraded") == "False"
         and "HostsAvailable" not in conditions

@@ -1,0 +1,51 @@
+"""Takes each of three zones away from the six validators of production.yaml.
+
+`make drills` runs this file with ZONES=3, which gives it three Nodes with a zone each. The fixtures
+of the other drills run a follower beside it, and check that no acknowledged event is missing.
+"""
+
+import time
+from collections import Counter
+from typing import Any
+
+import pytest
+from drills import await_writes, bystanders  # noqa: F401
+from ledger import NAMESPACE, Writer, condition, hosts, is_healthy, kubectl, status, until
+from outages import partitioned, powered_off
+
+READY = ":9090/proxy/ready"
+OUTAGES = [(powered_off, zone) for zone in (1, 2, 3)] + [(partitioned, 1)]
+
+
+def all_respond() -> bool:
+    try:
+        for ordinal in range(6):
+            kubectl("get", "--raw", f"/api/v1/namespaces/{NAMESPACE}/pods/prod-{ordinal}{READY}")
+    except RuntimeError:
+        return False
+    return True
+
+
+@pytest.fixture
+def recovery_file() -> None:
+    """No drill here needs one. Saving it would wait ten minutes after each restarted container."""
+
+
+@pytest.mark.parametrize(("outage", "zone"), OUTAGES)
+def test_ledger_goes_on_without_a_zone(writer: Writer, outage: Any, zone: int) -> None:
+    until("protocol 4", lambda: status()["quorum"]["required"] == 4)
+    assert list(Counter(hosts("name=cretoai-node")).values()) == [2, 2, 2]
+    chain = status()["chainId"]
+    with writer.writing():
+        with outage([f"worker-{zone}"]):
+            started = time.monotonic()
+            await_writes(writer)
+            print(f"20 further writes through the Service took {time.monotonic() - started:.0f} s")
+            assert condition("Ready")[0] == "True"
+            with pytest.raises(RuntimeError, match="reports a quorum"):
+                kubectl("creto", "restore", "--lost-quorum", "--yes")
+        await_writes(writer)
+    # The status is old if the operator was in that zone, so the validators are asked.
+    until("all validators", all_respond)
+    until("healthy cluster", is_healthy)
+    assert status()["chainId"] == chain
