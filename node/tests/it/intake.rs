@@ -71,7 +71,15 @@ impl Caller {
         let (mut entries, mut cursor) = (Vec::new(), String::new());
         loop {
             let path = format!("/v1/entries?{query}{cursor}");
-            let page: EntryPage = self.get(&path).await.json().unwrap();
+            // A gateway says that it may be behind until enough nodes have sent their status.
+            let response = until("a gateway that has caught up", async || {
+                let response = self.get(&path).await;
+                let codes = response.clone().json::<Value>().unwrap()["warningCodes"].take();
+                let is_behind =
+                    codes.as_array().is_some_and(|it| it.contains(&json!("catching_up")));
+                (!is_behind).then_some(response)
+            });
+            let page: EntryPage = response.await.json().unwrap();
             assert!(page.complete);
             entries.extend(page.entries);
             let Some(next) = page.next else { return entries };
