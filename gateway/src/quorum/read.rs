@@ -91,11 +91,15 @@ impl QuorumBackend {
                     let request = Request::get(path).header(ACCEPT_UNEVALUATED, "true");
                     let request = request.body(Bytes::new());
                     let answer = node?.server.call(request.ok()?, timeouts.response).await.ok()?;
-                    if let Some(problem) = answer.problem().filter(|told| told.code == "pruned") {
-                        refusals.lock().unwrap_or_else(PoisonError::into_inner).push(problem);
-                    }
-                    if let Some(problem) = answer.problem().filter(|it| it.code == "indexing") {
-                        *unindexed.lock().unwrap_or_else(PoisonError::into_inner) = Some(problem);
+                    match answer.problem() {
+                        Some(problem) if problem.code == "pruned" => {
+                            refusals.lock().unwrap_or_else(PoisonError::into_inner).push(problem);
+                        }
+                        Some(problem) if problem.code == "indexing" => {
+                            *unindexed.lock().unwrap_or_else(PoisonError::into_inner) =
+                                Some(problem);
+                        }
+                        _ => {}
                     }
                     let vote = part(parse(answer)?, self.chain.first_of(node?.id));
                     abstained.fetch_or(vote.is_none(), Ordering::Relaxed);
