@@ -30,6 +30,8 @@ pub(super) struct Proof {
     pub(super) records: RangeInclusive<u64>,
     /// The time of the last one.
     pub(super) time: Option<Timestamp>,
+    /// The first record of a tail that stays in the bucket, and is not resubmitted.
+    pub(super) withheld_from: Option<u64>,
     /// What the user has to confirm about the restore.
     pub(super) questions: Vec<String>,
 }

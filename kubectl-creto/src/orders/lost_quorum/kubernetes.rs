@@ -116,10 +116,9 @@ impl<'a, R> Kubernetes<'a, R> {
                 Box::pin(run_preflight(open, &request, |_| ())).await?.contents?
             }
         };
-        let (checkpoint, mut questions) = (*found.records.end(), inspection.questions);
-        if found.may_hide_tail && found.tail.as_ref().is_some_and(|tail| tail.encoded.is_some()) {
-            questions.push("The tail stays in the bucket, and is not resubmitted.".into());
-        }
+        let (checkpoint, questions) = (*found.records.end(), inspection.questions);
+        let has_tail = found.tail.as_ref().is_some_and(|tail| tail.encoded.is_some());
+        let withheld_from = (has_tail && found.may_hide_tail).then_some(checkpoint + 1);
         let shown = Cell::new(Instant::now());
         let show_progress = |sequence: u64| {
             if shown.get().elapsed() >= PROGRESS_INTERVAL {
@@ -128,8 +127,8 @@ impl<'a, R> Kubernetes<'a, R> {
             }
         };
         let proved = found.prove(first, show_progress).await?;
-        let (records, time) = (proved.records, proved.time);
-        Ok((Proof { chain_id: chain_id.into(), records, time, questions }, checkpoint))
+        let (chain_id, records, time) = (chain_id.into(), proved.records, proved.time);
+        Ok((Proof { chain_id, records, time, withheld_from, questions }, checkpoint))
     }
 
     async fn force_delete(&self, pod: &Pod) -> Result<(), Error> {
@@ -285,7 +284,7 @@ impl<R: AsyncFn(&str) -> Result<(), Error>> Environment for Kubernetes<'_, R> {
         }
         // The origin's tail has other records than those that followed in the lost chain.
         let records = *proof.records.start()..=checkpoint;
-        Ok(Proof { records, time: Some(origin.time.0), ..proof })
+        Ok(Proof { records, time: Some(origin.time.0), withheld_from: None, ..proof })
     }
 
     async fn prepare_restore(&self) -> Result<(), Error> {

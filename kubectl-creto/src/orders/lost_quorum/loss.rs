@@ -9,14 +9,49 @@ use cretoai_crds::CretoCluster;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use serde::{Deserialize, Serialize};
-use std::fmt;
+use std::{collections::BTreeMap, fmt};
 
-/// The annotation with the accepted [`Loss`] as JSON. The operator clears the status before the
-/// restore, so a run that resumes later could not compute it again.
+/// The annotation with the [`Losses`] as JSON. The operator clears the status before the restore,
+/// so a run that resumes later could not compute them again.
 pub(super) const LOSS: &str = "cretoai.io/replace-loss";
 
+/// The losses that the user has accepted, by the chain that was replaced. There are several if a
+/// new chain lost its quorum too before the recovery had ended.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Losses(BTreeMap<String, String>);
+
+impl Losses {
+    /// Reads the annotation.
+    pub(super) fn recorded(cluster: &CretoCluster) -> Result<Self, Error> {
+        let Some(text) = cluster.annotations().get(LOSS) else { return Ok(Self::default()) };
+        serde_json::from_str(text)
+            .map_err(|why| failed(format!("remove the malformed annotation {LOSS}: {why}")))
+    }
+
+    /// Sets what the replacement of `chain` loses.
+    pub(super) fn with(mut self, chain: &str, loss: Option<String>) -> Self {
+        match loss {
+            Some(loss) => self.0.insert(chain.into(), loss),
+            None => self.0.remove(chain),
+        };
+        self
+    }
+
+    /// Returns the value of the annotation.
+    pub(super) fn annotation(&self) -> Result<Option<String>, Error> {
+        Ok((!self.0.is_empty()).then(|| serde_json::to_string(self)).transpose()?)
+    }
+
+    /// Returns all losses as one line. It names each chain, because a new chain has other records
+    /// with the same numbers.
+    pub(super) fn line(&self) -> Option<String> {
+        let lines = self.0.iter().map(|(chain, loss)| format!("Chain {chain}: {loss}"));
+        lines.reduce(|all, line| format!("{all} {line}"))
+    }
+}
+
 /// The lost records.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Loss {
     pub(super) first: u64,
     pub(super) last: u64,
@@ -29,13 +64,6 @@ impl Loss {
     pub(super) fn beyond(proof: &Proof, reported: u64) -> Option<Self> {
         let end = *proof.records.end();
         (reported > end).then(|| Self { first: end + 1, last: reported, since: proof.time })
-    }
-
-    /// Reads the annotation.
-    pub(super) fn recorded(cluster: &CretoCluster) -> Result<Option<Self>, Error> {
-        let loss = cluster.annotations().get(LOSS).map(|text| serde_json::from_str(text));
-        loss.transpose()
-            .map_err(|why| failed(format!("remove the malformed annotation {LOSS}: {why}")))
     }
 }
 
@@ -50,9 +78,22 @@ impl fmt::Display for Loss {
     }
 }
 
+/// Describes all that the new chain lacks: a tail that stays in the bucket, and the lost records.
+pub(super) fn describe(proof: &Proof, loss: Option<&Loss>) -> Option<String> {
+    let withheld = proof.withheld_from.map(|first| {
+        format!(
+            "Records {first} to {} are NOT RESTORED, because an erasure order may hide their \
+             events; to write them all the same, run `cretoai-backup export-tail --include-hidden` \
+             and `kubectl creto resubmit --tail`.",
+            proof.records.end()
+        )
+    });
+    withheld.into_iter().chain(loss.map(Loss::to_string)).reduce(|all, it| format!("{all} {it}"))
+}
+
 /// Returns the highest sequence that the status or any node reports of the chain.
 ///
-/// One report is enough. A node that lies can only cause a needless question, while the last one
+/// One report is enough. A Byzantine node can only cause a needless question, while the last one
 /// that has heard of a record may be the only witness of its loss.
 pub(super) fn highest_reported(seen: &Seen) -> u64 {
     let Some(status) = &seen.cluster.status else { return 0 };

@@ -54,19 +54,25 @@ pub async fn replace_chain(
     let done = |what: &str| {
         wanted.trial.done(&format!("cretocluster/{name}{what}"), &status_of(scope, name))
     };
+    let repeat = |loss: Option<String>| -> Result<(), Error> {
+        Ok(loss.map_or(Ok(()), |loss| writeln!(std::io::stdout(), "{loss}"))?)
+    };
     match Box::pin(run.recover()).await? {
         Outcome::WouldReplace => done(" replaced"),
         Outcome::WouldResume(chain) => {
             done(&format!(": the replacement of chain {chain} is resumed"))
         }
-        Outcome::Kept => done(" keeps its chain, because its quorum has returned"),
+        Outcome::Kept { loss } => {
+            done(" keeps its chain, because its quorum has returned")?;
+            repeat(loss)
+        }
         Outcome::Replaced { origin, loss } => {
             eprintln!(
                 "Tell the auditor that a new chain continues chain {origin} from status.restored \
                  on, and hand over the new genesis from ConfigMap {name}-genesis."
             );
             done(" runs a new chain")?;
-            Ok(loss.map_or(Ok(()), |loss| writeln!(std::io::stdout(), "{loss}"))?)
+            repeat(loss)
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{
     environment::Environment,
-    loss::{LOSS, Loss},
+    loss::{LOSS, Losses},
 };
 use crate::{error::Error, orders::restore::Restore, recovery_file::failed};
 use cretoai_crds::{
@@ -30,7 +30,7 @@ pub(super) struct Verification {
     /// The UIDs of the claims.
     pub(super) claims: Vec<String>,
     /// The loss that the user has accepted.
-    pub(super) loss: Option<Loss>,
+    pub(super) loss: Option<String>,
 }
 
 /// One run of the command.
@@ -117,13 +117,16 @@ impl<E: Environment> Run<'_, E> {
         Verification { source, last, claims, loss }: Verification,
     ) -> Result<Replacement, Error> {
         let verified = Replacement { verified: Some(last), ..fenced.clone() };
-        let annotations = json!({
-            ANNOTATION: verified.to_string(),
-            SURVEYED: claims.join(","),
-            SOURCE: (source != fenced.chain_id).then_some(source),
-            LOSS: loss.as_ref().map(serde_json::to_string).transpose()?,
-        });
-        let patch = json!({ "metadata": { "annotations": annotations } });
-        self.patch_unchanged(fenced, |_| Ok(patch.clone())).await.map(|()| verified)
+        let change = |live: &CretoCluster| {
+            let annotations = json!({
+                ANNOTATION: verified.to_string(),
+                SURVEYED: claims.join(","),
+                SOURCE: (source != fenced.chain_id).then_some(&source),
+                LOSS: Losses::recorded(live)?.with(&fenced.chain_id, loss.clone()).annotation()?,
+            });
+            Ok(json!({ "metadata": { "annotations": annotations } }))
+        };
+        self.patch_unchanged(fenced, change).await?;
+        Ok(verified)
     }
 }

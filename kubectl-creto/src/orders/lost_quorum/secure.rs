@@ -3,7 +3,7 @@
 use super::{
     environment::Environment,
     fence::opening,
-    loss::{Loss, highest_reported},
+    loss::{Loss, describe, highest_reported},
     quorum::Watch,
     run::{POLL_INTERVAL, Run, Verification},
     volumes::{Volume, survey, unproved},
@@ -29,7 +29,7 @@ fn with_own_records<'a>(seen: &Seen, volumes: &'a [Volume]) -> Vec<&'a Volume> {
 }
 
 /// Whether a backup could read this volume. It reads only nodes that have a validator's key, and
-/// would wait in vain if there were none.
+/// would time out if there were none.
 fn is_backup_source(seen: &Seen, volume: &Volume) -> bool {
     seen.answers.get(&volume.pod).into_iter().flatten().any(|node| node.role != Role::Learner)
 }
@@ -115,11 +115,12 @@ impl<E: Environment> Run<'_, E> {
             let (loss, was_proved) =
                 (Loss::beyond(&proof, reported), unproved(&volumes, &proof.records).is_none());
             let mut questions = proof.questions.clone();
-            questions.extend(loss.iter().map(|loss| {
-                format!(
-                    "{loss}\nThey were reported as final, but neither the bucket nor a readable \
-                     volume has them. If a lost volume was retained, stop, and bring it back."
-                )
+            let description = describe(&proof, loss.as_ref());
+            questions.extend(description.clone());
+            questions.extend(loss.is_some().then(|| {
+                "They were reported as final, but neither the bucket nor a readable volume has \
+                 them. If a lost volume was retained, stop, and bring it back."
+                    .to_owned()
             }));
             if was_proved && !questions.is_empty() {
                 environment.ask(&questions.join("\n"))?;
@@ -134,7 +135,8 @@ impl<E: Environment> Run<'_, E> {
                     let (first, last) = proof.records.into_inner();
                     eprintln!("verified records {first} to {last} in the bucket");
                     let claims = volumes.into_iter().filter_map(|volume| volume.uid).collect();
-                    return Ok(Verification { source: proof.chain_id, last, claims, loss });
+                    let source = proof.chain_id;
+                    return Ok(Verification { source, last, claims, loss: description });
                 }
                 obstacle = "the nodes keep reporting later records".into();
                 continue;

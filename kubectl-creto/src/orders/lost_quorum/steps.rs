@@ -4,7 +4,7 @@ use super::{
     discard::has_begun,
     environment::Environment,
     fence::is_fenced,
-    loss::{Loss, highest_reported},
+    loss::{LOSS, Losses, highest_reported},
     quorum::{Watch, power_off_question},
     run::{POLL_INTERVAL, Run, SOURCE, annotation_patch},
     volumes::{Volume, survey},
@@ -41,10 +41,11 @@ pub(super) enum Outcome {
     WouldReplace,
     /// A dry run would have resumed the replacement of this chain.
     WouldResume(String),
-    /// The quorum has returned, and the fence is lifted.
-    Kept,
+    /// The quorum has returned, and the fence is lifted. `loss` is that of an earlier replacement
+    /// that no run has finished.
+    Kept { loss: Option<String> },
     /// A new chain continues the chain `origin`.
-    Replaced { origin: String, loss: Option<Loss> },
+    Replaced { origin: String, loss: Option<String> },
 }
 
 fn continues(status: &CretoClusterStatus, replaced: &Replacement) -> bool {
@@ -78,7 +79,7 @@ impl<E: Environment> Run<'_, E> {
             eprintln!("the replacement of chain {} is obsolete: another one runs", begun.chain_id);
             self.patch_unchanged(&begun, |_| Ok(annotation_patch(None))).await?;
         } else if self.stays_without_quorum(&begun).await? {
-            Loss::recorded(&seen.cluster)?.iter().for_each(|loss| eprintln!("{loss}"));
+            Losses::recorded(&seen.cluster)?.line().iter().for_each(|loss| eprintln!("{loss}"));
             eprintln!("the chain that continues chain {} has lost its quorum too", begun.chain_id);
         } else {
             return self.finish(&begun).await;
@@ -116,7 +117,13 @@ impl<E: Environment> Run<'_, E> {
         if !is_resumed {
             // The user may have taken minutes.
             watch.check(&environment.observe().await?.0)?;
-            self.patch(annotation_patch(Some(&fenced))).await?;
+            let mut patch = annotation_patch(Some(&fenced));
+            // This run takes over an unfinished replacement, and so has to repeat its loss.
+            if Replacement::of(&seen.cluster).is_some_and(|it| it.verified.is_some()) {
+                patch["metadata"]["annotations"][LOSS] =
+                    json!(seen.cluster.annotations().get(LOSS));
+            }
+            self.patch(patch).await?;
         }
         let verified = async {
             let secured = self.secure(&fenced, &watch, &passphrase, highest_reported(&seen));
@@ -169,6 +176,7 @@ impl<E: Environment> Run<'_, E> {
                          resume chain {chain}:\n  kubectl annotate creto {name} {ANNOTATION}-{flags}"
                     );
                 } else {
+                    Losses::recorded(&seen.cluster)?.line().iter().for_each(|it| eprintln!("{it}"));
                     // The annotation must not stay for an operator that is down or too old, because
                     // a later one would fence a chain that has recovered meanwhile.
                     self.patch_unchanged(fenced, |_| Ok(annotation_patch(None))).await?;
@@ -192,6 +200,9 @@ impl<E: Environment> Run<'_, E> {
         eprintln!(
             "a quorum of chain {chain} responds, and no volume is deleted; lifting the fence"
         );
+        let loss = Losses::recorded(&self.cluster(begun).await?)?.with(chain, None).line();
+        // The annotation goes now, and the wait below may fail.
+        loss.iter().for_each(|loss| eprintln!("{loss}"));
         self.patch_unchanged(begun, |_| Ok(annotation_patch(None))).await?;
         let deadline = environment.elapsed() + STARTUP;
         while !self.wanted.trial.dry_run
@@ -206,7 +217,7 @@ impl<E: Environment> Run<'_, E> {
             }
             environment.sleep(POLL_INTERVAL).await;
         }
-        Ok(Outcome::Kept)
+        Ok(Outcome::Kept { loss })
     }
 
     /// Takes the steps after the verification. `has_chain` is false once an earlier run has deleted
@@ -265,7 +276,7 @@ impl<E: Environment> Run<'_, E> {
     /// Waits for the new chain, resubmits the tail, and removes what the recovery has added.
     async fn finish(&self, restored: &Replacement) -> Result<Outcome, Error> {
         let cluster = self.wait_until_restored(restored).await?;
-        let loss = Loss::recorded(&cluster)?;
+        let loss = Losses::recorded(&cluster)?.line();
         self.environment.resubmit().await?;
         let mut patch = annotation_patch(None);
         if cluster.status.as_ref().is_some_and(may_remove_request) {

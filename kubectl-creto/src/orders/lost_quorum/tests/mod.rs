@@ -186,7 +186,7 @@ fn advice_leads_to_a_working_ledger_wherever_the_command_stops() {
                 assert!(world.state().questions.iter().any(is_named), "{loss} was not confirmed");
                 if is_undisturbed && !is_finished {
                     let Some(Outcome::Replaced { loss: repeated, .. }) = outcome else { panic!() };
-                    assert_eq!(repeated, Some(loss));
+                    assert_eq!(repeated, Some(format!("Chain {}: {loss}", old.id)));
                     losses += 1;
                 }
             }
@@ -212,11 +212,36 @@ fn restored_ledger_that_loses_all_volumes_recovers_with_and_without_a_backup_of_
         }
         lose_all_volumes(&mut world.state());
         let Ok(Outcome::Replaced { loss, .. }) = run(&world, &[]) else { panic!("{has_backup}") };
-        assert_eq!(loss.map(|loss| (loss.first, loss.last)), (!has_backup).then_some((41, 45)));
+        assert_eq!(loss.map(|it| it.contains("Records 41 to 45 ")), (!has_backup).then_some(true));
         let cluster = world.state().cluster();
         assert!(works(&world) && cluster.spec.bootstrap.is_none());
         assert_eq!(cluster.metadata.annotations.unwrap_or_default(), [].into());
     }
+}
+
+#[test]
+fn last_line_repeats_the_loss_of_a_replacement_that_no_run_has_finished() {
+    let world = World::new(4, 3);
+    world.state().write(7);
+    world.state().is_partitioned = true;
+    lose_all_volumes(&mut world.state());
+    // The new chain has no quorum, so the command ends by its timeout.
+    run(&world, &[]).unwrap_err();
+    world.state().write(2);
+    world.state().is_partitioned = false;
+    lose_all_volumes(&mut world.state());
+    let Ok(Outcome::Replaced { loss: Some(line), .. }) = run(&world, &[]) else { panic!() };
+    assert!(line.contains("Records 31 to 37 ") && line.contains("Records 31 to 32 "), "{line}");
+}
+
+#[test]
+fn tail_that_stays_in_the_bucket_is_confirmed_and_repeated() {
+    let world = World::new(1, 1);
+    world.state().withheld_from = Some(28);
+    lose_all_volumes(&mut world.state());
+    let Ok(Outcome::Replaced { loss: Some(line), .. }) = run(&world, &[]) else { panic!() };
+    assert!(line.contains("Records 28 to 30 "), "{line}");
+    assert!(world.state().questions.iter().any(|question| line.ends_with(question)));
 }
 
 #[test]
@@ -239,7 +264,7 @@ fn quorum_that_returns_during_the_backup_keeps_its_chain_although_the_fence_hide
         (state.enforces_policies, state.returns_during_backup) = (true, true);
         state.is_bucket_away = is_bucket_away;
         drop(state);
-        assert!(matches!(run(&world, &pods(2..6)), Ok(Outcome::Kept)));
+        assert!(matches!(run(&world, &pods(2..6)), Ok(Outcome::Kept { loss: None })));
         assert!(works(&world) && chain_id(&world) == chain);
     }
 }

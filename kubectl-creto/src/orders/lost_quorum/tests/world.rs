@@ -66,6 +66,8 @@ pub(super) struct State {
     /// The user declines the first question that contains this.
     pub(super) declines: Option<String>,
     pub(super) questions: Vec<String>,
+    /// The first record of a tail that stays in the bucket.
+    pub(super) withheld_from: Option<u64>,
     /// The first record of each proof.
     pub(super) proofs: Vec<u64>,
     pub(super) deleted_claims: usize,
@@ -360,7 +362,8 @@ impl Environment for World {
             found.filter(|_| !state.is_bucket_away).ok_or_else(|| failed("no backup"))?;
         state.proofs.push(first);
         let (records, time) = (first.min(end)..=end, TIME.parse::<Timestamp>().ok());
-        Ok(Proof { chain_id: id.into(), records, time, questions: Vec::new() })
+        let withheld_from = state.withheld_from;
+        Ok(Proof { chain_id: id.into(), records, time, withheld_from, questions: Vec::new() })
     }
 
     async fn prepare_restore(&self) -> Result<(), Error> {
