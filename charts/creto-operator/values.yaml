@@ -66,7 +66,8 @@ serviceAccount:
 rbac:
   # False: you grant the permissions listed in templates/rbac.yaml.
   create: true
-  # Whether the operator may get Nodes, to count zones for the condition FailureDomains.
+  # Whether the operator may get and list Nodes. It needs their zones for the condition
+  # FailureDomains, and to require an even spread of validators under protocol 4.
   readNodes: true
   # Whether the operator may get StorageClasses, to warn of one that does not exist.
   readStorageClasses: true

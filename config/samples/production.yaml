@@ -14,8 +14,9 @@ metadata:
   annotations:
     # Lets Helm, Flux and Argo CD take a hibernated cluster for finished.
     cretoai.io/ready-when-hibernated: omit
-    # Six validators decide with four, and so survive the loss of one of three zones. This cannot be
-    # undone, and verifiers before 0.9 reject the receipts; see docs/how-to/upgrade.md.
+    # Six validators decide with four, and so survive the loss of one of three zones. The operator
+    # then requires an even spread over the zones that exist. This cannot be undone, and verifiers
+    # before 0.9 reject the receipts; see docs/how-to/upgrade.md.
     cretoai.io/protocol-version: "4"
 spec:
   replicas: 6

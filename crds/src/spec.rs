@@ -172,7 +172,7 @@ pub struct CretoClusterSpec {
     pub affinity: Option<Affinity>,
 
     /// Constraints on how the pods spread. If omitted, the pods spread over hosts and zones where
-    /// there are several.
+    /// there are several. Under protocol 4, an even spread over the zones is then required.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8))]
     pub topology_spread_constraints: Vec<TopologySpreadConstraint>,

@@ -42,8 +42,9 @@ pub const BOOTSTRAP_PROTOCOL: &str = "cretoai.io/bootstrap-protocol-version";
 pub const BOOTSTRAP_VERSION: &str = "cretoai.io/bootstrap-version";
 /// Annotation on the genesis of a restored chain: the backup and the point that were requested.
 pub const RESTORED_FROM: &str = "cretoai.io/restored-from";
-/// Annotation on the StatefulSet: the hash of its pod template without inherited metadata. On a pod
-/// it is that hash and the pod's UID, and marks the pod as up to date whatever its revision.
+/// Annotation on the StatefulSet: the hash of its pod template without inherited metadata or a
+/// required spread over zones. On a pod it is that hash and the pod's UID, and marks the pod as up
+/// to date whatever its revision.
 pub const BASE_TEMPLATE: &str = "cretoai.io/base-template";
 /// The well-known label with the zone of a Kubernetes node.
 pub const ZONE: &str = "topology.kubernetes.io/zone";

@@ -99,6 +99,7 @@ fn nodes_and_gateway(
         claim_size: None,
         running_config: None,
         nodes_reload: true,
+        requires_zone_spread: false,
     };
     resources::all(&blueprint).into_iter().map(|wanted| wanted.object).collect()
 }

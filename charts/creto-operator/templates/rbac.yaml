@@ -113,10 +113,10 @@ rules:
     resources: [tokenreviews]
     verbs: [create]
   {{- if .Values.rbac.readNodes }}
-  # The zone labels of the hosts that run validators.
+  # The zone labels of the hosts that run validators, and whether there are several zones.
   - apiGroups: [""]
     resources: [nodes]
-    verbs: [get]
+    verbs: [get, list]
   {{- end }}
   {{- /* `helm upgrade --reuse-values` leaves this value unset. */}}
   {{- if ne (toString .Values.rbac.readStorageClasses) "false" }}

@@ -7,7 +7,7 @@
 use crate::{
     cluster::{
         identity::ChainIdentity,
-        plan::{downgrade::held_image, stateful_set, step::Step, volumes},
+        plan::{downgrade::held_image, stateful_set, step::Step, volumes, zone_spread},
         validate::Settings,
         view::{Report, StatefulSet, View},
     },
@@ -73,6 +73,7 @@ pub fn objects(
         running_config: stateful_set.and_then(StatefulSet::config),
         // If fewer than w nodes report no configuration, all of these may be faulty.
         nodes_reload: view.reports.values().filter(says_nothing).count() < quorum.w,
+        requires_zone_spread: zone_spread::is_required(view),
     };
     resources::all(&blueprint)
         .into_iter()

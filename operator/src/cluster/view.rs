@@ -3,7 +3,7 @@
 use crate::{
     cluster::validate::Cluster,
     failure::Failure,
-    names::{BASE_TEMPLATE, CONFIG_HASH, MANAGER, NODE_CONTAINER},
+    names::{BASE_TEMPLATE, CONFIG_HASH, MANAGER, NODE_CONTAINER, ZONE},
     resources::key::{Key, Kind},
 };
 use cretoai_control::{
@@ -13,8 +13,8 @@ use cretoai_control::{
 use cretoai_crds::CretoBackupStatus;
 use cretoai_roster::{epoch::ProvenEpoch, roster};
 use cretoai_types::{
-    AdminSignatures, FaultModel, GENESIS_PROTOCOL, Hash, MAX_MEMBERS, Offer, PublicKey, Quorum,
-    Signature, SignedGenesis, SignedReconfig, Validators, believed,
+    AdminSignatures, FaultModel, GENESIS_PROTOCOL, Hash, MAX_MEMBERS, Offer, PROTOCOL_4, PublicKey,
+    Quorum, Signature, SignedGenesis, SignedReconfig, Validators, believed,
 };
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
@@ -80,6 +80,9 @@ pub struct View {
     pub gateway_is_outdated: Option<bool>,
     /// The gateways and backup pods that may not support protocol 4, while that is asked for.
     pub before_protocol_4: Vec<String>,
+    /// Whether the validators' Nodes are known to be in several zones, and none runs on a Node
+    /// without a zone. It is read only if [`Self::is_sized_for_zones`].
+    pub has_several_zones: bool,
     /// The storage class that the spec names, if it is known not to exist.
     pub missing_class: Option<String>,
     /// Whether the last order failed, so that none is in force, and is given again later.
@@ -230,6 +233,8 @@ pub struct Pod {
     pub host: Option<String>,
     /// The zone of that host, if it has one and the operator may read it.
     pub zone: Option<String>,
+    /// Whether the scheduler has found no host for it.
+    pub is_unschedulable: bool,
 }
 
 /// A pod that has the nodes' labels but is not a node.
@@ -298,16 +303,30 @@ pub struct Attested {
 
 impl View {
     /// Gives the newest revision to the pods whose template differs from it only in inherited
-    /// metadata.
+    /// metadata, or in whether the spread over zones is required. A pod that cannot be scheduled
+    /// keeps its revision, because it may need the newest template.
     pub(crate) fn adopt_stamped_pods(&mut self) {
         let Some(set) = self.stateful_set() else { return };
         let Some((base, revision)) = set.annotation(BASE_TEMPLATE).zip(set.revision()) else {
             return;
         };
         let (base, revision) = (base.to_owned(), revision.to_owned());
-        for pod in self.pods.values_mut().filter(|pod| pod.stamp == Some(pod.stamp_for(&base))) {
+        let stamped = self.pods.values_mut().filter(|pod| pod.stamp == Some(pod.stamp_for(&base)));
+        for pod in stamped.filter(|pod| !pod.is_unschedulable) {
             pod.revision = Some(revision.clone());
         }
+    }
+
+    /// Whether the chain runs or asks for protocol 4, and leaves the spread of its pods to the
+    /// operator. A restored chain takes its protocol from the backup, and so only after its volumes
+    /// are placed. Until then, six validators or more count as that request.
+    #[must_use]
+    pub fn is_sized_for_zones(&self) -> bool {
+        let Cluster { spec, status, replicas, protocol, .. } = &self.cluster;
+        let is_restoring = spec.bootstrap.is_some() && !status.bootstrapped;
+        spec.topology_spread_constraints.is_empty()
+            && ((*protocol).max(self.protocol()) >= Some(PROTOCOL_4)
+                || (is_restoring && *replicas >= 6))
     }
 
     /// The image that the nodes of the living chain ran last, and not one that somebody wrote into
@@ -537,6 +556,10 @@ impl Pod {
 pub struct StatefulSet<'a>(&'a Value);
 
 impl<'a> StatefulSet<'a> {
+    pub(crate) const fn new(object: &'a Value) -> Self {
+        Self(object)
+    }
+
     fn text(self, pointer: &str) -> Option<&'a str> {
         self.0.pointer(pointer).and_then(Value::as_str)
     }
@@ -580,6 +603,15 @@ impl<'a> StatefulSet<'a> {
     #[must_use]
     pub fn config(self) -> Option<&'a str> {
         self.0.pointer("/spec/template/metadata/annotations")?.get(CONFIG_HASH)?.as_str()
+    }
+
+    /// Whether its pod template requires a spread over zones.
+    #[must_use]
+    pub fn requires_zone_spread(self) -> bool {
+        let constraints = self.0.pointer("/spec/template/spec/topologySpreadConstraints");
+        let mut constraints = constraints.and_then(Value::as_array).into_iter().flatten();
+        constraints
+            .any(|it| it["topologyKey"] == ZONE && it["whenUnsatisfiable"] == "DoNotSchedule")
     }
 
     /// The size in its claim template.

@@ -94,6 +94,8 @@ pub struct Blueprint<'a> {
     pub running_config: Option<&'a str>,
     /// Whether the nodes take up changes of their configuration while they run.
     pub nodes_reload: bool,
+    /// Whether the default spread of the validators over zones is required, and not only preferred.
+    pub requires_zone_spread: bool,
 }
 
 /// The ConfigMap key for the pin of a chain. It has the chain ID, so that a later chain under the

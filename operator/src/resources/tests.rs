@@ -442,6 +442,7 @@ fn the_operators_labels_win() {
         claim_size: Some("1Gi"),
         running_config: None,
         nodes_reload: true,
+        requires_zone_spread: false,
     };
     let set = all(&blueprint)
         .into_iter()

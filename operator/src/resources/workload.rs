@@ -7,7 +7,7 @@ use super::{
 };
 use crate::names::{
     API_PORT, CLUSTER_UID, CONFIG_HASH, CONTROL_PORT, METRICS_PORT, NODE_CONTAINER, PEER_PORT,
-    retained_annotations, token_audience,
+    ZONE, retained_annotations, token_audience,
 };
 use k8s_openapi::{
     api::{
@@ -178,7 +178,14 @@ fn constraints(blueprint: &Blueprint<'_>) -> Vec<TopologySpreadConstraint> {
     let selector = blueprint.cluster.names.selector();
     let mut constraints = blueprint.cluster.spec.topology_spread_constraints.clone();
     if constraints.is_empty() {
-        return spread(&selector);
+        constraints = spread(&selector);
+        let over_zones = constraints.iter_mut().find(|it| it.topology_key == ZONE);
+        if let Some(constraint) = over_zones.filter(|_| blueprint.requires_zone_spread) {
+            constraint.when_unsatisfiable = "DoNotSchedule".into();
+            // The tainted Nodes of a lost zone must not count as an empty zone, or no validator
+            // could start in the others.
+            constraint.node_taints_policy = Some("Honor".into());
+        }
     }
     for constraint in &mut constraints {
         // Without a selector a constraint would count no pod and spread nothing.

@@ -338,6 +338,7 @@ pub(crate) fn objects_of(cluster: &Cluster) -> BTreeMap<Key, Value> {
         claim_size: None,
         running_config: None,
         nodes_reload: true,
+        requires_zone_spread: false,
     };
     resources::all(&blueprint).into_iter().map(|wanted| (wanted.key, wanted.object)).collect()
 }

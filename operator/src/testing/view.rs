@@ -80,6 +80,7 @@ impl World {
                 restarts: pod.restarts,
                 host: Some(format!("host-{ordinal}")),
                 zone: None,
+                is_unschedulable: false,
             };
             (*ordinal, pod)
         });
@@ -181,6 +182,7 @@ impl World {
             gateway_warnings: None,
             gateway_is_outdated: None,
             before_protocol_4: Vec::new(),
+            has_several_zones: false,
             missing_class: None,
             unordered: false,
             awaits_client_list: false,

@@ -12,6 +12,7 @@ mod nodes;
 mod objects;
 mod protocol;
 pub(crate) mod restore;
+mod zones;
 
 pub use events::{hindrances, newest_refusal, pods_refused, unprovisioned};
 pub use nodes::{KnownEpoch, Unproven, check_claims, check_token};
@@ -24,9 +25,7 @@ use crate::{
         view::{AdminKey, Ceremony, GenesisFound, View, Volume},
     },
     failure::Failure,
-    names::{
-        BOOTSTRAP_PROTOCOL, BOOTSTRAP_VERSION, CLUSTER_UID, RESTORED_FROM, ZONE, label_selector,
-    },
+    names::{BOOTSTRAP_PROTOCOL, BOOTSTRAP_VERSION, CLUSTER_UID, RESTORED_FROM, label_selector},
     nodes::{Connector, NodeClient},
     resources::{self, Key},
 };
@@ -34,7 +33,7 @@ use cretoai_control::keys::SecretKey;
 use cretoai_crds::{CretoBackup, CretoBackupStatus};
 use futures::future::try_join_all;
 use k8s_openapi::{
-    api::core::v1::{ConfigMap, Node, PersistentVolumeClaim, Pod as KubePod, Secret},
+    api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod as KubePod, Secret},
     api::storage::v1::StorageClass,
     apimachinery::pkg::apis::meta::v1::FieldsV1,
     jiff::Timestamp,
@@ -160,6 +159,7 @@ pub async fn observe(
         gateway_warnings: None,
         gateway_is_outdated: None,
         before_protocol_4: Vec::new(),
+        has_several_zones: false,
         missing_class: missing_class(client, &cluster).await?,
         unordered: false,
         awaits_client_list: false,
@@ -180,7 +180,7 @@ pub async fn observe(
         .filter_map(|pod| read_pod(pod, &view.cluster, stateful_set.as_deref()))
         .collect();
     view.adopt_stamped_pods();
-    read_zones(client, &mut view).await?;
+    zones::observe(client, &mut view).await?;
     let mut told = hindrances(client, &view.cluster.names.namespace, &pods.items, now).await;
     for pod in view.pods.values_mut() {
         let hindrance = told.remove(&pod.name);
@@ -261,21 +261,6 @@ async fn missing_class(client: &Client, cluster: &Cluster) -> Result<Option<Stri
         Err(error) if Failure::of_request(&error).reason.is_some() => Ok(None),
         Err(error) => Err(error),
     }
-}
-
-/// Reads the zones of the pods' hosts. Without the permission to get nodes they stay unknown.
-async fn read_zones(client: &Client, view: &mut View) -> Result<(), kube::Error> {
-    let nodes: &Api<Node> = &Api::all(client.clone());
-    let unknown = view.pods.values_mut().filter(|pod| pod.zone.is_none());
-    let reads = unknown.map(|pod| async move {
-        let Some(host) = &pod.host else { return Ok(()) };
-        pod.zone = match nodes.get_metadata_opt(host).await {
-            Err(kube::Error::Api(status)) if status.is_forbidden() => None,
-            found => found?.and_then(|node| node.labels().get(ZONE).cloned()),
-        };
-        Ok(())
-    });
-    try_join_all(reads.collect::<Vec<_>>()).await.map(|_| ())
 }
 
 /// The volumes of the pods. `ours` are the claims with the labels of the cluster. A pod gets any

@@ -247,6 +247,10 @@ pub(super) fn read_pod(
         host: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()),
         // Kubernetes 1.35 and later copy it from the host.
         zone: pod.labels().get(ZONE).cloned(),
+        is_unschedulable: conditions.iter().any(|condition| {
+            condition.type_ == "PodScheduled"
+                && condition.reason.as_deref() == Some("Unschedulable")
+        }),
         name,
     };
     Some((ordinal, read))

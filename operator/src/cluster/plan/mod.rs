@@ -27,6 +27,7 @@ pub(super) mod stateful_set;
 pub(super) mod step;
 pub(super) mod volumes;
 mod window;
+pub(super) mod zone_spread;
 
 pub use assessment::{Assessment, Restore, RestoreWarning, Stage, WarningKind};
 pub use drain::{Drain, DrainObstacle};
@@ -339,7 +340,16 @@ fn with_identity(
             };
     }
     // If the quorum returned, a repair could replace a volume that is about to be backed up.
-    if !view.cluster.is_being_replaced() {
+    if view.cluster.is_being_replaced() {
+        // A pod that is recreated keeps its volume, and may bring the quorum back.
+        let is_stranded = |step: &Step| match step {
+            Step::ReplacePod { ordinal, volume: None, .. } => {
+                view.pods.get(ordinal).is_some_and(|pod| pod.is_unschedulable)
+            }
+            _ => false,
+        };
+        plan.steps.extend(replaced.filter(is_stranded));
+    } else {
         plan.steps.extend(changes);
         plan.steps.extend(replaced);
     }

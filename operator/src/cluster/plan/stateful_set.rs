@@ -2,12 +2,12 @@
 //!
 //! Its claim template is immutable, so a new class or new metadata needs a new StatefulSet, which
 //! adopts the pods. Inherited metadata is part of the pod template, because admission may require
-//! it, so a change outdates every pod's revision. Pods that are otherwise up to date are stamped
-//! first; see [`BASE_TEMPLATE`].
+//! it, so a change outdates every pod's revision. So does a change of [`super::zone_spread`]. Pods
+//! that are otherwise up to date are stamped first; see [`BASE_TEMPLATE`].
 
 use super::{components::metadata::inherited, step::Step, volumes};
 use crate::{
-    cluster::view::View,
+    cluster::view::{StatefulSet, View},
     names::{ADMITTED, BASE_TEMPLATE},
     resources::{self, Blueprint, Key, Kind, Wanted, metadata_of, seal, wanted_hash},
 };
@@ -24,20 +24,23 @@ fn claim_settings(set: &Value) -> (Option<&str>, InheritedMetadata) {
     (claim["spec"]["storageClassName"].as_str(), InheritedMetadata::of(&metadata_of(claim)))
 }
 
-/// The StatefulSet without inherited metadata, and with the class and replicas of the live one.
+/// The StatefulSet without inherited metadata or a required spread, and with the class and replicas
+/// of the live one.
 fn bare(view: &View, blueprint: &Blueprint<'_>) -> Value {
     let mut cluster = view.cluster.clone();
     cluster.spec.inherited_metadata = InheritedMetadata::default();
     cluster.spec.storage.storage_class_name =
         live(view).and_then(|live| claim_settings(live).0).map(str::to_owned);
     let places = view.stateful_set().and_then(|set| set.replicas()).unwrap_or(blueprint.places);
-    json!(resources::stateful_set(&Blueprint { cluster: &cluster, places, ..*blueprint }))
+    let bare = Blueprint { cluster: &cluster, places, requires_zone_spread: false, ..*blueprint };
+    json!(resources::stateful_set(&bare))
 }
 
 /// The StatefulSet as it should be.
 pub(in crate::cluster) fn wanted(view: &View, blueprint: &Blueprint<'_>) -> Wanted {
     let mut set = json!(resources::stateful_set(blueprint));
     if !view.cluster.spec.inherited_metadata.is_empty()
+        || blueprint.requires_zone_spread
         || view.pods.values().any(|pod| pod.stamp.is_some())
         || view.stateful_set().is_some_and(|set| set.annotation(BASE_TEMPLATE).is_some())
     {
@@ -65,7 +68,10 @@ pub(in crate::cluster) fn instead_of_apply(
     if desired.key.kind != Kind::StatefulSet || wanted_hash(live) == wanted_hash(&desired.object) {
         return None;
     }
-    let of_pods = |set: &Value| InheritedMetadata::of(&metadata_of(&set["spec"]["template"]));
+    let of_pods = |set: &Value| {
+        let metadata = InheritedMetadata::of(&metadata_of(&set["spec"]["template"]));
+        (metadata, StatefulSet::new(set).requires_zone_spread())
+    };
     if let Some(base) = desired.object["metadata"]["annotations"][BASE_TEMPLATE].as_str()
         && of_pods(live) != of_pods(&desired.object)
     {

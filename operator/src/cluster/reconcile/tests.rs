@@ -19,6 +19,7 @@ mod protocol;
 mod quiet;
 mod recovery;
 mod signer;
+mod zones;
 
 use self::{fuse::Fuse, nodes::Nodes};
 use super::*;
@@ -124,6 +125,8 @@ impl Server {
             let plain = image.get("hostNetwork").is_none() && image.get("envFrom").is_none();
             let team = object["spec"]["template"]["metadata"]["labels"]["team"].as_str();
             let revision = if plain { team.unwrap_or("r1") } else { "edited" }.to_owned();
+            let is_spread = crate::cluster::view::StatefulSet::new(&object).requires_zone_spread();
+            let revision = if is_spread { format!("{revision}-spread") } else { revision };
             object["status"] =
                 json!({"observedGeneration": generation, "updateRevision": revision});
         }
@@ -145,6 +148,16 @@ impl Server {
         let read =
             |method: &Method, path: &str| *method == Method::GET || path.ends_with("/tokenreviews");
         self.log.iter().filter(|(method, path)| !read(method, path)).cloned().collect()
+    }
+
+    /// Lists the Nodes that have a zone, except one that the selector excludes with `!=`.
+    fn list_nodes(&self, query: &str) -> Response<Body> {
+        let nodes = self.objects.iter().filter(|(path, _)| path.starts_with("/api/v1/nodes/"));
+        let selected = nodes.map(|(_, node)| node).filter(|node| {
+            let zone = node["metadata"]["labels"][crate::names::ZONE].as_str();
+            zone.is_some_and(|zone| !query.contains(&format!("%21%3D{zone}")))
+        });
+        answer(StatusCode::OK, &json!({ "metadata": {}, "items": Vec::from_iter(selected) }))
     }
 
     /// A tiny API server: get, list, create, replace, patch, and token reviews that trust tokens
@@ -289,6 +302,7 @@ fn serve(server: &Shared) -> Client {
                 server if lists_gateways && server.has_no_gateway => {
                     answer(StatusCode::OK, &json!({ "metadata": {}, "items": [] }))
                 }
+                server if path == "/api/v1/nodes" => server.list_nodes(parts.uri.query().unwrap()),
                 server => server.handle(&method, path, &body),
             };
             if method != Method::GET && !path.ends_with("/tokenreviews") && fuse.wrote() {

@@ -66,7 +66,7 @@ pub(super) fn failure_domains(cluster: &Cluster, assessment: &Assessment) -> Fin
     }
     let message = format!(
         "{}: the loss of one host takes the quorum; add hosts, or set \
-        spec.topologySpreadConstraints with whenUnsatisfiable: DoNotSchedule",
+        spec.topologySpreadConstraints with whenUnsatisfiable: DoNotSchedule, for hosts and for zones",
         assessment.shared_hosts.join("; ")
     );
     finding("False", Reason::HostsShared, message)

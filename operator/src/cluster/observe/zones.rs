@@ -1,0 +1,61 @@
+//! The zones of the validators' hosts, and whether the Kubernetes cluster has several.
+
+use crate::{cluster::view::View, names::ZONE};
+use futures::future::try_join_all;
+use k8s_openapi::api::core::v1::Node;
+use kube::{Api, Client, ResourceExt, api::ListParams};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Reads the zones into the view. Without the permission to read Nodes, they stay unknown.
+pub(super) async fn observe(client: &Client, view: &mut View) -> Result<(), kube::Error> {
+    let nodes: &Api<Node> = &Api::all(client.clone());
+    let unknown = view.pods.values_mut().filter(|pod| pod.zone.is_none());
+    let reads = unknown.map(|pod| async move {
+        let Some(host) = &pod.host else { return Ok(()) };
+        pod.zone = match nodes.get_metadata_opt(host).await {
+            Err(kube::Error::Api(status)) if status.is_forbidden() => None,
+            found => found?.and_then(|node| node.labels().get(ZONE).cloned()),
+        };
+        Ok::<_, kube::Error>(())
+    });
+    try_join_all(reads.collect::<Vec<_>>()).await?;
+    if view.is_sized_for_zones() {
+        let scheduled = view.pods.values().filter(|pod| pod.host.is_some());
+        let used: BTreeSet<_> = scheduled.map(|pod| &pod.zone).collect();
+        let pool = &view.cluster.spec.pod_template.node_selector;
+        view.has_several_zones =
+            !used.contains(&None) && (used.len() > 1 || has_several_zones(nodes, pool).await?);
+    }
+    Ok(())
+}
+
+/// Whether the Nodes that have the labels of `pool` are in several zones.
+async fn has_several_zones(
+    nodes: &Api<Node>,
+    pool: &BTreeMap<String, String>,
+) -> Result<bool, kube::Error> {
+    let terms = pool.iter().map(|(key, value)| format!("{key}={value}")).chain([ZONE.to_owned()]);
+    let selector = Vec::from_iter(terms).join(",");
+    let Some(first) = any_zone(nodes, &selector).await? else { return Ok(false) };
+    Ok(any_zone(nodes, &format!("{selector},{ZONE}!={first}")).await?.is_some())
+}
+
+/// Returns the zone of one Node that matches `selector`.
+async fn any_zone(nodes: &Api<Node>, selector: &str) -> Result<Option<String>, kube::Error> {
+    let mut parameters = ListParams::default().labels(selector).limit(1);
+    loop {
+        let page = match nodes.list_metadata(&parameters).await {
+            // An invalid node selector is reported when the StatefulSet is applied.
+            Err(kube::Error::Api(status)) if status.is_forbidden() || status.code == 400 => {
+                return Ok(None);
+            }
+            page => page?,
+        };
+        let zone = page.items.iter().find_map(|node| node.labels().get(ZONE).cloned());
+        // A page may be empty although a later one has a match.
+        parameters.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
+        if zone.is_some() || parameters.continue_token.is_none() {
+            return Ok(zone);
+        }
+    }
+}
