@@ -181,9 +181,10 @@ nat: ## nodes behind NATs, a TURN relay and multicast DNS; needs root (3 min)
 hosts: ## four Nodes with NetworkPolicies: a drain, lost hosts, full volumes, restores; needs root and Go (20 min)
 	@scripts/long/hosts
 
-drills: ## each case of docs/how-to/disaster-recovery.md with four validators under load; needs root and Go
+drills: ## each case of docs/how-to/disaster-recovery.md under load, with six validators in three zones or four in each region; needs root and Go
 	@$(TEST_BINARIES) && scripts/check/anchors e2e/anchors/test_recoveries.py e2e/anchors/test_lost_quorum.py
-	@scripts/long/hosts -o python_files=drills.py
+	@scripts/long/hosts -o python_files=drills.py -k two_hosts
+	@ZONES=3 scripts/long/hosts -o python_files=drills.py
 	@ZONES=3 scripts/long/hosts -o python_files=zones.py
 	@VALIDATORS=4 scripts/long/failover
 

@@ -1,8 +1,9 @@
 """Causes each loss of the recovery page under load, and runs the commands of that page.
 
-`make drills` runs this file, and then e2e/failover for the lost region. The fixture `bystanders`
-runs a sync and a follower beside each test. Afterwards it checks that all clients work, and the
-fixture `writer` compares the ledger with what was acknowledged.
+`make drills` runs this file with six validators on three Nodes, each of which is a zone, and then
+e2e/failover for the lost region. The fixture `bystanders` runs a sync and a follower beside each
+test. Afterwards it checks that all clients work, and the fixture `writer` compares the ledger with
+what was acknowledged.
 """
 
 import json
@@ -36,7 +37,7 @@ from ledger import (
     status,
     until,
 )
-from outages import partitioned, powered_off, two_validators, wait_until_unschedulable
+from outages import partitioned, powered_off, validators_of_two_hosts, wait_until_unschedulable
 
 is_deleting_namespace = Event()
 # The second run recovers the chain that the first one has restored.
@@ -99,6 +100,24 @@ def finish_restore(writer: Writer) -> None:
         until("the operator's first backup", lambda: "lastBackup" in status(), 600)
 
 
+def replace_volume(pod: str) -> None:
+    (replace, wait), epoch = commands("A volume", POD=pod), status()["epoch"]
+    execute([*replace, "--yes"])
+    until("new validator", lambda: status()["epoch"] > epoch and is_settled(), 700)
+    execute(wait)
+
+
+def spread_out() -> None:
+    """Moves the validators that were placed while only one zone was left."""
+    assert condition("FailureDomains")[0] == "False"
+    # Their volumes bind them to that zone, where a required spread would not let them restart.
+    kubectl("delete", "pod", "prod-5", "--grace-period=1")
+    until("restart", lambda: len(pods("name=cretoai-node")) == 6 and is_settled())
+    for ordinal in range(4):
+        replace_volume(f"prod-{ordinal}")
+    assert condition("FailureDomains")[0] == "True"
+
+
 def test_pod(writer: Writer) -> None:
     with writer.writing():
         kubectl("delete", "pod", "prod-1", "--grace-period=1")
@@ -106,20 +125,17 @@ def test_pod(writer: Writer) -> None:
 
 
 def test_volume(writer: Writer) -> None:
-    replace, wait = commands("A volume", POD="prod-2")
-    epoch = status()["epoch"]
     with writer.writing():
-        execute([*replace, "--yes"])
-        until("new validator", lambda: status()["epoch"] > epoch and is_settled(), 700)
-        execute(wait)
+        replace_volume("prod-2")
 
 
+@pytest.mark.skipif("ZONES" in os.environ, reason="it is for four validators on four Nodes")
 @pytest.mark.parametrize("outage", [partitioned, powered_off])
 def test_two_hosts_that_return(writer: Writer, outage: Any) -> None:
     def losses() -> int:
         return len(get("events", "--field-selector=reason=QuorumLost")["items"])
 
-    nodes, earlier_losses = list(two_validators().values()), losses()
+    nodes, earlier_losses = list(validators_of_two_hosts().values()), losses()
     with writer.writing():
         with outage(nodes):
             started = time.monotonic()
@@ -134,6 +150,21 @@ def test_two_hosts_that_return(writer: Writer, outage: Any) -> None:
         await_writes(writer)
 
 
+@pytest.mark.parametrize("outage", [partitioned, powered_off])
+def test_two_zones_that_return(writer: Writer, outage: Any) -> None:
+    nodes = sorted(set(validators_of_two_hosts().values()))
+    with writer.writing():
+        with outage(nodes):
+            started = time.monotonic()
+            # The zone that is left cannot tell whether the other two are down or cut off from it.
+            until("doubt", lambda: condition("QuorumAvailable")[0] == "Unknown", 90)
+            print(f"the status shows the outage after {time.monotonic() - started:.0f} s")
+            wait_until_unschedulable(nodes)
+            kubectl("creto", "backup", "prod", "--wait", "--timeout=5m")
+            assert condition("Ready")[0] != "True" and "--lost-quorum" in report()
+        await_writes(writer)
+
+
 @contextmanager
 def lost_volumes(validators: dict[str, str]) -> Iterator[list[str]]:
     kubectl("delete", "pvc", *(f"data-{pod}" for pod in validators), "--wait=false")
@@ -145,8 +176,9 @@ def lost_volumes(validators: dict[str, str]) -> Iterator[list[str]]:
 @contextmanager
 def lost_hosts(validators: dict[str, str]) -> Iterator[list[str]]:
     """The hosts return after the recovery, with the validators of the old chain still running."""
-    with partitioned(list(validators.values())):
-        wait_until_unschedulable(list(validators.values()))
+    nodes = sorted(set(validators.values()))
+    with partitioned(nodes):
+        wait_until_unschedulable(nodes)
         with pytest.raises(RuntimeError, match="may hold acknowledged events"):
             kubectl("creto", "restore", "--lost-quorum", "--yes")
         yield [f"--lost={pod}" for pod in validators]
@@ -198,7 +230,7 @@ def test_quorum(writer: Writer, loss: Any, attempt: str) -> None:
     with pytest.raises(RuntimeError, match="reports a quorum"):
         kubectl(*restore[1:], "--yes")
     with writer.writing():
-        with loss(two_validators()) as flags:
+        with loss(validators_of_two_hosts()) as flags:
             assert "--lost-quorum" in report()
             execute([*restore, *flags, "--dry-run"])
             command = [*restore, *flags, "--yes"]
@@ -215,6 +247,8 @@ def test_quorum(writer: Writer, loss: Any, attempt: str) -> None:
     assert status()["restored"]["chainId"] == old_chain and kept_objects() == kept
     finish_restore(writer)
     until("end of the reminder", lambda: "resubmit" not in condition("ConfigWarning")[1])
+    if loss is lost_hosts:
+        spread_out()
 
 
 @twice

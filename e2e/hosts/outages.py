@@ -1,7 +1,8 @@
 """Takes Nodes of the local Kubernetes away, and brings them back."""
 
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager
+from itertools import permutations
 
 from harness import ROOT
 from ledger import get, hosts, pods, run, until
@@ -11,13 +12,15 @@ def power(verb: str, host: str) -> None:
     run(ROOT / "e2e/kubernetes/cluster", f"power-{verb}", host.removeprefix("worker-"))
 
 
-def two_validators() -> dict[str, str]:
-    """Returns two validators, with their Nodes. No operator runs there, so the status goes on."""
+def validators_of_two_hosts() -> dict[str, str]:
+    """Returns all validators of two Nodes, each with its Node. The others are no quorum.
+
+    No operator runs on those Nodes, so the status goes on.
+    """
     placed = {pod["metadata"]["name"]: pod["spec"]["nodeName"] for pod in pods("name=cretoai-node")}
-    spared = hosts("name=creto-operator")
-    chosen = dict([(pod, host) for pod, host in placed.items() if host not in spared][:2])
-    assert len(set(chosen.values())) == 2, placed
-    return chosen
+    chosen = sorted(set(placed.values()) - set(hosts("name=creto-operator")))[:2]
+    assert len(chosen) == 2, placed
+    return {pod: host for pod, host in placed.items() if host in chosen}
 
 
 @contextmanager
@@ -32,13 +35,8 @@ def powered_off(nodes: list[str]) -> Iterator[None]:
 
 
 @contextmanager
-def partitioned(nodes: list[str]) -> Iterator[None]:
-    """Drops all packets from and to these Nodes, whose pods keep running.
-
-    The tests run in the network namespace of the first Node, which routes between the others.
-    """
-    directions = [("INPUT", "-i"), ("FORWARD", "-i"), ("FORWARD", "-o")]
-    rules = [(chain, flag, node, "-j", "DROP") for node in nodes for chain, flag in directions]
+def firewall(rules: Sequence[tuple[str, ...]]) -> Iterator[None]:
+    """Adds rules to the first Node, which routes between the others. A later rule comes first."""
     for rule in rules:
         run("iptables", "--wait", "--insert", *rule)
     try:
@@ -46,6 +44,20 @@ def partitioned(nodes: list[str]) -> Iterator[None]:
     finally:
         for rule in rules:
             run("iptables", "--wait", "--delete", *rule)
+
+
+def partitioned(nodes: list[str]) -> AbstractContextManager[None]:
+    """Drops all packets from and to these Nodes, whose pods keep running."""
+    directions = [("INPUT", "-i"), ("FORWARD", "-i"), ("FORWARD", "-o")]
+    return firewall([(*way, node, "-j", "DROP") for node in nodes for way in directions])
+
+
+@contextmanager
+def split_off(nodes: list[str]) -> Iterator[None]:
+    """These Nodes reach each other, but neither the API server nor the other Nodes."""
+    links = [("FORWARD", "-i", a, "-o", b, "-j", "ACCEPT") for a, b in permutations(nodes, 2)]
+    with partitioned(nodes), firewall(links):
+        yield
 
 
 def wait_until_unschedulable(nodes: list[str]) -> None:
