@@ -1,6 +1,7 @@
 """The volumes of a production ledger fill while its archiver is down.
 
-The tests are the steps of one incident, on file systems in memory. They need root.
+The tests are the steps of one incident, on file systems in memory. They need root. With
+CRETO_OLD_BINARIES, the node whose volume grows first runs that release.
 """
 
 import base64
@@ -38,6 +39,10 @@ class SmallChain(FleetChain):
         home.mkdir()
         subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={mib}m", "tmpfs", home], check=True)
         shutil.copytree(saved, home, dirs_exist_ok=True)
+
+    def run_as_released(self, node, binaries):
+        script, self.protocol = self.directory / node / "run", "3"
+        script.write_text(script.read_text().replace(str(self.binaries), binaries))
 
     def resize(self, node, mib):
         subprocess.run(["mount", "-o", f"remount,size={mib}m", self.chain / node], check=True)
@@ -84,6 +89,8 @@ def chain(tmp_path_factory):
     try:
         for node in chain.nodes:
             chain.mount_volume(node, 140)
+        if released := os.environ.get("CRETO_OLD_BINARIES"):
+            chain.run_as_released("node-0", released)
         chain.start()
         chain.kill("archiver")
         yield chain

@@ -5,7 +5,9 @@ import os
 import subprocess
 import sys
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from itertools import product
 from pathlib import Path
 from zipfile import ZipFile
@@ -54,16 +56,17 @@ def verify_as_released(release, released, tmp_path):
     python, javascript = tmp_path / "clients/python/src", tmp_path / "clients/typescript"
     (javascript / "node_modules").symlink_to(ROOT / "clients/typescript/node_modules")
 
-    def verify(payload, receipt, genesis):
-        assert payload in released.run("cretoai", "verify", receipt, "--genesis", genesis)
-        for command, directory in [
-            ([sys.executable, "-c", PYTHON_VERIFIER], python),
-            (["node", "--input-type=module", "-e", JAVASCRIPT_VERIFIER], javascript),
-        ]:
-            output = subprocess.check_output([*command, receipt, genesis], cwd=directory, text=True)
-            assert output.strip() == payload
+    return partial(verify_receipt, released, python, javascript)
 
-    return verify
+
+def verify_receipt(build, python, javascript, payload, receipt, genesis):
+    assert payload in build.run("cretoai", "verify", receipt, "--genesis", genesis)
+    for command, directory in [
+        ([sys.executable, "-c", PYTHON_VERIFIER], python),
+        (["node", "--input-type=module", "-e", JAVASCRIPT_VERIFIER], javascript),
+    ]:
+        output = subprocess.check_output([*command, receipt, genesis], cwd=directory, text=True)
+        assert output.strip() == payload
 
 
 def api(node):
@@ -116,6 +119,17 @@ class Nodes(ExitStack):
         for node in NODES:
             self.start(node, build)
         wait_for("four ready nodes", lambda: all(map(is_ready, NODES)))
+
+    def add(self, node, build):
+        """Starts a further node at an address of its own, and makes it a validator."""
+        host = f"{HOST.rpartition('.')[0]}.{node}"
+        add = "cretoai-node", "members", "add", f"node-{node}", "--host", host, "--dir", self.chain
+        self.processes.append(self.enter_context(ExitStack()))
+        with ThreadPoolExecutor() as pool:
+            added = pool.submit(build.run, *add)
+            wait_for("the node's directory", lambda: self.config(node).exists() or added.done())
+            self.start(node, build)
+            added.result()
 
     def roll_out(self, build):
         for node in NODES:
@@ -229,6 +243,37 @@ def test_rolling_upgrade_rollback_raise_and_conversion_lose_nothing(
     # The old release refuses the store, and leaves it intact.
     assert released.attempt("cretoai-node", "run", "--config", nodes.config(0)).returncode == 1
     programs.run("cretoai-node", "db", "verify", "--config", nodes.config(0))
+
+
+@pytest.mark.javascript
+@pytest.mark.parametrize("release", since("0.8"))
+def test_four_validators_grow_to_six_and_adopt_protocol_4_under_load(programs, released, tmp_path):
+    chain, clients = tmp_path / "chain", (ROOT / "clients/python/src", ROOT / "clients/typescript")
+    released.run("cretoai-node", "init", "--host", HOST, chain)
+    with Nodes(chain) as nodes:
+        nodes.start_all(released)
+        released.run("cretoai-node", "protocol", 3, "--dir", chain)
+        with load() as final:
+            wait_for_progress(final)
+            old = next(iter(final.copy()))
+            saved_receipt = save_receipt(0, old, tmp_path / "saved.receipt")
+            nodes.roll_out(programs)
+            for node in 4, 5:
+                nodes.add(node, programs)
+            programs.run("cretoai-node", "protocol", 4, "--dir", chain)
+            wait_for_progress(final)
+            # Only a quorum of four signs the later receipts.
+            for node in 4, 5:
+                nodes.processes[node].close()
+            wait_for_progress(final)
+
+        head, new = max(status(node)["sequence"] for node in NODES), next(reversed(final))
+        wait_for("all nodes", lambda: all(status(node)["sequence"] >= head for node in NODES))
+        for node in NODES:
+            assert [id for id, data in final.items() if read(node, id) != data] == []
+        fetched = [(id, save_receipt(3, id, tmp_path / f"{id}.receipt")) for id in (old, new)]
+    for payload, receipt in (old, saved_receipt), *fetched:
+        verify_receipt(programs, *clients, payload, receipt, chain / "genesis")
 
 
 @pytest.mark.javascript
