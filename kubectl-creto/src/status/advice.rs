@@ -135,11 +135,23 @@ fn about_lost_quorum(seen: &Seen) -> Option<(Step, bool)> {
         }
     }
     // The genesis is missing if the annotation was removed while the chain was being deleted.
-    let is_lost = |reason: &str| ["QuorumLost", "GenesisMissing"].contains(&reason);
-    condition(status, kind::QUORUM).filter(|quorum| is_lost(&quorum.reason))?;
+    let reason = condition(status, kind::QUORUM)?.reason.as_str();
+    let is_lost = ["QuorumLost", "GenesisMissing"].contains(&reason);
+    // One zone of three cannot tell whether the other two are lost, or only cut off from it.
+    let may_be_lost = reason == "NodesUnreachable"
+        && seen.answers.values().any(Result::is_ok)
+        && !seen.answers.values().flatten().any(|node| node.ready || node.storage_low)
+        && !has_quorum_of_keys(seen);
     cluster.spec.backup.as_ref().filter(|_| cluster.spec.members.is_none())?;
-    let why = "continues the ledger in a new chain; run it only if the absent validators or their \
-               volumes cannot be brought back";
+    let why = if is_lost {
+        "continues the ledger in a new chain; run it only if the absent validators or their volumes \
+         cannot be brought back"
+    } else if may_be_lost {
+        "continues the ledger in a new chain; run it only if the absent validators are powered off \
+         and cannot be brought back, because they may still be a quorum"
+    } else {
+        return None;
+    };
     Some((Step::new(command, why), false))
 }
 

@@ -109,6 +109,9 @@ fn quorum(account: &Account) -> String {
     }
     match counts.may_fail {
         None => {}
+        Some(_) if participating < counts.required && account.ready == "Unknown" => {
+            told += ": as seen from here, nothing is finalized";
+        }
         Some(_) if participating < counts.required => told += ": nothing is finalized",
         Some(0) => told += "; NO MORE may fail now",
         Some(spare) => told += &format!("; {spare} more may fail now"),

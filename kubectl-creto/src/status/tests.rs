@@ -526,6 +526,19 @@ fn validators_that_are_older_than_the_operator_are_shown_and_fail_no_check() {
 }
 
 #[test]
+fn zone_that_reaches_no_other_gets_the_restore_as_its_last_resort() {
+    let (mut seen, restore) = (whole(), "kubectl creto restore prod --lost-quorum -n team");
+    let backup = json!({ "destination": { "s3": { "bucket": "chains" } } });
+    seen.cluster.spec.backup = serde_json::from_value(backup).unwrap();
+    set_condition(&mut seen, "QuorumAvailable", "Unknown", "NodesUnreachable", "2 of 4");
+    seen.answers.retain(|pod, _| pod.as_str() < "prod-2");
+    assert!(!commands(&account(&seen)).contains(&restore), "ready nodes hear a quorum");
+    seen.answers.values_mut().flatten().for_each(|node| node.ready = false);
+    let step = account(&seen).next.pop().unwrap();
+    assert!(step.command.as_deref() == Some(restore) && step.why.contains("powered off"));
+}
+
+#[test]
 fn lost_quorum_ends_with_the_restore_and_a_begun_one_has_no_other_step() {
     let (mut seen, restore) = (whole(), "kubectl creto restore prod --lost-quorum -n team");
     let backup = json!({ "destination": { "s3": { "bucket": "chains" } } });

@@ -54,7 +54,9 @@ fn continues(status: &CretoClusterStatus, replaced: &Replacement) -> bool {
 
 fn has_lost_quorum(status: &CretoClusterStatus) -> bool {
     let quorum = condition(status, kind::QUORUM);
-    status.bootstrapped && quorum.is_some_and(|quorum| quorum.reason == "QuorumLost")
+    // If two of three zones are lost, the operator only knows that it cannot reach them.
+    let is_lost = |reason: &str| ["QuorumLost", "NodesUnreachable"].contains(&reason);
+    status.bootstrapped && quorum.is_some_and(|quorum| is_lost(&quorum.reason))
 }
 
 impl<E: Environment> Run<'_, E> {

@@ -148,14 +148,16 @@ pub(super) fn quorum(assessment: &Assessment) -> Finding {
     let unknown = |state| matches!(state, MemberState::Unreachable | MemberState::Silent);
     let unreachable = roll.members.iter().filter(|member| unknown(member.state)).count();
     // In a chain of several owners, this operator cannot see whether the others' nodes decide.
-    let whole = if roll.ours().count() == roll.members.len() { "" } else { "as seen from here, " };
+    // Nor can it if it reaches only one zone.
+    let is_unknown = participating + unreachable >= needed && !is_loss_reported(roll);
+    let whole = if is_shared || is_unknown { "as seen from here, " } else { "" };
     let message = format!(
         "{participating} of {} validators are participating, {needed} are needed; missing: {}; \
         {whole}nothing is finalized until they are back",
         roll.quorum.n,
         absent.join(", ")
     );
-    if participating + unreachable >= needed && !is_loss_reported(roll) {
+    if is_unknown {
         return finding("Unknown", Reason::NodesUnreachable, message);
     }
     finding("False", Reason::QuorumLost, message)
