@@ -42,6 +42,8 @@ pub struct State {
     /// The status and code with which overwrites are refused.
     pub immutable: Option<(u16, &'static str)>,
     pub object_reads: usize,
+    /// The key of each download.
+    pub read_paths: Vec<String>,
     /// The sizes of all objects that were read, including manifests.
     pub read_bytes: usize,
     pub refuses_deletes: bool,
@@ -257,6 +259,7 @@ impl State {
             ("GET" | "HEAD" | "DELETE", None) => error(404, "NoSuchKey"),
             ("GET", _) if self.archived.contains(key) => error(403, "InvalidObjectState"),
             ("GET" | "HEAD", Some(content)) => {
+                self.read_paths.extend((head.method == "GET").then(|| key.to_string()));
                 self.object_reads += usize::from(head.method == "GET" && key.contains("/objects/"));
                 self.read_bytes += if head.method == "GET" { content.len() } else { 0 };
                 let mut response = respond_with_range(head, &content);

@@ -89,9 +89,25 @@ async fn ledger_of_objects(records: u8) -> (Mock, Chain) {
 }
 
 async fn latest(mock: &Mock, chain: &Chain) -> Preflight {
-    let request = Request { id: "latest".into(), ..Request::default() };
+    let request = Request { id: "latest".into(), keeps_newest_object: true, ..Request::default() };
     let open = async || bucket("chains", &mock.url).repository(chain.id);
     run_preflight(open, &request, |_| ()).await.unwrap().approved().unwrap().1
+}
+
+#[tokio::test]
+async fn whole_check_of_a_recovery_downloads_each_wanted_object_once() {
+    let (mock, chain) = ledger_of_objects(4).await;
+    let repository = bucket("chains", &mock.url).repository(chain.id).unwrap();
+    mock.state().read_paths.clear();
+    let found = latest(&mock, &chain).await;
+    found.timeline.end_time(&repository).await.unwrap();
+    let manifest = repository.manifest(&found.timeline.id).await.unwrap();
+    found.prove(2, |_| ()).await.unwrap();
+    let reads = manifest.segments.iter().map(|segment| {
+        let name = segment.object.name();
+        mock.state().read_paths.iter().filter(|path| path.ends_with(&name)).count()
+    });
+    assert_eq!(Vec::from_iter(reads), [0, 1, 1, 1]);
 }
 
 #[tokio::test]

@@ -353,7 +353,8 @@ async fn select(
         if request.id == LATEST {
             timeline = Box::pin(unverified.prefer_longer(repository, timeline, expected)).await;
         }
-        let timeline = timeline.map_err(Failure::of_search)?;
+        let mut timeline = timeline.map_err(Failure::of_search)?;
+        timeline.newest_object = request.keeps_newest_object.then(Default::default);
         let selection =
             Selection::select(repository, timeline.clone(), request.point, request.limits());
         Ok::<_, Failure>((timeline, selection.await?, unverified))

@@ -70,6 +70,10 @@ pub struct Request {
     /// Whether the preflight reads the records that `latest` would send, and so also finds damage
     /// that no listing shows. Otherwise the delivery reads them before it sends any.
     pub reads_records: bool,
+    /// Whether the newest object stays in memory. The preflight, the time of the backup's end and
+    /// the proof of its records all need it, and then download it only once.
+    #[doc(hidden)]
+    pub keeps_newest_object: bool,
 }
 
 impl Request {

@@ -13,7 +13,7 @@ use crate::{
     erasure::OrderFinder,
     history::{self, LATEST},
     increment::{IncrementName, extend_lineage},
-    manifest::{Position, Segment},
+    manifest::{Object, Position, Segment},
     readahead::read_ahead,
     repository::{Listed, Paging, Repository},
     verify::{
@@ -30,6 +30,7 @@ use cretoai_types::Hash;
 use futures::{Stream, StreamExt, stream};
 use jiff::{SignedDuration, Timestamp};
 use std::{collections::BTreeSet, ops::RangeInclusive, sync::Arc};
+use tokio::sync::OnceCell;
 use tracing::warn;
 
 /// The bytes of increments that stay in memory, because a merge may delete them during a restore.
@@ -65,6 +66,8 @@ pub struct TimelineView {
     unreadable: Option<String>,
     /// The ends of the segments that a restore has cut from another backup's longer object.
     pub(crate) joints: BTreeSet<u64>,
+    /// If set, it keeps the newest object for this timeline and its clones once that has been read.
+    pub(crate) newest_object: Option<Arc<OnceCell<(Object, Bytes)>>>,
     /// Whether it was opened as [`LATEST`].
     pub(crate) is_latest: bool,
     /// Whether the credentials allow listing the bucket.
@@ -139,6 +142,7 @@ impl TimelineView {
             unreachable: None,
             unreadable: None,
             joints: BTreeSet::new(),
+            newest_object: None,
         };
         if is_latest
             && repository.trust().confirmed.is_none()
@@ -477,6 +481,22 @@ impl TimelineView {
         }
     }
 
+    async fn download(
+        &self,
+        repository: &Repository,
+        segment: &Segment,
+    ) -> Result<Bytes, BackupError> {
+        let download = || repository.get(&segment.object);
+        let kept = self.newest_object.as_ref().filter(|_| segment.last == self.manifest.sequence);
+        let Some(kept) = kept else { return download().await };
+        let read =
+            kept.get_or_try_init(|| async { download().await.map(|it| (segment.object, it)) });
+        match read.await? {
+            (object, bytes) if *object == segment.object => Ok(bytes.clone()),
+            _ => download().await,
+        }
+    }
+
     /// Reads the records from `first` to the end of `segment`.
     async fn read(
         &self,
@@ -485,7 +505,7 @@ impl TimelineView {
         segment: &Segment,
     ) -> Result<Content, BackupError> {
         let Some(name) = self.increments.iter().find(|name| name.object == segment.object) else {
-            let content = Content::of(segment, repository.get(&segment.object).await?);
+            let content = Content::of(segment, self.download(repository, segment).await?);
             if self.joints.contains(&segment.last)
                 && content.last().is_some_and(|(last, _)| last.0 > segment.last)
             {

@@ -98,6 +98,7 @@ impl<'a, R> Kubernetes<'a, R> {
         let recovery = latest_of(self.wanted, cluster, chain_id).map_err(|why| invalid(&why))?;
         let chain = chain_id.parse().map_err(|why| invalid(&why))?;
         let request = self.wanted.request(Intent { form: Form::RecoveryFile, ..Intent::default() });
+        let request = Request { keeps_newest_object: true, ..request };
         let inspection =
             inspect(reader, &recovery, &cluster.spec, request, "kubectl creto resubmit");
         let inspection = Box::pin(inspection).await?;
