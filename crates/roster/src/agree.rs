@@ -86,8 +86,8 @@ pub fn agree(accounts: &BTreeMap<NodeId, &Account>, w: usize) -> Agreement {
 
 /// Whether the chain holds proof that the member `name` broke the protocol, as `w` of `accounts`
 /// report alike. The result is `None` if neither answer has enough voices: nodes that are behind
-/// have not executed the proof yet, and liars never report it. So a zone that is cut off clears
-/// nobody, even if it is a weak quorum.
+/// have not executed the proof yet, and Byzantine ones never report it. So a zone that is cut off
+/// clears nobody, even if it is a weak quorum.
 #[must_use]
 pub fn suspects(accounts: &BTreeMap<NodeId, &Account>, quorum: Quorum, name: &str) -> Option<bool> {
     let accuses = |account: &&&Account| account.suspected.iter().any(|suspect| suspect == name);

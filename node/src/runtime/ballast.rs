@@ -4,6 +4,7 @@
 //! The file has blocks and no length, so copies of the directory do not grow by it.
 
 use crate::config::Config;
+use cretoai_store::Storage;
 use std::{
     fs::{self, File},
     io,
@@ -41,8 +42,7 @@ impl Ballast {
     /// Deletes the file if less than the floor is free. The node calls this before it opens the
     /// database.
     pub(super) fn release_if_needed(&self) -> io::Result<()> {
-        let volume = rustix::fs::statvfs(&self.directory)?;
-        self.release(volume.f_bavail.saturating_mul(volume.f_frsize))
+        self.release(Storage::free_bytes_at(&self.directory)?)
     }
 
     fn release(&self, free: u64) -> io::Result<()> {

@@ -59,8 +59,14 @@ impl Storage {
     /// # Errors
     /// The system's error.
     pub fn free_bytes(&self) -> std::io::Result<u64> {
-        let of = statvfs(&self.path)?;
-        Ok(of.f_bavail.saturating_mul(of.f_frsize))
+        Self::free_bytes_at(&self.path)
+    }
+
+    /// As [`Self::free_bytes`], for a database that is not open.
+    #[doc(hidden)]
+    pub fn free_bytes_at(directory: &std::path::Path) -> std::io::Result<u64> {
+        let volume = statvfs(directory)?;
+        Ok(volume.f_bavail.saturating_mul(volume.f_frsize))
     }
 
     /// Whether that file system takes no write. Linux makes one read-only when it finds an error

@@ -410,6 +410,17 @@ mod tests {
     use cretoai_types::Outcome;
     use std::cell::Cell;
 
+    /// The engine depends on neither crate, and so has its own copy of these names.
+    #[test]
+    fn full_ledger_admits_the_topics_of_erasure_orders_and_admin_events() {
+        let topics = [cretoai_erasure::TOPIC, cretoai_control::admin::ADMIN_TOPIC, "audit"];
+        let admitted = topics.map(|topic| {
+            let topic = topic.parse().ok();
+            is_priority(&Payload { key: [0; 16], valid_until_ms: 2, topic, data: vec![1] })
+        });
+        assert_eq!(admitted, [true, true, false]);
+    }
+
     #[test]
     fn a_payload_that_executes_during_its_lookup_is_not_unknown() {
         // It executes right after the first question.

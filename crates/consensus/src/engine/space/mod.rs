@@ -164,8 +164,8 @@ impl Engine {
         }
         if let Some(peer) = self.position(from).and_then(|at| self.peers.members.get_mut(at)) {
             peer.reported_full = Some(now.at);
+            self.observe_space(now);
         }
-        self.observe_space(now);
         true
     }
 
