@@ -298,11 +298,20 @@ impl Metadata {
     }
 
     /// The entry with only salted digests of the event and of its subject.
+    ///
+    /// It names each member that it keeps, so that a new one is withheld by default. The parameters
+    /// of a content type go too, because `application/pdf; name="person-17.pdf"` names a person.
     #[must_use]
     pub fn withheld(&self, event: &[u8], salt: &[u8]) -> Vec<u8> {
-        let subject = self.subject.as_ref().map(|subject| salted(salt, subject.as_bytes()).into());
-        let hmacsha256 = Some(salted(salt, event));
-        Wire { subject, hmacsha256, attributes: None, ..self.wire() }.encode(None)
+        let media_type = self.content_type.split(';').next().unwrap_or_default().trim();
+        Wire {
+            sender: Some(self.sender.as_str().into()),
+            subject: self.subject.as_ref().map(|subject| salted(salt, subject.as_bytes()).into()),
+            datacontenttype: Some(media_type.into()),
+            hmacsha256: Some(salted(salt, event)),
+            ..Wire::new(ENTRY, self.id.as_str().into())
+        }
+        .encode(None)
     }
 }
 
@@ -482,12 +491,14 @@ mod tests {
 
     #[test]
     fn withheld_entry_reveals_neither_event_nor_subject() {
-        let payload = metadata("text/plain").withheld(b"secret", b"salt");
+        let payload =
+            metadata(r#"application/pdf ; name="person-17.pdf""#).withheld(b"secret", b"salt");
         let text = String::from_utf8(payload.clone()).unwrap();
-        for hidden in ["secret", "order 17", "/shop", &sha256(b"secret")] {
+        for hidden in ["secret", "order 17", "/shop", "person-17", &sha256(b"secret")] {
             assert!(!text.contains(hidden), "{text}");
         }
         let entry = entry(&payload);
+        assert!(text.contains(r#""datacontenttype":"application/pdf""#), "{text}");
         assert_eq!((entry.digest, entry.content), (salted(b"salt", b"secret"), Content::Withheld));
     }
 
