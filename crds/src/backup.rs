@@ -68,12 +68,13 @@ pub struct Backup {
     #[serde(default)]
     pub retention: Retention,
     /// Each verification replays the new records and re-reads a share of the older objects, so that
-    /// all are read within this many days. 0 replays the whole backup every time. The default is 7.
+    /// all are read within this many days. 0 replays the whole backup every time. The default is 7,
+    /// or as many as `rereadLimitMb` needs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 365))]
     pub reread_within_days: Option<i32>,
-    /// The most MiB of older objects that one verification re-reads. If that is too little for
-    /// `rereadWithinDays`, BackupHealthy is False. The default is 65536.
+    /// The most MiB of older objects that one verification re-reads. If that is too little for a
+    /// `rereadWithinDays` that you have set, BackupHealthy is False. The default is 65536.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1_073_741_824))]
     pub reread_limit_mb: Option<i32>,
@@ -186,11 +187,25 @@ pub struct ArchiveStatus {
     /// Expired records that only the trash has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trash: Option<TrashStatus>,
+    /// Oldest record that the bucket still has, in any object, backup or entry of the trash.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub oldest_record: Option<OldestRecordStatus>,
     /// Destinations that hold records, each as JSON. An earlier one is listed until its history is
     /// copied into the present one.
     #[serde(default, skip_serializing_if = "Vec::is_empty", with = "crate::destination::as_json")]
     #[schemars(with = "Vec<String>", length(max = MAX_DESTINATIONS))]
     pub destinations: Vec<Destination>,
+}
+
+/// The oldest record that a bucket still has.
+#[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct OldestRecordStatus {
+    /// Time of the record.
+    pub time: Time,
+    /// What keeps it, such as "hold" or "backup". Absent unless it is overdue for deletion.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kept_by: Option<String>,
 }
 
 /// Expired records that only the bucket's trash has.

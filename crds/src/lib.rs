@@ -35,8 +35,8 @@ pub use anchoring::{Anchoring, Witness};
 pub use backup::{
     ArchiveStatus, Backup, BackupFailure, BackupRecords, BackupResources, BackupSummary,
     BackupVariable, Bootstrap, Continuous, CretoBackup, CretoBackupSpec, CretoBackupStatus,
-    HOLD_ANNOTATION, LastBackup, MAX_DESTINATIONS, Recovery, Restored, Retention, SecretKeyRef,
-    TrashStatus, VariableSource,
+    HOLD_ANNOTATION, LastBackup, MAX_DESTINATIONS, OldestRecordStatus, Recovery, Restored,
+    Retention, SecretKeyRef, TrashStatus, VariableSource,
 };
 pub use destination::{Access, Azure, Destination, Gcs, S3, Store};
 pub use failover::{MAX_SUCCESSORS, Standby, StandbyStatus, Successor};

@@ -1535,8 +1535,8 @@ spec:
                     type: object
                   rereadLimitMb:
                     description: |-
-                      The most MiB of older objects that one verification re-reads. If that is too little for
-                      `rereadWithinDays`, BackupHealthy is False. The default is 65536.
+                      The most MiB of older objects that one verification re-reads. If that is too little for a
+                      `rereadWithinDays` that you have set, BackupHealthy is False. The default is 65536.
                     format: int32
                     maximum: 1073741824.0
                     minimum: 1.0
@@ -1545,7 +1545,8 @@ spec:
                   rereadWithinDays:
                     description: |-
                       Each verification replays the new records and re-reads a share of the older objects, so that
-                      all are read within this many days. 0 replays the whole backup every time. The default is 7.
+                      all are read within this many days. 0 replays the whole backup every time. The default is 7,
+                      or as many as `rereadLimitMb` needs.
                     format: int32
                     maximum: 365.0
                     minimum: 0.0
@@ -2999,6 +3000,25 @@ spec:
                     format: int64
                     nullable: true
                     type: integer
+                  oldestRecord:
+                    description: >-
+                      Oldest record that the bucket still has, in any object, backup or entry of the
+                      trash.
+                    nullable: true
+                    properties:
+                      keptBy:
+                        description: >-
+                          What keeps it, such as "hold" or "backup". Absent unless it is overdue for
+                          deletion.
+                        nullable: true
+                        type: string
+                      time:
+                        description: Time of the record.
+                        format: date-time
+                        type: string
+                    required:
+                    - time
+                    type: object
                   place:
                     description: Location that the other fields describe, such as "s3://chains/prod".
                     type: string

@@ -7,6 +7,7 @@ use super::{
     witness::Witness,
 };
 use crate::{
+    cluster::status::rereads,
     cluster::{
         backups::{FAILED, PENDING, created_at, is_held, is_unfinished, phase},
         validate::Cluster,
@@ -87,6 +88,8 @@ pub(super) struct Plan {
     pub(super) attempts: Option<Attempts>,
     /// Why a complete backup has pruned no older ones.
     pub(super) unpruned: Option<String>,
+    /// Says that its verification has missed the period for re-reading that the user has set.
+    pub(super) reread_overdue: Option<String>,
 }
 
 /// Only a backup that has not started times out.
@@ -176,6 +179,9 @@ pub(super) fn plan(backup: &CretoBackup, builder: &JobBuilder<'_>, snapshot: &Sn
         }
         Next::Complete { created, checked, .. } => {
             plan.unpruned = against_pruning(builder.cluster, snapshot, &attempts.witness, created);
+            let spec = builder.cluster.spec.backup.as_ref();
+            plan.reread_overdue =
+                spec.and_then(|spec| rereads::overdue(spec, checked.reread_overdue));
             plan.step =
                 Some(Step::DeleteBackups(expired(&snapshot.backups, &checked.pruned.backups)));
         }

@@ -7,7 +7,7 @@ use super::{
 use crate::{
     cluster::{
         backups::{COMPLETED, FAILED, PENDING, RUNNING, VERIFYING, created_at},
-        status::{backups::reread_overdue, condition, since, truth},
+        status::{condition, since, truth},
     },
     failure::Failure,
     text::{bytes, shorten, span},
@@ -38,7 +38,7 @@ pub(super) fn derive(backup: &CretoBackup, outcome: Outcome, now: Timestamp) -> 
     let mut status = backup.status.clone().unwrap_or_default();
     (status.message, status.chain_id) = (progress, plan.chain_id.or(status.chain_id));
     if let Some(attempts) = plan.attempts {
-        record(&mut status, attempts, plan.unpruned, now);
+        record(&mut status, attempts, [plan.unpruned, plan.reread_overdue], now);
     }
     if started.is_some() {
         (status.phase, status.node) = (Some(RUNNING.into()), started);
@@ -75,7 +75,7 @@ pub(super) fn derive(backup: &CretoBackup, outcome: Outcome, now: Timestamp) -> 
 fn record(
     status: &mut CretoBackupStatus,
     attempts: Attempts,
-    unpruned: Option<String>,
+    [unpruned, overdue]: [Option<String>; 2],
     now: Timestamp,
 ) {
     status.failures = progress::failures(&attempts.uploads);
@@ -99,7 +99,7 @@ fn record(
                 checked.archive.into_iter().flat_map(|archive| archive.ids).collect();
             let notes = checked.missing_records.into_iter().chain(created.warnings);
             let notes = notes.chain(checked.pruned.trouble().or(kept));
-            let notes = notes.chain(reread_overdue(status));
+            let notes = notes.chain(overdue);
             let notes = notes.reduce(|all, next| format!("{all}; {next}"));
             status.message = notes.as_deref().map(shorten);
         }

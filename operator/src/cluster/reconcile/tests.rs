@@ -4,6 +4,7 @@
 mod birth;
 mod changes;
 mod crashes;
+mod decade;
 mod edits;
 mod failover;
 mod faults;

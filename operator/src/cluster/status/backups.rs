@@ -4,13 +4,11 @@
 //! destination, whatever kept a later one from being made. Before the first one is due, it is
 //! Unknown.
 
-use crate::{
-    cluster::backups::{
-        FAILED, RUNNING, VERIFYING, created_at, is_foreign, is_unfinished, newest_verified, phase,
-    },
-    text::bytes,
+use super::rereads;
+use crate::cluster::backups::{
+    FAILED, RUNNING, VERIFYING, created_at, is_foreign, is_unfinished, newest_verified, phase,
 };
-use cretoai_crds::{Backup, CretoBackup, CretoBackupStatus, LastBackup, conditions::Rejection};
+use cretoai_crds::{Backup, CretoBackup, LastBackup, conditions::Rejection};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 /// How long after its scheduled time a backup may be missing. It covers a change to winter time.
@@ -100,15 +98,6 @@ pub(super) fn rejection(backup: &CretoBackup) -> Option<Rejection> {
     is_unfinished(backup).then_some(Rejection { reason, message })
 }
 
-/// A message if the byte limit kept a verification from re-reading all that was due.
-pub(crate) fn reread_overdue(status: &CretoBackupStatus) -> Option<String> {
-    Some(format!(
-        "{} of older objects were not re-read within spec.backup.rereadWithinDays; raise that or \
-         rereadLimitMb",
-        bytes(status.reread_overdue_bytes?)
-    ))
-}
-
 /// Judges the `backups` of a cluster with the chain `chain_id`.
 #[must_use]
 pub fn judge(
@@ -133,8 +122,9 @@ pub fn judge(
         |backup| format!("the newest verified backup is {} from {}", backup.name, backup.time.0),
     );
     let newest = ours().find(|it| it.metadata.name.as_ref() == last.as_ref().map(|it| &it.name));
-    let overdue = newest.and_then(|backup| reread_overdue(backup.status.as_ref()?));
-    let missing = newest.and_then(|backup| backup.status.as_ref()?.missing_records.as_ref());
+    let newest = newest.and_then(|backup| backup.status.as_ref());
+    let overdue = newest.and_then(|status| rereads::overdue(spec, status.reread_overdue_bytes));
+    let missing = newest.and_then(|status| status.missing_records.as_ref());
     let finding = if let Some(failed) = failed {
         let name = failed.metadata.name.as_deref().unwrap_or_default();
         let status = failed.status.as_ref();
@@ -148,7 +138,10 @@ pub fn judge(
     } else if let Some(why) = overdue {
         ("False", "RereadOverdue", format!("{why}; {newest_good}"))
     } else if let Some(LastBackup { name, sequence, .. }) = &last {
-        ("True", "BackupVerified", format!("backup {name} is verified up to sequence {sequence}"))
+        let period = newest.and_then(|status| rereads::stretched(spec, status));
+        let period = period.map(|period| format!("; {period}")).unwrap_or_default();
+        let message = format!("backup {name} is verified up to sequence {sequence}{period}");
+        ("True", "BackupVerified", message)
     } else if let Some(LastBackup { name, .. }) = newest_verified(None, chain_id, backups) {
         let why =
             format!("{newest_good}, and {name} is in an earlier destination; create a backup");
@@ -168,7 +161,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
-    use cretoai_crds::CretoBackupSpec;
+    use cretoai_crds::{CretoBackupSpec, CretoBackupStatus};
     use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 
     const CHAIN: Option<&str> = Some("c1");
@@ -297,14 +290,16 @@ mod tests {
     }
 
     #[test]
-    fn reread_limit_that_prevents_the_period_is_unhealthy_until_a_backup_catches_up() {
+    fn reread_limit_that_prevents_the_users_period_is_unhealthy_until_a_backup_catches_up() {
         let mut backups = vec![backup(2, "Completed")];
         backups[0].status.as_mut().unwrap().reread_overdue_bytes = Some(3 << 30);
-        let health = judge(Some(&spec(None)), CHAIN, &backups, None, at(4));
+        assert!(!judge(Some(&spec(None)), CHAIN, &backups, None, at(4)).is_unhealthy());
+        let weekly = Backup { reread_within_days: Some(7), ..spec(None) };
+        let health = judge(Some(&weekly), CHAIN, &backups, None, at(4));
         assert_eq!(reason(&health), ("False", "RereadOverdue"));
         assert!(health.finding.unwrap().2.contains("3.0 GiB"));
         backups.push(backup(3, "Completed"));
-        assert!(!judge(Some(&spec(None)), CHAIN, &backups, None, at(4)).is_unhealthy());
+        assert!(!judge(Some(&weekly), CHAIN, &backups, None, at(4)).is_unhealthy());
     }
 
     #[test]

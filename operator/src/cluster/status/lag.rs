@@ -12,7 +12,7 @@ use cretoai_archive_rules::status::{
     DEGRADED_PREFIX, RECEIVING_HISTORY, ROLLBACK, of_released_message,
 };
 use cretoai_control::archiver::ArchiverStatus;
-use cretoai_crds::{ArchiveStatus, Continuous, TrashStatus};
+use cretoai_crds::{ArchiveStatus, Continuous, OldestRecordStatus, TrashStatus};
 use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::Time,
     jiff::{SignedDuration, Timestamp},
@@ -29,6 +29,9 @@ pub(crate) struct Report {
     problems: Option<Vec<String>>,
     /// The expired records that only the trash has. Releases before 0.8 do not tell.
     trash: Option<TrashStatus>,
+    /// Releases before 0.9 do not tell.
+    #[serde(rename = "oldestRecord")]
+    oldest_record: Option<OldestRecordStatus>,
 }
 
 impl Report {
@@ -119,6 +122,7 @@ impl Lag {
         // A silent archiver has not emptied the trash, so its last report stands.
         if let Some(report) = best {
             status.trash.clone_from(&report.trash);
+            status.oldest_record.clone_from(&report.oldest_record);
         }
         let finding = match (status.lag_seconds, cause) {
             _ if is_stopped => ("Unknown", "NotRunning", format!("no chain runs; {state}")),
@@ -320,6 +324,20 @@ mod tests {
         ] {
             assert_eq!(world.check_json(1010, reports).0, "True");
             assert_eq!(json!(world.lag.as_ref().unwrap().status.trash), expected);
+        }
+    }
+
+    #[test]
+    fn overdue_record_is_shown_and_degrades_only_as_a_problem() {
+        let (mut world, mut response) = (World::healthy(), json!(report(9, 5)));
+        let oldest = json!({ "time": "2026-01-01T00:00:00Z", "keptBy": "notRemoved" });
+        response["oldestRecord"] = oldest.clone();
+        for (problems, is_degraded) in [(json!([]), false), (json!(["expiry_overdue"]), true)] {
+            (response["problems"], response["error"]) = (problems, json!("records are overdue"));
+            world.check_json(1010, json!([response]));
+            let lag = world.lag.as_ref().unwrap();
+            assert_eq!(json!(lag.status.oldest_record), oldest);
+            assert_eq!(lag.is_degraded(), is_degraded);
         }
     }
 

@@ -29,6 +29,7 @@ mod quorum;
 mod ready;
 mod reason;
 mod recovery_file;
+pub(crate) mod rereads;
 mod spec;
 mod storage;
 mod successors;

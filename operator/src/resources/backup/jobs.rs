@@ -71,9 +71,9 @@ const MAX_NAME_LENGTH: usize = 63;
 /// How long the Jobs stay for people to look at.
 const TTL_SECONDS: i32 = 24 * 3600;
 /// The default of `spec.backup.rereadWithinDays`.
-const REREAD_DAYS: i32 = 7;
+pub(crate) const REREAD_DAYS: i32 = 7;
 /// The default of `spec.backup.rereadLimitMb`.
-const REREAD_LIMIT_MB: i32 = 65_536;
+pub(crate) const REREAD_LIMIT_MB: i32 = 65_536;
 /// The variable with the time at which an archive was opened. The programs of earlier releases
 /// refuse an argument that they do not know.
 const OPENED_AT: &str = "CRETO_ARCHIVE_OPENED";
