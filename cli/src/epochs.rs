@@ -1,10 +1,12 @@
 //! `cretoai epochs`: saves and updates the trust file that short receipts are verified with.
 
+pub(crate) mod dates;
+
 use crate::{files, known_epochs, print, remembered};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use cretoai_client::Client;
 use cretoai_types::{
-    Epoch, EpochEnd, EpochError, EpochPin, EpochStep, FileKind, Genesis, Hash, encode,
+    Epoch, EpochEnd, EpochError, EpochPin, EpochStep, FileKind, Genesis, Hash, Origin, encode,
 };
 use cretoai_verify::{
     Error, MAX_TRUST_FILE, TrustFile, anchor::RecordProof, read_genesis, read_trust_file,
@@ -23,7 +25,8 @@ pub(crate) struct Options {
     /// which epochs ended.
     #[arg(long, default_value = "chain.epochs")]
     file: PathBuf,
-    /// The chain's genesis, or the YAML or JSON of its ConfigMap. The default is the server's.
+    /// The genesis of the server's chain or of one that it continues, or the YAML or JSON of its
+    /// ConfigMap. The default is the server's.
     #[arg(long, value_name = "FILE")]
     genesis: Option<PathBuf>,
     /// A trusted epoch and the hash of its validators, which the server must prove.
@@ -54,18 +57,19 @@ pub(crate) async fn run(
     let Options { file, genesis, pin, from_pin } = options;
     let served = fetch_genesis(client, None).await?;
     let genesis = genesis.as_deref().map_or_else(|| Ok(served.clone()), read_genesis)?;
-    let (chain_id, served) = (genesis.chain_id(), served.chain_id());
-    ensure!(chain_id == served, "the server has chain {served}, but the genesis is of {chain_id}");
+    let chain_id = genesis.chain_id();
+    let restore = restore_of(client, &served, chain_id).await?;
+    let older = restore.as_ref().map(|_| chain_id);
     let mut trust = match (load(file, &genesis, *pin)?, pin.filter(|_| *from_pin)) {
         (Some(trust), _) => trust,
         (None, Some(pin)) if pin.epoch.0 > 1 => {
-            let page = fetch_page(client, pin.epoch.0 - 1).await?;
+            let page = fetch_page(client, older, pin.epoch.0 - 1).await?;
             ensure!(!page.is_empty(), "the server has not reached the pinned epoch {}", pin.epoch);
             TrustFile::from_steps(page, &genesis, Some(pin)).context("the server's epochs")?
         }
         (None, _) => TrustFile::new(&genesis),
     };
-    update(client, &mut trust).await?;
+    update_of(client, older, &mut trust).await?;
     pin.map_or(Ok(()), |pin| trust.chain().check_pin(pin))?;
     known_epochs::check_served(home, trust.chain(), *pin)?;
     save(file, &trust)?;
@@ -76,14 +80,21 @@ pub(crate) async fn run(
         trust.add_times(old.times().unwrap_or_default().to_vec());
     }
     trust.add_times(remembered::epoch_times(home, chain_id).unwrap_or_default());
-    if let Err(error) = fetch_times(client, &mut trust).await {
-        eprintln!("cretoai: warning: the dates of some epochs stay unchecked: {error:#}");
+    let undated = Vec::from_iter(trust.undated_ends());
+    dates::fetch(client, &mut trust, &undated).await;
+    if let Some(origin) = &restore {
+        eprintln!(
+            "cretoai: a restore has ended this chain with record {}; to rule out later ones, give \
+             `verify` the newer geneses as --restored",
+            origin.sequence()
+        );
     }
     if file.is_file() && file != Path::new("/dev/stdout") {
         files::write(&timed, &trust.encode_timed())?;
     }
     if let Some(home) = home.filter(|_| trust.chain().oldest() == Epoch(0)) {
-        remembered::note_epoch_times(home, chain_id, trust.times().unwrap_or_default());
+        let times = trust.times().unwrap_or_default();
+        remembered::note_epoch_times(home, chain_id, times, restore.map(|it| it.time_ms));
     }
     let (name, oldest, newest) = (file.display(), trust.chain().oldest(), trust.chain().newest());
     let text = if json {
@@ -99,6 +110,26 @@ pub(crate) async fn run(
         return Ok(());
     }
     print(format!("{text}\n").as_bytes())
+}
+
+/// Returns the restore that has ended the chain `chain_id`, or `None` if that is the server's own.
+async fn restore_of(client: &Client, served: &Genesis, chain_id: Hash) -> Result<Option<Origin>> {
+    let (own, mut newer) = (served.chain_id(), served.clone());
+    if own == chain_id {
+        return Ok(None);
+    }
+    loop {
+        let Some(origin) = newer.origin else {
+            bail!("the server has chain {own}, but the genesis is of {chain_id}")
+        };
+        if origin.chain_id == chain_id {
+            return Ok(Some(origin));
+        }
+        newer = fetch_genesis(client, Some(origin.chain_id)).await.with_context(|| {
+            format!("the server has chain {own}, but the genesis is of {chain_id}")
+        })?;
+        ensure!(newer.chain_id() == origin.chain_id, "the server sent another older genesis");
+    }
 }
 
 /// The trust file that is to be updated, if it exists. Any other file is an error and is kept.
@@ -151,9 +182,17 @@ pub(crate) async fn lineage(
     Ok(chains)
 }
 
-/// One response of `GET /v1/epochs`, unverified.
-async fn fetch_page(client: &Client, from: u64) -> Result<Vec<EpochStep>> {
-    let body = client.get(&format!("/v1/epochs?from={from}")).await?.octets()?;
+/// One page of the epochs of the server's chain or of an `older` one, unverified.
+async fn fetch_page(client: &Client, older: Option<Hash>, from: u64) -> Result<Vec<EpochStep>> {
+    let chain = older.map(|id| format!("/chains/{id}")).unwrap_or_default();
+    let response = client.get(&format!("/v1{chain}/epochs?from={from}")).await?;
+    let is_unknown = response.problem().is_some_and(|problem| problem.code == "no_such_path");
+    ensure!(
+        !is_unknown || older.is_none(),
+        "{} serves no epochs of earlier chains; upgrade it to 0.9",
+        response.server
+    );
+    let body = response.octets()?;
     let page = FileKind::Epochs.decode(&body);
     page.map_err(|error| anyhow!("the server did not send epochs: {}", error.reason))
 }
@@ -161,11 +200,16 @@ async fn fetch_page(client: &Client, from: u64) -> Result<Vec<EpochStep>> {
 /// Appends the epochs that the server has beyond the newest one. The last known step is requested
 /// again, so that a server with another history is an error even if it has nothing newer.
 pub(crate) async fn update(client: &Client, trust: &mut TrustFile) -> Result<()> {
+    update_of(client, None, trust).await
+}
+
+/// As [`update`], for the server's chain or an `older` one.
+async fn update_of(client: &Client, older: Option<Hash>, trust: &mut TrustFile) -> Result<()> {
     let mut overlap = trust.steps().last().map(EpochEnd::from);
     let mut bytes = 0;
     loop {
         let from = trust.chain().newest().epoch.0 - u64::from(overlap.is_some());
-        let page = fetch_page(client, from).await?;
+        let page = fetch_page(client, older, from).await?;
         let Some(first) = page.first() else { return Ok(()) };
         let known = overlap.take();
         if known.is_some_and(|known| known != first.into()) {
@@ -188,19 +232,4 @@ pub(crate) async fn fetch_record(
         Some("no_such_path") => bail!("{} serves no anchors; upgrade it", response.server),
         _ => Ok(Some(RecordProof::decode(&response.octets()?)?)),
     }
-}
-
-/// Adds the last record of each closed epoch that lacks it, newest first.
-async fn fetch_times(client: &Client, trust: &mut TrustFile) -> Result<()> {
-    let chain = trust.chain().clone();
-    for epoch in (chain.oldest().0..chain.newest().epoch.0).rev().map(Epoch) {
-        let is_timed = trust.times().unwrap_or_default().iter().any(|it| it.epoch == epoch);
-        let Some(end) = chain.end(epoch).filter(|_| !is_timed) else { continue };
-        let record = fetch_record(client, end.sequence).await?;
-        let record = record.with_context(|| format!("the end of epoch {epoch} is pruned"))?.header;
-        let is_last = record.anchor(chain.chain_id()).chain_hash == end.chain_hash;
-        ensure!(is_last, "the server sent another end of epoch {epoch}");
-        trust.add_times(vec![record]);
-    }
-    Ok(())
 }

@@ -12,7 +12,7 @@ pub(crate) mod spool;
 pub(crate) mod verify;
 
 use crate::{
-    epochs::{Form, lineage},
+    epochs::{Form, dates, lineage},
     evidence::{self, parse_duration},
     files, print,
     prover::Prover,
@@ -58,7 +58,8 @@ pub(crate) struct Options {
     /// chain has witnesses or a monitor has polled the server, and otherwise none.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     margin: Option<Duration>,
-    /// The file to write; - is standard output. The default is TOPIC.extract.
+    /// The file to write; - is standard output. The default is TOPIC.extract. FILE.timed gets the
+    /// dates of its epochs, for `verify --epochs`.
     #[arg(long)]
     file: Option<PathBuf>,
     /// A trusted epoch and the hash of its validators, which the server must prove.
@@ -91,6 +92,9 @@ pub(crate) async fn run(
         ensure!(!is_monitored, "not replacing {}, which is a monitor's file", path.display());
         files::write(&path, text.as_bytes())?;
         eprintln!("cretoai: also saved {}, which `cretoai verify --policy` needs", path.display());
+    }
+    if !options.form.short && !spool::is_stdout(&file) && file.is_file() {
+        dates::save_beside(client, &file, summary.report.verified.receipt(), home).await;
     }
     remembered::note(home, &file, summary.report.verified.pin(), &audit.scan.points());
     let text = if json {

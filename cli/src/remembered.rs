@@ -153,9 +153,17 @@ fn load_times(home: Option<&Path>, chain_id: Hash) -> Option<(Vec<RecordHeader>,
     decode(&bytes).ok().or_else(|| Some((decode(&bytes).ok()?, 0)))
 }
 
-pub(crate) fn note_epoch_times(home: &Path, chain_id: Hash, times: &[RecordHeader]) {
+/// Stores the times that a server has just sent. If a restore has ended the chain at `ended_ms`,
+/// they vouch for no later date.
+pub(crate) fn note_epoch_times(
+    home: &Path,
+    chain_id: Hash,
+    times: &[RecordHeader],
+    ended_ms: Option<u64>,
+) {
     let path = times_path(home, chain_id);
-    if let Err(error) = files::write_state(&path, &encode(&(times, unix_ms()))) {
+    let fetched_ms = ended_ms.map_or_else(unix_ms, |ms| ms.saturating_sub(TIMES_VALIDITY_MS));
+    if let Err(error) = files::write_state(&path, &encode(&(times, fetched_ms))) {
         eprintln!("cretoai: warning: cannot store the epochs' times: {error:#}");
     }
 }

@@ -260,6 +260,11 @@ fn explain(error: Error, query: &Query) -> anyhow::Error {
     }
 }
 
+/// Whether the advice with these codes says that the missing records have expired as planned.
+fn has_expired(advice_codes: &[String]) -> bool {
+    advice_codes.iter().any(|code| code == "records_expired")
+}
+
 fn advise(advice: &str) {
     eprintln!("cretoai: note: {}", printable(advice));
 }
@@ -347,7 +352,11 @@ impl Printer {
             warn_of_restore(resume);
             (self.warned, self.resumed_at) = (Some(resume.to_string()), Some(resume.clone()));
         }
-        if let Some(warning) = entries.warning().filter(|it| self.warned.as_deref() != Some(*it)) {
+        // The advice then says that the records have expired.
+        let is_planned =
+            entries.warning_codes() == ["pruned"] && has_expired(entries.advice_codes());
+        let warning = entries.warning().filter(|_| !is_planned);
+        if let Some(warning) = warning.filter(|it| self.warned.as_deref() != Some(*it)) {
             eprintln!("cretoai: the result may be incomplete: {}", printable(warning));
             self.warned = Some(warning.to_owned());
         }

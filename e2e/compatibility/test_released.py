@@ -36,13 +36,13 @@ def remove_open_period_note(old, new):
 
 def reword_unchecked_dates(old):
     """The warning about unchecked dates now names the file to ask for."""
-    before = "supply the timed trust file from `cretoai epochs`"
-    now = (
-        "to check them, ask the owner for the .timed file that `cretoai epochs` writes, "
-        "and pass it as --epochs"
-    )
-    if old.get("warnings"):
-        old["warnings"] = [warning.replace(before, now) for warning in old["warnings"]]
+    advice = "to check them, ask the owner for the .timed file that {} writes, "
+    advice += "and pass it as --epochs"
+    now = advice.format("`cretoai extract` or `cretoai epochs`")
+    oldest = "supply the timed trust file from `cretoai epochs`"
+    for before in oldest, advice.format("`cretoai epochs`"):
+        if old.get("warnings"):
+            old["warnings"] = [warning.replace(before, now) for warning in old["warnings"]]
 
 
 def differences(old, new, stable, path="$"):

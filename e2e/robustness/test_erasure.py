@@ -44,17 +44,19 @@ PROOFS = {
     "/v1/records/{sequence}": "",
     "/v1/records/{sequence}/proposal": "",
 }
+CHAIN_EPOCHS = {"/v1/chains/{chain}/epochs", "/v1/chains/{chain}/epochs/{epoch}/end"}
 METADATA = {
     "/v1/records": "from={sequence}&limit=1",
     "/v1/stream": "from={sequence}",
     "/v1/sources": RANGE,
     "/v1/tips": "",
+    **dict.fromkeys(CHAIN_EPOCHS, ""),
     **dict.fromkeys(["/v1/anchors", "/v1/anchors/{sequence}", "/v1/epochs", "/v1/erasures"], ""),
     **dict.fromkeys(["/v1/evidence", "/v1/evidence/{number}", "/v1/genesis", "/v1/status"], ""),
     **dict.fromkeys(["/v1/queries", "/v1/validators", "/v1/vertices/{author}/{height}"], ""),
 }
-# This cluster has no evidence, and its gateway does not pass on the anchor log.
-UNSERVED = {"/v1/evidence/{number}", "/v1/anchors"}
+# This cluster has no evidence and no ancestor, and its gateway does not pass on the anchor log.
+UNSERVED = {"/v1/evidence/{number}", "/v1/anchors", *CHAIN_EPOCHS}
 # These store their body. They recognise a retry only by its key, which is hidden too.
 WRITES = {"/v1/payloads", "/v1/payloads:batch", "/v1/periods:close", "/v1/intake/{topic}"}
 WRITES |= {"/v1/intake/{topic}/batch", "/v1/intake/{topic}/v1/logs"}
@@ -71,7 +73,7 @@ def test_every_route_is_classified():
 def fetch(server, template, canary):
     """Returns the status and the body, or a stream up to its first event."""
     values = {name: quote(str(value), safe="") for name, value in canary.items()}
-    path, responses = template.format(**values, topic=TOPIC, number=0), []
+    path, responses = template.format(**values, topic=TOPIC, number=0, chain="0" * 64, epoch=0), []
 
     def is_served():
         with closing(HTTPConnection(server.removeprefix("http://"), timeout=60)) as connection:

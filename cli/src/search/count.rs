@@ -1,7 +1,7 @@
 //! `cretoai count`.
 
 use super::{
-    Selection, UNTIL_HINT, advise, duration, explain,
+    Selection, UNTIL_HINT, advise, duration, explain, has_expired,
     output::{printable, time},
     progress::Progress,
     warn_of_lacking, warn_of_unevaluated,
@@ -85,7 +85,7 @@ pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Resul
         advise(advice);
     }
     warn_of_unevaluated(counts.unevaluated, "possibly not counted");
-    if !counts.complete {
+    if !counts.complete && !has_expired(&counts.advice_codes) {
         eprintln!("cretoai: the server lacks some records of this period; they are not counted");
     }
     for field in counts.fields.iter().filter(|field| field.approximate) {

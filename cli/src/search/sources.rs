@@ -1,7 +1,7 @@
 //! `cretoai sources`.
 
 use super::{
-    no_match, of_topics,
+    advise, has_expired, no_match, of_topics,
     output::{printable, time},
     with,
 };
@@ -60,17 +60,30 @@ fn table(list: &SourceList) -> String {
     rows.into_iter().map(line).collect()
 }
 
+/// The response, with the members that [`SourceList`] lacks.
+#[derive(serde::Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Response {
+    #[serde(flatten)]
+    list: SourceList,
+    advice: Option<String>,
+    #[serde(default)]
+    advice_codes: Vec<String>,
+}
+
 pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Result<()> {
     let period = [("since", options.since.map(time)), ("until", options.until.map(time))];
     let query = with(of_topics(&options.topic), period);
-    let list = client.sources(&query).await?;
+    let response = client.get(&format!("/v1/sources?{query}")).await?;
+    let Response { list, advice, advice_codes } = response.json()?;
     if list.sources.is_empty() {
         eprintln!("cretoai: {}", no_match(&query));
     }
     if let Some(warning) = &list.warning {
         eprintln!("cretoai: the result may be incomplete: {}", printable(warning));
     }
-    if !list.complete {
+    advice.as_deref().into_iter().for_each(advise);
+    if !list.complete && !has_expired(&advice_codes) {
         eprintln!("cretoai: the server lacks some records of this period; they are not counted");
     }
     if list.truncated {

@@ -271,7 +271,10 @@ def dates(base: Fork) -> None:
     plain = save("plain.epochs", old.steps[1])
     case("retired key without times", 3, "dates are unchecked", retired, epochs=plain)
     forged = b"creto epochs\1" + old.steps[1] + vector([start.add(99, skip=3).header()])
-    case("forged time", 3, "dates are unchecked", retired, epochs=save("forged.epochs", forged))
+    undated = "lacks the time at which epoch 0 ended"
+    case("forged time", 3, undated, retired, epochs=save("forged.epochs", forged))
+    lost = save("lost.epochs", b"creto epochs\1" + old.steps[1] + vector([]))
+    case("lost time", 3, undated, save("rotation.extract", old.add(61).file()), epochs=lost)
     rewritten = start.add(1).add(2).add(4).add(20).rotate(old).add(61)
     for name, code, phrase, file in [
         ("rotation", 0, "topic is empty", old.add(61).file()),

@@ -129,15 +129,21 @@ export function checkScope(extract, { topic, sinceMs, untilMs }) {
 /**
  * @param {number} timeMs
  * @param {boolean} isChecked
+ * @param {number | undefined} undatedEpoch
  */
-function* timeWarnings(timeMs, isChecked, nowMs = Date.now()) {
+function* timeWarnings(timeMs, isChecked, undatedEpoch, nowMs = Date.now()) {
   if (timeMs > nowMs + CLOCK_SKEW_MS) {
     yield `a record is dated ${at(timeMs)}, which is in the future`;
   }
-  if (!isChecked) {
-    yield "the dates are unchecked, so retired keys could have signed them; to check them, ask " +
-      "the owner for the .timed file that `cretoai epochs` writes, and pass it as --epochs";
-  }
+  if (isChecked) return;
+  const remedy =
+    undatedEpoch === undefined
+      ? "to check them, ask the owner for the .timed file that `cretoai extract` or " +
+        "`cretoai epochs` writes, and pass it as --epochs"
+      : `the trust file lacks the time at which epoch ${undatedEpoch} ended. The owner can add ` +
+        "it with `cretoai epochs` if a server or an earlier .timed file has it. If not, only " +
+        "anchors check this period, and a key rotation lets later ones be checked";
+  yield `the dates are unchecked, so retired keys could have signed them; ${remedy}`;
 }
 
 /**
@@ -269,7 +275,8 @@ export function judge(scan, files, options) {
   if (scan.start < scan.beganMs) {
     warnings.push(`the period starts before the chain began, at ${at(scan.beganMs)}`);
   }
-  warnings.push(...timeWarnings(scan.last.timeMs, isAnchored || scan.areDatesChecked, nowMs));
+  const isChecked = isAnchored || scan.areDatesChecked;
+  warnings.push(...timeWarnings(scan.last.timeMs, isChecked, scan.undatedEpoch, nowMs));
   const hasWithheld = scan.withheld > 0 && !allowsDigests;
   const best = hasWithheld ? "withheld" : erased.length > 0 ? "erased" : "witnessed";
   const isComplete =
@@ -330,7 +337,8 @@ export async function auditReceipt(receipt, genesis, options = {}) {
   const scan = scanReceipt(asBytes(receipt, "receipt"), verifiedGenesis(genesis), options);
   const [result, { timeMs }] = [await compare(scan.history, options), scan.receipt];
   if (timeMs !== undefined) {
-    result.warnings.push(...timeWarnings(timeMs, scan.areDatesChecked, options.nowMs));
+    const { areDatesChecked, undatedEpoch } = scan;
+    result.warnings.push(...timeWarnings(timeMs, areDatesChecked, undatedEpoch, options.nowMs));
   }
   return result;
 }

@@ -178,6 +178,18 @@ export class EpochChain {
   }
 
   /**
+   * The epoch before this one, or this one, if a timed trust file lacks its end.
+   *
+   * @param {{ epoch: number }} receipt
+   */
+  undatedEnd({ epoch }) {
+    return [epoch - 1, epoch].find((number) => {
+      const end = this.ends.get(number);
+      return end && this.times && !this.times.has(end.sequence);
+    });
+  }
+
+  /**
    * Whether the start of an epoch is dated and, if it is closed, its end.
    *
    * @param {{ epoch: number, isEpochClosed: boolean }} receipt

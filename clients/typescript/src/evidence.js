@@ -46,14 +46,14 @@ export async function sequencesIn({ earlier = {} }) {
  * @param {VerifyOptions} options
  */
 export function scanReceipt(bytes, genesis, options) {
-  const { receipt, areDatesChecked } = verifyAgainst(bytes, genesis, options);
+  const { receipt, areDatesChecked, undatedEpoch } = verifyAgainst(bytes, genesis, options);
   const points = chainHashes(decodeReceipt(bytes).receipt).map(({ sequence, chainHash }, nth) => ({
     chainId: receipt.chainId,
     sequence,
     chainHash: bytesToHex(chainHash),
     timeMs: nth === 0 ? receipt.timeMs : undefined,
   }));
-  return { receipt, areDatesChecked, history: new History([genesis], points) };
+  return { receipt, areDatesChecked, undatedEpoch, history: new History([genesis], points) };
 }
 
 /**

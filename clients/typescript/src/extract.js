@@ -401,7 +401,8 @@ async function checkChain(frames, found, given) {
  * @param {Parameters<typeof verifyExtract>[2] & { onRecord?: (record: Anchor, hasExecuted: boolean,
  *   period: [number, number]) => unknown }} options
  * @returns {Promise<{ extract: Extract, chains: Chain[], first: Anchor, last: Anchor,
- *   areDatesChecked: boolean, previous: string, sha256: string }>} `previous` is the chain hash
+ *   areDatesChecked: boolean, undatedEpoch: number | undefined,
+ *   previous: string, sha256: string }>} `previous` is the chain hash
  *   before the first record.
  */
 export async function walkExtract(extract, genesis, options) {
@@ -428,7 +429,7 @@ async function verifyFrames(frames, genesis, options) {
   const file = decodeReceipt(bytes);
   if ("key" in file) refuse("its receipt is a proof file");
   await checkChain(frames, file.receipt.chainId, genesis.chainId);
-  const { receipt, known, areDatesChecked } = verifyAgainst(bytes, genesis, options);
+  const { receipt, known, areDatesChecked, undatedEpoch } = verifyAgainst(bytes, genesis, options);
   const closed = [...known.ends.values()].filter((end) => end.epoch < receipt.epoch);
   const ends = new Map(closed.map((end) => [end.sequence, end]));
   const { sequence: last, previous, record } = file.receipt;
@@ -515,7 +516,7 @@ async function verifyFrames(frames, genesis, options) {
   const sha256 = bytesToHex((await frames.digest).digest());
   const { chains } = lineage;
   const ending = { last: newest, previous: before, sha256 };
-  return { extract: result, chains, first, areDatesChecked, ...ending };
+  return { extract: result, chains, first, areDatesChecked, undatedEpoch, ...ending };
 }
 
 /**

@@ -274,7 +274,8 @@ export function verify(receipt, genesis, options) {
  * @param {Uint8Array | ArrayBuffer} receipt
  * @param {Chain} anchor
  * @param {VerifyOptions} [options]
- * @returns {{ receipt: Receipt, known: EpochChain, areDatesChecked: boolean }}
+ * @returns {{ receipt: Receipt, known: EpochChain, areDatesChecked: boolean,
+ *   undatedEpoch: number | undefined }}
  */
 export function verifyAgainst(receipt, anchor, options) {
   const pin = options?.pin == null ? undefined : parsePin(options.pin);
@@ -321,5 +322,6 @@ export function verifyAgainst(receipt, anchor, options) {
   if ("key" in file) lines.push(describeTime(timeMs), "no data was compared with the payload");
   const result = { ...statement, text, report: lines.join("\n") };
   Object.defineProperty(result, "toJSON", { value: toJSON });
-  return { receipt: result, known, areDatesChecked: known.hasTimes(result) };
+  const [areDatesChecked, undatedEpoch] = [known.hasTimes(result), known.undatedEnd(result)];
+  return { receipt: result, known, areDatesChecked, undatedEpoch };
 }

@@ -130,14 +130,14 @@ export async function scanExtract(source, genesis, wanted, options) {
       return onEntry?.(entry);
     },
   });
-  const { extract, chains, first, last, areDatesChecked, previous, sha256 } = walk;
+  const { extract, chains, first, last, areDatesChecked, undatedEpoch, previous, sha256 } = walk;
   const created = Number(chains.at(-1)?.createdMs);
   const beganMs = first.sequence === 1n ? Math.min(created, first.timeMs) : 0;
   const end = extract.untilMs ?? last.timeMs + 1;
   const start = extract.sinceMs || (beganMs < end ? beganMs : 0);
   const history = new History(chains, [first, ...points, last], extract.restores);
   return {
-    extract, first, last, beganMs, start, end, areDatesChecked, sha256, history,
+    extract, first, last, beganMs, start, end, areDatesChecked, undatedEpoch, sha256, history,
     /** The newest record before the period that may have executed a payload. */
     floor: heads.before || first.sequence - 1n,
     hasFloor: heads.before > 0n,

@@ -78,6 +78,14 @@ export class EpochChain {
         timeMs: bigint | number;
     }): void;
     /**
+     * The epoch before this one, or this one, if a timed trust file lacks its end.
+     *
+     * @param {{ epoch: number }} receipt
+     */
+    undatedEnd({ epoch }: {
+        epoch: number;
+    }): number | undefined;
+    /**
      * Whether the start of an epoch is dated and, if it is closed, its end.
      *
      * @param {{ epoch: number, isEpochClosed: boolean }} receipt

@@ -8,6 +8,7 @@ export function sequencesIn({ earlier }: Evidence): Promise<bigint[]>;
 export function scanReceipt(bytes: Uint8Array, genesis: Chain, options: VerifyOptions): {
     receipt: import("./receipt.js").Receipt;
     areDatesChecked: boolean;
+    undatedEpoch: number | undefined;
     history: History;
 };
 /**

@@ -41,7 +41,8 @@ export function headOfExtract(file: Source): Promise<{
  * @param {Parameters<typeof verifyExtract>[2] & { onRecord?: (record: Anchor, hasExecuted: boolean,
  *   period: [number, number]) => unknown }} options
  * @returns {Promise<{ extract: Extract, chains: Chain[], first: Anchor, last: Anchor,
- *   areDatesChecked: boolean, previous: string, sha256: string }>} `previous` is the chain hash
+ *   areDatesChecked: boolean, undatedEpoch: number | undefined,
+ *   previous: string, sha256: string }>} `previous` is the chain hash
  *   before the first record.
  */
 export function walkExtract(extract: Source, genesis: Chain, options: Parameters<typeof verifyExtract>[2] & {
@@ -52,6 +53,7 @@ export function walkExtract(extract: Source, genesis: Chain, options: Parameters
     first: Anchor;
     last: Anchor;
     areDatesChecked: boolean;
+    undatedEpoch: number | undefined;
     previous: string;
     sha256: string;
 }>;

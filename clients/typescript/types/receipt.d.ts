@@ -105,12 +105,14 @@ export function verify(receipt: Uint8Array | ArrayBuffer, genesis: Uint8Array | 
  * @param {Uint8Array | ArrayBuffer} receipt
  * @param {Chain} anchor
  * @param {VerifyOptions} [options]
- * @returns {{ receipt: Receipt, known: EpochChain, areDatesChecked: boolean }}
+ * @returns {{ receipt: Receipt, known: EpochChain, areDatesChecked: boolean,
+ *   undatedEpoch: number | undefined }}
  */
 export function verifyAgainst(receipt: Uint8Array | ArrayBuffer, anchor: Chain, options?: VerifyOptions): {
     receipt: Receipt;
     known: EpochChain;
     areDatesChecked: boolean;
+    undatedEpoch: number | undefined;
 };
 /**
  * The statement of a verified receipt. `JSON.stringify` writes its sequences as numbers.

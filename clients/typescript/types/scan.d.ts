@@ -16,6 +16,7 @@ export function scanExtract(source: Source, genesis: Chain, wanted: Set<bigint>,
     start: number;
     end: number;
     areDatesChecked: boolean;
+    undatedEpoch: number | undefined;
     sha256: string;
     history: History;
     /** The newest record before the period that may have executed a payload. */

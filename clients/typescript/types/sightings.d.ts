@@ -56,6 +56,7 @@ export class Comparison {
         start: number;
         end: number;
         areDatesChecked: boolean;
+        undatedEpoch: number | undefined;
         sha256: string;
         history: import("./history.js").History;
         floor: bigint;

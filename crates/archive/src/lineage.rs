@@ -208,6 +208,16 @@ impl Lineage {
         self
     }
 
+    /// The last state of each epoch that has ended, with the id of its chain, oldest first.
+    #[must_use]
+    pub fn epoch_ends(&self) -> Vec<(Hash, &CheckpointState)> {
+        let ends = self.0.iter().flat_map(|chain| {
+            let chain_id = chain.genesis.genesis.chain_id();
+            chain.epochs.iter().map(move |step| (chain_id, &step.certificate.state))
+        });
+        ends.collect()
+    }
+
     /// The first epoch of the newest chain whose end is not here.
     #[must_use]
     pub fn next_epoch(&self) -> Epoch {

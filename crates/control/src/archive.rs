@@ -36,6 +36,8 @@
 //! - `PUT /v1/restore/records` (writer) takes frames: whole records. Returns [`Restored`].
 //! - `PUT /v1/restore/plan` (writer) takes [`RestorePlan`]. Returns [`Restored`]; 507 `no_space`.
 //! - `PUT /v1/restore/blocks` (writer) takes segment blocks: whole records. Returns [`Restored`].
+//! - `PUT /v1/restore/epoch-ends` (writer) takes the encoded list of the headers of records that end
+//!   epochs, and that precede the restored ones. Returns [`Restored`].
 //! - `PUT /v1/restore/tail` (control, writer) takes the encoded tail of a restored chain. Returns
 //!   204: the node keeps it until it is resubmitted; 400 `bad_tail`.
 //!
@@ -88,6 +90,8 @@ pub const WATERMARK_PATH: &str = "/v1/archiver/watermark";
 pub const CUTOFF_PATH: &str = "/v1/archiver/cutoff";
 /// The path that logs an accepted loss in the chain.
 pub const LOSS_PATH: &str = "/v1/archiver/loss";
+/// The path that takes the last records of the epochs that a restore leaves out.
+pub const RESTORE_EPOCH_ENDS_PATH: &str = "/v1/restore/epoch-ends";
 /// The path that takes the plan of a restore.
 pub const RESTORE_PLAN_PATH: &str = "/v1/restore/plan";
 /// The path that takes segment blocks.
@@ -333,6 +337,14 @@ impl ArchiveClient {
     pub async fn put_tail(&self, tail: Bytes) -> Result<bool, ControlError> {
         let response = self.call(Method::PUT, RESTORE_TAIL_PATH, tail, MAX_BODY).await;
         Ok(if_supported(response)?.is_some())
+    }
+
+    /// Sends the encoded headers of records that end epochs. Returns false for a node before 0.9.
+    ///
+    /// # Errors
+    /// [`ControlError`].
+    pub async fn put_epoch_ends(&self, headers: Bytes) -> Result<bool, ControlError> {
+        Ok(if_supported(self.put(RESTORE_EPOCH_ENDS_PATH, headers).await)?.is_some())
     }
 
     /// Lets the holder of the key `reader` read certified records from the live database, in place

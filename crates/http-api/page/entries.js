@@ -98,7 +98,9 @@ async function load(path, from) {
     page.unevaluated && `Events possibly left out as too costly to evaluate: ${page.unevaluated}.`,
     page.entries.some((entry) => entry.unevaluated) &&
       "Some rows have no fields, because a source profile exceeded its budget on them.",
-    page.complete === false && "This server lacks some records of this period.",
+    page.complete === false &&
+      !page.adviceCodes?.includes("records_expired") &&
+      "This server lacks some records of this period.",
   ];
   showMessage("entries-note", notes.filter(Boolean).join(" "));
   // The totals have the same remark, with the number for the whole period.

@@ -89,6 +89,14 @@ impl Api {
         Ok(Notices { warnings, advice: Vec::new() })
     }
 
+    /// Says so if the records before a period that lacks its start have expired, and are not lost.
+    pub(crate) fn expiry_advice(&self, has_start: bool) -> Option<Notice> {
+        let first = self.ledger.first().ok().filter(|_| !has_start)?;
+        let has_expired = self.ledger.pruned_error("from", first).code() == "records_expired";
+        let message = format!("the records before {first} have expired as planned");
+        has_expired.then(|| Notice::new("records_expired", message))
+    }
+
     /// Adds why the first response to a search may have other matches than its caller expects.
     pub(crate) async fn explain(
         &self,
@@ -128,6 +136,7 @@ impl Api {
                 format!("topic {topic:?} stores digests only; search it by the HMAC of a subject");
             Notice::new("digests_only", message)
         }));
+        advice.extend(self.expiry_advice(page.is_held));
         // Clients show a warning instead of their own about pruned records.
         if !page.is_held && !warnings.is_empty() {
             let message = format!("the server holds no records before {}", search.from);

@@ -29,6 +29,7 @@ pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
         .routes(routes!(genesis))
         .routes(routes!(list_epochs))
         .routes(routes!(list_validators))
+        .merge(crate::chains::documented())
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -51,6 +52,14 @@ struct GenesisQuery {
 pub(crate) fn own_genesis(api: &Api) -> Result<Genesis, ApiError> {
     let signed = SignedGenesis::decode(&api.ledger.genesis()?);
     Ok(signed.map_err(|e| ApiError::internal(format!("the genesis: {e}")))?.genesis)
+}
+
+/// The refusal of a request for `what` of a chain that the server does not know.
+pub(crate) fn unknown_chain(what: &str, chain: Hash) -> ApiError {
+    let detail = format!("this server does not have {what} of chain {chain}");
+    ApiError::new(StatusCode::NOT_FOUND, "unknown_chain", detail)
+        .field("chain")
+        .fix(format!("check the id, or get {what} from the chain's operators"))
 }
 
 /// The genesis file of the chain, with which receipts are verified.
@@ -81,12 +90,7 @@ async fn genesis(
     let genesis = match chain {
         Some(chain) if chain != own_genesis(&api)?.chain_id() => {
             let older = api.ledger.older_genesis(chain).await?;
-            older.map(|older| older.encode()).ok_or_else(|| {
-                let detail = format!("this server does not have the genesis of chain {chain}");
-                ApiError::new(StatusCode::NOT_FOUND, "unknown_chain", detail)
-                    .field("chain")
-                    .fix("check the id, or get the genesis from the chain's operators")
-            })?
+            older.map(|older| older.encode()).ok_or_else(|| unknown_chain("the genesis", chain))?
         }
         _ => api.ledger.genesis()?,
     };

@@ -12,9 +12,10 @@ use cretoai_erasure::Masks;
 use cretoai_intake::Rules;
 use cretoai_search::{Scan, Scanned};
 use cretoai_types::{
-    Epoch, EpochStep, Hash, Height, NodeId, Outcome, Payload, Proposal, Receipt, Sequence,
-    SignedGenesis, Topic, encode,
+    CheckpointState, Epoch, EpochStep, Hash, Height, NodeId, Outcome, Payload, Proposal, Receipt,
+    Sequence, SignedGenesis, Topic, encode,
 };
+use cretoai_verify::anchor::RecordHeader;
 use cretoai_verify::extract::{Cursor, Page, Scope};
 use futures::{
     FutureExt,
@@ -87,6 +88,23 @@ pub trait ReadBackend: Send + Sync {
 
     /// The genesis of a chain that this one continues, if the server has it.
     fn older_genesis(&self, chain_id: Hash) -> Answer<'_, Option<SignedGenesis>>;
+
+    /// As [`Self::epochs`], for a chain that this one continues, if the server has its certificates.
+    #[doc(hidden)]
+    fn older_epochs(&self, _chain_id: Hash, _from: Epoch) -> Answer<'_, Option<Vec<EpochStep>>> {
+        ready(Ok(None)).boxed()
+    }
+
+    /// The header of the record that leads to `end`, which is the last state of an epoch of the
+    /// chain `chain_id`. A server keeps it when it deletes the record.
+    #[doc(hidden)]
+    fn epoch_end_record(
+        &self,
+        _chain_id: Hash,
+        _end: CheckpointState,
+    ) -> Answer<'_, Option<RecordHeader>> {
+        ready(Ok(None)).boxed()
+    }
 
     /// Records in order, from this sequence on: at most `limit`, and none after the one that brings
     /// them to [`crate::PAGE_PAYLOADS`]. With a topic, records without such payloads are passed over.

@@ -14,6 +14,7 @@ mod batch;
 mod caching;
 mod cancel;
 mod capacity;
+mod chains;
 mod commit;
 mod compat;
 mod continuity;

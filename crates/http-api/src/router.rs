@@ -29,6 +29,7 @@ const PATHS: &str = "POST /v1/payloads, POST /v1/payloads:batch, GET /v1/payload
     GET /v1/queries, GET /v1/tips, \
     GET /v1/extracts/{topic}, GET /v1/records/{sequence}/proposal, POST /services/collector, \
     GET /v1/anchors, GET /v1/anchors/{sequence}, POST /v1/periods:close, \
+    GET /v1/chains/{chain}/epochs, GET /v1/chains/{chain}/epochs/{epoch}/end, \
     GET /v1/epochs, GET /v1/validators, GET /v1/status, GET /openapi.json, GET /docs and GET /";
 
 /// The router of port 8080. `default_wait_ms` is how long a submission waits for its outcome unless

@@ -87,7 +87,8 @@ async fn count(
     let is_future = list.sources.is_empty() && period[0] > Some(unix_ms());
     let warning = if is_future { Some(future_period()) } else { api.hidden_warning(&search).await };
     let warnings = held.warning().into_iter().chain(warning).collect();
-    let notices = Notices { warnings, advice: Vec::new() }.members();
+    let advice = Vec::from_iter(api.expiry_advice(held.has_start));
+    let notices = Notices { warnings, advice }.members();
     let list = SourceList { complete: held.is_whole() && list.complete, warning: None, ..list };
     Ok(Sources { list, notices })
 }

@@ -1,9 +1,9 @@
 //! Retention: the oldest records go, a bounded number at a time.
 //!
 //! The rule: nothing goes that a node needs which begins at the newest snapshot that is served.
-//! Ends of epochs and evidence stay for ever. A backup reads a frozen copy, which keeps its own
-//! files. Damaged records go like all others. They would otherwise keep all later ones here, and
-//! no other node may have them any more for a repair.
+//! The certificate and the last header of each epoch stay for ever, and so does evidence. A backup
+//! reads a frozen copy, which keeps its own files. Damaged records go like all others. They would
+//! otherwise keep all later ones here, and no other node may have them any more for a repair.
 
 use super::{
     CONSENSUS, Location, PAYLOADS, PruningWait, Storage, StorageError, StoredRecord,
@@ -163,7 +163,7 @@ impl Storage {
         let (mut authors, mut payloads) = (BTreeSet::new(), 0);
         let (mut open, mut freed) = (Vec::new(), 0);
         let chain_id = genesis.chain_id();
-        let mut newest = None;
+        let (mut newest, mut epochs) = (None, BTreeSet::new());
         let mut next = first;
         while next <= last {
             let sequence = next;
@@ -173,6 +173,7 @@ impl Storage {
             };
             next = sequence.next();
             let decided_by = self.domain_of(chain_id, sequence, finalized.epoch)?.chain_id;
+            epochs.insert((decided_by, finalized.epoch));
             if !self.is_sealed(sequence) {
                 let certificate = undamaged(self.checkpoint_at(sequence))?;
                 freed += (encode(&finalized).len() + encode(&certificate).len()) as u64
@@ -226,6 +227,7 @@ impl Storage {
             tips,
             joined_ms: self.base()?.and_then(|before| before.joined_ms),
         };
+        self.keep_epoch_ends(&mut batch, &epochs, sequence)?;
         self.delete_below(&mut batch, &base, authors)?;
         self.delete_open(&open, sequence)?;
         let tombstones = batch.size_in_bytes() + size_of_val(open.as_slice());

@@ -29,8 +29,8 @@ pub struct Options {
     /// epoch is refused.
     #[arg(long, value_name = "EPOCH:HASH")]
     pub pin: Option<EpochPin>,
-    /// A trust file from `cretoai epochs`, or a newer long receipt. A short receipt needs it. A
-    /// record past the end of its epoch is refused.
+    /// A trust file from `cretoai epochs`, the .timed file of an extract, or a newer long receipt. A
+    /// short receipt needs it. A record past the end of its epoch is refused.
     #[arg(long, value_name = "FILE")]
     pub epochs: Option<PathBuf>,
     /// A trust file that is already verified. It replaces `epochs`.

@@ -2,7 +2,10 @@
 
 use aws_lc_rs::digest::{Context, SHA256, digest};
 use borsh::{BorshDeserialize, BorshSerialize};
-use cretoai_types::{Domain, Epoch, Genesis, Hash, Proposal, RecordLink, Sequence, encode};
+use cretoai_types::{
+    CheckpointState, Domain, Epoch, Genesis, Hash, Proposal, Record, RecordLink, Sequence, encode,
+    merkle_root,
+};
 use std::{
     fmt,
     io::{self, Read},
@@ -95,6 +98,19 @@ impl RecordHeader {
     #[must_use]
     pub const fn new(epoch: Epoch, proposal: Proposal, vertices: Hash, outcomes: Hash) -> Self {
         Self { epoch, proposal, vertices, outcomes }
+    }
+
+    /// The header of a record that `epoch` has decided.
+    #[must_use]
+    pub fn of(epoch: Epoch, record: &Record) -> Self {
+        Self::new(epoch, record.proposal.clone(), merkle_root(&record.vertices), record.outcomes)
+    }
+
+    /// Whether this is the record after which the chain `chain_id` has this state.
+    #[must_use]
+    pub fn leads_to(&self, chain_id: Hash, state: &CheckpointState) -> bool {
+        self.proposal.sequence == state.sequence
+            && self.anchor(chain_id).chain_hash == state.chain_hash
     }
 
     /// The record's anchor, if this chain decided it.

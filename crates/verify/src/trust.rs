@@ -26,7 +26,7 @@ pub struct TrustFile {
     /// Consecutive steps. If the chain starts at a pin, the first has the pinned validators.
     steps: Vec<EpochStep>,
     chain: EpochChain,
-    /// In the timed form, the last records of epochs. Those that servers have pruned are missing.
+    /// In the timed form, the last records of epochs. It need not have all.
     closing: Option<Vec<RecordHeader>>,
 }
 
@@ -140,7 +140,15 @@ impl TrustFile {
         self.closing.as_deref()
     }
 
-    /// The name of the timed form beside a trust file.
+    /// The epochs that are known to have ended, but not when, oldest first.
+    pub fn undated_ends(&self) -> impl DoubleEndedIterator<Item = Epoch> {
+        let (oldest, newest) = (self.chain.oldest(), self.chain.newest().epoch);
+        let times = self.times().unwrap_or_default();
+        let is_dated = |epoch: &Epoch| times.binary_search_by_key(epoch, |it| it.epoch).is_ok();
+        (oldest.0..newest.0).map(Epoch).filter(move |epoch| !is_dated(epoch))
+    }
+
+    /// The name of the timed form beside a trust file, or beside an extract.
     #[must_use]
     pub fn timed_path(path: &Path) -> PathBuf {
         path.with_added_extension("timed")

@@ -161,6 +161,15 @@ impl Verified {
         epoch.checked_sub(1).is_none_or(is_timed) && (!self.is_epoch_closed() || is_timed(epoch))
     }
 
+    /// The epoch whose end the dates depend on, if a timed trust file was given and lacks its time.
+    pub(crate) fn undated_end(&self) -> Option<Epoch> {
+        let (times, Epoch(epoch)) = (self.epoch_times.as_ref()?, self.epoch.epoch);
+        (epoch.saturating_sub(1)..=epoch).map(Epoch).find(|epoch| {
+            let end = self.epochs.end(*epoch);
+            end.is_some_and(|end| times.iter().all(|(last, _)| *last != end.sequence))
+        })
+    }
+
     /// Checks that the payload is `envelope`, and that the envelope is that of `event`.
     ///
     /// # Errors

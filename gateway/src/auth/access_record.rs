@@ -50,6 +50,7 @@ fn is_read(method: &Method, path: &str) -> bool {
     let is_public = matches!(path, "/v1/status" | "/v1/genesis" | "/v1/epochs" | "/v1/validators")
         || path == "/v1/anchors"
         || path.starts_with("/v1/anchors/")
+        || path.starts_with("/v1/chains/")
         || path.starts_with("/v1/intake/");
     matches!(*method, Method::GET | Method::HEAD) && path.starts_with("/v1/") && !is_public
 }
@@ -259,7 +260,9 @@ mod tests {
             }
         }
         unrecorded.sort();
-        let expected = "get /v1/anchors, get /v1/anchors/{sequence}, get /v1/epochs, \
+        let expected = "get /v1/anchors, get /v1/anchors/{sequence}, \
+            get /v1/chains/{chain}/epochs, get /v1/chains/{chain}/epochs/{epoch}/end, \
+            get /v1/epochs, \
             get /v1/genesis, get /v1/status, get /v1/validators, post /v1/intake/{topic}, \
             post /v1/intake/{topic}/batch, post /v1/intake/{topic}/v1/logs, post /v1/payloads, \
             post /v1/payloads:batch, post /v1/periods:close";

@@ -40,6 +40,7 @@ impl Role {
             "/v1/genesis" | "/v1/epochs" | "/v1/status" => {
                 &[Self::Read, Self::Extract, Self::Monitor]
             }
+            _ if path.starts_with("/v1/chains/") => &[Self::Read, Self::Extract, Self::Monitor],
             _ if path.starts_with("/v1/anchors") => &[Self::Monitor, Self::Read, Self::Extract],
             _ => &[Self::Read],
         }

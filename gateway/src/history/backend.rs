@@ -6,7 +6,7 @@ use super::{
 };
 use crate::quorum::{
     backend::QuorumBackend,
-    extracts::{page_path, parse_page},
+    extracts::{epoch_end_path, epochs_path, page_path, parse_epoch_end, parse_page},
 };
 use cretoai_client::{
     api::{NodeStatus, RecordPage, VertexView},
@@ -20,9 +20,10 @@ use cretoai_http_api::{
 };
 use cretoai_search::{Pager, Scan, Scanned};
 use cretoai_types::{
-    Epoch, EpochStep, Hash, Height, NodeId, Proposal, Receipt, Sequence, SignedGenesis, Topic,
-    decode,
+    CheckpointState, Epoch, EpochStep, Hash, Height, NodeId, Proposal, Receipt, Sequence,
+    SignedGenesis, Topic, decode,
 };
+use cretoai_verify::anchor::RecordHeader;
 use cretoai_verify::extract::{Cursor, Page, Scope};
 use futures::{FutureExt, future::BoxFuture};
 use std::{
@@ -234,6 +235,42 @@ impl ReadBackend for TieredBackend {
             let signed = SignedGenesis::decode(&response.octets().map_err(unavailable)?);
             let signed = Some(signed.map_err(unavailable)?);
             Ok(signed.filter(|signed| signed.genesis.chain_id() == chain_id))
+        }
+        .boxed()
+    }
+
+    fn older_epochs(&self, chain_id: Hash, from: Epoch) -> Answer<'_, Option<Vec<EpochStep>>> {
+        async move {
+            let live = self.live.older_epochs(chain_id, from).await;
+            if matches!(live, Ok(Some(_))) || self.live.chain.genesis.origin.is_none() {
+                return live;
+            }
+            let response = self.history.get(&epochs_path(chain_id, from)).await?;
+            if has_code(&response, "unknown_chain") || has_code(&response, "no_such_path") {
+                return live;
+            }
+            decode(&response.octets().map_err(unavailable)?).map(Some).map_err(unavailable)
+        }
+        .boxed()
+    }
+
+    fn epoch_end_record(
+        &self,
+        chain_id: Hash,
+        end: CheckpointState,
+    ) -> Answer<'_, Option<RecordHeader>> {
+        async move {
+            let live = self.live.epoch_end_record(chain_id, end.clone()).await;
+            if matches!(live, Ok(Some(_))) {
+                return live;
+            }
+            match self.history.get(&epoch_end_path(chain_id, &end)).await {
+                Err(error) if error.status().as_u16() == 410 => live,
+                Ok(response) if response.status.as_u16() == 404 => live,
+                response => parse_epoch_end(response?, chain_id, &end)
+                    .map(Some)
+                    .ok_or_else(|| unavailable("it sent another end of the epoch")),
+            }
         }
         .boxed()
     }

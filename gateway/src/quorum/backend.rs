@@ -335,6 +335,18 @@ impl ReadBackend for QuorumBackend {
         self.find_genesis(chain_id).boxed()
     }
 
+    fn older_epochs(&self, chain_id: Hash, from: Epoch) -> Answer<'_, Option<Vec<EpochStep>>> {
+        self.agreed_older_epochs(chain_id, from).boxed()
+    }
+
+    fn epoch_end_record(
+        &self,
+        chain_id: Hash,
+        end: cretoai_types::CheckpointState,
+    ) -> Answer<'_, Option<cretoai_verify::anchor::RecordHeader>> {
+        self.find_epoch_end(chain_id, end).boxed()
+    }
+
     fn records(
         &self,
         from: Sequence,

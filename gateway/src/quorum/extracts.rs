@@ -1,4 +1,5 @@
-//! The parts of an extract that come from nodes: its pages, and the geneses of older chains.
+//! The parts of an extract that come from nodes: its pages, the geneses and epochs of older chains,
+//! and the records that date the ends of epochs.
 
 use super::{
     backend::{NEXT, QuorumBackend, READ},
@@ -6,8 +7,9 @@ use super::{
 };
 use cretoai_client::{Answer, agree, encoded};
 use cretoai_http_api::ApiError;
-use cretoai_types::{Hash, SignedGenesis};
+use cretoai_types::{CheckpointState, Epoch, EpochStep, Hash, SignedGenesis, decode};
 use cretoai_verify::{
+    anchor::RecordHeader,
     extract::{Cursor, Page, Scope},
     verify_genesis,
 };
@@ -24,7 +26,66 @@ pub(crate) fn parse_page(response: Answer) -> Option<Page> {
     Some(Page { bytes: response.octets().ok()?.into(), next })
 }
 
+pub(crate) fn epochs_path(chain_id: Hash, from: Epoch) -> String {
+    format!("/v1/chains/{chain_id}/epochs?from={from}")
+}
+
+pub(crate) fn epoch_end_path(chain_id: Hash, end: &CheckpointState) -> String {
+    format!("/v1/chains/{chain_id}/epochs/{}/end", end.epoch)
+}
+
+/// Returns the header in a response, if it leads to `end`.
+pub(crate) fn parse_epoch_end(
+    response: Answer,
+    chain_id: Hash,
+    end: &CheckpointState,
+) -> Option<RecordHeader> {
+    let header: RecordHeader = decode(&response.octets().ok()?).ok()?;
+    header.leads_to(chain_id, end).then_some(header)
+}
+
 impl QuorumBackend {
+    /// The ends of an older chain's epochs, as `w` nodes return them. A single node could leave out
+    /// the last ones, and so make retired keys seem current.
+    pub(super) async fn agreed_older_epochs(
+        &self,
+        chain_id: Hash,
+        from: Epoch,
+    ) -> Result<Option<Vec<EpochStep>>, ApiError> {
+        if self.chain.genesis.origin.is_none() {
+            return Ok(None);
+        }
+        let parse = |response: Answer| decode::<Vec<EpochStep>>(&response.octets().ok()?).ok();
+        match self.read_with(&epochs_path(chain_id, from), parse, |steps, _| Some(steps)).await {
+            Err(error) if ["unknown_chain", "no_such_path"].contains(&error.code()) => Ok(None),
+            steps => steps.map(Some),
+        }
+    }
+
+    /// The header of an epoch's last record. Its hash is certified, so one node suffices.
+    pub(super) async fn find_epoch_end(
+        &self,
+        chain_id: Hash,
+        end: CheckpointState,
+    ) -> Result<Option<RecordHeader>, ApiError> {
+        let (nodes, path, end) = (self.nodes(), &epoch_end_path(chain_id, &end), &end);
+        let is_absent = &AtomicBool::new(false);
+        let ask = |nth: usize| {
+            let node = nodes.get(nth);
+            async move {
+                let response = node?.server.get(path, READ).await.ok()?;
+                is_absent
+                    .fetch_or(matches!(response.status.as_u16(), 404 | 410), Ordering::Relaxed);
+                parse_epoch_end(response, chain_id, end)
+            }
+        };
+        match agree(1, nodes.len(), NEXT, ask).await {
+            Ok(header) => Ok(Some(header)),
+            Err(_) if is_absent.load(Ordering::Relaxed) => Ok(None),
+            Err(_) => Err(disagree()),
+        }
+    }
+
     /// A page that `w` nodes return identically.
     pub(super) async fn agreed_page(&self, scope: Scope, cursor: Cursor) -> Result<Page, ApiError> {
         self.ready()?;

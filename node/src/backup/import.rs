@@ -324,6 +324,20 @@ impl Restore {
         })
     }
 
+    /// Keeps those of `headers` that end an epoch of the restored chains. Blocks.
+    ///
+    /// # Errors
+    /// [`RestoreError`].
+    pub fn take_epoch_ends(
+        &self,
+        headers: &[cretoai_verify::anchor::RecordHeader],
+    ) -> Result<Option<Account>, RestoreError> {
+        self.in_session(|session| {
+            self.storage.import_epoch_ends(&session.lineage, headers)?;
+            Ok(session)
+        })
+    }
+
     /// Takes the frames of whole records. Blocks.
     ///
     /// # Errors

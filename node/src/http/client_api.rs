@@ -21,9 +21,10 @@ use cretoai_ledger::{Receipted, RecordPager};
 use cretoai_search::{Scan, Scanned};
 use cretoai_serve::{Caller, timeout_at};
 use cretoai_types::{
-    Epoch, EpochStep, Hash, Height, NodeId, Payload, Proposal, Receipt, Sequence, SignedGenesis,
-    Topic,
+    CheckpointState, Epoch, EpochStep, Hash, Height, NodeId, Payload, Proposal, Receipt, Sequence,
+    SignedGenesis, Topic,
 };
+use cretoai_verify::anchor::RecordHeader;
 use cretoai_verify::extract::{Cursor, Page, Scope};
 use futures::{
     FutureExt,
@@ -372,6 +373,18 @@ impl ReadBackend for LocalBackend {
 
     fn older_genesis(&self, chain_id: Hash) -> Answer<'_, Option<SignedGenesis>> {
         self.read(move |ledger| ledger.older_genesis(chain_id)).boxed()
+    }
+
+    fn older_epochs(&self, chain_id: Hash, from: Epoch) -> Answer<'_, Option<Vec<EpochStep>>> {
+        self.read(move |ledger| ledger.older_epochs(chain_id, from)).boxed()
+    }
+
+    fn epoch_end_record(
+        &self,
+        chain_id: Hash,
+        end: CheckpointState,
+    ) -> Answer<'_, Option<RecordHeader>> {
+        self.read(move |ledger| ledger.epoch_end_record(chain_id, &end)).boxed()
     }
 
     fn records(

@@ -31,8 +31,8 @@ use cretoai_control::{
     archive::{
         ARCHIVE_PATH, ARCHIVER_LINEAGE_PATH, ARCHIVER_SNAPSHOT_PATH, BLOCKS_PATH, CUTOFF_PATH,
         INCREMENT_PATH, INFO_PATH, LINEAGE_PATH, LOSS_PATH, RECORDS_PATH, RESTORE_BLOCKS_PATH,
-        RESTORE_LINEAGE_PATH, RESTORE_PLAN_PATH, RESTORE_RECORDS_PATH, RESTORE_TAIL_PATH,
-        SNAPSHOT_PATH, TAIL_PATH, WATERMARK_PATH,
+        RESTORE_EPOCH_ENDS_PATH, RESTORE_LINEAGE_PATH, RESTORE_PLAN_PATH, RESTORE_RECORDS_PATH,
+        RESTORE_TAIL_PATH, SNAPSHOT_PATH, TAIL_PATH, WATERMARK_PATH,
     },
     keys::SecretKey,
     report::NodeReport,
@@ -54,6 +54,7 @@ const PATHS: &str = "POST /v1/attest, POST /v1/datagrams, GET and PUT /v1/genesi
     POST /v1/archiver/cutoff, POST /v1/archiver/loss, POST /v1/admin-events, \
     GET and POST /v1/erasures, PUT /v1/rejoin, GET and PUT /v1/restore, \
     PUT /v1/restore/lineage, PUT /v1/restore/plan, PUT /v1/restore/records, \
+    PUT /v1/restore/epoch-ends, \
     PUT /v1/restore/blocks, GET /v1/archive/tail, PUT /v1/restore/tail, POST /v1/tail/plan, \
     POST /v1/tail/claim and POST /v1/tail/resubmit";
 /// A projected token has about 1 KiB.
@@ -127,6 +128,7 @@ impl Role {
                     | RESTORE_PLAN_PATH
                     | RESTORE_RECORDS_PATH
                     | RESTORE_BLOCKS_PATH
+                    | RESTORE_EPOCH_ENDS_PATH
                     | RESTORE_TAIL_PATH
             ),
         }

@@ -12,8 +12,9 @@ use axum::{
 use cretoai_control::{
     api::encode_base64,
     archive::{
-        MAX_LINEAGE, MAX_SEGMENT, OpenRestore, RESTORE_BLOCKS_PATH, RESTORE_LINEAGE_PATH,
-        RESTORE_PATH, RESTORE_PLAN_PATH, RESTORE_RECORDS_PATH, RestorePlan, Restored,
+        MAX_LINEAGE, MAX_SEGMENT, OpenRestore, RESTORE_BLOCKS_PATH, RESTORE_EPOCH_ENDS_PATH,
+        RESTORE_LINEAGE_PATH, RESTORE_PATH, RESTORE_PLAN_PATH, RESTORE_RECORDS_PATH, RestorePlan,
+        Restored,
     },
 };
 use cretoai_types::{decode, encode};
@@ -26,6 +27,7 @@ pub(super) fn routes() -> Router<Arc<ServerState>> {
         .route(RESTORE_RECORDS_PATH, put(records).layer(DefaultBodyLimit::max(MAX_SEGMENT)))
         .route(RESTORE_BLOCKS_PATH, put(blocks).layer(DefaultBodyLimit::max(MAX_SEGMENT)))
         .route(RESTORE_PLAN_PATH, put(plan))
+        .route(RESTORE_EPOCH_ENDS_PATH, put(epoch_ends))
 }
 
 async fn open(
@@ -88,6 +90,16 @@ async fn plan(
     let plan: RestorePlan = serde_json::from_slice(&body(bytes)?)
         .map_err(|error| ApiError::new(StatusCode::BAD_REQUEST, "bad_plan", error.to_string()))?;
     work(server, move |restore| restore.plan(plan)).await
+}
+
+async fn epoch_ends(
+    State(server): State<Arc<ServerState>>,
+    bytes: Result<Bytes, BytesRejection>,
+) -> Result<Json<Restored>, ApiError> {
+    let headers: Vec<_> = decode(&body(bytes)?).map_err(|error| {
+        ApiError::new(StatusCode::BAD_REQUEST, "bad_restore", error.to_string())
+    })?;
+    work(server, move |restore| restore.take_epoch_ends(&headers)).await
 }
 
 /// Runs a step of the restore on a thread that may block, and returns the progress.

@@ -123,7 +123,8 @@ impl Fetcher {
         if round.allows_gaps() {
             backfill.allow_gaps();
         }
-        ensure!(round.awaited.is_empty(), "waiting for {}", round.awaited.join(", "));
+        let gives_up = round.awaited.is_empty() || (backfill.is_optional() && round.has_refusal);
+        ensure!(gives_up, "waiting for {}", round.awaited.join(", "));
         tracing::warn!(first = self.storage.first()?.0, "no validator has the older history");
         Ok(backfill.skip_missing(&self.storage)?)
     }
@@ -158,11 +159,14 @@ struct Round {
     awaited: Vec<String>,
     has_gaps: bool,
     has_absent: bool,
+    /// Whether a peer has said that it lacks what was asked for.
+    has_refusal: bool,
 }
 
 impl Round {
     fn add(&mut self, name: &str, is_byzantine: bool, error: &anyhow::Error) {
         self.has_gaps |= error.is::<CertificateGap>();
+        self.has_refusal |= error.is::<PeerLacksRecords>();
         // A gap is accepted in the next round, so it is no way to stall.
         let is_ignored = is_byzantine && self.is_stalled && !error.is::<CertificateGap>();
         if error.is::<PeerLacksRecords>() || is_ignored {

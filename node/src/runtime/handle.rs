@@ -15,9 +15,10 @@ use cretoai_erasure::Masks;
 use cretoai_search::ScanPayload;
 use cretoai_serve::Caller;
 use cretoai_types::{
-    Epoch, EpochStep, Hash, Height, NodeId, Origin, Payload, Proposal, PublicKey, Ready, Sequence,
-    SignedGenesis, SignedReconfig, Topic, Validators, Void,
+    CheckpointState, Epoch, EpochStep, Hash, Height, NodeId, Origin, Payload, Proposal, PublicKey,
+    Ready, Sequence, SignedGenesis, SignedReconfig, Topic, Validators, Void,
 };
+use cretoai_verify::anchor::RecordHeader;
 use cretoai_verify::extract::{Cursor, Page, Scope};
 use std::{future::Future, sync::Arc, time::Duration};
 use tokio::sync::{oneshot, watch};
@@ -116,6 +117,26 @@ pub trait NodeHandle: Send + Sync + 'static {
     /// # Errors
     /// [`Unreadable`].
     fn older_genesis(&self, _chain_id: Hash) -> Result<Option<SignedGenesis>, Unreadable> {
+        Ok(None)
+    }
+
+    /// A page of the ends of an older chain's epochs, if this node has its certificates.
+    ///
+    /// # Errors
+    /// [`Unreadable`].
+    fn older_epochs(&self, _: Hash, _from: Epoch) -> Result<Option<Vec<EpochStep>>, Unreadable> {
+        Ok(None)
+    }
+
+    /// The header of the record that leads to the last state of an epoch of a chain.
+    ///
+    /// # Errors
+    /// [`Unreadable`].
+    fn epoch_end_record(
+        &self,
+        _chain_id: Hash,
+        _end: &CheckpointState,
+    ) -> Result<Option<RecordHeader>, Unreadable> {
         Ok(None)
     }
 

@@ -141,6 +141,13 @@ class EpochChain:
         ends = map(self.ends.get, range(max(epoch - 1, 0), epoch + is_closed))
         return self.times is not None and all(it and it.sequence in self.times for it in ends)
 
+    def undated_end(self, epoch: int) -> int | None:
+        """The epoch before this one, or this one, if a timed trust file lacks its end."""
+        if self.times is None:
+            return None
+        ended = (number for number in (epoch - 1, epoch) if number in self.ends)
+        return next((it for it in ended if self.ends[it].sequence not in self.times), None)
+
     def check_pin(self, epoch: int, pinned: bytes) -> None:
         """Refuses other validators in the pinned epoch. A chain that ends before it passes."""
         if epoch in self.validators and self.validators[epoch].hash != pinned:

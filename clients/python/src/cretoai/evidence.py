@@ -92,8 +92,17 @@ def time_warnings(
     if time_ms > (time.time() * 1000 if now_ms is None else now_ms) + CLOCK_SKEW_MS:
         warnings.append(f"a record is dated {date(time_ms)}, which is in the future")
     if not receipt.are_dates_checked and not is_anchored:
-        warnings.append(
-            "the dates are unchecked, so retired keys could have signed them; to check them, ask "
-            "the owner for the .timed file that `cretoai epochs` writes, and pass it as --epochs"
+        remedy = (
+            "to check them, ask the owner for the .timed file that `cretoai extract` or "
+            "`cretoai epochs` writes, and pass it as --epochs"
         )
+        if receipt.undated_epoch is not None:
+            remedy = (
+                f"the trust file lacks the time at which epoch {receipt.undated_epoch} ended. The "
+                "owner can add it with `cretoai epochs` if a server or an earlier .timed file has "
+                "it. If not, only anchors check this period, and a key rotation lets later ones "
+                "be checked"
+            )
+        unchecked = "the dates are unchecked, so retired keys could have signed them"
+        warnings.append(f"{unchecked}; {remedy}")
     return warnings

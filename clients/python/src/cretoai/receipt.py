@@ -125,6 +125,8 @@ class Receipt:
     """After `verify_proof`: whether the data is the event in the payload's envelope."""
     are_dates_checked: bool = False
     """Whether a timed trust file bounds the epoch in time."""
+    undated_epoch: int | None = None
+    """The epoch whose end the dates depend on, if a timed trust file lacks its time."""
 
     @property
     def is_final(self) -> bool:
@@ -356,6 +358,7 @@ def verify_against(
         validators=len(known.validators[epoch].keys),
         is_epoch_closed=is_closed,
         are_dates_checked=known.has_times(epoch, is_closed),
+        undated_epoch=known.undated_end(epoch),
         epoch_end=known.ends[epoch].sequence if has_ended else None,
         is_proof=proof is not None,
         time_ms=proof.proposal.time_ms if proof and proof.proposal else None,

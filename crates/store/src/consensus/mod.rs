@@ -1,5 +1,6 @@
 //! The `consensus` column family: votes, certificates, evidence, snapshots and the restart state.
 
+mod epoch_ends;
 pub(super) mod evidence;
 mod log;
 pub(super) mod proofs;

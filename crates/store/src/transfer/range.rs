@@ -34,6 +34,8 @@ pub(super) enum Request {
     Blocks { first: Sequence, vertex: u32, last: Sequence },
     /// A page of the encoded list of the evidence that counted up to `last`, with its sequences.
     Evidence { last: Sequence, offset: u64 },
+    /// A page of the encoded list of the headers of the records that end epochs.
+    EpochEnds { offset: u64 },
 }
 
 /// The peer does not have the requested history.
@@ -77,6 +79,10 @@ impl History {
             Ok(Request::Blocks { first, vertex, last }) => self.block_page(first, vertex, last)?,
             Ok(Request::Evidence { last, offset }) => {
                 self.export_evidence(last)?.map(|list| page_at(&list, offset))
+            }
+            Ok(Request::EpochEnds { offset }) => {
+                let headers = Vec::from_iter(self.epoch_end_records()?.into_iter().flatten());
+                Some(page_at(&headers, offset))
             }
             Err(_) => return Ok(Vec::new()),
         };

@@ -52,13 +52,24 @@ impl Evidence {
     /// The warnings about the times of a file that reaches `time_ms`.
     #[must_use]
     pub fn time_warnings(&self, verified: &Verified, time_ms: u64) -> Vec<String> {
-        let unchecked = "the dates are unchecked, so retired keys could have signed them; to check \
-                         them, ask the owner for the .timed file that `cretoai epochs` writes, \
-                         and pass it as --epochs";
+        let unchecked = || {
+            let remedy = match verified.undated_end() {
+                Some(epoch) => format!(
+                    "the trust file lacks the time at which epoch {epoch} ended. The owner can add \
+                     it with `cretoai epochs` if a server or an earlier .timed file has it. If \
+                     not, only anchors check this period, and a key rotation lets later ones be \
+                     checked"
+                ),
+                None => "to check them, ask the owner for the .timed file that `cretoai extract` \
+                         or `cretoai epochs` writes, and pass it as --epochs"
+                    .to_owned(),
+            };
+            format!("the dates are unchecked, so retired keys could have signed them; {remedy}")
+        };
         let is_unchecked = !verified.are_dates_checked() && self.anchors.is_empty();
         let future = (time_ms > self.now_ms.saturating_add(CLOCK_SKEW_MS))
             .then(|| format!("a record is dated {}, which is in the future", date(time_ms)));
-        future.into_iter().chain(is_unchecked.then(|| unchecked.to_owned())).collect()
+        future.into_iter().chain(is_unchecked.then(unchecked)).collect()
     }
 
     /// Judges the extract at `path`, which [`Self::scan`] has read.

@@ -20,13 +20,15 @@ use cretoai_consensus::{
 use cretoai_control::report::{NodeReport, StorageStatus};
 use cretoai_entry::ExecutedPayload;
 use cretoai_erasure::Masks;
+use cretoai_http_api::{EPOCHS_BYTES, epoch_page};
 use cretoai_ledger::{RecordData, is_hidden, is_visible, rebuilding};
 use cretoai_search::ScanPayload;
 use cretoai_serve::Caller;
 use cretoai_types::{
-    Epoch, EpochStep, Hash, Height, NodeId, Origin, Payload, Proposal, PublicKey, Ready, Sequence,
-    SignedGenesis, SignedReconfig, Topic, Validators, encode,
+    CheckpointState, Epoch, EpochStep, Hash, Height, NodeId, Origin, Payload, Proposal, PublicKey,
+    Ready, Sequence, SignedGenesis, SignedReconfig, Topic, Validators, encode,
 };
+use cretoai_verify::anchor::RecordHeader;
 use cretoai_verify::extract::{Cursor, Page, Scope};
 use std::{ops::RangeInclusive, sync::Arc};
 use tokio::sync::watch;
@@ -200,6 +202,24 @@ impl NodeHandle for Node {
 
     fn older_genesis(&self, chain_id: Hash) -> Result<Option<SignedGenesis>, Unreadable> {
         Ok(self.store.storage().older_genesis(chain_id)?)
+    }
+
+    fn older_epochs(
+        &self,
+        chain_id: Hash,
+        from: Epoch,
+    ) -> Result<Option<Vec<EpochStep>>, Unreadable> {
+        let storage = self.store.storage();
+        let steps = storage.older_epochs(chain_id)?;
+        Ok(steps.map(|steps| epoch_page(steps.iter(), from, EPOCHS_BYTES)))
+    }
+
+    fn epoch_end_record(
+        &self,
+        chain_id: Hash,
+        end: &CheckpointState,
+    ) -> Result<Option<RecordHeader>, Unreadable> {
+        Ok(self.store.storage().epoch_end_record(chain_id, end)?)
     }
 
     fn decided(

@@ -41,6 +41,8 @@ enum Stage {
     Records(Box<Descent>),
     /// The pages so far of the lineage, which the records of older chains need.
     Lineage(Vec<u8>),
+    /// The pages so far of the headers that date the ends of epochs, which outlive their records.
+    EpochEnds(Vec<u8>),
     /// The pages so far of the evidence before the snapshot, which outlives its records.
     Evidence(Vec<u8>),
     Locations(Locations),
@@ -86,6 +88,14 @@ impl Backfill {
         matches!(self.stage, Stage::Records(_))
     }
 
+    /// Whether the next request is not worth waiting for a silent peer. Other nodes and the bucket
+    /// serve the dates of epochs too, and those that release 0.8 has pruned are on no node.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_optional(&self) -> bool {
+        matches!(self.stage, Stage::EpochEnds(_))
+    }
+
     /// Drops the pending request if retention or a later snapshot has made it needless. Returns
     /// whether it did.
     ///
@@ -110,6 +120,9 @@ impl Backfill {
         match &self.stage {
             Stage::Records(descent) => Some(descent.fetch.request()),
             Stage::Lineage(pages) => Some(encode(&Request::Lineage { offset: pages.len() as u64 })),
+            Stage::EpochEnds(pages) => {
+                Some(encode(&Request::EpochEnds { offset: pages.len() as u64 }))
+            }
             Stage::Evidence(pages) => {
                 Some(encode(&Request::Evidence { last: self.end, offset: pages.len() as u64 }))
             }
@@ -121,7 +134,9 @@ impl Backfill {
     pub fn reset(&mut self) {
         match &mut self.stage {
             Stage::Records(descent) => descent.restart(),
-            Stage::Lineage(pages) | Stage::Evidence(pages) => *pages = Vec::new(),
+            Stage::Lineage(pages) | Stage::EpochEnds(pages) | Stage::Evidence(pages) => {
+                *pages = Vec::new();
+            }
             Stage::Locations(_) | Stage::Done => {}
         }
     }
@@ -141,6 +156,7 @@ impl Backfill {
     pub fn skip_missing(&mut self, storage: &Storage) -> Result<(), StorageError> {
         self.stage = match self.stage {
             Stage::Records(_) | Stage::Lineage(_) => self.after_records(storage)?,
+            Stage::EpochEnds(_) => self.after_epoch_ends(storage)?,
             Stage::Evidence(_) => self.final_pass(storage)?,
             Stage::Locations(_) | Stage::Done => return Ok(()),
         };
@@ -173,6 +189,16 @@ impl Backfill {
                     let origin = self.genesis.origin.as_ref().context("the chain has no origin")?;
                     put_lineage(storage, &decode(pages)?, origin)?;
                     self.stage = self.plan(storage)?;
+                }
+            }
+            Stage::EpochEnds(pages) => {
+                // Release 0.8 does not know this request.
+                ensure!(!response.is_empty(), PeerLacksRecords);
+                if append_page(pages, response)? {
+                    storage.import_epoch_ends(&storage.lineage()?, &decode::<Vec<_>>(pages)?)?;
+                    // Another peer may have the rest.
+                    ensure!(!storage.epoch_end_records()?.contains(&None), PeerLacksRecords);
+                    self.stage = self.after_epoch_ends(storage)?;
                 }
             }
             Stage::Evidence(pages) => {
@@ -222,6 +248,13 @@ impl Backfill {
     }
 
     fn after_records(&self, storage: &Storage) -> Result<Stage, StorageError> {
+        if storage.epoch_end_records()?.contains(&None) {
+            return Ok(Stage::EpochEnds(Vec::new()));
+        }
+        self.after_epoch_ends(storage)
+    }
+
+    fn after_epoch_ends(&self, storage: &Storage) -> Result<Stage, StorageError> {
         if storage.lacks_evidence()? {
             return Ok(Stage::Evidence(Vec::new()));
         }
