@@ -31,7 +31,7 @@ use cretoai_backup::{
     history::{Trust, resolve},
     increment::continued_to,
     jobs::{self, Verification},
-    objections::{all_holds, annotated_holds, forget_annotated_hold, note_annotated_holds},
+    objections::{note_annotated_holds, release_one_hold},
     point::parse_timestamp,
     prune::{Retention, Tracked},
     repository::{Consent, Repository, discard},
@@ -276,7 +276,8 @@ impl Place {
         let repository = self.bucket.repository_with(self.chain_id, &Environment::of_process())?;
         let repository = repository.with_trust(self.trust());
         Box::pin(self.relatives(&repository).apply_orders()).await?;
-        Ok(repository)
+        // A merge may replace the last object or the manifest while the command runs.
+        repository.with_trash().await
     }
 
     const fn trust(&self) -> Trust {
@@ -408,23 +409,26 @@ async fn run(command: Command) -> Result<Value> {
             // Only the operator lists backups, and it keeps the holds of a Job current only if that
             // Job prunes.
             let knows_all_holds = prunes && !listed.is_empty();
-            let mut exempt = held.clone();
-            if prunes && !knows_all_holds {
-                exempt.extend(annotated_holds(&repository).await?);
+            // The trash obeys the markers, so they are updated before it runs.
+            if !listed.is_empty() {
+                match repository.view(&id).await {
+                    Ok(view) => {
+                        note_annotated_holds(&repository, &view.cluster, &held, knows_all_holds)
+                            .await?;
+                    }
+                    // The verification reports that, and prunes nothing.
+                    Err(error) if error.is_unreadable() => {}
+                    Err(error) => return Err(error.into()),
+                }
             }
             let limit = reread_limit.map(|mib| mib.saturating_mul(1 << 20));
             let reread = Reread { period: reread_within.unwrap_or_default(), limit };
             let prune =
-                prunes.then(|| (keep.retention(), Tracked { listed: &listed, held: &exempt }));
+                prunes.then(|| (keep.retention(), Tracked { listed: &listed, held: &held }));
             let options = Verification { chain_hash, reread, base: base.as_deref(), prune };
             let connect =
                 || reader.map(|file| Ok(Addresses { hosts: nodes, key: key(&file)? })).transpose();
-            let result = jobs::verify(&repository, &id, options, connect).await?;
-            if !listed.is_empty() {
-                let cluster = repository.view(&id).await?.cluster;
-                note_annotated_holds(&repository, &cluster, &held, knows_all_holds).await?;
-            }
-            result
+            jobs::verify(&repository, &id, options, connect).await?
         }
         Command::Inventory(command) => commands::inventory::run(command).await?,
         Command::Restore(arguments) => commands::restore::run(arguments).await?,
@@ -453,15 +457,10 @@ async fn run(command: Command) -> Result<Value> {
         }
         Command::Release(Named { place, id }) => {
             let (repository, id) = place.find(&id).await?;
-            // Each run ends one hold, so that releasing a manual one leaves an annotation in force.
-            if repository.held().await?.contains(&id) {
-                repository.release(&id).await?;
-            } else if annotated_holds(&repository).await?.contains(&id) {
-                forget_annotated_hold(&repository, &id).await?;
-            } else {
+            if !release_one_hold(&repository, &id).await? {
                 bail!("backup {id} is not held; `cretoai-backup list` shows which are");
             }
-            json!({ "id": id, "held": all_holds(&repository).await?.contains(&id) })
+            json!({ "id": id, "held": repository.held().await?.contains(&id) })
         }
         Command::Delete(Named { place, id }) => {
             commands::removal::delete(&place.open()?, &id).await?
@@ -472,7 +471,8 @@ async fn run(command: Command) -> Result<Value> {
         Command::List { bucket, chain_id } => list(&bucket, chain_id).await?,
         Command::Ledgers(arguments) => commands::ledgers::run(arguments).await?,
         Command::Export { place, id, file, include_hidden } => {
-            let (repository, id) = place.find(&id).await?;
+            let repository = place.open()?.with_trash().await?;
+            let id = resolve(&repository, &id).await?;
             let (mut has_hidden, mut warning) = (false, None);
             if !include_hidden {
                 let repository = place.open_for_content().await?;
@@ -510,7 +510,7 @@ async fn list(bucket: &Bucket, chain: Option<Hash>) -> Result<Value> {
     let mut all = Vec::new();
     for chain in chains {
         let repository = repository(bucket, chain)?;
-        let held = all_holds(&repository).await?;
+        let held = repository.held().await?;
         let increments = repository.readable_increments().await?;
         for (backup, missing) in repository.inventory().await? {
             all.push(match backup.manifest {

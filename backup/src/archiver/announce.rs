@@ -2,7 +2,7 @@
 
 use super::{Archiver, LiveSource};
 use crate::{timeline::TimelineView, verify::Check};
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Result, anyhow, bail, ensure};
 use cretoai_control::archiver::{CUTOFF_TOPIC, Cutoff, LOSS_TOPIC, Loss};
 use cretoai_types::{Outcome, Payload};
 use futures::TryStreamExt;
@@ -39,8 +39,14 @@ impl Announcement<'_> {
 
 impl Archiver {
     pub(super) async fn current_timeline(&self) -> Result<TimelineView> {
-        ensure!(self.round().await?, "the archive is not up to date");
-        self.state().timeline.clone().context("a merge is under way")
+        for _ in 0..ROUNDS {
+            ensure!(self.round().await?, "the archive is not up to date");
+            // A merge that ends during the round discards its timeline.
+            if let Some(timeline) = self.state().timeline.clone() {
+                return Ok(timeline);
+            }
+        }
+        bail!("a merge is under way")
     }
 
     /// Has a node submit an entry. Only a certified record after the sequence `after` is proof of

@@ -1,14 +1,15 @@
 //! Expires the oldest records of the bucket.
 //!
-//! The steps are: log the cutoff in the chain, find it in the archive, and store it in the bucket.
-//! The next merge then starts after it, and pruning removes what no backup names. Each step leaves
-//! all verified backups whole, so the archiver may be killed at any time. The records of the
-//! chains that this one continues expire only on request.
+//! The steps are: log the cutoff in the chain, find it in the archive, and store it in the bucket
+//! with the last records of the epochs before it. The next merge then starts after it, and pruning
+//! removes what no backup names. Each step leaves all verified backups whole, so the archiver may be
+//! killed at any time. The records of the chains that this one continues expire only on request.
 
 use super::{Archiver, Inventory, announce::Announcement};
 use crate::{manifest::owner, repository::ExpirySettings, timeline::TimelineView, view::Part};
 use anyhow::{Context, Result, bail};
 use cretoai_archive_rules::expiry::{self, Candidate, Step};
+use cretoai_bucket::{cutoff::store_cutoff, epoch_ends};
 use cretoai_control::archiver::Cutoff;
 use cretoai_types::Hash;
 use jiff::Timestamp;
@@ -86,7 +87,10 @@ impl Archiver {
             let result = self.expire(max_age, wait.before.min(self.repository.now())).await;
             let warning = result.err().map(|error| format!("expiry failed: {error:#}"));
             warning.iter().for_each(|warning| warn!("{warning}"));
-            self.state().expiry_warning = warning;
+            let mut state = self.state();
+            state.expiry_warning = warning;
+            state.oldest.note_attempt();
+            self.needs_trash_check.notify_one();
         }
     }
 
@@ -154,7 +158,9 @@ impl Archiver {
                     self.announce(Announcement::Cutoff(cutoff), timeline.manifest.sequence).await?;
                 }
                 Step::Store(cutoff) => {
-                    self.repository.put_cutoff(cutoff).await?;
+                    let (repository, last) = (&self.repository, cutoff.sequence);
+                    let ends = Box::pin(epoch_ends::read_through(repository, &timeline, last));
+                    store_cutoff(repository, cutoff, ends.await?).await?;
                     info!(sequence = cutoff.sequence, "records expired");
                     (self.state().has_expired_segments, moved) = (true, Some(cutoff.clone()));
                     if let Err(error) = self.repository.remove_expired_tails(&self.cluster).await {

@@ -147,7 +147,9 @@ impl Archiver {
         let request = Request { retention, verified: Some(id), tracked, expiry };
         let outcome = prune::run(&repository, request, repository.now()).await;
         if sweeps {
-            self.state().trash_warning = outcome.trash.warning();
+            let mut state = self.state();
+            state.trash_warning = outcome.trash.warning();
+            state.oldest.note_sweep();
         }
         let Pruned { failure, warning, .. } = outcome.pruned;
         failure.iter().for_each(|error| warn!(error, "merged increments were not removed"));

@@ -11,6 +11,7 @@ mod expiry;
 mod inventory;
 mod live;
 mod merge;
+mod overdue;
 mod receive;
 pub mod serve;
 mod successors;
@@ -29,7 +30,7 @@ use crate::{
     timeline::TimelineView,
 };
 use cretoai_archive_rules::status::{self, DEGRADED_PREFIX};
-use cretoai_bucket::{inventory::Inventory, watermark::Permit};
+use cretoai_bucket::{inventory::Inventory, oldest::OldestWatch, watermark::Permit};
 use cretoai_control::{
     archiver::{ArchiveIdentity, ArchiverStatus, PruningStatus, WatermarkSource},
     client::ControlError,
@@ -40,6 +41,8 @@ use jiff::{SignedDuration, Timestamp};
 pub use live::{Addresses, LiveSource, Nodes};
 use live::{Frozen, fetch_certified, head};
 use merge::{PruneWarning, SWEEP_INTERVAL};
+#[doc(hidden)]
+pub use overdue::OldestRecord;
 use std::{
     collections::BTreeSet,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -114,6 +117,7 @@ struct State {
     /// The age from which records expire, as a person has set it.
     max_age_days: Option<u64>,
     expired: trash::Expired,
+    oldest: overdue::Oldest,
     expiry_warning: Option<String>,
     loss_warning: Option<String>,
     scrub_warning: Option<String>,
@@ -156,6 +160,7 @@ pub struct Archiver {
     needs_inventory: Notify,
     needs_trash_check: Notify,
     trash_watch: tokio::sync::Mutex<TrashWatch>,
+    oldest_watch: tokio::sync::Mutex<OldestWatch>,
 }
 
 /// A node that responded, and its newest checkpoint as it claims.
@@ -184,6 +189,7 @@ impl Archiver {
             needs_inventory: Notify::new(),
             needs_trash_check: Notify::new(),
             trash_watch: tokio::sync::Mutex::default(),
+            oldest_watch: tokio::sync::Mutex::default(),
         }
     }
 
@@ -219,13 +225,17 @@ impl Archiver {
         let prune_warning = state.prune_warning.clone();
         let prune_warning =
             prune_warning.map(|(PruneWarning::LastCopy(text) | PruneWarning::Failed(text))| text);
-        let dispute = state.expired.dispute();
+        let (dispute, large_expiry) = (state.expired.dispute(), state.expired.large_expiry());
+        let (overdue, is_stuck) = (state.oldest.notice(), state.oldest.is_stuck());
+        let (stuck, overdue) = if is_stuck { (overdue, None) } else { (None, overdue) };
         let errors = [
             &state.rollback,
             &state.reception.pending,
             &state.inventory.problem,
             &state.refusal,
             &dispute,
+            &large_expiry,
+            &stuck,
             &state.error,
             &state.merge_error,
             &state.inventory.error,
@@ -237,6 +247,7 @@ impl Archiver {
             &state.slow_node,
             &state.inventory.notice,
             &state.trash_warning,
+            &overdue,
         ];
         let mut errors: Vec<&str> = errors.into_iter().flatten().map(String::as_str).collect();
         errors.dedup();
@@ -250,6 +261,8 @@ impl Archiver {
             (status::INVENTORY_FAILING, state.inventory.keeps_failing()),
             (status::UNNAMED_LAST_COPY, keeps_last_copy),
             (status::CUTOFF_DISPUTED, dispute.is_some()),
+            (status::LARGE_EXPIRY, large_expiry.is_some()),
+            (status::EXPIRY_OVERDUE, is_stuck),
         ];
         let problems: Vec<_> =
             problems.into_iter().filter_map(|(code, holds)| holds.then_some(code)).collect();
@@ -356,7 +369,8 @@ impl Archiver {
                 .sequence
                 .is_some_and(|end| self.repository.has_order_in(base.sequence + 1..=end));
             // Only a merge deletes expired records, and scheduled backups may keep the base young.
-            let needs_sweep = state.expired.is_due(self.repository.now())
+            let needs_sweep = (state.expired.is_due(self.repository.now())
+                || state.oldest.needs_sweep())
                 && state.swept_at.is_none_or(|at| at.elapsed() >= SWEEP_INTERVAL);
             base.key != self.repository.key_id()
                 || needs_sweep
@@ -489,10 +503,8 @@ impl Archiver {
         state.audited_at = Some(Instant::now());
         state.has_expired_segments = has_expired_segments;
         state.expired.has_ancestors = timeline.lineage.0.len() > 1;
-        if cutoff.is_some() {
-            state.expired.has_cutoff = true;
-            self.needs_trash_check.notify_one();
-        }
+        state.expired.has_cutoff |= cutoff.is_some();
+        self.needs_trash_check.notify_one();
         (state.lacks_marker, state.merges_without_base) = (lacks_marker, 0);
         Ok(timeline)
     }

@@ -24,6 +24,9 @@ fn respond(archiver: &Archiver, anchorer: Option<&Anchorer>, path: &str) -> Resp
             if let Some(trash) = archiver.only_in_trash() {
                 body["trash"] = serde_json::json!(trash);
             }
+            if let Some(oldest) = archiver.oldest_record() {
+                body["oldestRecord"] = serde_json::json!(oldest);
+            }
             (StatusCode::OK, "application/json", body.to_string())
         }
         SUCCESSORS_PATH => (
@@ -43,6 +46,7 @@ fn respond(archiver: &Archiver, anchorer: Option<&Anchorer>, path: &str) -> Resp
                 "text/plain; version=0.0.4",
                 text + &archiver.successor_metric()
                     + &archiver.trash_metrics()
+                    + &archiver.oldest_record_metric()
                     + &anchorer.map(Anchorer::metrics).unwrap_or_default(),
             )
         }

@@ -1,4 +1,5 @@
-//! Reports the expired records that only the trash has, and a cutoff that the settings dispute.
+//! Reports the expired records that only the trash has, an unusually large number of days among
+//! them, and a cutoff that the settings dispute.
 
 use super::Archiver;
 use crate::{
@@ -19,7 +20,7 @@ const RETRY_LAGS: u32 = 2;
 /// What the archiver knows about its expired records.
 #[derive(Default)]
 pub(super) struct Expired {
-    /// Whether the bucket has a cutoff. Without one, the watch sends no request.
+    /// Whether the bucket has a cutoff. Without one, the watch runs only when it is asked to.
     pub(super) has_cutoff: bool,
     pub(super) has_ancestors: bool,
     report: ExpiryReport,
@@ -49,6 +50,20 @@ impl Expired {
              them back"
         ))
     }
+
+    /// Describes the records that only the trash has, if they span so long a time that the age may
+    /// be mistyped.
+    pub(super) fn large_expiry(&self) -> Option<String> {
+        let period = self.report.large_period;
+        let [first, last] = period.filter(|_| cretoai_bucket::guard!(StatusNamesLargeExpiry))?;
+        let until = self.report.only_in_trash.as_ref().and_then(|trash| trash.until);
+        let from = until.map(|until| format!(" from {until} on")).unwrap_or_default();
+        Some(format!(
+            "the records from {first:.0} to {last:.0} have expired, and are deleted for good{from}; \
+             to keep them, raise the age, and run `kubectl creto repair --withdraw-cutoff` or \
+             `cretoai-backup withdraw-cutoff`"
+        ))
+    }
 }
 
 impl Archiver {
@@ -69,7 +84,8 @@ impl Archiver {
         )
     }
 
-    /// Compares the cutoff with the trash and the settings. [`Self::status`] shows the result.
+    /// Compares the cutoff with the trash and the settings, and looks for the oldest records.
+    /// [`Self::status`] shows the result.
     ///
     /// # Errors
     /// The bucket failed. If it could not be read, the previous result stays.
@@ -85,28 +101,32 @@ impl Archiver {
         if let Some(is_disputed) = is_disputed {
             note_dispute(&self.repository, &self.cluster, is_disputed).await?;
         }
-        Ok(())
+        self.survey_oldest(&watch).await
     }
 
     fn set_trash_report(&self, report: Option<ExpiryReport>) {
         let expired = &mut self.state().expired;
         let was_disputed = expired.report.objection.is_some();
+        let was_large = expired.report.large_period.is_some();
         (expired.has_cutoff, expired.report) = (report.is_some(), report.unwrap_or_default());
         if let Some(dispute) = expired.dispute().filter(|_| !was_disputed) {
             warn!("{dispute}");
+        }
+        if let Some(large_expiry) = expired.large_expiry().filter(|_| !was_large) {
+            warn!("{large_expiry}");
         }
     }
 
     /// Checks the trash after each merge and now and then, until it is dropped.
     pub(super) async fn run_trash_watch(&self) {
-        let mut interval = INTERVAL;
+        let (mut interval, mut has_failed) = (INTERVAL, false);
         loop {
             let is_requested = timeout(interval, self.needs_trash_check.notified()).await.is_ok();
-            if !is_requested && !self.state().expired.has_cutoff {
+            if !is_requested && !has_failed && !self.state().expired.has_cutoff {
                 continue;
             }
             let checked = self.check_trash().await;
-            let has_failed =
+            has_failed =
                 checked.inspect_err(|error| warn!(%error, "cannot check the trash")).is_err();
             let is_disputed = self.state().expired.report.objection.is_some();
             interval = if has_failed || is_disputed { self.max_lag * RETRY_LAGS } else { INTERVAL };

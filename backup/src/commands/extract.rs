@@ -1,15 +1,26 @@
 //! `cretoai-backup extract`.
 
 use crate::Place;
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use clap::Args;
 use cretoai_backup::{
-    extract::extract_view, history::LATEST, repository::Paging, timeline::TimelineView,
+    extract::extract_view,
+    history::LATEST,
+    repository::{Paging, Repository},
+    timeline::TimelineView,
 };
+use cretoai_bucket::epoch_ends::timed_trust_file;
 use cretoai_types::Topic;
-use cretoai_verify::extract::{Scope, parse_time};
+use cretoai_verify::{
+    TrustFile,
+    extract::{Header, Scope, parse_time},
+};
 use serde_json::{Value, json};
-use std::path::PathBuf;
+use std::{
+    fs::File,
+    io::BufReader,
+    path::{Path, PathBuf},
+};
 
 const YEAR_2000_MS: u64 = 946_684_800_000;
 
@@ -30,7 +41,8 @@ pub struct Arguments {
     #[arg(long, value_name = "DURATION", default_value = "0s")]
     #[arg(value_parser = cretoai_args::duration::signed)]
     margin: jiff::SignedDuration,
-    /// The file to write. It is not encrypted, even if the backup is.
+    /// The file to write. It is not encrypted, even if the backup is. FILE.timed gets the dates of
+    /// its epochs, for `cretoai verify --epochs`.
     #[arg(long, value_name = "FILE")]
     file: PathBuf,
     /// The backup ID, or `latest` for all that the bucket has.
@@ -50,11 +62,36 @@ pub async fn run(arguments: Arguments) -> Result<Value> {
     let repository = place.open_for_content().await?;
     let timeline = TimelineView::load_across_gaps(&repository, &id, Paging::Eager).await?;
     let extracted = extract_view(&repository, &timeline, (scope, margin_ms), &file).await?;
+    let dates = save_dates(&repository, &timeline, &file).await;
+    let dates =
+        dates.with_context(|| format!("{} is complete, but lacks its dates", file.display()))?;
     Ok(json!({
         "id": timeline.id,
         "file": file,
+        "epochs": dates,
         "chainId": extracted.chain_id.to_string(),
         "summary": extracted.summary,
         "warning": repository.unseen_orders_warning(),
     }))
+}
+
+/// Writes the timed trust file for the extract at `file`, and returns its path.
+async fn save_dates(
+    repository: &Repository,
+    timeline: &TimelineView,
+    file: &Path,
+) -> Result<PathBuf> {
+    let receipt = Header::read(file, BufReader::new(File::open(file)?))?.receipt;
+    let epoch = receipt.epoch();
+    let trust = timed_trust_file(repository, timeline, receipt.chain_id, epoch).await?;
+    if let Some(epoch) = trust.undated_ends().find(|ended| *ended == epoch || ended.next() == epoch)
+    {
+        tracing::warn!(
+            "the bucket lacks the time at which epoch {epoch} ended, so the dates stay unchecked; \
+             `cretoai epochs` can take it from the nodes, or from an earlier .timed file"
+        );
+    }
+    let path = TrustFile::timed_path(file);
+    std::fs::write(&path, trust.encode_timed())?;
+    Ok(path)
 }

@@ -10,7 +10,7 @@ use cretoai_backup::{
     inventory::{Inventory, forget_order, rebuild},
     jobs::{self, Audit, Report},
     repair::{Options, repair},
-    repository::{CopyFault, Repository, Rewrite},
+    repository::{CopyFault, Repository, Rewrite, with_later_removals},
 };
 use cretoai_control::archiver::ArchiveIdentity;
 use cretoai_verify::extract::parse_time;
@@ -164,6 +164,7 @@ pub async fn run(command: Command) -> Result<Value> {
 }
 
 async fn check(repository: Repository, is_quick: bool, is_read_only: bool) -> Result<Value> {
+    let repository = with_later_removals(&repository).await?;
     let (repository, rewrite) = if is_read_only {
         (repository.with_local_marks(), Rewrite::Nothing)
     } else {

@@ -9,7 +9,6 @@ use cretoai_backup::{
     inventory::Inventory,
     leftovers::{self, Leftovers},
     manifest::owner,
-    objections::{all_holds, annotated_holds},
     prune::{self, Outcome, Request, Retention, Tracked},
     repair::Options,
     repository::{ExpirySettings, KeptEntry, Listed, Repository},
@@ -31,8 +30,9 @@ const OUT_OF_REACH: [&str; 4] = [
 pub struct TrashFlags {
     /// Delete what is removed now instead of after the delay, unless it may be a last copy. Stop
     /// the archiver and all backups first. It counts scheduled and merged backups together, and
-    /// exits with 1 if records stay that have expired or are under an old key. It also deletes
-    /// all records that have expired, unless a backup is held or the archiver disputes the cutoff.
+    /// exits with 1 if records stay that have expired, are under an old key, or are more than a week
+    /// past --max-age-days. It also deletes all records that have expired, unless a backup is held
+    /// or the archiver disputes the cutoff.
     #[arg(long, help_heading = "Trash")]
     empty_trash: bool,
     /// The archiver's --max-age-days. Expired records leave the trash only if they are this old.
@@ -71,12 +71,11 @@ pub async fn prune(
         expires_ancestors: expire_ancestors,
         ..ExpirySettings::default()
     };
-    let held = Vec::from_iter(annotated_holds(&repository).await?);
+    let held = Vec::from_iter(repository.held().await?);
     if !held.is_empty() {
-        tracing::info!("these backups have the hold annotation: {}", held.join(", "));
+        tracing::info!("these backups are held: {}", held.join(", "));
     }
-    let tracked = Tracked { listed: &[], held: &held };
-    let request = Request { retention, verified: None, tracked, expiry };
+    let request = Request { retention, verified: None, tracked: Tracked::default(), expiry };
     let Outcome { mut pruned, trash, .. } =
         prune::run(&repository, request, repository.now()).await;
     if let Some(records) = &trash.expired {
@@ -101,8 +100,13 @@ pub async fn prune(
         result["trash"]["expired"] = json!({ "first": records.start(), "last": records.end() });
     }
     if empty_trash {
-        let Leftovers { remaining, by_design, .. } =
+        let Leftovers { mut remaining, by_design, other_chains, .. } =
             Box::pin(leftovers::sweep(&repository)).await?;
+        remaining.extend(Box::pin(leftovers::overdue(&repository, expiry)).await?);
+        if !other_chains.is_empty() {
+            tracing::warn!("nothing was deleted from the chains that `otherChains` lists");
+            result["otherChains"] = json!(other_chains);
+        }
         if !by_design.is_empty() {
             tracing::warn!("an old key still reads the objects that `keptByDesign` lists");
         }
@@ -120,7 +124,7 @@ pub async fn delete(repository: &Repository, id: &str) -> Result<Value> {
     if own.is_empty() && !repository.markers_without_manifest().await?.contains(id) {
         bail!("there is no backup {id}; name an ID from `cretoai-backup list`");
     }
-    if all_holds(repository).await?.contains(id) {
+    if repository.held().await?.contains(id) {
         bail!("backup {id} is held; run `cretoai-backup release` first");
     }
     let mut result = json!({ "id": id, "deleted": true });

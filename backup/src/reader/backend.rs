@@ -1,7 +1,14 @@
 //! The read routes of the API over a bucket.
 
-use super::{Reader, error::api_error, range_of};
-use cretoai_bucket::source::{Catalog, ReadError, Scan};
+use super::{
+    Reader,
+    error::{api_error, describe},
+    range_of,
+};
+use cretoai_bucket::{
+    epoch_ends,
+    source::{Catalog, ReadError, Scan},
+};
 use cretoai_client::api::{NodeStatus, RecordPage, VertexView};
 use cretoai_entry::SourceList;
 use cretoai_erasure::Masks;
@@ -13,8 +20,10 @@ use cretoai_ledger::{Receipted, RecordData, is_hidden};
 use cretoai_search::Scanned;
 use cretoai_serve::{CancelOnDrop, drop_after_half_close};
 use cretoai_types::{
-    Epoch, EpochStep, Hash, Height, NodeId, Proposal, Receipt, Sequence, SignedGenesis, Topic,
+    CheckpointState, Epoch, EpochStep, Hash, Height, NodeId, Proposal, Receipt, Sequence,
+    SignedGenesis, Topic,
 };
+use cretoai_verify::anchor::RecordHeader;
 use cretoai_verify::extract::{Cursor, Page, Scope};
 use futures::{FutureExt, future::ready};
 use std::{
@@ -193,6 +202,34 @@ impl ReadBackend for BucketBackend {
 
     fn older_genesis(&self, chain_id: Hash) -> Answer<'_, Option<SignedGenesis>> {
         ready(self.catalog().map(|catalog| Some(catalog.chain(chain_id)?.genesis.clone()))).boxed()
+    }
+
+    fn older_epochs(&self, chain_id: Hash, from: Epoch) -> Answer<'_, Option<Vec<EpochStep>>> {
+        let page = self.catalog().map(|catalog| {
+            Some(epoch_page(catalog.chain(chain_id)?.epochs.iter(), from, EPOCHS_BYTES))
+        });
+        ready(page).boxed()
+    }
+
+    fn epoch_end_record(
+        &self,
+        chain_id: Hash,
+        end: CheckpointState,
+    ) -> Answer<'_, Option<RecordHeader>> {
+        async move {
+            let (catalog, epoch, sequence) = (self.catalog()?, end.epoch, end.sequence);
+            let headers = if sequence.0 >= catalog.range.first {
+                self.read(move |scan| {
+                    Ok(vec![RecordHeader::of(epoch, &scan.read(sequence.0)?.head().record)])
+                })
+                .await?
+            } else {
+                let kept = epoch_ends::kept(self.reader.archive.repository(), &catalog.lineage);
+                kept.await.map_err(|error| describe("the cutoff", &error))?
+            };
+            Ok(headers.into_iter().find(|header| header.leads_to(chain_id, &end)))
+        }
+        .boxed()
     }
 
     fn epochs(&self, from: Epoch) -> Answer<'_, Vec<EpochStep>> {

@@ -5,36 +5,30 @@
 
 mod backend;
 mod error;
+mod follow;
 pub mod serve;
 
 pub use cretoai_bucket::source::summarize;
 
 use crate::{repository::Repository, rollback::Relatives};
-use cretoai_bucket::source::{Archive, Catalog, CatalogRange};
+use cretoai_bucket::source::{Archive, Catalog, CatalogRange, Markers};
 use cretoai_http_api::{ApiError, ReadBackend, history::HistoryRange};
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
-    },
-    time::Duration,
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, AtomicU64, Ordering},
 };
 use tokio::sync::{Mutex, Semaphore, watch};
 
 /// Requests that read at the same time. Each holds up to two objects beside the cache.
 const CONCURRENCY: usize = 4;
-const REFRESH_INTERVAL: Duration = Duration::from_secs(15);
-/// Refreshes between two reads of the damaged objects that the reader could not mark.
-const RECHECK_ROUNDS: u32 = 20;
-/// The interval while the reader is not ready.
-const RETRY_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The reader of one chain, and of those that it continues.
 pub struct Reader {
     archive: Archive,
     catalog: watch::Sender<Result<Arc<Catalog>, ApiError>>,
     /// The markers that the catalog was made from.
-    markers: Mutex<Vec<String>>,
+    markers: Mutex<Markers>,
+    activity: follow::Activity,
     /// The chains whose erasure orders apply too.
     relatives: Mutex<Option<Relatives>>,
     /// Whether a read has met a lost object since. Another object may have its records.
@@ -52,6 +46,7 @@ impl Reader {
             archive: Archive::new(repository, cache_bytes),
             catalog: watch::Sender::new(Err(ApiError::not_ready("the reader is starting"))),
             markers: Mutex::default(),
+            activity: follow::Activity::default(),
             relatives: Mutex::default(),
             is_stale: AtomicBool::new(false),
             permits: Arc::new(Semaphore::new(CONCURRENCY)),
@@ -80,7 +75,7 @@ impl Reader {
         let refreshed = async {
             let mut markers = self.archive.markers().await?;
             if let Some(relatives) = &mut *self.relatives.lock().await {
-                markers.extend(Box::pin(relatives.apply_orders()).await?);
+                markers.others.extend(Box::pin(relatives.apply_orders()).await?);
             }
             let is_current = !self.is_stale.swap(false, Ordering::Relaxed) && markers == *known;
             match self.catalog() {
@@ -93,20 +88,6 @@ impl Reader {
         };
         let catalog = refreshed.await.map_err(|error| error::describe("the archive", &error));
         self.catalog.send_modify(|current| *current = catalog);
-    }
-
-    /// Refreshes until it is dropped.
-    pub async fn follow(&self) {
-        for round in (0..RECHECK_ROUNDS).cycle() {
-            if round == 0
-                && let Err(error) = self.archive.repository().recheck_unmarked().await
-            {
-                tracing::warn!(%error, "cannot tell whether damaged objects were repaired");
-            }
-            self.refresh().await;
-            let is_ready = self.catalog().is_ok();
-            tokio::time::sleep(if is_ready { REFRESH_INTERVAL } else { RETRY_INTERVAL }).await;
-        }
     }
 }
 

@@ -46,6 +46,12 @@ async fn respond(reader: Arc<Reader>, api: Layered, mut request: Request) -> Res
     let [needed, valid_until_ms]: [Option<u64>; 2] =
         [HistoryRange::NEEDED, HistoryRange::VALID_UNTIL]
             .map(|name| request.headers().get(name)?.to_str().ok()?.parse().ok());
+    // Gateways poll the status all the time, and it has no content.
+    if request.uri().path() != "/v1/status"
+        && let Err(error) = reader.wake().await
+    {
+        return error.into_response();
+    }
     // Nodes may prune as soon as a backup is verified.
     if reader.catalog().is_ok_and(|catalog| Some(catalog.range.last) < needed) {
         reader.refresh().await;
@@ -91,6 +97,7 @@ async fn status(State(reader): State<Arc<Reader>>) -> Json<Value> {
 }
 
 async fn erasures(State(reader): State<Arc<Reader>>) -> Result<Json<OrderList>, ApiError> {
+    reader.wake().await?;
     let orders = reader.catalog()?.masks.orders().to_vec();
     Ok(Json(OrderList { orders, ..OrderList::default() }))
 }

@@ -104,3 +104,33 @@ async fn expired_records_that_an_earlier_chain_keeps_fail_the_run() {
     manifests.iter().for_each(|path| std::fs::write(path, "damage").unwrap());
     assert_eq!(failure(&disk, COMMAND).await["remaining"][0]["code"], "unreadable");
 }
+
+#[tokio::test]
+async fn staged_file_and_abandoned_chain_under_a_leaked_key_fail_the_run() {
+    let chain = chain_of(2);
+    let (mut disk, key, _) = leaked(&chain).await;
+    let mut abandoned = chain.restored();
+    disk.chain_id = abandoned.id;
+    disk.keys.reverse();
+    disk.back_up(abandoned.grow(1, 0)).await;
+    let copies = under_key(&disk, &["objects"], &key);
+    disk.keys.reverse();
+    disk.chain_id = chain.id;
+    disk.back_up(&chain).await;
+    std::fs::write(disk.files("objects")[0].with_file_name("interrupted#1"), "records").unwrap();
+    let result = failure(&disk, COMMAND).await;
+    let remaining = paths(&result["remaining"]);
+    assert!(remaining.contains(&"objects/interrupted#1".to_owned()), "{result}");
+    assert!(!copies.is_empty() && copies.iter().all(|it| remaining.contains(it)), "{result}");
+    assert_eq!(result["otherChains"], serde_json::json!([abandoned.id.to_string()]));
+}
+
+#[tokio::test]
+async fn age_lists_the_overdue_records_and_deletes_none_of_them() {
+    let (_, disk) = expired().await;
+    disk.run(&format!("{COMMAND} --max-age-days=29")).await;
+    let objects = disk.files("objects");
+    let result = failure(&disk, &format!("{COMMAND} --max-age-days=20")).await;
+    assert_eq!(result["remaining"][0]["code"], "overdue", "{result}");
+    assert_eq!(disk.files("objects"), objects);
+}

@@ -1,7 +1,7 @@
 //! Extracts from a bucket alone.
 
 use crate::{bucket, chain::Chain, continuous::Cluster, mock::Mock, retention::command};
-use cretoai_verify::Options;
+use cretoai_verify::{Options, TrustFile};
 use std::{fs::File, io::BufReader, path::Path};
 
 /// The number of payloads in an extract that verifies against the chain's genesis.
@@ -45,6 +45,9 @@ async fn extract_spans_formats_epochs_and_increments_and_verifies() {
         command(&mock, &chain, &arguments).await.unwrap();
         assert_eq!(verified_payloads(&path, &chain), payloads, "{period:?}");
         assert!(command(&mock, &chain, &arguments).await.unwrap_err().contains("exists"));
+        let dates = std::fs::read(TrustFile::timed_path(&path)).unwrap();
+        let dates = TrustFile::decode(&dates, chain.genesis(), None).unwrap();
+        assert_eq!(dates.undated_ends().count(), 0, "{period:?}");
     }
 }
 

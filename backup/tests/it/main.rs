@@ -20,6 +20,7 @@ mod faulty_store;
 mod filters;
 mod forks;
 mod identity;
+mod idle_reader;
 mod inventory;
 mod last_copy;
 mod late_start;

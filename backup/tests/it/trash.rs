@@ -464,3 +464,49 @@ async fn chain_in_its_own_bucket_names_the_copy_that_brings_its_ancestors_cutoff
     own.run(&format!("{copy} --from-bucket={}", source.url())).await;
     own.assert_whole(3, 5).await;
 }
+
+#[tokio::test]
+async fn files_of_a_mac_or_a_nas_are_neither_backups_nor_holds() {
+    let mut chain = chain_of(2);
+    let mut disk = Disk::new(&chain);
+    let id = disk.back_up(&chain).await;
+    let root = disk.root.path().join(chain.id.to_string());
+    let foreign = [
+        format!("backups/._{id}.json"),
+        format!("backups/@eaDir/{id}.json@SynoEAStream"),
+        "held/.DS_Store".into(),
+    ];
+    for path in foreign.iter().map(|name| root.join(name)) {
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, "metadata").unwrap();
+    }
+    disk.keys.reverse();
+    disk.back_up(chain.grow(1, 0)).await;
+    disk.age(2 * DAY);
+    assert_eq!(disk.run("prune --keep=1").await["objects"], 3);
+    disk.run("repair").await;
+    disk.assert_whole(1, 3).await;
+    assert!(foreign.iter().all(|name| root.join(name).exists()));
+}
+
+#[tokio::test]
+async fn reader_of_a_backup_finds_what_a_prune_removes_meanwhile() {
+    let chain = chain_of(2);
+    let mut disk = Disk::new(&chain);
+    let id = disk.back_up(&chain).await;
+    let export = disk.open().with_trash().await.unwrap();
+    let check = cretoai_backup::repository::with_later_removals(&disk.open()).await.unwrap();
+    let objects = disk.files("objects");
+    disk.keys.reverse();
+    disk.back_up(&chain).await;
+    disk.age(2 * DAY);
+    disk.run("prune --keep=1").await;
+    assert!(objects.iter().all(|object| !object.exists()));
+    for view in [export, check] {
+        let manifest = view.manifest(&id).await.unwrap();
+        for segment in &manifest.segments {
+            view.get(&segment.object).await.unwrap();
+        }
+    }
+    disk.open().with_trash().await.unwrap().manifest(&id).await.unwrap_err();
+}

@@ -11,7 +11,7 @@ use crate::{
     violation::{Actor, Cause, Invariant},
     world::{Armed, DAY},
 };
-use cretoai_archive_rules::status::UNNAMED_LAST_COPY;
+use cretoai_archive_rules::status::{LARGE_EXPIRY, UNNAMED_LAST_COPY};
 use cretoai_backup::verify::Reread;
 use jiff::SignedDuration;
 use std::{collections::BTreeSet, ops::RangeInclusive};
@@ -203,7 +203,9 @@ impl Simulation {
             return Err((Actor::Watermark, Cause::KeepsFailing, "pruning waits".into()));
         }
         let Some(running) = self.archivers.first() else { return Ok(()) };
-        let (status, problems) = running.archiver.status_and_problems();
+        let (status, mut problems) = running.archiver.status_and_problems();
+        // A step of 400 days expires as many at once. The alert for that lasts for the trash's delay.
+        problems.retain(|problem| *problem != LARGE_EXPIRY);
         if problems.is_empty() && status.lag_seconds.is_some_and(|lag| lag <= 60) {
             return Ok(());
         }

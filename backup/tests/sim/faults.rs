@@ -113,6 +113,8 @@ pub enum Fault {
     AgeChange,
     /// No fault: such a run ends with `prune --empty-trash`.
     EmptyTrash,
+    /// No fault: a quiet ledger lives far beyond its age, and the latest day is judged.
+    Deadline,
 }
 
 impl Fault {
@@ -192,6 +194,7 @@ impl Fault {
             Expiry,
             AgeChange,
             EmptyTrash,
+            Deadline,
         ]);
         all.find(|fault| format!("{fault:?}") == name).expect("no such fault")
     }
@@ -391,6 +394,7 @@ impl Simulation {
             | Fault::Epochs
             | Fault::Brief
             | Fault::EmptyTrash
+            | Fault::Deadline
             | Fault::ArchiverOnly
             | Fault::WithOperator
             | Fault::FailedVerification

@@ -7,6 +7,7 @@ mod bucket;
 mod bucket_faults;
 mod checker;
 mod contents;
+mod deadline;
 mod drills;
 mod empty_trash;
 mod ending;
@@ -77,6 +78,14 @@ fn changes_of_the_age_lose_no_record_explored() {
         let ending = (seed % 2 == 1).then_some(Fault::EmptyTrash);
         let focus = Vec::from_iter([Fault::AgeChange].into_iter().chain(ending));
         run_until(seed, &focus, Until::End).assert_no_violation(&format!("seed {seed}"));
+    }
+}
+
+#[test]
+fn no_record_outlives_its_deadline_unnoticed_explored() {
+    for seed in seeds(1, 10) {
+        let run = run_until(seed, &[Fault::Deadline], Until::End);
+        run.assert_no_violation(&format!("seed {seed}"));
     }
 }
 

@@ -4,11 +4,11 @@ use crate::{
     ALL_SEEDS,
     expiry::SAVED,
     faults::Fault::{
-        self, AgeChange, ArchiverOnly, BadSector, Brief, Damage, Disaster, EarlyIncrement,
-        EmptyTrash, Expiry, FailedRound, FailedVerification, FinalCopy, Hold, LastIncrement,
-        LateStart, Leak, LongPause, LostBackup, MarkedAncestor, MissingKey, Move, PagedDamage,
-        PutBack, Races, Relapse, RepairCommand, Saboteur, Truncation, Unmount, WatchedLoss,
-        WithOperator,
+        self, AgeChange, ArchiverOnly, BadSector, Brief, Damage, Deadline, Disaster,
+        EarlyIncrement, EmptyTrash, Expiry, FailedRound, FailedVerification, FinalCopy, Hold,
+        LastIncrement, LateStart, Leak, LongPause, LostBackup, MarkedAncestor, MissingKey, Move,
+        PagedDamage, PutBack, Races, Relapse, RepairCommand, Saboteur, Truncation, Unmount,
+        WatchedLoss, WithOperator,
     },
     scenario::{Until, run_until},
 };
@@ -95,15 +95,21 @@ const MUTANTS: &[(Guard, &[Fault], u64)] = &[
     (Guard::DisputeIsNoted, &[AgeChange, EmptyTrash, Brief], 10),
     (Guard::SweepKeepsUsedSummaries, &[AgeChange, EmptyTrash, Brief], 0),
     (Guard::SweepKeepsCurrentFilters, &[AgeChange, EmptyTrash, Brief], 0),
+    (Guard::TrashReadsHolds, &[Deadline], 1),
+    (Guard::TrashReadsAnnotatedHolds, &[Deadline], 2),
+    (Guard::ObjectClosesByAge, &[Deadline], 0),
+    (Guard::StatusNamesOverdue, &[Deadline], 1),
+    (Guard::StatusNamesLargeExpiry, &[Deadline], 4),
+    (Guard::CutoffKeepsEpochEnds, &[Deadline], 0),
 ];
 
 /// Returns each guard with the number of seeds in which its condition has held, the rarest first.
 pub fn reach(seeds: &[BTreeMap<Guard, u64>]) -> Vec<(usize, Guard)> {
     let count = |guard| seeds.iter().filter(|decisions| decisions.contains_key(guard)).count();
-    // An ordinary seed has no saboteur, and does not end with `prune --empty-trash`.
-    let ordinary = MUTANTS
-        .iter()
-        .filter(|(_, focus, _)| !focus.contains(&Saboteur) && !focus.contains(&EmptyTrash));
+    // Only a run that asks for one of these has it.
+    let special = [Saboteur, EmptyTrash, Deadline];
+    let ordinary =
+        MUTANTS.iter().filter(|(_, focus, _)| !special.iter().any(|fault| focus.contains(fault)));
     let mut reach = Vec::from_iter(ordinary.map(|(guard, ..)| (count(guard), *guard)));
     reach.sort_unstable();
     reach

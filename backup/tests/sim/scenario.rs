@@ -7,6 +7,7 @@ use crate::{
     ALL_SEEDS,
     checker::Status,
     contents::KEYS,
+    deadline,
     faults::Fault,
     ledger::EVENT,
     programs::{RunningArchiver, RunningReader},
@@ -119,7 +120,11 @@ pub fn run_until(seed: u64, focus: &[Fault], until: Until) -> Run {
     let runtime = Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     LocalSet::new().block_on(&runtime, async {
         let mut simulation = Simulation::new(seed, focus, until);
-        simulation.play().await;
+        if focus.contains(&Fault::Deadline) {
+            simulation.outlive_the_age(seed).await;
+        } else {
+            simulation.play().await;
+        }
         let (digest, mut world) =
             (simulation.scheduler.digest.finalize(), simulation.shared.lock());
         Run {
@@ -138,7 +143,11 @@ impl Simulation {
         let mut rng = Rng::new(seed, "scenario");
         let (has_archiver, has_operator) = (rng.percent(45), rng.percent(40));
         let is_archiver_only = focus.contains(&Fault::ArchiverOnly);
-        let ages = [(Fault::Expiry, 60 * DAY), (Fault::AgeChange, 4 * DAY)];
+        let ages = [
+            (Fault::Expiry, 60 * DAY),
+            (Fault::AgeChange, 4 * DAY),
+            (Fault::Deadline, deadline::AGE),
+        ];
         let asked_age = ages.into_iter().find(|(fault, _)| focus.contains(fault)).map(|it| it.1);
         let has_archiver = has_archiver || is_archiver_only || asked_age.is_some();
         let has_operator = has_operator || focus.contains(&Fault::WithOperator);
@@ -445,6 +454,8 @@ impl Simulation {
                 !error.split(',').next().unwrap().ends_with("in the trash")
                     || !error.starts_with("kept")
             });
+            // So does the one about overdue records, unless another precedes it.
+            let error = error.filter(|error| !error.starts_with("records from "));
             if let (Some(sequence), None) = (reported.sequence, error) {
                 let status = Status {
                     actor: Actor::Archiver,

@@ -12,6 +12,8 @@ pub enum Invariant {
     Heals,
     /// 5: a hidden entry stays hidden, and no other one is.
     Hidden,
+    /// 7: a record is gone by its latest day, or the status says what keeps it.
+    Deadline,
     /// An encrypted archive is never continued in plaintext.
     Encrypted,
 }
@@ -131,6 +133,12 @@ pub enum Cause {
     UnlistedKey,
     /// It took an abandoned chain for the current one, or misjudged whether the two have forked.
     WrongDescent,
+    /// A record is still stored after its latest day.
+    TooLate,
+    /// The status has a problem or an overdue record, although all is as it should be.
+    FalseAlarm,
+    /// The record that ended an epoch has expired, and its header with it.
+    UndatedEpoch,
 }
 
 pub type Kind = (Invariant, Actor, Cause);

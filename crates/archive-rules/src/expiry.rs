@@ -10,11 +10,22 @@
 //!    checked before and after.
 //! 6. An ancestor's records expire only on request. Those that a restore has discarded go once all
 //!    that it has kept are gone, and only if they are as old.
+//! 7. A backup adds no records to an object that would then span [`MAX_OBJECT_SPAN_MS`]. By rules 2
+//!    and 3, a record outlives its age by the spans of two objects.
 //!
 //! For example, records expire after 365 days, and three of ten objects end before that time. The
 //! cutoff is the end of the second object.
 
 use alloc::vec::Vec;
+
+/// The time from an object's first record within which later ones are added to it (rule 7).
+pub const MAX_OBJECT_SPAN_MS: u64 = 86_400_000;
+
+/// Whether records from `first_ms` to `last_ms` are too far apart to be joined (rule 7).
+#[must_use]
+pub const fn exceeds_object_span(first_ms: u64, last_ms: u64) -> bool {
+    last_ms.saturating_sub(first_ms) >= MAX_OBJECT_SPAN_MS
+}
 
 /// Returns the time from which all records stay (rule 1). All values are in milliseconds.
 #[must_use]
@@ -124,6 +135,12 @@ mod tests {
             let cases = [(10, 500), (11, 99), (11, 100)];
             assert_eq!(cases.map(|(last, ms)| wholly.includes(last, ms)), [true, true, false]);
         }
+    }
+
+    #[test]
+    fn object_closes_once_it_would_span_a_day() {
+        let closes = [0, 86_400_004, 86_400_005].map(|last_ms| exceeds_object_span(5, last_ms));
+        assert_eq!(closes, [false, false, true]);
     }
 
     #[test]

@@ -10,6 +10,7 @@
 //! | [`backup`] | Does a backup count? |
 //! | [`copies`] | What follows from a failed read of something that is stored twice? |
 //! | [`create`] | Which objects does a new backup keep? |
+//! | [`deadline`] | Is a record overdue, and is an expiry unusually large? |
 //! | [`descent`] | How are two chains related, and which continues the ledger? |
 //! | [`expiry`] | Up to which record does the archive expire, and in which steps? |
 //! | [`map`] | Which object supplies a record, and where are the holes? |
@@ -33,6 +34,7 @@ extern crate alloc;
 pub mod backup;
 pub mod copies;
 pub mod create;
+pub mod deadline;
 pub mod descent;
 pub mod expiry;
 pub mod map;

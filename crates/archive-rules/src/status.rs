@@ -19,6 +19,10 @@ pub const UNNAMED_LAST_COPY: &str = "unnamed_last_copy";
 pub const MERGES_FAILING: &str = "merges_failing";
 /// The cutoff has expired records that the present settings would keep.
 pub const CUTOFF_DISPUTED: &str = "cutoff_disputed";
+/// Records are well past their deadline, and no rule, hold or retention policy keeps them.
+pub const EXPIRY_OVERDUE: &str = "expiry_overdue";
+/// The trash is about to delete the records of an unusually long period.
+pub const LARGE_EXPIRY: &str = "large_expiry";
 /// A release without codes has reported a problem.
 pub const UNKNOWN: &str = "unknown";
 

@@ -3,7 +3,7 @@
 use crate::manifest::Segment;
 use bytes::Bytes;
 use cretoai_archive::{ArchiveError, Blocks, Frame, Frames, Replay, SegmentError, Taken};
-use cretoai_types::{CheckpointCertificate, Proposal, Sequence};
+use cretoai_types::{CheckpointCertificate, Proposal, Record, Sequence};
 use std::ops::RangeInclusive;
 
 /// Whole records, in order.
@@ -105,6 +105,19 @@ impl Content {
         }
         let block = Blocks::new(&*self.bytes).map_while(Result::ok).last()?;
         Some((block.info().last, block.info().last_time_ms))
+    }
+
+    /// The unverified times of the first and the last record, in Unix milliseconds.
+    pub(crate) fn times(&self) -> Option<RangeInclusive<u64>> {
+        Some(self.proposals().next()?.time_ms..=self.last()?.1)
+    }
+
+    /// The unverified record with this sequence, without its payloads.
+    pub(crate) fn record(&self, sequence: u64) -> Option<Record> {
+        self.clip(sequence..=sequence).ok()?.frames().find_map(|frame| match frame {
+            Frame::Record(record) => Some(record),
+            _ => None,
+        })
     }
 
     /// The records within `range`.

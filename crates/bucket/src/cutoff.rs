@@ -3,6 +3,9 @@
 //! A cutoff is the only permission to drop records that no other backup has. Backups start after
 //! it, and [`crate::prune`] requires containment only from there on. Invariant: a cutoff that cannot
 //! be read, is not authentic or has another chain hash does not count, so a fault keeps more.
+//!
+//! Its document also has the headers of the expired records that [end epochs](crate::epoch_ends).
+//! Each new document takes them over from the previous ones. Releases before 0.9 ignore them.
 
 use crate::{
     BackupError,
@@ -10,9 +13,81 @@ use crate::{
     repository::Repository,
     view::{ManifestView, Part},
 };
+use base64::{Engine, engine::general_purpose::STANDARD};
 use cretoai_control::archiver::Cutoff;
+use cretoai_types::{decode, encode};
+use cretoai_verify::anchor::RecordHeader;
+use serde::{Deserialize, Serialize};
 
 const DIRECTORY: &str = "cutoffs";
+/// The newest documents whose headers are read. Outdated ones pile up in a bucket that refuses
+/// deletes, and each has the headers of those before it.
+const MAX_READ_DOCUMENTS: usize = 4;
+
+/// A cutoff as it is stored.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Document {
+    #[serde(flatten)]
+    cutoff: Cutoff,
+    /// Each header in borsh and Base64, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    epoch_ends: Vec<String>,
+}
+
+impl Document {
+    /// Returns the document of `cutoff`, with these headers and those that the directory keeps.
+    pub(crate) async fn of(
+        directory: &Repository,
+        cutoff: &Cutoff,
+        mut headers: Vec<RecordHeader>,
+    ) -> Result<Self, BackupError> {
+        headers.extend(kept_epoch_ends(directory).await?);
+        headers.retain(|header| {
+            crate::guard!(CutoffKeepsEpochEnds, header.proposal.sequence.0 <= cutoff.sequence)
+        });
+        headers.sort_by_cached_key(|header| (header.proposal.sequence, encode(header)));
+        headers.dedup();
+        let epoch_ends = headers.iter().map(|header| STANDARD.encode(encode(header))).collect();
+        Ok(Self { cutoff: cutoff.clone(), epoch_ends })
+    }
+}
+
+/// Returns the unverified headers in the cutoffs of one directory.
+pub(crate) async fn kept_epoch_ends(
+    directory: &Repository,
+) -> Result<Vec<RecordHeader>, BackupError> {
+    let mut headers = Vec::new();
+    for (name, object) in directory.document_names(DIRECTORY).await?.iter().take(MAX_READ_DOCUMENTS)
+    {
+        let document = directory.document::<Document>(DIRECTORY, name, object).await?;
+        let texts = document.into_iter().flat_map(|document| document.epoch_ends);
+        headers.extend(texts.filter_map(|text| decode(&STANDARD.decode(text).ok()?).ok()));
+    }
+    Ok(headers)
+}
+
+/// Stores a cutoff in the place of the previous one, unless that is later. `epoch_ends` are the
+/// headers of the records that end epochs, and that expire with it.
+///
+/// # Errors
+/// [`BackupError::Bucket`].
+#[doc(hidden)]
+pub async fn store_cutoff(
+    repository: &Repository,
+    cutoff: &Cutoff,
+    epoch_ends: Vec<RecordHeader>,
+) -> Result<(), BackupError> {
+    let previous = repository.find_cutoff(&cutoff.cluster).await?;
+    if previous.as_ref().is_some_and(|(old, _, object)| {
+        (old.sequence, object.key == repository.key_id()) >= (cutoff.sequence, true)
+    }) {
+        return Ok(());
+    }
+    let previous = previous.map(|(_, name, object)| (name, object));
+    let document = Document::of(repository, cutoff, epoch_ends).await?;
+    repository.replace_documents(DIRECTORY, cutoff.sequence, &document, previous.as_slice()).await
+}
 
 /// The cutoff's sequence if a backup with this start and these parts has its chain hash, or 0.
 pub fn expired(cutoff: Option<&Cutoff>, start: Option<Position>, parts: &[Part]) -> u64 {
@@ -65,7 +140,9 @@ impl Repository {
             return Ok(None);
         };
         if object.key != self.key_id() {
-            self.replace_documents(DIRECTORY, cutoff.sequence, &cutoff, &[(name, object)]).await?;
+            let document = Document::of(self, &cutoff, Vec::new()).await?;
+            self.replace_documents(DIRECTORY, cutoff.sequence, &document, &[(name, object)])
+                .await?;
         }
         Ok(Some(cutoff))
     }
@@ -88,13 +165,6 @@ impl Repository {
 
     /// Stores a cutoff in the place of the previous one, unless that is later.
     pub async fn put_cutoff(&self, cutoff: &Cutoff) -> Result<(), BackupError> {
-        let previous = self.find_cutoff(&cutoff.cluster).await?;
-        if previous.as_ref().is_some_and(|(old, _, object)| {
-            (old.sequence, object.key == self.key_id()) >= (cutoff.sequence, true)
-        }) {
-            return Ok(());
-        }
-        let previous = previous.map(|(_, name, object)| (name, object));
-        self.replace_documents(DIRECTORY, cutoff.sequence, cutoff, previous.as_slice()).await
+        store_cutoff(self, cutoff, Vec::new()).await
     }
 }

@@ -170,6 +170,18 @@ pub enum Guard {
     SweepKeepsUsedSummaries,
     /// It leaves the filters that have the current key and no expired record.
     SweepKeepsCurrentFilters,
+    /// The trash reads the holds that a command has set.
+    TrashReadsHolds,
+    /// The trash reads the markers of hold annotations.
+    TrashReadsAnnotatedHolds,
+    /// A backup does not add records to an object that would then span more than a day.
+    ObjectClosesByAge,
+    /// The archiver's status says so if the bucket has a record that is well past its deadline.
+    StatusNamesOverdue,
+    /// It has a problem while the records that only the trash has span a long time.
+    StatusNamesLargeExpiry,
+    /// A cutoff keeps the records that end the epochs before it.
+    CutoffKeepsEpochEnds,
 }
 
 thread_local! {

@@ -8,15 +8,18 @@
 
 use crate::{
     BackupError,
+    bucket::staged_files,
     increment::IncrementName,
     key::KeyId,
     manifest::{Object, owner},
-    objections::annotated_holds,
-    repository::{COPY, ChainStore, ERASURES, INCREMENTS, Paging, Repository},
+    oldest::{self, Kept, OldestWatch},
+    repository::{
+        COPY, ChainStore, ERASURES, ExpirySettings, INCREMENTS, Paging, Repository, TrashWatch,
+    },
     source::filter,
     tail::{TAILS, TailName},
 };
-use cretoai_trash::Decoder;
+use cretoai_trash::{Decoder, original};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,6 +41,10 @@ enum Cause {
     Expired,
     /// It is a manifest that cannot be read, and may name objects with such records.
     Unreadable,
+    /// It has records that are well past the age.
+    Overdue,
+    /// An interrupted write has left it in a directory. It may hold any records, under any key.
+    Staged,
 }
 
 /// Objects that stay for the same reason.
@@ -58,6 +65,10 @@ pub struct Leftovers {
     pub remaining: Vec<Group>,
     /// Those that keep their key by design: orders, client lists, tails and held backups.
     pub by_design: Vec<Group>,
+    /// The chains under the same prefix that this one does not continue, such as an abandoned
+    /// restore. Nothing is deleted there, and they may have copies of any record.
+    #[doc(hidden)]
+    pub other_chains: Vec<String>,
 }
 
 /// The backup that keeps an object.
@@ -105,6 +116,16 @@ pub async fn sweep(repository: &Repository) -> Result<Leftovers, BackupError> {
         search.sweep_summaries(directory, *expired).await?;
     }
     let mut leftovers = Leftovers::default();
+    for chain_id in repository.all_chains().await? {
+        let (chain_id, directory) = (chain_id.to_string(), repository.of_chain(chain_id));
+        if directories.iter().all(|(own, _)| !own.is_of_chain(&chain_id)) {
+            search.add_other_chain(&directory).await?;
+            leftovers.other_chains.push(chain_id);
+        }
+    }
+    for (directory, _) in &directories {
+        search.add_staged(directory)?;
+    }
     for ((is_by_design, code, kept_by), paths) in search.found {
         let list = if is_by_design { &mut leftovers.by_design } else { &mut leftovers.remaining };
         list.push(Group { code, kept_by, paths });
@@ -112,7 +133,65 @@ pub async fn sweep(repository: &Repository) -> Result<Leftovers, BackupError> {
     Ok(leftovers)
 }
 
+/// Returns the oldest record that each cause keeps well past the age of `settings`.
+///
+/// # Errors
+/// [`BackupError::Bucket`], or the bucket has no verified backup that can be read.
+#[doc(hidden)]
+pub async fn overdue(
+    repository: &Repository,
+    settings: ExpirySettings,
+) -> Result<Vec<Group>, BackupError> {
+    let backups = repository.backups_with(Paging::Lazy).await?;
+    let mut summaries = backups.iter().flat_map(|backup| &backup.manifest);
+    let newest = summaries.rfind(|summary| repository.decrypts(summary.key));
+    let Some(newest) = newest.filter(|_| settings.max_age_days.is_some()) else {
+        return Ok(Vec::new());
+    };
+    let mut trash = TrashWatch::default();
+    Box::pin(trash.report(repository, &newest.cluster, settings, true)).await?;
+    let kept = Box::pin(OldestWatch::default().survey(repository, settings, &trash)).await?;
+    let overdue = kept.into_iter().filter(|kept| kept.keeper != oldest::Keeper::Age);
+    Ok(Vec::from_iter(overdue.map(|Kept { time, keeper, path }| Group {
+        code: Cause::Overdue,
+        kept_by: format!("records from {time:.0} on stay, because {}", keeper.explanation()),
+        paths: vec![path],
+    })))
+}
+
 impl Search<'_> {
+    /// Adds what an old key of the ring reads in the directory of a chain that is no ancestor.
+    async fn add_other_chain(&mut self, directory: &Repository) -> Result<(), BackupError> {
+        let (chain_id, current) = (directory.chain_id()?, directory.key_id());
+        let is_old = |name: &str| {
+            key_in(name).is_some_and(|key| Some(key) != current && directory.decrypts(Some(key)))
+        };
+        let paths = match directory.paths().await {
+            Err(error) if error.is_forbidden() => return Ok(()),
+            paths => paths?,
+        };
+        for path in paths {
+            let parts = Vec::from_iter(path.parts());
+            let [.., kind, name] = &parts[..] else { continue };
+            let key = format!("{}/{}", kind.as_ref(), name.as_ref());
+            if is_old(&original(&key).unwrap_or_else(|| key.clone())) {
+                let why = "another chain under this prefix, such as an abandoned restore; run this \
+                           command with its --chain-id, or delete its directory";
+                self.add((false, Cause::OldKey), why.to_owned(), format!("{chain_id}/{key}"));
+            }
+        }
+        Ok(())
+    }
+
+    fn add_staged(&mut self, directory: &Repository) -> Result<(), BackupError> {
+        let chain_id = directory.chain_id()?;
+        for file in staged_files(&directory.location())? {
+            let why = "an interrupted write; delete the file".to_owned();
+            self.add((false, Cause::Staged), why, format!("{chain_id}/{file}"));
+        }
+        Ok(())
+    }
+
     fn cause(&self, name: &str, is_expired: bool) -> Option<Cause> {
         let key = key_in(name);
         if self.foreign_keys.contains(&key) {
@@ -177,7 +256,7 @@ impl Search<'_> {
         directory: &Repository,
         expired: u64,
     ) -> Result<BTreeMap<String, Keeper>, BackupError> {
-        let held = &directory.held().await? | &annotated_holds(self.repository).await?;
+        let held = &directory.held().await? | &self.repository.held().await?;
         let mut keepers = BTreeMap::<String, Keeper>::new();
         for backup in directory.backups_with(Paging::Lazy).await? {
             let manifest = match directory.view_with(&backup.id, Paging::Eager).await {
@@ -233,7 +312,7 @@ impl Search<'_> {
                         let why = "the archiver removes a tail with its next cutoff".to_owned();
                         self.add((false, Cause::Expired), why, path);
                     }
-                    Some(Cause::Unreadable) | None => {}
+                    _ => {}
                 }
             }
         }
@@ -289,7 +368,7 @@ fn of_ancestor(cause: Cause) -> String {
             "its objects keep their key until its records expire with --expire-ancestors, or you \
              delete its directory"
         }
-        Cause::Expired | Cause::Unreadable => "run the archiver with --expire-ancestors",
+        _ => "run the archiver with --expire-ancestors",
     };
     format!("an earlier chain; {way_out}")
 }

@@ -24,6 +24,8 @@
 //! | [`point`] | finds the place in a backup up to which it is restored |
 //! | [`prune`] | removes old backups, and objects whose records are elsewhere |
 //! | [`leftovers`] | what an emptied trash has left under an old key, or has expired |
+//! | `oldest` | the oldest records that the bucket still has, and what keeps them |
+//! | `epoch_ends` | the records that date the ends of epochs, also after they have expired |
 //! | [`objections`] | shows hold annotations and a disputed cutoff to manual commands |
 //! | [`watermark`] | the evidence with which a program lets the nodes prune |
 //! | [`mod@file`] | one backup as one file |
@@ -43,6 +45,8 @@ pub mod create;
 pub mod cutoff;
 pub mod drill;
 pub mod environment;
+#[doc(hidden)]
+pub mod epoch_ends;
 pub mod erasure;
 mod error;
 pub mod extract;
@@ -58,6 +62,8 @@ pub mod leftovers;
 pub mod manifest;
 mod map;
 pub mod objections;
+#[doc(hidden)]
+pub mod oldest;
 mod pack;
 pub mod point;
 pub mod prune;

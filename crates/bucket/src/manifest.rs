@@ -290,6 +290,14 @@ impl Manifest {
         std::iter::once(&self.lineage).chain(&self.snapshot).chain(records)
     }
 
+    /// Whether `name` ends like an id, and starts with a digit as its time does.
+    pub(crate) fn is_id(name: &str) -> bool {
+        let digits = name.rsplit_once('-').map_or("", |(_, digits)| digits);
+        name.starts_with(|first: char| first.is_ascii_digit())
+            && digits.len() == DIGITS
+            && digits.bytes().all(|digit| digit.is_ascii_hexdigit())
+    }
+
     /// Checks that `id` names these bytes, and returns the time in it.
     pub(crate) fn check_id<'a>(id: &'a str, bytes: &[u8]) -> Result<&'a str, String> {
         let (time, digits) = id.rsplit_once('-').unwrap_or_default();

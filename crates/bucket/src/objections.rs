@@ -1,12 +1,16 @@
-//! Markers that tell a person's commands what only the operator and the archiver know.
+//! Markers that tell the trash and a person's commands what only the operator and the archiver know.
 //!
 //! `prune`, `discard` and `delete` run from a shell, often after the archiver has stopped. They see
 //! neither the hold annotations of CretoBackups nor the archiver's age, so the programs that get
 //! those settings note them here. A marker can only keep more, so it needs no key. Each has the tag
 //! of its cluster, because several clusters may share a directory.
 
-use crate::{BackupError, manifest::owner_tag, repository::Repository};
-use cretoai_trash::{ANNOTATED, DISPUTED};
+use crate::{
+    BackupError,
+    manifest::owner_tag,
+    repository::{ChainStore, Repository},
+};
+use cretoai_trash::{ANNOTATED, DISPUTED, HELD, release_annotated_hold};
 use std::collections::BTreeSet;
 
 /// Returns the IDs of the backups that any cluster holds by an annotation.
@@ -22,8 +26,22 @@ pub async fn annotated_holds(repository: &Repository) -> Result<BTreeSet<String>
 ///
 /// # Errors
 /// [`BackupError::Bucket`].
+#[deprecated(note = "use `Repository::held`")]
 pub async fn all_holds(repository: &Repository) -> Result<BTreeSet<String>, BackupError> {
-    Ok(&repository.held().await? | &annotated_holds(repository).await?)
+    repository.held().await
+}
+
+/// Ends one hold of a backup, and returns whether it had any. The hold of `cretoai-backup hold`
+/// goes first, so that releasing it leaves an annotation in force.
+///
+/// # Errors
+/// [`BackupError::Bucket`].
+pub async fn release_one_hold(repository: &Repository, id: &str) -> Result<bool, BackupError> {
+    if repository.names(HELD).await?.contains(id) {
+        return repository.release(id).await.and(Ok(true));
+    }
+    let is_annotated = annotated_holds(repository).await?.contains(id);
+    forget_annotated_hold(repository, id).await.and(Ok(is_annotated))
 }
 
 /// Notes that `cluster` holds the backups `ids` by annotations. If that list `is_complete`, the
@@ -45,7 +63,7 @@ pub async fn note_annotated_holds(
     }
     for name in &stored - &wanted {
         if is_complete && name.starts_with(&tag) {
-            remove_outdated(repository, ANNOTATED, &name).await;
+            tolerate(release_annotated_hold(&ChainStore::new(repository), &name).await);
         }
     }
     Ok(())
@@ -56,9 +74,9 @@ pub async fn note_annotated_holds(
 /// # Errors
 /// [`BackupError::Bucket`].
 pub async fn forget_annotated_hold(repository: &Repository, id: &str) -> Result<(), BackupError> {
-    for (name, found) in repository.list(ANNOTATED).await? {
+    for name in repository.names(ANNOTATED).await? {
         if name.split_once('.').is_some_and(|(_, held)| held == id) {
-            repository.remove(&found.location).await?;
+            release_annotated_hold(&ChainStore::new(repository), &name).await?;
         }
     }
     Ok(())
@@ -78,14 +96,14 @@ pub async fn note_dispute(
     if crate::guard!(DisputeIsNoted, is_disputed && !is_noted) {
         repository.mark(&repository.path_in(DISPUTED, &tag)).await?;
     } else if is_noted && !is_disputed {
-        remove_outdated(repository, DISPUTED, &tag).await;
+        tolerate(repository.remove(&repository.path_in(DISPUTED, &tag)).await);
     }
     Ok(())
 }
 
 /// A bucket that refuses deletes must not stop the archiver or a backup, so a failure only warns.
-async fn remove_outdated(repository: &Repository, directory: &str, name: &str) {
-    if let Err(error) = repository.remove(&repository.path_in(directory, name)).await {
-        tracing::warn!(%error, "an outdated marker stays, and a manual prune still obeys it");
+fn tolerate(removed: Result<(), BackupError>) {
+    if let Err(error) = removed {
+        tracing::warn!(%error, "an outdated marker stays, and the trash still obeys it");
     }
 }

@@ -47,7 +47,8 @@ pub(crate) struct Known {
     /// The newest backup without its segments up to the last lost one.
     pub(crate) remainder: Option<ManifestView>,
     /// The last one, if it is small. It is read again with the records that came since, as long as
-    /// the node has all of it. So many small backups do not make many small segments.
+    /// the node has all of it and they span less than a day. So many small backups do not make many
+    /// small segments.
     pub(crate) rest: Option<Part>,
     /// The last sequence without that one. A whole backup notes nothing before it has more,
     /// because it may be of a node that lies.

@@ -8,10 +8,11 @@
 //!    backup key, or without access to the KMS key, would get around rule 3.
 
 use crate::{
+    holds::holds,
     moves::kept,
     purge::Purge,
     settings::Settings,
-    store::{ANNOTATED, Class, Decoder, Error, Read, Records, TRASH, directory},
+    store::{Class, Decoder, Error, Read, Records, TRASH, directory},
     verdict::{Reason, Verdict},
 };
 
@@ -59,13 +60,9 @@ pub async fn discard<D: Decoder>(
     if !is_allowed {
         return Err(Error::Refused);
     }
-    let mut holds = store.list("held").await?;
-    holds.extend(store.list(ANNOTATED).await?);
+    let holds = holds(store).await?;
     let is_held = if matches!(directory(key), "backups" | "catalog") {
-        holds
-            .iter()
-            .filter_map(|hold| hold.key.rsplit(['/', '.']).next())
-            .any(|id| key.contains(id))
+        holds.iter().any(|id| key.contains(id))
     } else {
         has_hold || !holds.is_empty()
     };

@@ -9,11 +9,13 @@
 //!    stored cutoff and the present [`Settings`] give it up.
 //! 4. A [`Reader`] confirms a watermark only for records that it has read in the bucket.
 //! 5. [`discard()`] deletes the only copy of a record only if a person names that record.
+//! 6. It reads the [`holds()`] of a directory itself, and refuses a key in no known directory.
 //!
 //! The crate assumes that a request reaches the bucket within the delay of the trash, or never.
 //! A *key* is `DIRECTORY/NAME` within the directory of one chain.
 
 mod discard;
+mod holds;
 mod moves;
 mod purge;
 mod reader;
@@ -24,12 +26,13 @@ mod tests;
 mod verdict;
 
 pub use discard::{Consent, discard};
-pub use moves::{Written, release_hold, remove, take_back, write};
+pub use holds::{holds, release_annotated_hold, release_hold};
+pub use moves::{Written, remove, take_back, write};
 pub use purge::Purge;
 pub use reader::Reader;
 pub use settings::Settings;
 pub use store::{
-    ANNOTATED, DISPUTED, Decoder, Error, Expiry, Fact, Integrity, Listed, Read, Records, Store,
-    Subject, TRASH, delay_of, original,
+    ANNOTATED, DISPUTED, Decoder, Error, Expiry, Fact, HELD, Integrity, Listed, Read, Records,
+    Store, Subject, TRASH, delay_of, original,
 };
 pub use verdict::{Reason, Verdict};

@@ -16,7 +16,8 @@ pub enum Written {
 /// read, and only with intact bytes. A failing disk can therefore not damage a good copy.
 ///
 /// # Errors
-/// [`Error::Refused`] for other bytes and for this crate's own objects, and [`Error::Store`].
+/// [`Error::Refused`] for other bytes and for this crate's own objects,
+/// [`Error::UnknownDirectory`] and [`Error::Store`].
 pub async fn write<S: Store>(
     store: &S,
     key: &str,
@@ -24,6 +25,7 @@ pub async fn write<S: Store>(
 ) -> Result<Written, Error<S::Error>> {
     match Class::of(key) {
         Class::Internal => return Err(Error::Refused),
+        Class::Unknown => return Err(Error::UnknownDirectory),
         Class::Marker | Class::Disposable => {
             return Ok(store.put(key, bytes).await.and(Ok(Written::Stored))?);
         }
@@ -67,6 +69,7 @@ pub async fn remove<S: Store>(store: &S, key: &str) -> Result<(), Error<S::Error
     match Class::of(key) {
         Class::Disposable => return Ok(store.delete(key).await?),
         Class::Permanent | Class::Marker | Class::Internal => return Err(Error::Refused),
+        Class::Unknown => return Err(Error::UnknownDirectory),
         Class::Recoverable | Class::Increment => {}
     }
     // A bucket that refuses deletes must not collect copies. Missing permissions fail this request
@@ -130,12 +133,4 @@ pub async fn take_back<S: Store>(store: &S, entry: &str) -> Result<bool, Error<S
     let Read::Found(bytes) = store.read(entry).await? else { return Ok(false) };
     Ok(store.integrity(&key, &bytes).await != Integrity::Damaged
         && write(store, &key, bytes).await? == Written::Stored)
-}
-
-/// Deletes the hold of a backup, because a person has released it.
-///
-/// # Errors
-/// The request failed.
-pub async fn release_hold<S: Store>(store: &S, id: &str) -> Result<(), S::Error> {
-    store.delete(&format!("held/{id}")).await
 }

@@ -14,6 +14,7 @@
 //! Neither entry has a copy outside the trash, so both stay until one is taken back.
 
 use crate::{
+    holds::holds,
     settings::Settings,
     store::{
         Class, DISPUTED, Decoder, Expiry, Fact, Integrity, Listed, Read, Records, Subject, TRASH,
@@ -76,7 +77,7 @@ impl<'a, D: Decoder> Purge<'a, D> {
                 (settings.max_age_days, settings.expires_ancestors) = (Some(0), true);
             }
         }
-        settings.has_hold |= !store.list("held").await?.is_empty();
+        settings.has_hold |= !holds(store).await?.is_empty();
         let expiry = store.expiry().await?;
         Ok(Self {
             store,

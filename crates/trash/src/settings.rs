@@ -15,8 +15,8 @@ pub struct Settings {
     pub max_age_days: Option<u64>,
     /// The value of `--expire-ancestors`.
     pub expires_ancestors: bool,
-    /// Whether a backup is held by other means than a marker in this directory, such as an
-    /// annotation, or a marker of the chain that continues this one.
+    /// Whether a backup is held by other means than a marker in this directory, such as a marker
+    /// of a related chain, or an annotation that has no marker yet.
     pub has_hold: bool,
     /// Whether a cutoff is disputed by other means than a marker in this directory, such as a
     /// marker of the chain that continues this one.

@@ -6,6 +6,8 @@ use std::{ops::RangeInclusive, time::Duration};
 
 /// The directory of the trash. An entry is `trash/DIRECTORY.NAME.NONCE-DELAY`.
 pub const TRASH: &str = "trash";
+/// The directory of the holds that a command has set. A marker is `held/ID`.
+pub const HELD: &str = "held";
 /// The directory of the holds that are annotations in Kubernetes. A marker is `annotated/OWNER.ID`.
 pub const ANNOTATED: &str = "annotated";
 /// The directory in which an archiver notes that its settings disagree with the cutoff.
@@ -51,6 +53,9 @@ pub(crate) enum Class {
     Internal,
     /// No record depends on it.
     Disposable,
+    /// Its directory is none of these. The caller may have computed a wrong root, as in
+    /// `CHAIN/objects/HASH`, so the object may hold records.
+    Unknown,
 }
 
 impl Class {
@@ -63,9 +68,12 @@ impl Class {
             }
             "continuous" => Self::Increment,
             "erasures" | "losses" | "clients" => Self::Permanent,
-            "held" | "inventory" | "identity" => Self::Marker,
+            HELD | ANNOTATED | "inventory" | "identity" => Self::Marker,
             TRASH | "read" => Self::Internal,
-            _ => Self::Disposable,
+            "verified" | "damaged" | "incomplete" | "superseded" | "deleted" | "unreadable"
+            | "unfinished" | "verifying" | "rereads" | "scrub" | "expiry" | "summaries"
+            | "filters" | "probes" | "anchors" | DISPUTED => Self::Disposable,
+            _ => Self::Unknown,
         }
     }
 }
@@ -83,6 +91,8 @@ pub enum Error<E> {
     BadCopy,
     /// The rules do not allow the request.
     Refused,
+    /// The key lies in no directory of an archive.
+    UnknownDirectory,
 }
 
 impl<E> From<E> for Error<E> {

@@ -612,3 +612,31 @@ fn verified_backups_count_only_before_the_first_marker() {
         assert_eq!(run(Reader::default().first_unread(&store, 1..=end)), Ok(unread));
     }
 }
+
+#[test]
+fn either_kind_of_hold_keeps_expired_records_without_the_callers_word() {
+    for marker in ["held/id", "annotated/owner.id"] {
+        let store = Memory::with(&[A, marker]);
+        let entry = store.due_entry(A);
+        store.state().expiry = Expiry { sequence: 4, before_ms: 41 };
+        store.state().settings = age(1);
+        store.state().now_ms = 9 * DAY;
+        assert_eq!(Vec::from_iter(run(crate::holds(&store)).unwrap()), ["id"]);
+        assert_eq!(run(remove(&store, marker)), Err(Error::Refused));
+        assert_eq!(store.purge(&entry), kept(Held), "{marker}");
+
+        run(crate::release_hold(&store, "id")).unwrap();
+        run(crate::release_annotated_hold(&store, "owner.id")).unwrap();
+        assert_eq!(store.purge(&entry), Deleted, "{marker}");
+    }
+}
+
+#[test]
+fn key_in_no_known_directory_is_neither_removed_nor_overwritten() {
+    for key in ["chain/objects/1-4", "object/1-4", "/1-4"] {
+        let store = Memory::with(&[key]);
+        assert_eq!(run(remove(&store, key)), Err(Error::UnknownDirectory));
+        assert_eq!(run(write(&store, key, "other".into())), Err(Error::UnknownDirectory));
+        assert_eq!(store.state().objects[key].0, content(key));
+    }
+}

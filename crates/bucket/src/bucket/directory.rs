@@ -71,6 +71,34 @@ fn create_new(
     created.try_for_each(|directory| File::open(directory)?.sync_all())
 }
 
+/// Returns the files that interrupted writes have left in the chain's directory at `location`, each
+/// as `DIRECTORY/NAME#1`. Listings skip them. Any other bucket than a directory has none.
+pub(crate) fn staged_files(location: &str) -> Result<Vec<String>, BackupError> {
+    let root = location.strip_prefix("file://").map(std::path::Path::new);
+    let Some(root) = root.filter(|root| root.is_dir()) else { return Ok(Vec::new()) };
+    let search = || {
+        let mut staged = Vec::new();
+        for directory in std::fs::read_dir(root)? {
+            let directory = directory?;
+            if !directory.file_type()?.is_dir() {
+                continue;
+            }
+            for file in std::fs::read_dir(directory.path())? {
+                let file = file?;
+                let name = file.file_name().to_string_lossy().into_owned();
+                let number = name.rsplit_once('#').map(|(_, number)| number.parse::<u64>());
+                // The lock of a file system without links has such a name too, and is empty.
+                if matches!(number, Some(Ok(_))) && file.metadata()?.len() > 0 {
+                    staged.push(format!("{}/{name}", directory.file_name().display()));
+                }
+            }
+        }
+        staged.sort();
+        Ok(staged)
+    };
+    search().map_err(|source| BackupError::File { path: root.display().to_string(), source })
+}
+
 impl Directory {
     /// Opens a directory. It is never created, because it may be on a disk that is not mounted.
     pub(super) fn open(path: &str) -> Result<Self, BackupError> {

@@ -3,6 +3,8 @@
 mod directory;
 mod stores;
 
+pub(crate) use directory::staged_files;
+
 use crate::{
     BackupError,
     environment::Environment,

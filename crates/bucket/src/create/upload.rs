@@ -11,7 +11,10 @@ use crate::{
     view::{ManifestView, Part},
 };
 use cretoai_archive::{Lineage, Replay};
-use cretoai_archive_rules::create::{Attempt, Observation, plan};
+use cretoai_archive_rules::{
+    create::{Attempt, Observation, plan},
+    expiry::exceeds_object_span,
+};
 use cretoai_control::{client::ControlError, keys::MlDsa87};
 use cretoai_types::{Hash, Sequence};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -138,7 +141,10 @@ impl Upload<'_> {
 
     async fn attempt(&self, attempt: Attempt, known: &mut Known) -> Result<Made, BackupError> {
         match attempt {
-            Attempt::Base => {}
+            Attempt::Base => {
+                let reopened = self.reopen_rest(known).await?;
+                return self.records(known, reopened).await;
+            }
             Attempt::BaseWithRest => known.parts.extend(known.rest.take()),
             Attempt::Remainder => {
                 let remainder = known.remainder.take().map(|it| (it.start, it.parts));
@@ -146,7 +152,26 @@ impl Upload<'_> {
             }
             Attempt::Whole => return self.whole(known).await,
         }
-        self.records(known).await
+        self.records(known, None).await
+    }
+
+    /// Reads the segment that is to replace the last, small object, and returns it. If it spans too
+    /// long a time, that object stays as it is. Its records could otherwise expire only with much
+    /// later ones, and each merge of a quiet ledger would upload them again.
+    async fn reopen_rest(&self, known: &mut Known) -> Result<Option<Content>, BackupError> {
+        let checkpoint = self.lineage.0.last().and_then(|chain| chain.checkpoint.as_ref());
+        let Some(checkpoint) = checkpoint.filter(|_| known.rest.is_some()) else { return Ok(None) };
+        let start = known.start.map_or(0, |start| start.sequence);
+        let before = Sequence(known.parts.last().map_or(start, Part::last));
+        let content = self.segment_after(before, checkpoint.state.sequence).await?;
+        let is_too_long = content.as_ref().and_then(Content::times).is_some_and(|times| {
+            crate::guard!(ObjectClosesByAge, exceeds_object_span(*times.start(), *times.end()))
+        });
+        if !is_too_long {
+            return Ok(content);
+        }
+        known.parts.extend(known.rest.take());
+        Ok(None)
     }
 
     /// Uploads all that the node has. The next certificate confirms the chain hash before that.
@@ -161,14 +186,16 @@ impl Upload<'_> {
             };
             known.start = Some(Position { sequence: sequence.0, chain_hash, payloads: 0 });
         }
-        self.records(known).await
+        self.records(known, None).await
     }
 
     fn replay(&self) -> Result<Replay, BackupError> {
         Replay::begin(self.lineage, self.empty.chain_id, Arc::new(MlDsa87)).map_err(wrong)
     }
 
-    async fn records(&self, known: &Known) -> Result<Made, BackupError> {
+    /// Uploads the records after those that are `known`. `read` has the first of them, if the node
+    /// has sent those already.
+    async fn records(&self, known: &Known, read: Option<Content>) -> Result<Made, BackupError> {
         let (node, repository) = (self.node, self.repository);
         let mut replay = self.replay()?;
         let (end, chain_hash) = replay.end();
@@ -188,7 +215,10 @@ impl Upload<'_> {
         let (mut uploads, mut index, mut orders) =
             (Uploads::default(), manifest.parts.len(), Vec::new());
         let (mut note, mut certified) = (Note { last: known.last, written: None }, 0);
-        let mut next = self.segment_after(replay.sequence(), end).await?;
+        let mut next = match read {
+            None => self.segment_after(replay.sequence(), end).await?,
+            read => read,
+        };
         while let Some(content) = next {
             let from = replay.sequence().next();
             let (last, _) =

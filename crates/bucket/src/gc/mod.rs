@@ -11,7 +11,7 @@ use crate::{
     BackupError,
     content::Content,
     manifest::{Object, owner},
-    repository::{COPY, CheckedListing, Listed, PAGES, REPLICAS, Repository, Stored, age},
+    repository::{COPY, CheckedListing, Listed, PAGES, Paging, REPLICAS, Repository, Stored, age},
     view::ManifestView,
 };
 use bytes::Bytes;
@@ -330,6 +330,17 @@ async fn last_copy_warning(
         "{LAST_COPY_WARNING}: no verified backup has all of records {first} to {last}; run \
          `cretoai-backup repair`{then}"
     ))
+}
+
+/// Returns the objects that no readable manifest names, and all backups.
+pub(crate) async fn unnamed_objects(
+    repository: &Repository,
+) -> Result<(Vec<Object>, Vec<Listed>), BackupError> {
+    let mut collector = Collector::new(repository);
+    let look = |manifest, _| collector.retain(&manifest, false);
+    let backups = repository.visit_manifests(Paging::Sparse, look).await?;
+    let listing = repository.checked_listing().await?;
+    Ok((collector.unreferenced(&listing, |_| true).await?, backups))
 }
 
 /// Removes objects whose records are before a stored cutoff, and returns their number.

@@ -59,6 +59,8 @@ struct Transfer<'a> {
     to: &'a Repository,
     /// The paths that the target had at the start.
     present: BTreeSet<Path>,
+    /// The backups of the source that were verified at the start.
+    verified: BTreeSet<String>,
 }
 
 impl Transfer<'_> {
@@ -188,7 +190,9 @@ impl Transfer<'_> {
         let is_whole = has_certificates
             && manifest.segments().all(|segment| copied.contains(&path(&segment.object)))
             && listing.first_fault(listing.suspects(&manifest)).await?.is_none();
-        let is_verified = from.backups().await?.iter().any(|it| it.id == *id && it.verified);
+        let listed = from.backups().await?.into_iter().find(|backup| backup.id == *id);
+        // A merge may have replaced the backup during the copy.
+        let is_verified = listed.map_or(self.verified.contains(id), |backup| backup.verified);
         let is_whole = !crate::guard!(CopyMarksOnlyWholeBackups, !is_whole);
         if is_verified && is_whole {
             to.mark_reread(id, to.now()).await?;
@@ -199,12 +203,20 @@ impl Transfer<'_> {
         Ok(written)
     }
 
-    async fn copy_hold(&self, directory: &Repository, id: &str) -> Result<usize, BackupError> {
-        let target = self.target(&directory.path_in("held", id));
-        if self.present.contains(&target) {
-            return Ok(0);
+    /// Copies the markers of both kinds of hold. Each keeps its kind, because removing an
+    /// annotation ends only its own.
+    async fn copy_holds(&self, directory: &Repository) -> Result<usize, BackupError> {
+        let mut written = 0;
+        for kind in [cretoai_trash::HELD, cretoai_trash::ANNOTATED] {
+            for (_, found) in directory.list(kind).await? {
+                let target = self.target(&found.location);
+                if !self.present.contains(&target) {
+                    self.to.mark(&target).await?;
+                    written += 1;
+                }
+            }
         }
-        self.to.mark(&target).await.and(Ok(1))
+        Ok(written)
     }
 
     /// Fails if neither copy of a tail has arrived. No inventory would miss it.
@@ -302,7 +314,8 @@ pub async fn copy_settled_anchor_logs(
     }
     let present = anchor_paths(to, &chains).await?.into_iter().collect();
     let objects = paths.into_iter().map(|path| (path, None)).collect();
-    Transfer { from, to, present }.copy_all(objects, CONCURRENCY).await.map(drop)
+    let transfer = Transfer { from, to, present, verified: BTreeSet::new() };
+    transfer.copy_all(objects, CONCURRENCY).await.map(drop)
 }
 
 /// Copies the inventory of `from`, its newer increments, the orphans with further records, its
@@ -355,7 +368,7 @@ pub(super) async fn copy_with(
     let inventory = Inventory::open_source(from).await?.recheck().await?;
     let (head, chains) = (&inventory.head, inventory.chain_ids());
     let present = anchor_paths(to, &chains).await?.into_iter().collect();
-    let mut transfer = Transfer { from, to, present };
+    let mut transfer = Transfer { from, to, present, verified: from.names("verified").await? };
     for chain in &chains {
         transfer.present.extend(to.of_chain(*chain).paths().await?);
     }
@@ -446,9 +459,7 @@ pub(super) async fn copy_with(
     objects += transfer.copy_all(anchors.collect(), CONCURRENCY).await?;
     // A hold precedes its backup, so that pruning never sees that without it.
     for chain in &inventory.chains {
-        for id in chain.directory.held().await? {
-            objects += transfer.copy_hold(&chain.directory, &id).await?;
-        }
+        objects += transfer.copy_holds(&chain.directory).await?;
     }
     let mut backups = inventory.backups();
     let others =

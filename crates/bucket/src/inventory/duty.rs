@@ -7,6 +7,7 @@
 use super::{Chain, Inventory, candidates::Candidates};
 use crate::{
     BackupError,
+    cutoff::{kept_epoch_ends, store_cutoff},
     manifest::{owner, owner_tag},
     repository::Repository,
     view::ManifestView,
@@ -14,6 +15,7 @@ use crate::{
 use cretoai_archive_rules::ranges::covers;
 use cretoai_control::archiver::{Cutoff, Loss};
 use cretoai_types::Hash;
+use cretoai_verify::anchor::RecordHeader;
 use std::{collections::BTreeSet, ops::RangeInclusive, sync::Arc};
 
 pub(crate) const MARKERS: &str = "inventory";
@@ -39,6 +41,8 @@ pub(super) struct Duty {
     unrecorded: Option<String>,
     /// An ancestor's cutoff, as this chain is to store it.
     inherited: Option<Cutoff>,
+    /// The headers that the ancestors' cutoffs keep, if this chain is to store one of those.
+    inherited_epoch_ends: Vec<RecordHeader>,
     /// The accepted losses, each with whether the chain's own directory has it under its key.
     losses: Vec<(Loss, bool)>,
     /// Their parts whose records have not returned since.
@@ -126,10 +130,15 @@ impl Duty {
             && recorded[1..].iter().all(Option::is_none);
         let first = if lacks_ancestor { 1 } else { first };
         let cutoff = directory.cutoff(&head.cluster).await?;
+        let mut inherited_epoch_ends = Vec::new();
+        for ancestor in chains[1..].iter().filter(|_| candidates.inherited.is_some()) {
+            inherited_epoch_ends.extend(kept_epoch_ends(&ancestor.directory).await?);
+        }
         let all = losses.iter().map(|(loss, _)| loss);
         let unlogged = all.filter(|loss| names.insert(logged_marker(loss))).cloned().collect();
         Ok(Self {
             unlogged,
+            inherited_epoch_ends,
             outstanding: losses.iter().flat_map(|(loss, _)| outstanding(loss, &names)).collect(),
             inherited: candidates.inherited.clone().map(|cutoff| Cutoff {
                 chain_id: head.chain_id.to_string(),
@@ -166,7 +175,7 @@ impl Duty {
             self.directory.mark_twice(MARKERS, name).await?;
         }
         if let Some(cutoff) = &self.inherited {
-            self.directory.put_cutoff(cutoff).await?;
+            store_cutoff(&self.directory, cutoff, self.inherited_epoch_ends.clone()).await?;
         }
         for (loss, _) in &self.losses {
             let is_copy = |(other, is_current): &(Loss, bool)| {

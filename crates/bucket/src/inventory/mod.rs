@@ -56,9 +56,9 @@ use duty::Duty;
 use object_store::path::Path;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-/// The directories whose names decide an inventory, apart from those of manifests and objects.
-pub(crate) const MARKER_DIRECTORIES: [&str; 5] =
-    ["verified", "cutoffs", duty::MARKERS, duty::LOSSES, crate::repository::UNREADABLE];
+/// The directories whose names decide an inventory, apart from those of backups and objects.
+pub(crate) const MARKER_DIRECTORIES: [&str; 4] =
+    ["cutoffs", duty::MARKERS, duty::LOSSES, crate::repository::UNREADABLE];
 
 /// A chain of the lineage.
 struct Chain {

@@ -11,8 +11,7 @@ impl Span {
     async fn times(&self) -> Result<(u64, u64), BackupError> {
         let content = self.download().await?.clip(self.first..=self.last);
         let content = content.map_err(|why| self.error(why))?;
-        let times = content.proposals().next().zip(content.last());
-        times.map(|(first, (_, last_ms))| (first.time_ms, last_ms)).ok_or_else(|| {
+        content.times().map(std::ops::RangeInclusive::into_inner).ok_or_else(|| {
             BackupError::Damaged { object: self.to_string(), why: "it lacks them".to_owned() }
         })
     }

@@ -5,6 +5,7 @@ use crate::{
     BackupError,
     advice::{failed, reason},
     http::Most,
+    manifest::Manifest,
 };
 use bytes::Bytes;
 use cretoai_archive_rules::copies::{Side, decisive};
@@ -201,7 +202,7 @@ impl Repository {
         }
     }
 
-    /// Lists at least the names that sort after `offset`.
+    /// Lists at least the names that sort after `offset`, without subdirectories and foreign files.
     pub(crate) async fn list_after(
         &self,
         folder: &str,
@@ -214,7 +215,12 @@ impl Repository {
         };
         let listed = listed.try_collect::<Vec<_>>().await;
         let listed = listed.map_err(|error| self.failed("listing", &path, &error))?;
-        let named = |meta: ObjectMeta| Some((meta.location.filename()?.to_owned(), meta));
+        let depth = path.parts().count() + 1;
+        let named = |meta: ObjectMeta| {
+            let name = meta.location.filename()?.to_owned();
+            let is_ours = meta.location.parts().count() == depth && !is_foreign(folder, &name);
+            is_ours.then_some((name, meta))
+        };
         Ok(listed.into_iter().filter_map(named).collect())
     }
 }
@@ -223,6 +229,16 @@ impl Repository {
 pub(super) fn is_immutable(error: &BackupError) -> bool {
     let BackupError::Bucket { why, .. } = error else { return false };
     ["BlobImmutableDueTo", "RetentionPolicyNotMet"].iter().any(|code| why.contains(code))
+}
+
+/// Whether a file was added by something else than an archive, as a Mac adds `._ID.json`. It would
+/// otherwise count as a backup that cannot be read, or as a hold.
+fn is_foreign(directory: &str, name: &str) -> bool {
+    match directory {
+        "backups" => !name.strip_suffix(".json").is_some_and(Manifest::is_id),
+        "verified" | "catalog" => !Manifest::is_id(name),
+        _ => name.starts_with('.') || ["Thumbs.db", "desktop.ini"].contains(&name),
+    }
 }
 
 /// Reads an object again that seems to be damaged.

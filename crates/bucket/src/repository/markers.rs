@@ -1,6 +1,6 @@
 //! The markers of verified, damaged and held backups.
 
-use super::{Listed, Paging, Repository, catalog::CatalogEntry, io::is_immutable};
+use super::{ChainStore, Listed, Paging, Repository, catalog::CatalogEntry, io::is_immutable};
 use crate::{BackupError, view::ManifestView};
 use cretoai_archive_rules::backup::{BackupState, Markers};
 use jiff::Timestamp;
@@ -17,7 +17,7 @@ impl Repository {
     }
 
     fn hold_path(&self, id: &str) -> Path {
-        self.root.clone().join("held").join(id)
+        self.root.clone().join(cretoai_trash::HELD).join(id)
     }
 
     pub(crate) async fn mark(&self, path: &Path) -> Result<(), BackupError> {
@@ -168,11 +168,11 @@ impl Repository {
         self.mark(&self.hold_path(id)).await
     }
 
-    /// The IDs of the backups that are exempt from retention.
+    /// The IDs of the backups that are exempt from retention, by a command or by an annotation.
     ///
     /// # Errors
     /// [`BackupError::Bucket`].
     pub async fn held(&self) -> Result<BTreeSet<String>, BackupError> {
-        Ok(self.list("held").await?.into_iter().map(|(id, _)| id).collect())
+        cretoai_trash::holds(&ChainStore::new(self)).await
     }
 }

@@ -77,7 +77,11 @@ pub(crate) use pages::PAGES;
 pub use pages::Paging;
 pub use replicas::{BadCopy, CopyFault, Rewrite};
 pub(crate) use replicas::{COPY, DOCUMENTS};
-pub(crate) use trash::{ANCESTORS_EXPIRE, ChainStore, empty_trash, trash_delay};
+#[doc(hidden)]
+pub use trash::with_later_removals;
+pub(crate) use trash::{
+    ANCESTORS_EXPIRE, ChainStore, Held, empty_trash, refuses_deletes_by_policy, trash_delay,
+};
 pub use trash::{Emptied, ExpiryReport, KeptEntry, OnlyInTrash, TrashWatch, Withdrawn, discard};
 pub(crate) use unfinished::note_of;
 pub(crate) use unreadable::UNREADABLE;
@@ -120,6 +124,7 @@ const MANIFEST_CACHE_BYTES: usize = 32 << 20;
 const PAGE_CACHE_BYTES: usize = 512 << 20;
 const INCREMENT_CACHE_BYTES: usize = 1 << 20;
 const REMOVED_CACHE_BYTES: usize = 8 << 20;
+const STATES_CACHE_BYTES: usize = 8 << 20;
 const RESIZED_CACHE_BYTES: usize = 1 << 20;
 
 /// The sizes from which an archive is treated as a large one.
@@ -165,6 +170,8 @@ pub(crate) struct Caches {
     pages: Cache<Path, Arc<[Segment]>>,
     /// The chain hashes before an increment of some stored size, and after a sequence in it.
     pub(crate) increments: Cache<(Hash, u64, u64), (Hash, Hash)>,
+    /// The certificates of backups without their signatures and keys, by the hash of their object.
+    pub(crate) certified_states: Cache<Hash, Arc<cretoai_archive::Lineage>>,
     /// The objects that were read intact at another size than a manifest records.
     resized: Cache<(Path, u64), ()>,
     orders: Mutex<BTreeMap<OrderName, erasures::KnownOrder>>,
@@ -263,6 +270,7 @@ impl Repository {
                 manifests: ManifestCache::new(MANIFEST_CACHE_BYTES),
                 pages: Cache::new(PAGE_CACHE_BYTES),
                 increments: Cache::new(INCREMENT_CACHE_BYTES),
+                certified_states: Cache::new(STATES_CACHE_BYTES),
                 resized: Cache::new(RESIZED_CACHE_BYTES),
                 orders: Mutex::default(),
                 orders_of_relatives: Mutex::default(),

@@ -29,6 +29,7 @@ pub use verdict::{Approval, Warning};
 use crate::{
     BackupError,
     content::Content,
+    epoch_ends,
     erasure::Orders,
     history::{LATEST, Trust},
     inventory::timeline_orders,
@@ -50,7 +51,10 @@ use futures::{StreamExt, future::try_join_all};
 use source::Source;
 use start::Trimmed;
 use std::pin::pin;
-use tracing::info;
+use tracing::{info, warn};
+
+/// So many headers fit into a request with any number of validators.
+const EPOCH_ENDS_PER_REQUEST: usize = 128;
 
 /// A node without a chain that takes an archive. Each response is its progress.
 #[async_trait]
@@ -65,6 +69,12 @@ pub trait RestoreSink: Send + Sync {
     async fn put_blocks(&self, blocks: Bytes) -> Result<Restored, ControlError>;
     /// Sends the encoded tail, after all records. Returns false if the node cannot take one.
     async fn put_tail(&self, _tail: Bytes) -> Result<bool, ControlError> {
+        Ok(false)
+    }
+    /// Sends the encoded headers of records that end epochs. Returns false if the node cannot take
+    /// them.
+    #[doc(hidden)]
+    async fn put_epoch_ends(&self, _headers: Bytes) -> Result<bool, ControlError> {
         Ok(false)
     }
 }
@@ -89,6 +99,10 @@ impl RestoreSink for ArchiveClient {
 
     async fn put_tail(&self, tail: Bytes) -> Result<bool, ControlError> {
         Self::put_tail(self, tail).await
+    }
+
+    async fn put_epoch_ends(&self, headers: Bytes) -> Result<bool, ControlError> {
+        Self::put_epoch_ends(self, headers).await
     }
 }
 
@@ -166,6 +180,7 @@ async fn execute(
         late.map(|(cause, text)| Warning::new(Concern::<Hash>::LateStart(cause).code(), text));
     let Trimmed { source, payloads, .. } = trimmed;
     plan_all(&mut targets, &source.timeline, scope).await?;
+    Box::pin(send_epoch_ends(&source, nodes)).await?;
     let check = send(&source, end, targets).await?;
     let Some(Mark { checkpoint, payloads: up_to_mark, time }) = mark else {
         return Ok((check.finish()?, late));
@@ -338,6 +353,22 @@ fn last_checkpoint(id: &str, lineage: &Lineage) -> Result<CheckpointCertificate,
         None => "there is nothing in it, so begin a chain without spec.bootstrap".to_owned(),
     };
     Err(BackupError::Early { id: id.to_owned(), fix })
+}
+
+/// Sends the nodes the last records of the epochs that end before the restored records.
+async fn send_epoch_ends(
+    Source { repository, timeline, .. }: &Source,
+    nodes: &[Box<dyn RestoreSink>],
+) -> Result<(), BackupError> {
+    let before = timeline.manifest.first().saturating_sub(1);
+    // No record depends on them, so the restore goes on, and a history reader can serve them later.
+    let headers = epoch_ends::read_through(repository, timeline, before).await;
+    let headers = headers.inspect_err(|error| warn!(%error, "the nodes lack the dates of epochs"));
+    for batch in headers.iter().flat_map(|headers| headers.chunks(EPOCH_ENDS_PER_REQUEST)) {
+        let batch = Bytes::from(encode(&batch));
+        try_join_all(nodes.iter().map(|node| node.put_epoch_ends(batch.clone()))).await?;
+    }
+    Ok(())
 }
 
 /// Sends each node the records up to `end` that it lacks. Returns the replay of those records.

@@ -32,7 +32,7 @@ use crate::{
 };
 use bytes::Bytes;
 use cretoai_types::Hash;
-use futures::future::try_join_all;
+use futures::future::{try_join, try_join_all};
 use object::Replayed;
 use prefetch::UnusedDownload;
 use std::sync::{
@@ -44,6 +44,15 @@ use std::sync::{
 const FAN_OUT: usize = 32;
 /// The memory for the progress of lookups that a client may repeat.
 const SEARCHED_BYTES: usize = 256 << 10;
+
+/// The names that decide a [`Catalog`].
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Markers {
+    /// Those of the verified backups.
+    pub verified: Vec<String>,
+    /// All others.
+    pub others: Vec<String>,
+}
 
 /// A repository, and the caches that all [`Scan`]s of it share.
 pub struct Archive {
@@ -86,10 +95,22 @@ impl Archive {
     ///
     /// # Errors
     /// [`BackupError::Bucket`].
-    pub async fn markers(&self) -> Result<Vec<String>, BackupError> {
+    pub async fn markers(&self) -> Result<Markers, BackupError> {
         let directories = MARKER_DIRECTORIES.into_iter().chain([filter::DIRECTORY]);
         let directories = directories.chain(crate::guard!(ReaderWatchesOrders).then_some(ERASURES));
         let listings = try_join_all(directories.map(|name| self.repository.list(name)));
-        Ok(listings.await?.into_iter().flatten().map(|(name, _)| name).collect())
+        let (verified, others) = try_join(self.verified_markers(), listings).await?;
+        Ok(Markers {
+            verified,
+            others: others.into_iter().flatten().map(|(name, _)| name).collect(),
+        })
+    }
+
+    /// Lists only the markers of verified backups.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn verified_markers(&self) -> Result<Vec<String>, BackupError> {
+        Ok(self.repository.list("verified").await?.into_iter().map(|(name, _)| name).collect())
     }
 }

@@ -9,14 +9,14 @@ use crate::{
     BackupError,
     content::Content,
     increment::extend_lineage,
-    manifest::Summary,
+    manifest::{Object, Summary},
     repository::{Listed, Paging, Repository},
     verify::{end::unreadable_after, read_lineage},
     view::ManifestView,
 };
 use cretoai_archive::{Increment, Lineage, Replay};
 use cretoai_control::keys::MlDsa87;
-use cretoai_types::{Hash, Sequence, decode};
+use cretoai_types::{Hash, Sequence, decode, encode};
 use std::sync::Arc;
 use tracing::{info, warn};
 
@@ -76,8 +76,9 @@ pub(crate) async fn select(
             warn!(id = newer.id, "skipping a newer backup that is not verified");
         }
         info!(id = backup.id, "resolved the latest verified backup");
+        // Expiry and restores make backups start late on purpose. The inventory names a loss.
         if summary.first > 1 {
-            warn!(first = summary.first, "the latest backup lacks the start of the chain");
+            info!(first = summary.first, "the latest backup starts after the first record");
         }
         return Ok((backup.id.clone(), summary.clone()));
     }
@@ -120,16 +121,7 @@ pub(crate) async fn check(
     let mut earlier = Vec::new();
     for (backup, summary) in readable(backups).filter(|(backup, _)| backup.id != id) {
         // Manifests grow with the chain, so this does not read them again.
-        let other = match repository.get_unmarked(&summary.lineage).await {
-            Err(error) if error.is_unreadable() || matches!(error, BackupError::Key { .. }) => {
-                continue;
-            }
-            encoded => decode::<Lineage>(&encoded?),
-        };
-        let Ok(other) = other else { continue };
-        if trust.pin.is_some() && !trust.is_pinned(&other) {
-            continue;
-        }
+        let Some(other) = certified_states(repository, &summary.lineage).await? else { continue };
         let epoch = own.0.last().zip(other.0.last()).and_then(|(own, other)| own.conflict(other));
         if let Some(epoch) = epoch {
             // Signatures are checked only now: unsigned data is no evidence of a fork.
@@ -157,6 +149,35 @@ pub(crate) async fn check(
     }
     repository.note_compared(id);
     Ok(())
+}
+
+/// Returns the certificates in `object` without signatures and keys, unless they cannot be read or
+/// miss the pin. They are cached, because each inventory compares those of all backups, and those
+/// grow by 40 kB with each epoch of six validators.
+async fn certified_states(
+    repository: &Repository,
+    object: &Object,
+) -> Result<Option<Arc<Lineage>>, BackupError> {
+    let (cache, trust) = (&repository.caches.certified_states, repository.trust());
+    if let Some(known) = cache.get(&object.hash).filter(|_| trust.pin.is_none()) {
+        return Ok(Some(known));
+    }
+    let encoded = match repository.get_unmarked(object).await {
+        Err(error) if error.is_unreadable() || matches!(error, BackupError::Key { .. }) => {
+            return Ok(None);
+        }
+        encoded => encoded?,
+    };
+    let lineage = decode::<Lineage>(&encoded).ok();
+    let Some(mut lineage) = lineage.filter(|it| trust.pin.is_none() || trust.is_pinned(it)) else {
+        return Ok(None);
+    };
+    for step in lineage.0.iter_mut().flat_map(|chain| &mut chain.epochs) {
+        (step.certificate.signatures, step.validators.members) = (Vec::new(), Vec::new());
+    }
+    let (bytes, lineage) = (encode(&lineage).len(), Arc::new(lineage));
+    cache.insert(object.hash, Arc::clone(&lineage), bytes);
+    Ok(Some(lineage))
 }
 
 /// Checks a backup against the increments that no earlier verification has compared.

@@ -37,6 +37,17 @@ impl Reread {
         after + (i128::from(phase) - after).rem_euclid(self.period.as_millis().max(1))
     }
 
+    /// Advances a cursor that is two or more periods behind by whole periods. All objects are still
+    /// due, and in the same order. A limit that has stretched the rotation for years would otherwise
+    /// keep objects overdue for as long, after a person has raised it.
+    fn without_missed_periods(&self, since: Timestamp, now: Timestamp) -> Timestamp {
+        let period = self.period.as_millis().max(1);
+        let missed = (now.duration_since(since).as_millis() / period - 1).max(0);
+        let skipped = i64::try_from(missed * period).ok().filter(|_| self.limit != Some(0));
+        let later = skipped.and_then(|ms| since.checked_add(SignedDuration::from_millis(ms)).ok());
+        later.unwrap_or(since)
+    }
+
     /// Selects among `old`, and reads the pages that are not loaded one at a time.
     pub(crate) async fn share_of(
         &self,
@@ -48,7 +59,7 @@ impl Reread {
         let since = if since > now {
             now.checked_sub(self.period).unwrap_or(Timestamp::MIN)
         } else {
-            since
+            self.without_missed_periods(since, now)
         };
         let period = self.period.as_millis().max(1);
         let is_due = |span: &Span| {
@@ -140,6 +151,20 @@ mod tests {
             cursor = share.cursor;
         }
         assert_eq!(read.len(), 15_000);
+    }
+
+    #[test]
+    fn limit_that_is_raised_after_years_catches_up_within_weeks() {
+        let (stretched, mut cursor) = (Reread { period: WEEK, limit: Some(20) }, night(0));
+        for day in 1..=700 {
+            cursor = share(stretched, 700, cursor, night(day)).cursor;
+        }
+        let caught_up = (701..=721).find(|day| {
+            let share = share(Reread { limit: Some(200), ..stretched }, 700, cursor, night(*day));
+            cursor = share.cursor;
+            share.overdue == 0
+        });
+        assert!(caught_up.is_some());
     }
 
     #[test]

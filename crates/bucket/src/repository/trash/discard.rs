@@ -1,7 +1,7 @@
 //! Carries out a person's order to delete one object for good.
 
 use super::{KeptEntry, empty::has_any_hold};
-use crate::{BackupError, objections::annotated_holds, repository::Repository};
+use crate::{BackupError, repository::Repository};
 use cretoai_trash::{Consent, Error, Reason, TRASH, Verdict};
 
 /// Deletes an entry of the trash for good, or an object that is damaged or cannot be read. Only a
@@ -25,7 +25,6 @@ pub async fn discard(
     let has_hold = chain.root != repository.root && {
         let ancestors = Box::pin(repository.ancestor_stores()).await?;
         has_any_hold(repository, &ancestors).await?
-            || !annotated_holds(repository).await?.is_empty()
     };
     let why = match Box::pin(cretoai_trash::discard(&store, &key, consent, has_hold)).await {
         Ok(Verdict::Kept(Reason::Held, _)) => {

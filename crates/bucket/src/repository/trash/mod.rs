@@ -16,8 +16,11 @@ pub use discard::discard;
 pub use empty::Emptied;
 pub(crate) use empty::{ANCESTORS_EXPIRE, empty_trash};
 pub use kept::KeptEntry;
+#[doc(hidden)]
+pub use overlay::with_later_removals;
 pub(crate) use store::ChainStore;
 pub use watch::{ExpiryReport, OnlyInTrash, TrashWatch};
+pub(crate) use watch::{Held, refuses_deletes_by_policy};
 pub use withdrawal::Withdrawn;
 
 use super::Repository;
@@ -95,6 +98,9 @@ impl Repository {
     /// Returns the directory below the prefix that has `path`, and the key in it.
     fn locate(&self, path: &Path) -> (ChainStore, String) {
         let depth = self.root.parts().count();
+        // The anchor logs lie beside the directories of the chains.
+        let is_anchor = path.parts().nth(depth - 1).is_some_and(|part| part.as_ref() == "anchors");
+        let depth = depth - usize::from(is_anchor);
         let (root, key): (Path, Path) =
             (path.parts().take(depth).collect(), path.parts().skip(depth).collect());
         (ChainStore::new(&Self { root, ..self.clone() }), key.into())
@@ -117,6 +123,9 @@ impl Repository {
             }
             Error::Refused => BackupError::Settings(format!(
                 "{action} {object} is refused: the ledger may need it"
+            )),
+            Error::UnknownDirectory => BackupError::Settings(format!(
+                "{action} {object} is refused: it lies in no directory of an archive"
             )),
         }
     }

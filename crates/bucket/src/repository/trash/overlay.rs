@@ -2,11 +2,14 @@
 //!
 //! Manifests appear only if their removal was a mistake, so that a pruned or deleted backup stays
 //! gone. An object from the trash is listed with the time 0, so that it never looks like a new one.
+//!
+//! Whatever is removed after the view was opened can still be read by its name. For example, a
+//! copy that takes two days finds the manifest with which it began, although merges have replaced it.
 
-use super::Entry;
+use super::{Entry, decoder::backup_id};
 use crate::{
     BackupError,
-    repository::{INCREMENTS, PAGES, Repository, object_index::LIST_PAGE},
+    repository::{INCREMENTS, PAGES, REPLICAS, Repository, object_index::LIST_PAGE},
     tail::TAILS,
 };
 use async_trait::async_trait;
@@ -27,6 +30,8 @@ use std::{
 };
 
 const DIRECTORIES: [&str; 4] = ["objects", PAGES, INCREMENTS, TAILS];
+/// The other directories whose objects leave through the trash.
+const METADATA: [&str; 4] = ["backups", "catalog", REPLICAS, "cutoffs"];
 
 /// The entries of one chain, by the paths of their originals.
 type Entries = Arc<BTreeMap<Path, ObjectMeta>>;
@@ -39,6 +44,10 @@ struct Overlay {
     /// The backups whose manifests appear.
     backups: Arc<BTreeSet<String>>,
     chains: Arc<Mutex<BTreeMap<Path, Entries>>>,
+    /// The directory of the chain for which the view was opened, and its entries at that time.
+    opened: Arc<(Path, BTreeSet<Path>)>,
+    /// Whether those entries appear, and those of other chains.
+    shows_earlier: bool,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -50,10 +59,17 @@ fn read_only() -> Error {
 }
 
 impl Overlay {
+    /// Whether the entry for `DIRECTORY/NAME` appears in listings.
+    fn lists(&self, directory: &str, name: &str) -> bool {
+        DIRECTORIES.contains(&directory)
+            || backup_id(directory, name).is_some_and(|id| self.backups.contains(id))
+    }
+
     fn remember(&self, root: Path, entries: &[Entry]) -> Entries {
+        let (own_root, earlier) = &*self.opened;
         let mut shown = Vec::from_iter(entries.iter().filter(|entry| {
-            DIRECTORIES.contains(&&*entry.directory)
-                || entry.backup_id().is_some_and(|id| self.backups.contains(id))
+            (root == *own_root && !earlier.contains(&entry.found.location))
+                || (self.shows_earlier && self.lists(&entry.directory, &entry.name))
         }));
         // Of several entries for one object, the last one counts.
         shown.sort_by_key(|entry| (entry.found.size, entry.found.last_modified));
@@ -70,8 +86,10 @@ impl Overlay {
     async fn entries(&self, path: &Path, is_sought: bool) -> Result<Entries> {
         let root: Path = path.parts().take(self.depth).collect();
         let known = lock(&self.chains).get(&root).cloned();
-        let is_shown =
-            path.parts().nth(self.depth).is_some_and(|it| DIRECTORIES.contains(&it.as_ref()));
+        let is_shown = path.parts().nth(self.depth).is_some_and(|directory| {
+            DIRECTORIES.contains(&directory.as_ref())
+                || (is_sought && root == self.opened.0 && METADATA.contains(&directory.as_ref()))
+        });
         if !is_shown || known.as_ref().is_some_and(|known| !is_sought || known.contains_key(path)) {
             return Ok(known.unwrap_or_default());
         }
@@ -90,9 +108,12 @@ impl Overlay {
         let (Some(directory), overlay) = (directory, self.clone()) else { return listed };
         let completed = async move {
             let entries = overlay.entries(&directory, false).await?;
-            let own = entries
-                .iter()
-                .filter(|(path, _)| path.prefix_matches(&directory) && **path > offset);
+            let own = entries.iter().filter(|(path, _)| {
+                let names = directory.filename().zip(path.filename());
+                path.prefix_matches(&directory)
+                    && **path > offset
+                    && names.is_some_and(|(directory, name)| overlay.lists(directory, name))
+            });
             let absent =
                 BTreeMap::from_iter(own.map(|(path, found)| (path.clone(), found.clone())));
             let absent = Arc::new(Mutex::new(absent));
@@ -171,6 +192,43 @@ impl ObjectStore for Overlay {
     }
 }
 
+fn overlaid(
+    repository: &Repository,
+    entries: &[Entry],
+    backups: BTreeSet<String>,
+    shows_earlier: bool,
+) -> Repository {
+    let (live, root) = (Arc::clone(&repository.store), repository.root.clone());
+    let earlier = entries.iter().map(|entry| entry.found.location.clone()).collect();
+    let overlay = Overlay {
+        live: Arc::clone(&live),
+        depth: root.parts().count(),
+        backups: backups.into(),
+        chains: Arc::default(),
+        opened: Arc::new((root.clone(), earlier)),
+        shows_earlier,
+    };
+    overlay.remember(root, entries);
+    let view =
+        Repository { store: Arc::new(overlay), live_store: Some(live), ..repository.clone() };
+    repository.caches.indexes().remove(&view.index_key());
+    view
+}
+
+/// Returns a view that finds in the trash only what is removed from now on. A check reads through
+/// it, because an earlier removal may be the hole that it has to report.
+///
+/// # Errors
+/// [`BackupError::Bucket`].
+#[doc(hidden)]
+pub async fn with_later_removals(repository: &Repository) -> Result<Repository, BackupError> {
+    let live = repository.ignoring_trash();
+    match live.trash().await {
+        Err(error) if error.is_forbidden() => Ok(live),
+        entries => Ok(overlaid(&live, &entries?, BTreeSet::new(), false)),
+    }
+}
+
 impl Repository {
     /// Returns a view whose reads also find what is in the trash.
     ///
@@ -213,16 +271,7 @@ impl Repository {
     }
 
     pub(super) fn with_entries(&self, entries: &[Entry], backups: BTreeSet<String>) -> Self {
-        let (live, depth) = (Arc::clone(&self.store), self.root.parts().count());
-        let overlay = Overlay { live, depth, backups: backups.into(), chains: Arc::default() };
-        overlay.remember(self.root.clone(), entries);
-        let view = Self {
-            store: Arc::new(overlay),
-            live_store: Some(Arc::clone(&self.store)),
-            ..self.clone()
-        };
-        self.caches.indexes().remove(&view.index_key());
-        view
+        overlaid(self, entries, backups, true)
     }
 
     /// Undoes [`Self::with_trash`].

@@ -8,7 +8,7 @@ use crate::{
 };
 use async_trait::async_trait;
 use bytes::Bytes;
-use cretoai_trash::{Expiry, Integrity, Read, Store};
+use cretoai_trash::{ANNOTATED, Expiry, HELD, Integrity, Read, Store};
 use object_store::{Error, ObjectStore, ObjectStoreExt, PutMode, path::Path};
 use std::{
     collections::BTreeMap,
@@ -64,8 +64,10 @@ impl Store for ChainStore {
     type Error = BackupError;
 
     async fn list(&self, directory: &str) -> Result<Vec<cretoai_trash::Listed>, BackupError> {
-        let listed = self.repository.list(directory).await?.into_iter();
-        Ok(Vec::from_iter(listed.map(|(name, found)| cretoai_trash::Listed {
+        let mut listed = self.repository.list(directory).await?;
+        listed.retain(|_| directory != HELD || crate::guard!(TrashReadsHolds));
+        listed.retain(|_| directory != ANNOTATED || crate::guard!(TrashReadsAnnotatedHolds));
+        Ok(Vec::from_iter(listed.into_iter().map(|(name, found)| cretoai_trash::Listed {
             key: format!("{directory}/{name}"),
             written_ms: found.last_modified.timestamp_millis().max(0).unsigned_abs(),
         })))

@@ -8,17 +8,22 @@
 use super::{ChainStore, Entry};
 use crate::{
     BackupError,
+    clock::timestamp,
     content::Content,
     manifest::Object,
     repository::{Paging, Repository, superseded},
 };
-use cretoai_archive_rules::ranges::{count, covers};
+use cretoai_archive_rules::{
+    deadline::is_large,
+    ranges::{count, covers},
+};
 use cretoai_trash::{Decoder, Read, Reason, Records, Settings, Store, delay_of};
 use jiff::Timestamp;
 use object_store::path::Path;
 use serde::Serialize;
 use std::{
     collections::{BTreeMap, BTreeSet},
+    ops::RangeInclusive,
     sync::atomic::Ordering,
 };
 
@@ -56,11 +61,27 @@ pub struct ExpiryReport {
     /// Whether the settings disagree with the cutoff at all. Unlike `objection`, this covers the
     /// records that no backup names any more, and that have not reached the trash yet.
     pub is_disputed: bool,
+    /// The times of the first and the last record that only the trash has, if they are so far apart
+    /// that the age may be mistyped.
+    #[doc(hidden)]
+    pub large_period: Option<[Timestamp; 2]>,
+}
+
+/// What an entry of the trash holds.
+#[derive(Clone, Debug)]
+pub(crate) enum Held {
+    /// These records, of these times in Unix milliseconds.
+    Records(Records, RangeInclusive<u64>),
+    /// Certificates, or the same as an object outside the trash.
+    Nothing,
+    /// It cannot be read or decrypted.
+    Unknown,
 }
 
 /// An entry with expired records.
 struct Remnant {
     records: Records,
+    times_ms: RangeInclusive<u64>,
     written: Timestamp,
     due: Timestamp,
     objection: Option<Reason>,
@@ -69,11 +90,16 @@ struct Remnant {
 /// Reports on the trash repeatedly, and reads each entry only once.
 #[derive(Debug, Default)]
 pub struct TrashWatch {
-    /// The records of each entry with the time of the last one, or `None` if it does not count.
-    contents: BTreeMap<Path, Option<(Records, u64)>>,
+    /// The entries for objects, as of the last report.
+    contents: BTreeMap<Path, Held>,
 }
 
 impl TrashWatch {
+    /// Returns what an entry for an object holds, if the last report has covered it.
+    pub(crate) fn held_by(&self, entry: &Path) -> Option<&Held> {
+        self.contents.get(entry)
+    }
+
     /// Compares the cutoff of `cluster` with the trash and with `settings`. Returns `None` if there
     /// is no cutoff.
     ///
@@ -115,15 +141,17 @@ impl TrashWatch {
             }
             self.read_new(&store, &entries).await?;
             for Entry { found, .. } in entries {
-                if let Some(Some((records, time_ms))) = self.contents.get(&found.location) {
+                if let Some(Held::Records(records, times_ms)) = self.contents.get(&found.location) {
                     let records = *records.start()..=end.min(*records.end());
                     let written = Timestamp::from_second(found.last_modified.timestamp());
                     let written = written.unwrap_or_default();
                     let delay = delay_of(found.location.as_ref(), directory.trash_delay);
                     let due = written.checked_add(delay).unwrap_or(Timestamp::MAX);
-                    let objection = settings.objection(*time_ms, *records.end() > own_end, now_ms);
+                    let objection =
+                        settings.objection(*times_ms.end(), *records.end() > own_end, now_ms);
                     if !covers(copies.iter().cloned(), &records) {
-                        remnants.push(Remnant { records, written, due, objection });
+                        let times_ms = times_ms.clone();
+                        remnants.push(Remnant { records, times_ms, written, due, objection });
                     }
                 }
                 listed.insert(found.location);
@@ -138,7 +166,8 @@ impl TrashWatch {
         let objection = objection.or_else(|| remnants.iter().find_map(|entry| entry.objection));
         let only_in_trash = summarize(repository, &remnants, &backed_up).await?;
         let is_disputed = objection.or(against_cutoff).is_some();
-        Ok(Some(ExpiryReport { only_in_trash, objection, is_disputed }))
+        let large_period = large_period(repository, &remnants).await?;
+        Ok(Some(ExpiryReport { only_in_trash, objection, is_disputed, large_period }))
     }
 
     /// Reads the entries that are new. One that cannot be read is left to the run that empties the
@@ -152,18 +181,60 @@ impl TrashWatch {
             live.extend(store.repository.objects().await?.keys().filter_map(|name| hash_of(name)));
         }
         for entry in new {
-            let (path, mut content) = (&entry.found.location, None);
-            if hash_of(&entry.name).is_some_and(|hash| !live.contains(&hash))
-                && let Read::Found(bytes) = store.read(&store.repository.locate(path).1).await?
-                && let Ok(bytes) = store.open(&format!("objects/{}", entry.name), &bytes).await
-                && let Some((records, first, last)) = Content::detect(&bytes)
-            {
-                content = records.last().map(|(_, time_ms)| (first.sequence.0..=last, time_ms));
+            let (path, mut held) = (&entry.found.location, Held::Nothing);
+            if hash_of(&entry.name).is_some_and(|hash| !live.contains(&hash)) {
+                held = read_entry(store, entry).await?;
             }
-            self.contents.insert(path.clone(), content);
+            self.contents.insert(path.clone(), held);
         }
         Ok(())
     }
+}
+
+async fn read_entry(store: &ChainStore, entry: &Entry) -> Result<Held, BackupError> {
+    let bytes = match store.read(&store.repository.locate(&entry.found.location).1).await? {
+        Read::Found(bytes) => bytes,
+        Read::Missing => return Ok(Held::Nothing),
+        Read::Unreadable(_) => return Ok(Held::Unknown),
+    };
+    let Ok(bytes) = store.open(&format!("objects/{}", entry.name), &bytes).await else {
+        return Ok(Held::Unknown);
+    };
+    let records = Content::detect(&bytes).and_then(|(content, first, last)| {
+        Some(Held::Records(first.sequence.0..=last, content.times()?))
+    });
+    Ok(records.unwrap_or(Held::Nothing))
+}
+
+/// Returns the period of the `remnants` that the settings give up, if it makes a large expiry.
+///
+/// Under a retention policy, ordinary expiries pile up in the trash for months. So do their
+/// cutoffs, and the records of each cutoff are judged by themselves.
+async fn large_period(
+    repository: &Repository,
+    remnants: &[Remnant],
+) -> Result<Option<[Timestamp; 2]>, BackupError> {
+    let delay_ms = u64::try_from(repository.trash_delay.as_millis()).unwrap_or(u64::MAX);
+    let large = |entries: &[&Remnant]| {
+        let first = entries.iter().map(|entry| *entry.times_ms.start()).min()?;
+        let last = entries.iter().map(|entry| *entry.times_ms.end()).max()?;
+        is_large(first, last, delay_ms).then(|| [first, last].map(timestamp))
+    };
+    let mut leaving = Vec::from_iter(remnants.iter().filter(|entry| entry.objection.is_none()));
+    let whole = large(&leaving);
+    if whole.is_none() || !refuses_deletes_by_policy(repository).await? {
+        return Ok(whole);
+    }
+    let mut names = repository.names("cutoffs").await?;
+    let removed = repository.trash().await?.into_iter().filter(|it| it.directory == "cutoffs");
+    names.extend(removed.map(|entry| entry.name));
+    let sequence_of = |name: &String| name.split('-').next()?.parse::<u64>().ok();
+    let cutoffs = BTreeSet::from_iter(names.iter().filter_map(sequence_of));
+    let previous = |entry: &Remnant| cutoffs.range(..entry.records.end()).next_back();
+    // The cutoffs before the oldest one that is left may have been many.
+    leaving.retain(|entry| previous(entry).is_some() || entry.due > repository.now());
+    leaving.sort_by_key(|entry| *entry.records.end());
+    Ok(leaving.chunk_by(|one, next| previous(one) == previous(next)).find_map(large))
 }
 
 /// Returns the records of the verified backups that the key ring reads.
@@ -174,14 +245,18 @@ async fn backed_up(directory: &Repository) -> Result<Vec<Records>, BackupError> 
     Ok(readable.map(|summary| summary.first..=summary.sequence).collect())
 }
 
-/// Whether the bucket refuses deletes. A process that has tried none yet goes by what the refused
-/// deletes of other programs have left there.
+/// Whether a retention policy has refused a delete. A process that has tried none yet goes by what
+/// the refused deletes of other programs have left in the bucket.
+pub(crate) async fn refuses_deletes_by_policy(
+    repository: &Repository,
+) -> Result<bool, BackupError> {
+    Ok(repository.caches.has_retention_policy.load(Ordering::Relaxed)
+        || repository.list("probes").await?.iter().any(|(name, _)| name.starts_with("refused-")))
+}
+
+/// As [`refuses_deletes_by_policy`], and also takes a backup that could not be removed as a sign.
 async fn has_retention_policy(repository: &Repository) -> Result<bool, BackupError> {
-    if repository.caches.has_retention_policy.load(Ordering::Relaxed) {
-        return Ok(true);
-    }
-    let probes = repository.list("probes").await?;
-    Ok(probes.iter().any(|(name, _)| name.starts_with("refused-"))
+    Ok(refuses_deletes_by_policy(repository).await?
         || !repository.list(superseded::DIRECTORY).await?.is_empty())
 }
 

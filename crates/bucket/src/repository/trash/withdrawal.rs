@@ -8,6 +8,7 @@ use super::Entry;
 use crate::{
     BackupError,
     content::Content,
+    cutoff::Document,
     increment::IncrementName,
     inventory::MARKERS,
     manifest::{Object, owner_tag},
@@ -164,7 +165,8 @@ impl Repository {
         let (chain_id, cluster) = (old.chain_id.clone(), old.cluster.clone());
         if earlier.sequence > 0 {
             let earlier = Cutoff { chain_id, cluster, ..earlier.clone() };
-            self.put_document("cutoffs", earlier.sequence, &earlier).await?;
+            let document = Document::of(self, &earlier, Vec::new()).await?;
+            self.put_document("cutoffs", earlier.sequence, &document).await?;
         }
         let (sequence, tag) = (earlier.sequence, owner_tag(&old.cluster));
         self.mark_twice(MARKERS, &format!("withdrawn-{sequence}-{}-{tag}", computed_ms(old)))

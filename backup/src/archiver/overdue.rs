@@ -1,0 +1,140 @@
+//! Reports the oldest record in the bucket, and raises a problem if nothing explains an overdue one.
+//!
+//! A record that no rule keeps may still be on its way: an age that is set for the first time makes
+//! years of records overdue at once. So it becomes a problem only once the step that should remove
+//! it has failed, or it has outlasted [`MAX_CYCLES`] cycles.
+
+use super::{Archiver, State};
+use crate::{BackupError, repository::TrashWatch};
+use cretoai_bucket::oldest::{Keeper, Kept};
+use jiff::Timestamp;
+use serde::Serialize;
+use std::collections::BTreeMap;
+use tracing::warn;
+
+/// A cycle is an attempt to expire records and the sweep after it, and takes a day. The first may
+/// have begun before the record was found, and the second may only start its removal.
+const MAX_CYCLES: u64 = 3;
+
+/// The oldest record that the bucket still has.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct OldestRecord {
+    /// Its time.
+    pub time: Timestamp,
+    /// The code of what keeps it, if it is overdue.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kept_by: Option<&'static str>,
+}
+
+/// What the archiver knows about the oldest records.
+#[derive(Default)]
+pub(super) struct Oldest {
+    /// The oldest record that each cause keeps, oldest first.
+    kept: Vec<Kept>,
+    /// Whether nothing has expired and no sweep has run since the last survey.
+    is_current: bool,
+    cycles: u64,
+    /// Whether an attempt to expire records has ended since the last cycle did.
+    has_attempt: bool,
+    /// For each overdue record that no rule keeps, the cycle in which it was found.
+    unexplained: BTreeMap<(Keeper, Timestamp), u64>,
+    /// The oldest of those that is no longer on its way.
+    stuck: Option<Kept>,
+}
+
+impl Oldest {
+    pub(super) const fn note_attempt(&mut self) {
+        (self.has_attempt, self.is_current) = (true, false);
+    }
+
+    pub(super) fn note_sweep(&mut self) {
+        self.cycles += u64::from(std::mem::take(&mut self.has_attempt));
+        self.is_current = false;
+    }
+
+    /// Whether a sweep may remove overdue records.
+    pub(super) fn needs_sweep(&self) -> bool {
+        !self.unexplained.is_empty()
+    }
+
+    pub(super) const fn is_stuck(&self) -> bool {
+        self.stuck.is_some()
+    }
+
+    /// Describes the overdue records that need a person, or else the oldest overdue ones.
+    pub(super) fn notice(&self) -> Option<String> {
+        let oldest = self.kept.first().filter(|kept| kept.keeper != Keeper::Age);
+        let Kept { time, keeper, path } = self.stuck.as_ref().or(oldest)?;
+        let why = keeper.explanation();
+        Some(format!("records from {time:.0} on are overdue for deletion, because {why} ({path})"))
+    }
+}
+
+impl State {
+    /// Whether the last run of the step that should remove such a record has reported trouble.
+    const fn has_failed_on(&self, keeper: Keeper) -> bool {
+        match keeper {
+            Keeper::NotExpired => self.expiry_warning.is_some(),
+            _ => self.prune_warning.is_some() || self.trash_warning.is_some(),
+        }
+    }
+}
+
+impl Archiver {
+    /// Returns the oldest record in any object, backup or entry of the trash, as of the last survey.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn oldest_record(&self) -> Option<OldestRecord> {
+        let Kept { time, keeper, .. } = *self.state().oldest.kept.first()?;
+        Some(OldestRecord { time, kept_by: (keeper != Keeper::Age).then(|| keeper.code()) })
+    }
+
+    /// Returns the metric in the text format of Prometheus, once the bucket has a record.
+    pub(super) fn oldest_record_metric(&self) -> String {
+        self.oldest_record().map_or_else(String::new, |oldest| {
+            format!(
+                "# TYPE creto_archiver_oldest_record_timestamp_seconds gauge\n\
+                 creto_archiver_oldest_record_timestamp_seconds {}\n",
+                oldest.time.as_second()
+            )
+        })
+    }
+
+    /// Looks for the oldest records, unless the last result still stands.
+    pub(super) async fn survey_oldest(&self, trash: &TrashWatch) -> Result<(), BackupError> {
+        let (cycles, has_failed) = {
+            let mut state = self.state();
+            let oldest = &state.oldest;
+            let stands = oldest.is_current && !oldest.kept.is_empty() && !oldest.needs_sweep();
+            if stands || state.base.is_none() {
+                return Ok(());
+            }
+            state.oldest.is_current = true;
+            let steps = [Keeper::NotExpired, Keeper::NotRemoved];
+            let failed = Vec::from_iter(steps.into_iter().filter(|it| state.has_failed_on(*it)));
+            (state.oldest.cycles, move |keeper| failed.contains(&keeper))
+        };
+        let mut watch = self.oldest_watch.lock().await;
+        let kept = Box::pin(watch.survey(&self.repository, self.expiry_settings(), trash)).await;
+        let oldest = &mut self.state().oldest;
+        oldest.is_current &= kept.is_ok();
+        oldest.kept = kept?;
+        oldest.kept.retain(|kept| {
+            kept.keeper == Keeper::Age || cretoai_bucket::guard!(StatusNamesOverdue)
+        });
+        let earlier = std::mem::take(&mut oldest.unexplained);
+        let was_stuck = oldest.stuck.take().is_some();
+        for kept in oldest.kept.iter().filter(|kept| kept.keeper.is_unexplained()) {
+            let found = earlier.get(&(kept.keeper, kept.time)).map_or(cycles, |found| *found);
+            oldest.unexplained.insert((kept.keeper, kept.time), found);
+            if has_failed(kept.keeper) || cycles - found >= MAX_CYCLES {
+                oldest.stuck.get_or_insert_with(|| kept.clone());
+            }
+        }
+        if let Some(notice) = oldest.notice().filter(|_| oldest.is_stuck() && !was_stuck) {
+            warn!("{notice}");
+        }
+        Ok(())
+    }
+}
