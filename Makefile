@@ -1,7 +1,7 @@
 # Each target runs a script that documents itself, installs what it needs, and may be run again.
 .DEFAULT_GOAL := help
 .PHONY: $(shell sed -n 's/^\([a-z0-9-]*\):.*\#\#.*/\1/p' $(lastword $(MAKEFILE_LIST)))
-quickstart demo demo-shell demo-down docker-demo e2e hosts drills platform failover failover-time clients compatibility robustness: export CRETO_PROFILE ?= dev
+quickstart demo demo-shell demo-down docker-demo e2e hosts decade drills platform failover failover-time clients compatibility robustness: export CRETO_PROFILE ?= dev
 TEST_BINARIES := CRETO_ROCKSDB=$${CRETO_ROCKSDB:-prebuilt} scripts/build/binaries
 TESTS := env -u CRETO_IMAGE_REPOSITORY -u COSIGN_KEY -u COSIGN_PRIVATE_KEY -u COSIGN_PASSWORD scripts/check/tests
 .NOTPARALLEL:
@@ -180,6 +180,9 @@ nat: ## nodes behind NATs, a TURN relay and multicast DNS; needs root (3 min)
 
 hosts: ## four Nodes with NetworkPolicies: a drain, lost hosts, full volumes, restores; needs root and Go (20 min)
 	@scripts/long/hosts
+
+decade: ## production.yaml for ten years of a fast clock, day by day (hours)
+	@$(TEST_BINARIES) && CRETO_STEP_DAYS=1 scripts/check/anchors e2e/anchors/test_decade.py
 
 drills: ## each case of docs/how-to/disaster-recovery.md under load, with six validators in three zones or four in each region; needs root and Go
 	@$(TEST_BINARIES) && scripts/check/anchors e2e/anchors/test_recoveries.py e2e/anchors/test_lost_quorum.py

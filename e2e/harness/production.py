@@ -38,16 +38,19 @@ def manifest(scale: Mapping[str, object], shippers: Mapping[str, Sequence[str]])
     """The sample, with the fields of `scale` changed, such as {"api.replicas": 1}.
 
     Each of `shippers` is a copy of the sample's first client, with these topics. Each new topic is
-    a copy of the sample's first one.
+    a copy of the sample's first one. A path that starts with "+" adds a field instead.
     """
     resource = yaml.safe_load((ROOT / "config/samples/production.yaml").read_text())
     resource["metadata"]["namespace"] = NAMESPACE
     for path, value in scale.items():
-        *steps, name = (int(step) if step.isdigit() else step for step in path.split("."))
+        parts = path.removeprefix("+").split(".")
+        *steps, name = (int(step) if step.isdigit() else step for step in parts)
         parent = resource["spec"]
         for step in steps:
             parent = parent[step]
-        if name not in parent:
+        if path.startswith("+") and name in parent:
+            raise KeyError(f"production.yaml already sets spec.{path[1:]}")
+        if not path.startswith("+") and name not in parent:
             raise KeyError(f"production.yaml has no spec.{path} that a test could scale")
         parent[name] = value
     api = resource["spec"]["api"]
@@ -73,7 +76,7 @@ class Production(ProcessGroup):
         super().__init__(directory.resolve())
         self.network, self.binaries = network, binaries.resolve()
         self.chain, self.ca = self.directory / "chain", self.directory / "ca.crt"
-        resource = manifest(scale or {}, shippers or {})
+        self.resource = resource = manifest(scale or {}, shippers or {})
         self.name, self.spec = resource["metadata"]["name"], resource["spec"]
         self.protocol = resource["metadata"]["annotations"]["cretoai.io/protocol-version"]
         s3 = self.spec["backup"]["destination"]["s3"]
@@ -85,22 +88,29 @@ class Production(ProcessGroup):
 
         gateway_key = self.directory / "gateway.key"
         gateway_key.write_bytes(secrets.token_bytes(32))
-        flags = [f"--genesis={self.chain}/genesis", f"--gateway-key={gateway_key}"]
-        rendered = json.loads(self.run("cretoai-e2e", "render", *flags, input=json.dumps(resource)))
-        self.objects = {(one["kind"], one["metadata"]["name"]): one for one in rendered}
-        self.gateways = self.replicas("gateway", "api")
-        self.readers = self.replicas("history", "history")
         self.files = self.credentials(gateway_key, s3["credentialsSecret"])
-        for (kind, name), one in self.objects.items():
-            if kind in ("ConfigMap", "Secret"):
-                data = one.get("data") or one["stringData"]
-                self.files[name] = {key: text.encode() for key, text in data.items()}
+        self.render()
 
         (self.directory / "s3").mkdir()
         server = [ROOT / "scripts/lib/s3-server", self.address("bucket"), self.directory / "s3"]
         self.write_script("bucket", [*server, s3["bucket"], *S3_PORTS], CREDENTIALS)
         for node in self.nodes:
             self.write_node(node)
+        self.write_services()
+
+    def render(self) -> None:
+        """Has the operator's code build the objects of the chain in `self.chain`."""
+        flags = [f"--genesis={self.chain}/genesis", f"--gateway-key={self.directory}/gateway.key"]
+        rendered = self.run("cretoai-e2e", "render", *flags, input=json.dumps(self.resource))
+        self.objects = {(it["kind"], it["metadata"]["name"]): it for it in json.loads(rendered)}
+        self.gateways = self.replicas("gateway", "api")
+        self.readers = self.replicas("history", "history")
+        for (kind, name), one in self.objects.items():
+            if kind in ("ConfigMap", "Secret"):
+                data = one.get("data") or one["stringData"]
+                self.files[name] = {key: text.encode() for key, text in data.items()}
+
+    def write_services(self) -> None:
         for gateway in self.gateways:
             self.write_gateway(gateway, self.binaries)
         for pod in "archiver", *self.readers:

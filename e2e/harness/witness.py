@@ -66,6 +66,7 @@ class Witness(HTTPServer):
         self.heads: dict[str, tuple[int, bytes]] = {}
         self.register(log)
         self.is_down = False
+        self.now = time.time
         self.statuses: set[int] = set()
         self.signed: set[tuple[int, bytes]] = set()
         """Every size and root that the log has signed, accepted or not."""
@@ -98,7 +99,7 @@ class Witness(HTTPServer):
         if not is_consistent(head, new, list(map(b64decode, found[2].split()))):
             return 422, ""
         self.heads[origin] = new
-        return 200, "".join(it.sign(origin, *new, int(time.time())) for it in self.signers)
+        return 200, "".join(it.sign(origin, *new, int(self.now())) for it in self.signers)
 
 
 class Handler(BaseHTTPRequestHandler):

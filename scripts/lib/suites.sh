@@ -43,6 +43,7 @@ suite-released() {
 suite-anchors() {
     has_python || { not_tested "anchors" "$NO_PYTHON" && return; }
     stage "anchors" pytest_tests scripts/check/anchors
+    stage "decade" pytest_tests scripts/check/anchors e2e/anchors/test_decade.py
 }
 
 suite-slow() {
