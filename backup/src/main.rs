@@ -31,7 +31,9 @@ use cretoai_backup::{
     history::{Trust, resolve},
     increment::continued_to,
     jobs::{self, Verification},
-    objections::{note_annotated_holds, release_one_hold},
+    objections::{
+        annotated_holds, forget_annotated_hold, is_held_by_command, note_annotated_holds,
+    },
     point::parse_timestamp,
     prune::{Retention, Tracked},
     repository::{Consent, Repository, discard},
@@ -457,7 +459,12 @@ async fn run(command: Command) -> Result<Value> {
         }
         Command::Release(Named { place, id }) => {
             let (repository, id) = place.find(&id).await?;
-            if !release_one_hold(&repository, &id).await? {
+            // The command's hold goes first, so that releasing it leaves an annotation in force.
+            if is_held_by_command(&repository, &id).await? {
+                repository.release(&id).await?;
+            } else if annotated_holds(&repository).await?.contains(&id) {
+                forget_annotated_hold(&repository, &id).await?;
+            } else {
                 bail!("backup {id} is not held; `cretoai-backup list` shows which are");
             }
             json!({ "id": id, "held": repository.held().await?.contains(&id) })

@@ -11,7 +11,7 @@ pub mod serve;
 pub use cretoai_bucket::source::summarize;
 
 use crate::{repository::Repository, rollback::Relatives};
-use cretoai_bucket::source::{Archive, Catalog, CatalogRange, Markers};
+use cretoai_bucket::source::{Archive, Catalog, CatalogRange, MarkerListing};
 use cretoai_http_api::{ApiError, ReadBackend, history::HistoryRange};
 use std::sync::{
     Arc,
@@ -27,7 +27,7 @@ pub struct Reader {
     archive: Archive,
     catalog: watch::Sender<Result<Arc<Catalog>, ApiError>>,
     /// The markers that the catalog was made from.
-    markers: Mutex<Markers>,
+    markers: Mutex<MarkerListing>,
     activity: follow::Activity,
     /// The chains whose erasure orders apply too.
     relatives: Mutex<Option<Relatives>>,

@@ -31,17 +31,13 @@ pub async fn all_holds(repository: &Repository) -> Result<BTreeSet<String>, Back
     repository.held().await
 }
 
-/// Ends one hold of a backup, and returns whether it had any. The hold of `cretoai-backup hold`
-/// goes first, so that releasing it leaves an annotation in force.
+/// Whether `cretoai-backup hold` has held this backup. Its annotation does not count.
 ///
 /// # Errors
 /// [`BackupError::Bucket`].
-pub async fn release_one_hold(repository: &Repository, id: &str) -> Result<bool, BackupError> {
-    if repository.names(HELD).await?.contains(id) {
-        return repository.release(id).await.and(Ok(true));
-    }
-    let is_annotated = annotated_holds(repository).await?.contains(id);
-    forget_annotated_hold(repository, id).await.and(Ok(is_annotated))
+#[doc(hidden)]
+pub async fn is_held_by_command(repository: &Repository, id: &str) -> Result<bool, BackupError> {
+    Ok(repository.names(HELD).await?.contains(id))
 }
 
 /// Notes that `cluster` holds the backups `ids` by annotations. If that list `is_complete`, the

@@ -29,7 +29,6 @@ pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
         .routes(routes!(genesis))
         .routes(routes!(list_epochs))
         .routes(routes!(list_validators))
-        .merge(crate::chains::documented())
 }
 
 #[derive(Debug, Deserialize, IntoParams)]

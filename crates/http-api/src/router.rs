@@ -3,8 +3,8 @@
 use crate::{
     ApiError, Backends, Description, Layered, ReadBackend, anchor_log, anchors, batch,
     caching::marked,
-    continuity, counts, dag, entry_stream, epochs, erasures, event, evidence, export, extracts,
-    intake, is_intake_path, lookup, named_queries, openapi, page,
+    chains, continuity, counts, dag, entry_stream, epochs, erasures, event, evidence, export,
+    extracts, intake, is_intake_path, lookup, named_queries, openapi, page,
     posted_read::{self, is_posted_read},
     proposals, receipts, records,
     request::{Api, OpenBackends, Shared, WriteApi},
@@ -85,6 +85,7 @@ fn documented() -> OpenApiRouter<Arc<Shared>> {
         .merge(entry_stream::documented())
         .merge(evidence::documented())
         .merge(epochs::documented())
+        .merge(chains::documented())
         .merge(erasures::documented())
         .merge(status::documented())
 }

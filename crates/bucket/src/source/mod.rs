@@ -47,7 +47,7 @@ const SEARCHED_BYTES: usize = 256 << 10;
 
 /// The names that decide a [`Catalog`].
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Markers {
+pub struct MarkerListing {
     /// Those of the verified backups.
     pub verified: Vec<String>,
     /// All others.
@@ -95,12 +95,12 @@ impl Archive {
     ///
     /// # Errors
     /// [`BackupError::Bucket`].
-    pub async fn markers(&self) -> Result<Markers, BackupError> {
+    pub async fn markers(&self) -> Result<MarkerListing, BackupError> {
         let directories = MARKER_DIRECTORIES.into_iter().chain([filter::DIRECTORY]);
         let directories = directories.chain(crate::guard!(ReaderWatchesOrders).then_some(ERASURES));
         let listings = try_join_all(directories.map(|name| self.repository.list(name)));
         let (verified, others) = try_join(self.verified_markers(), listings).await?;
-        Ok(Markers {
+        Ok(MarkerListing {
             verified,
             others: others.into_iter().flatten().map(|(name, _)| name).collect(),
         })
