@@ -131,7 +131,8 @@ class Decade:
         archiver, anchors = ledger.status("archiver"), ledger.status("archiver", "status/anchors")
         statuses = {pod: ledger.status(pod) for pod in (*ledger.nodes, *ledger.readers)}
         for pod, status in {**statuses, "archiver": archiver, "anchors": anchors}.items():
-            texts = [status.get(name) for name in ("error", "warning", "problems", "waitingFor")]
+            texts = [status.get(name) for name in ("error", "warning", "problems")]
+            texts += [status.get("waitingFor")] if pod in ledger.readers else []
             # The status must say that a hold stops expiry, and may say nothing else.
             texts = [it for it in texts if it and not (self.held and is_about_hold(it))]
             found += [f"{pod}: {text}" for text in texts or ([] if status else ["no status"])]

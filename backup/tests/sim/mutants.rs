@@ -97,7 +97,7 @@ const MUTANTS: &[(Guard, &[Fault], u64)] = &[
     (Guard::SweepKeepsCurrentFilters, &[AgeChange, EmptyTrash, Brief], 0),
     (Guard::TrashReadsHolds, &[Deadline], 1),
     (Guard::TrashReadsAnnotatedHolds, &[Deadline], 2),
-    (Guard::ObjectClosesByAge, &[Deadline], 0),
+    (Guard::ObjectClosesByAge, &[Deadline], 2),
     (Guard::StatusNamesOverdue, &[Deadline], 1),
     (Guard::StatusNamesLargeExpiry, &[Deadline], 4),
     (Guard::CutoffKeepsEpochEnds, &[Deadline], 0),

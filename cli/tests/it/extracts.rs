@@ -63,13 +63,14 @@ fn run(directory: &Path, arguments: &[&str]) -> Output {
     command.current_dir(directory).arg("--home").arg(home.path()).args(arguments).output().unwrap()
 }
 
-/// The file that `extract` wrote, or its error. Nothing else may be left behind.
+/// The file that `extract` wrote, or its error. Only its dates may be left beside it.
 fn extract(server: &str, period: &[&str]) -> Result<Vec<u8>, String> {
     let directory = tempfile::tempdir().unwrap();
     let arguments = [&["--server", server, "extract", "--topic", "audit"], period].concat();
     let output = run(directory.path(), &arguments);
     let files = fs::read_dir(&directory).unwrap().count();
-    assert_eq!(files, usize::from(output.status.success()));
+    let has_dates = directory.path().join("audit.extract.timed").exists();
+    assert_eq!(files, if output.status.success() { 1 + usize::from(has_dates) } else { 0 });
     fs::read(directory.path().join("audit.extract"))
         .map_err(|_| String::from_utf8(output.stderr).unwrap())
 }

@@ -82,7 +82,7 @@ async fn position_beyond_the_restore_point_is_refused_with_the_place_to_resume()
 async fn every_route_that_takes_a_position_checks_its_chain() {
     let (api, [_, old, own]) = restored_twice();
     // These count epochs, evidence and the entries of the anchor log, and not records.
-    let others = ["/v1/anchors", "/v1/epochs", "/v1/evidence"];
+    let others = ["/v1/anchors", "/v1/chains/{chain}/epochs", "/v1/epochs", "/v1/evidence"];
     let (document, mut checked) = (api.get("/openapi.json").await.json, 0);
     for (path, methods) in document["paths"].as_object().unwrap() {
         let parameters = methods["get"]["parameters"].as_array().into_iter().flatten();
