@@ -2,6 +2,7 @@
 
 pub(crate) mod count;
 mod export;
+mod groups;
 pub(crate) mod output;
 mod progress;
 pub(crate) mod sources;

@@ -129,7 +129,7 @@ impl ReadBackend for BucketBackend {
     fn search(&self, mut search: Search) -> Answer<'_, Found> {
         async move {
             let _cancel = cancel_on_drop(&mut search);
-            self.read(move |scan| cretoai_ledger::search(&scan, &search)).await
+            self.read(move |scan| cretoai_ledger::search(&scan.by_blocks(), &search)).await
         }
         .boxed()
     }
@@ -137,9 +137,13 @@ impl ReadBackend for BucketBackend {
     fn scan(&self, mut request: cretoai_search::Scan) -> Answer<'_, Scanned> {
         async move {
             let _cancel = cancel_on_drop(&mut request.search);
-            self.read(move |scan| cretoai_ledger::scan(&scan, &request)).await
+            self.read(move |scan| cretoai_ledger::scan(&scan.by_blocks(), &request)).await
         }
         .boxed()
+    }
+
+    fn archived_before(&self) -> u64 {
+        u64::MAX
     }
 
     fn sources(
@@ -159,7 +163,8 @@ impl ReadBackend for BucketBackend {
         async move {
             let found = self.read(move |scan| {
                 let masks = scan.masks();
-                let found = cretoai_ledger::lookup(&scan.within_validity(validity), &id)?;
+                let found =
+                    cretoai_ledger::lookup(&scan.by_blocks().within_validity(validity), &id)?;
                 Ok(found.map(|(place, payload)| {
                     if is_hidden(masks, &place, &payload) {
                         Lookup::Void(place)
@@ -253,7 +258,7 @@ impl ReadBackend for BucketBackend {
     }
 
     fn first_since(&self, from: Sequence, time_ms: u64) -> Answer<'_, Sequence> {
-        self.read(move |scan| Ok(scan.first_since(time_ms)?.max(from)))
+        self.read(move |scan| Ok(scan.by_blocks().first_since(time_ms)?.max(from)))
     }
 
     fn ordered(&self, lane: NodeId, height: Height) -> Answer<'_, Sequence> {

@@ -19,7 +19,7 @@ use std::sync::{
 };
 use tokio::sync::{Mutex, Semaphore, watch};
 
-/// Requests that read at the same time. Each holds up to two objects beside the cache.
+/// Requests that read at the same time. Each holds up to two whole objects beside the cache.
 const CONCURRENCY: usize = 4;
 
 /// The reader of one chain, and of those that it continues.

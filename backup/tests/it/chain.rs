@@ -36,6 +36,8 @@ pub struct Chain {
     pub first: u64,
     /// Whether the chain is at protocol 2, so that its archive is segment blocks.
     pub is_raised: bool,
+    /// The most records in an object of blocks, which may then lack a certificate.
+    pub object_records: usize,
     pub topic: Option<Topic>,
     /// Record n is n milliseconds later than this.
     pub start_ms: u64,
@@ -76,6 +78,7 @@ impl Chain {
             hash: id,
             first: 1,
             is_raised: false,
+            object_records: usize::MAX,
             topic: None,
             start_ms: 1_000,
             tail: None,
@@ -134,31 +137,46 @@ impl Chain {
     }
 
     pub fn append(&mut self, records: u64, data: &[u8]) -> &mut Self {
-        let domain = Domain { chain_id: self.id, epoch: self.validators.epoch };
         for _ in 0..records {
-            let sequence = Sequence(self.records.len() as u64 + 1);
-            let (key, data) = ([data[0]; 16], data.to_vec());
-            let topic = self.topic.clone();
-            let payloads = vec![Payload { key, valid_until_ms: sequence.0, topic, data }];
-            let (author, tip) = (NodeId(0), self.tip);
+            let (key, valid_until_ms) = ([data[0]; 16], self.records.len() as u64 + 1);
+            let (topic, data) = (self.topic.clone(), data.to_vec());
+            self.add_record(vec![vec![Payload { key, valid_until_ms, topic, data }]]);
+        }
+        self.certify()
+    }
+
+    /// Appends a record that has a vertex for each list of payloads.
+    pub fn add_record(&mut self, lists: Vec<Vec<Payload>>) {
+        let domain = Domain { chain_id: self.id, epoch: self.validators.epoch };
+        let sequence = Sequence(self.records.len() as u64 + 1);
+        let seal = |payloads: Vec<Payload>| {
+            let (author, tip, outcomes) =
+                (NodeId(0), self.tip, vec![Outcome::Executed; payloads.len()]);
             let vertex =
                 CheckedVertex::seal(&domain, &self.key, author, tip, vec![], 1, payloads, vec![]);
             self.tip = vertex.tip();
-            let outcomes = vec![Outcome::Executed];
-            let leaves = outcome_leaves([(&vertex, outcomes.as_slice())]);
-            let proposal = Proposal {
-                sequence,
-                prev: self.hash,
-                time_ms: self.start_ms + sequence.0,
-                origin_view: View(0),
-                cut: vec![self.tip],
-            };
-            let vertices = vec![vertex.id()];
-            let record = Record { proposal, vertices, outcomes: outcomes_root(&leaves) };
-            self.hash = record.chain_hash(&domain);
-            let vertex = Box::new(OrderedVertex { vertex: vertex.vertex().clone(), outcomes });
-            self.records.push((domain, vec![Frame::Record(record), Frame::Vertex(vertex)]));
-        }
+            (vertex, outcomes)
+        };
+        let sealed: Vec<_> = lists.into_iter().map(seal).collect();
+        let leaves = outcome_leaves(sealed.iter().map(|(vertex, own)| (vertex, own.as_slice())));
+        let proposal = Proposal {
+            sequence,
+            prev: self.hash,
+            time_ms: self.start_ms + sequence.0,
+            origin_view: View(0),
+            cut: vec![self.tip],
+        };
+        let vertices = sealed.iter().map(|(vertex, _)| vertex.id()).collect();
+        let record = Record { proposal, vertices, outcomes: outcomes_root(&leaves) };
+        self.hash = record.chain_hash(&domain);
+        let frames = sealed.into_iter().map(|(vertex, outcomes)| {
+            Frame::Vertex(Box::new(OrderedVertex { vertex: vertex.vertex().clone(), outcomes }))
+        });
+        self.records.push((domain, [Frame::Record(record)].into_iter().chain(frames).collect()));
+    }
+
+    /// Signs a checkpoint, which also ends an object.
+    pub fn certify(&mut self) -> &mut Self {
         self.proof.checkpoint = Some(self.checkpoint(None));
         self.keep(self.checkpoint(None));
         self
@@ -215,7 +233,7 @@ impl Chain {
     /// Keeps a certificate with the last record.
     fn keep(&mut self, certificate: CheckpointCertificate) {
         let frames = &mut self.records.last_mut().unwrap().1;
-        frames.truncate(2);
+        frames.retain(|frame| !matches!(frame, Frame::Checkpoint(_)));
         frames.push(Frame::Checkpoint(Box::new(certificate)));
     }
 
@@ -234,7 +252,9 @@ impl Chain {
     /// Blocks without vertex signatures, from a record up to the next certificate.
     fn encode_blocks(&self, from: u64) -> Vec<u8> {
         let (mut encoder, mut blocks) = (BlockEncoder::default(), Vec::new());
-        for (domain, frames) in self.records.iter().skip(from as usize - 1) {
+        for (domain, frames) in
+            self.records.iter().skip(from as usize - 1).take(self.object_records)
+        {
             for frame in frames {
                 let frame =
                     frame.clone().into_vertex().map_or(frame.clone(), |(mut vertex, outcomes)| {

@@ -95,11 +95,11 @@ impl Served {
         status.json::<cretoai_client::api::NodeStatus>().unwrap().waiting_for
     }
 
-    async fn downloads(&self) -> usize {
+    pub async fn downloads(&self) -> usize {
         self.metric("creto_history_downloads_total").await
     }
 
-    async fn metric(&self, name: &str) -> usize {
+    pub async fn metric(&self, name: &str) -> usize {
         let body = self.probes.get("/metrics", TIMEOUT).await.unwrap().body;
         let mut lines = str::from_utf8(&body).unwrap().lines();
         lines.find_map(|it| it.strip_prefix(name)?.trim().parse().ok()).unwrap()
@@ -157,7 +157,8 @@ pub async fn summaries(store: &InMemory, chain: &Chain) -> Vec<Path> {
 
 /// Looks one entry up by subject, digest, id and word, each with a new reader.
 pub async fn check_lookups(repository: &Repository, objects: u64) {
-    chain_of(objects).verified_backup(repository, "prod").await;
+    let id = chain_of(objects).verified_backup(repository, "prod").await;
+    let is_encrypted = repository.manifest(&id).await.unwrap().segments[0].object.key.is_some();
     assert_eq!(summarize(repository).await.unwrap() as u64, objects);
     let readers = futures::future::join_all([repository; 3].map(Served::start)).await;
     let found = readers[0].search("subject=user/3").await;
@@ -167,7 +168,7 @@ pub async fn check_lookups(repository: &Repository, objects: u64) {
     assert_eq!(readers[1].search(&format!("sha256={digest}")).await, found);
     assert_eq!(readers[2].get(&format!("entries/{id}")).await.body, "event 3");
     for reader in readers {
-        assert_eq!(reader.downloads().await, 1);
+        assert_eq!(reader.downloads().await, usize::from(!is_encrypted));
     }
     let reader = Served::start(repository).await;
     let counts: Counts = reader.get("counts?q=NOT+actor:ada&by=sender&to=40").await.json().unwrap();
@@ -177,7 +178,7 @@ pub async fn check_lookups(repository: &Repository, objects: u64) {
 }
 
 #[tokio::test]
-async fn lookup_among_a_thousand_objects_downloads_one() {
+async fn lookup_among_a_thousand_objects_reads_one_block() {
     check_lookups(&encrypted(&Arc::default(), &Chain::new()), 1_000).await;
 }
 
@@ -383,7 +384,7 @@ async fn summary_of_the_previous_release_serves_until_it_is_replaced() {
         store.rename(&own, &Path::from(own.as_ref().replace(format, "CRETOSI2"))).await.unwrap();
     }
     let reader = Served::start(&repository).await;
-    assert_eq!((reader.sequences("subject=user/3").await, reader.downloads().await), (vec![3], 1));
+    assert_eq!((reader.sequences("subject=user/3").await, reader.downloads().await), (vec![3], 0));
     assert_eq!(summarize(&repository).await.unwrap(), 5);
     assert_eq!(summaries(&store, &chain).await.len(), 10);
 }
@@ -499,13 +500,13 @@ async fn count_by_members_downloads_no_object_and_its_columns_are_encrypted() {
 }
 
 #[tokio::test]
-async fn scan_of_consecutive_objects_fetches_one_ahead_within_its_range() {
+async fn scan_of_consecutive_objects_fetches_ahead_within_its_range_and_its_page() {
     let chain = chain_of(12);
     let repository = crate::in_memory(&chain);
     chain.verified_backup(&repository, "prod").await;
     summarize(&repository).await.unwrap();
     // A full page has read one match more than it lists.
-    for (query, downloads) in [("limit=4", 6), ("limit=4&order=desc", 6), ("to=5", 5)] {
+    for (query, downloads) in [("limit=4", 5), ("limit=4&order=desc", 5), ("to=5", 5)] {
         let reader = Served::start(&repository).await;
         reader.get(&format!("scan?contains=ven&{query}")).await.success().unwrap();
         assert_eq!(reader.downloads().await, downloads, "{query}");
@@ -513,15 +514,17 @@ async fn scan_of_consecutive_objects_fetches_one_ahead_within_its_range() {
 }
 
 #[tokio::test]
-async fn next_page_uses_the_object_that_was_fetched_ahead() {
-    let chain = chain_of(12);
+async fn next_page_uses_the_objects_that_were_fetched_ahead() {
+    // Only the fifth object fills the page, which the first four give no reason to expect.
+    let mut chain = chain_of(4);
+    chain.append(9, b"needle");
+    (0..4).for_each(|_| _ = chain.append(1, b"event"));
     let repository = crate::in_memory(&chain);
     chain.verified_backup(&repository, "prod").await;
     summarize(&repository).await.unwrap();
     let reader = Served::start(&repository).await;
-    // The first page reads five objects, and fetches the sixth ahead.
-    for query in ["limit=4", "from=5&to=6"] {
-        reader.get(&format!("scan?contains=ven&{query}")).await.success().unwrap();
-        assert_eq!(reader.downloads().await, 6, "{query}");
+    for query in ["limit=4", "from=14&to=15"] {
+        reader.get(&format!("scan?contains=eedl&{query}")).await.success().unwrap();
+        assert_eq!(reader.downloads().await, 7, "{query}");
     }
 }

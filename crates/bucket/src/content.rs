@@ -128,6 +128,14 @@ impl Content {
             let start = self.offset(|sequence| sequence >= first).min(end);
             return Ok(Self { bytes: self.bytes.slice(start..end), blocks: false });
         }
+        // Most objects lie wholly within their range, and a copy would double their memory.
+        let kept = Blocks::new(&*self.bytes).map_while(Result::ok).map_while(|block| {
+            (first <= block.info().first && block.info().last <= last)
+                .then(|| block.as_bytes().len())
+        });
+        if kept.sum::<usize>() == self.bytes.len() {
+            return Ok(self.clone());
+        }
         let mut bytes = Vec::new();
         for block in Blocks::new(&*self.bytes) {
             let block = block?;

@@ -5,7 +5,10 @@
 //! `docs/internals/decisions/backups.md` has the reasons.
 
 use crate::BackupError;
-use aws_lc_rs::aead::{AES_256_GCM, Aad, NONCE_LEN, Nonce, RandomizedNonceKey};
+use aws_lc_rs::{
+    aead::{AES_256_GCM, Aad, NONCE_LEN, Nonce, RandomizedNonceKey},
+    cipher::{AES_256, AES_CTR_IV_LEN, DecryptingKey, DecryptionContext, UnboundCipherKey},
+};
 use cretoai_control::archiver::backup_key_id;
 use cretoai_types::Hash;
 use serde::{Deserialize, Serialize};
@@ -19,6 +22,10 @@ pub const OLD_KEYS: &str = "CRETO_BACKUP_OLD_KEYS";
 pub const ALLOW_PLAINTEXT: &str = "CRETO_BACKUP_ALLOW_PLAINTEXT";
 /// The bytes that encryption adds: the tag and the nonce.
 pub(crate) const ADDED: u64 = 16 + NONCE_LEN as u64;
+/// The size of the nonce, with which encrypted data end.
+pub(crate) const NONCE_BYTES: usize = NONCE_LEN;
+/// A range of encrypted data can be decrypted if it starts at a multiple of this size.
+pub(crate) const CIPHER_BLOCK: u64 = 16;
 
 /// Names a key without telling it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -52,6 +59,8 @@ impl TryFrom<String> for KeyId {
 pub struct BackupKey {
     id: KeyId,
     sealing: Arc<RandomizedNonceKey>,
+    /// The same key in counter mode.
+    ranges: Arc<DecryptingKey>,
 }
 
 impl BackupKey {
@@ -67,9 +76,11 @@ impl BackupKey {
         };
         let Hash(key) = text.trim_start_matches('\u{feff}').trim().parse().map_err(|_| wrong())?;
         let sealing = blake3::derive_key("cretoai.io 2026 the objects of a backup", &key);
+        let ranges = UnboundCipherKey::new(&AES_256, &sealing).and_then(DecryptingKey::ctr);
+        let ranges = Arc::new(ranges.map_err(|_| wrong())?);
         let sealing = RandomizedNonceKey::new(&AES_256_GCM, &sealing).map_err(|_| wrong())?;
         let id = KeyId(backup_key_id(&key));
-        Ok(Self { id, sealing: Arc::new(sealing) })
+        Ok(Self { id, sealing: Arc::new(sealing), ranges })
     }
 
     /// Reads the value of [`OLD_KEYS`].
@@ -106,6 +117,25 @@ impl BackupKey {
         let opened = self.sealing.open_in_place(nonce, Aad::from(content.0), data);
         opened.map(|data| &*data).map_err(|_| altered())
     }
+
+    /// Decrypts in place the part of sealed data that starts at `offset`, which is a multiple of
+    /// [`CIPHER_BLOCK`]. **This authenticates nothing:** the caller must compare the result with a
+    /// hash that it trusts before it reads any of it.
+    ///
+    /// GCM encrypts in counter mode, and the first block of data has the counter 2 (NIST SP 800-38D,
+    /// section 7.1).
+    pub(crate) fn decrypt_unauthenticated(
+        &self,
+        nonce: [u8; NONCE_BYTES],
+        offset: u64,
+        data: &mut [u8],
+    ) -> Option<()> {
+        let (counter, mut iv) =
+            (u32::try_from(2 + offset / CIPHER_BLOCK).ok()?, [0; AES_CTR_IV_LEN]);
+        iv[..NONCE_BYTES].copy_from_slice(&nonce);
+        iv[NONCE_BYTES..].copy_from_slice(&counter.to_be_bytes());
+        self.ranges.decrypt(data, DecryptionContext::Iv128(iv.into())).ok().map(drop)
+    }
 }
 
 #[cfg(test)]
@@ -139,6 +169,19 @@ mod tests {
             altered[at] ^= 1;
             key.open(content, &mut altered).unwrap_err();
             key.open(content, &mut sealed[..at].to_vec()).unwrap_err();
+        }
+    }
+
+    #[test]
+    fn any_aligned_range_of_sealed_data_is_decrypted() {
+        let key = BackupKey::read(&"01".repeat(32)).unwrap();
+        let data: Vec<u8> = (0..5_000_u32).map(|offset| (offset % 251) as u8).collect();
+        let mut sealed = data.clone();
+        key.seal(Hash::ZERO, &mut sealed).unwrap();
+        for range in [0..1, 0..5_000, 16..49, 4_096..5_000] {
+            let (nonce, mut part) = (*sealed.last_chunk().unwrap(), sealed[range.clone()].to_vec());
+            key.decrypt_unauthenticated(nonce, range.start as u64, &mut part).unwrap();
+            assert_eq!(part, data[range]);
         }
     }
 

@@ -56,8 +56,8 @@ pub use client::{
 };
 pub use connector::{Connector, Transport};
 pub use cretoai_entry::{
-    Counts, EntryDetails, EntryPage, EntryView, ExportFrame, FieldCounts, Interval, Lacking,
-    SourceList, ValueCount,
+    Counts, EntryDetails, EntryPage, EntryView, ExportFrame, FieldCounts, Group, Groups, Interval,
+    Lacking, SourceList, ValueCount,
 };
 pub use cretoai_types::decode_text;
 pub use events::{Event, Events};

@@ -25,7 +25,14 @@ impl Query {
     pub fn with(mut self, name: &str, value: impl fmt::Display) -> Self {
         if !matches!(
             name,
-            "topic" | "field" | "rule" | "profile" | "topicPrefix" | "excludeTopic" | "by"
+            "topic"
+                | "field"
+                | "rule"
+                | "profile"
+                | "topicPrefix"
+                | "excludeTopic"
+                | "by"
+                | "groupBy"
         ) {
             self.remove(name);
         }

@@ -1,5 +1,6 @@
 //! The JSON of `GET /v1/counts`.
 
+use crate::Groups;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
 
@@ -77,6 +78,9 @@ pub struct Counts {
     pub total: u64,
     /// The values of each field that `by` names.
     pub fields: Vec<FieldCounts>,
+    /// The groups, if the request has `groupBy`.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub groups: Option<Groups>,
     /// The intervals that have matches, oldest first, if the request names an `interval`.
     pub histogram: Vec<Interval>,
     /// The matches that a histogram by event time leaves out, because they name none.
@@ -144,6 +148,9 @@ impl Counts {
             }
             own.values.extend(sums.into_iter().map(|(value, count)| ValueCount { value, count }));
         }
+        if let Some(groups) = other.groups {
+            self.groups.get_or_insert_default().add(groups);
+        }
         let mut sums = BTreeMap::<u64, u64>::new();
         for Interval { start_ms, count } in self.histogram.drain(..).chain(other.histogram) {
             *sums.entry(start_ms).or_default() += count;
@@ -153,6 +160,7 @@ impl Counts {
     }
 
     /// Sorts the values of each field by frequency and then by text, and keeps the first `top`.
+    /// The groups have their own [`Groups::keep_top`].
     pub fn keep_top(&mut self, top: usize) {
         for FieldCounts { values, other, .. } in &mut self.fields {
             values

@@ -11,6 +11,7 @@ mod counts;
 mod envelope;
 mod export;
 mod file_entry;
+mod groups;
 pub mod json;
 mod sources;
 mod view;
@@ -21,6 +22,7 @@ pub use counts::{Counts, FieldCounts, Interval, Lacking, ValueCount};
 pub use envelope::{Content, Entry, Head, Metadata, Part, Stored, is_reserved, read};
 pub use export::ExportFrame;
 pub use file_entry::{FILE_ENTRY_MEMBERS, IMPORT_ACTION, is_file_entry};
+pub use groups::{Group, Groups};
 pub use sources::{Bucket, ExpectedSender, Source, SourceList};
 pub use view::{
     Cursor, Delivery, EntryDetails, EntryPage, EntryView, ExecutedPayload, IntakeResult,

@@ -4,7 +4,7 @@ use crate::{
     ApiError,
     page_budget::{FIRST_BUDGET, PageSizer, scaled},
 };
-use cretoai_entry::{Counts, IMPORT_ACTION};
+use cretoai_entry::{Counts, Groups, IMPORT_ACTION};
 use cretoai_search::{Field, Goal, Grouping, Scan, Scanned, Search, footprint};
 use std::time::Duration;
 
@@ -14,6 +14,9 @@ const MAX_INTERVALS: usize = 10_000;
 const MAX_VALUE_BYTES: usize = 12 << 20;
 /// The values of a field that a count keeps between its pages.
 const KEPT_VALUES: usize = 2 * Counts::MAX_TOP;
+/// A response ends with so many groups instead of dropping any. The rare ones matter most to somebody
+/// who looks for dormant accounts. A further page could take it past the most that it may have.
+const ENDING_GROUPS: usize = Groups::MAX_ROWS / 4;
 
 /// Makes a record the last one that a search reaches, in its order.
 const fn end_at(search: &mut Search, sequence: u64) {
@@ -98,7 +101,12 @@ pub(crate) async fn scan_counts<F: Future<Output = Result<Scanned, ApiError>>>(
         }
         sum.counts.keep_top(KEPT_VALUES);
         let values = sum.counts.fields.iter().flat_map(|field| &field.values);
-        if values.map(|one| footprint(&one.value)).sum::<usize>() >= MAX_VALUE_BYTES {
+        let groups = sum.counts.groups.as_ref().map_or(&[][..], |groups| &groups.rows);
+        let of_groups = groups.iter().flat_map(|group| group.values.iter().flatten());
+        let texts = values.map(|one| &one.value).chain(of_groups);
+        if groups.len() >= ENDING_GROUPS
+            || texts.map(|text| footprint(text)).sum::<usize>() >= MAX_VALUE_BYTES
+        {
             return Ok(sum);
         }
         scan.search.cursor = sum.next;

@@ -1,8 +1,9 @@
-//! Counts of the entries that match a query: the total, the top values of fields, and a histogram.
+//! Counts of the entries that match a query: the total, the top values of fields, groups, and a histogram.
 
 use crate::{
     ApiError, TopicGrant,
     advice::{FirstPage, omissions},
+    calendar::Calendar,
     cancel::end_with_caller,
     count_loop::scan_counts,
     filter::{Filter, bad, check_names},
@@ -16,7 +17,7 @@ use axum::{
     http::Uri,
     response::{IntoResponse, Response},
 };
-use cretoai_entry::Counts;
+use cretoai_entry::{Counts, Groups};
 use cretoai_search::{Field, Grouping, Notice, Search};
 use cretoai_serve::Caller;
 use futures::future::join;
@@ -33,31 +34,36 @@ pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
 }
 
 #[derive(Debug, Default, IntoParams)]
-#[into_params(parameter_in = Query)]
+#[into_params(parameter_in = Query, rename_all = "camelCase")]
 pub(crate) struct GroupingParameters {
     /// Counts the values of this field. Repeat it for up to 8 fields.
     #[param(value_type = Option<String>, min_length = 1, max_length = 512)]
     pub(crate) by: Vec<String>,
+    /// Counts the combinations of values in these fields as `groups`. Repeat it for up to 4 fields.
+    #[param(value_type = Option<String>, min_length = 1, max_length = 512)]
+    pub(crate) group_by: Vec<String>,
     /// Adds a histogram with intervals of this many milliseconds.
     #[param(value_type = Option<u64>, minimum = 1000)]
     pub(crate) interval: Option<String>,
-    /// The histogram's clock: `record`, the default, or `event`.
+    /// The clock of the histogram and of the groups' times: `record`, the default, or `event`.
     #[param(pattern = "^(record|event)$")]
     pub(crate) time: Option<String>,
 }
 
 /// Checks the names of the fields in a repeated parameter.
 pub(crate) fn grouping(parameters: GroupingParameters) -> Result<Grouping, ApiError> {
-    let GroupingParameters { by, interval, time } = parameters;
+    let GroupingParameters { by, group_by, interval, time } = parameters;
     check_names("by", &by, MAX_FIELDS)?;
+    check_names("groupBy", &group_by, Groups::MAX_FIELDS)?;
     let interval = interval.map(|text| number("interval", &text, 1_000..=LARGEST)).transpose()?;
     let is_by_event_time = match time.as_deref() {
         None | Some("record") => false,
-        Some("event") => interval.is_some(),
+        Some("event") => interval.is_some() || !group_by.is_empty(),
         Some(other) => return Err(bad("time", other, "is no clock", "send record or event")),
     };
-    let by = by.iter().map(|name| Field::named(name)).collect();
-    Ok(Grouping { by, interval_ms: interval.and_then(NonZeroU64::new), is_by_event_time })
+    let [by, group_by] =
+        [by, group_by].map(|names| names.iter().map(|name| Field::named(name)).collect());
+    Ok(Grouping { by, group_by, interval_ms: interval.and_then(NonZeroU64::new), is_by_event_time })
 }
 
 async fn count(
@@ -65,6 +71,7 @@ async fn count(
     mut search: Search,
     period: [Option<u64>; 2],
     grouping: &Grouping,
+    calendar: Option<&Calendar>,
     grant: Option<&TopicGrant>,
 ) -> Result<Counts, ApiError> {
     let started = Instant::now();
@@ -72,7 +79,11 @@ async fn count(
     let held = api.resolve(&mut search, period).await?;
     let lacking = api.lacking(&search, is_first);
     let untimed = search.missing_event_time();
-    let fetch = |scan| async move { api.scan(&scan).await };
+    let fetch = |scan| async move {
+        let mut page = api.scan(&scan).await?;
+        calendar.inspect(|calendar| calendar.fold(&mut page.counts.histogram));
+        Ok(page)
+    };
     let counting = scan_counts(&fetch, &search, grouping, untimed.as_ref());
     let (scanned, lacking) = join(counting, lacking).await;
     let (scanned, unchecked) = match scanned {
@@ -124,6 +135,12 @@ async fn count(
         Filter, Period, GroupingParameters,
         ("top" = Option<u64>, Query, minimum = 1, maximum = 10_000,
             description = "The most values of each field. The default is 10."),
+        ("maxGroups" = Option<u64>, Query, minimum = 1, maximum = 100_000,
+            description = "The most groups. The default is `top`."),
+        ("timeZone" = Option<String>, Query, min_length = 1, max_length = 64,
+            description = "With an `interval` of whole days, each starts at midnight in this zone, \
+                and one of whole weeks on a Monday. It is a name such as Europe/Berlin, or an \
+                offset such as +05:30."),
         ("order" = Option<String>, Query, pattern = "^(asc|desc)$",
             description = "With `desc`, a partial count covers the newest records."),
     ),
@@ -141,16 +158,20 @@ async fn count_entries(
     end_with_caller();
     let (mut range, mut counted, mut top, mut order) =
         (Period::default(), GroupingParameters::default(), None, None);
+    let (mut max_groups, mut time_zone) = (None, None);
     let mut single = [
         ("since", &mut range.since),
         ("until", &mut range.until),
         ("to", &mut range.to),
         ("top", &mut top),
+        ("maxGroups", &mut max_groups),
+        ("timeZone", &mut time_zone),
         ("order", &mut order),
         ("interval", &mut counted.interval),
         ("time", &mut counted.time),
     ];
-    let filter = Filter::parse_with(&uri, &mut single, Some(("by", &mut counted.by)))?;
+    let mut repeated = [("by", &mut counted.by), ("groupBy", &mut counted.group_by)];
+    let filter = Filter::parse_with(&uri, &mut single, &mut repeated)?;
     let now_ms = filter.now_ms()?;
     let (echo, grant) = (filter.echo()?, rights.as_deref());
     let mut search = filter.for_scan().search(grant, &api.rules())?;
@@ -158,10 +179,15 @@ async fn count_entries(
     search.descending = is_descending(order.as_deref())?;
     let top = top.map(|text| number("top", &text, 1..=Counts::MAX_TOP as u64)).transpose()?;
     let ends = [("since", range.since.as_deref()), ("until", range.until.as_deref())];
-    let (period, grouping) = (period(ends, now_ms)?, grouping(counted)?);
-    let mut counts =
-        retry_from_first(|| count(&api, search.clone(), period, &grouping, grant)).await?;
-    counts.keep_top(top.unwrap_or(DEFAULT_TOP) as usize);
+    let max_groups = max_groups.map(|text| number("maxGroups", &text, 1..=Groups::MAX_ROWS as u64));
+    let top = top.unwrap_or(DEFAULT_TOP);
+    let max_groups = max_groups.transpose()?.unwrap_or(top);
+    let (period, mut grouping) = (period(ends, now_ms)?, grouping(counted)?);
+    let calendar = time_zone.map(|zone| Calendar::new(&zone, &mut grouping)).transpose()?.flatten();
+    let count = || count(&api, search.clone(), period, &grouping, calendar.as_ref(), grant);
+    let mut counts = retry_from_first(count).await?;
+    counts.keep_top(top as usize);
+    counts.groups.iter_mut().for_each(|groups| groups.keep_top(max_groups as usize));
     let response = api.json(caller, &api.with_chain(counts))?;
     Ok((echo, with_resolved_times(response, &search, period)).into_response())
 }

@@ -115,7 +115,7 @@ async fn export_entries(
         ("sort", &mut layout.sort),
         ("format", &mut layout.format),
     ];
-    let mut filter = Filter::parse_with(&uri, &mut single, Some(("column", &mut layout.column)))?;
+    let mut filter = Filter::parse_with(&uri, &mut single, &mut [("column", &mut layout.column)])?;
     let (started, position) = (Instant::now(), filter.position(layout.sort.as_deref())?);
     let (now_ms, echo) = (filter.now_ms()?, filter.echo()?);
     let mut search = filter.search(topics.as_deref(), &api.rules())?;

@@ -150,14 +150,14 @@ impl Filter {
         uri: &Uri,
         others: &mut [(&str, &mut Option<String>)],
     ) -> Result<Self, ApiError> {
-        Self::parse_with(uri, others, None)
+        Self::parse_with(uri, others, &mut [])
     }
 
-    /// As [`Self::parse`], with a further parameter that may be repeated.
+    /// As [`Self::parse`], with further parameters that may be repeated.
     pub(crate) fn parse_with(
         uri: &Uri,
         others: &mut [(&str, &mut Option<String>)],
-        mut repeated: Option<(&str, &mut Vec<String>)>,
+        repeated: &mut [(&str, &mut Vec<String>)],
     ) -> Result<Self, ApiError> {
         let Query(pairs) = Query::<Vec<(String, String)>>::try_from_uri(uri).map_err(bad_query)?;
         let mut filter = Self::default();
@@ -170,7 +170,7 @@ impl Filter {
                 "field" => Some(&mut filter.field),
                 "rule" => Some(&mut filter.rule),
                 "profile" => Some(&mut filter.profile),
-                _ => repeated.as_mut().filter(|(own, _)| *own == name).map(|(_, list)| &mut **list),
+                _ => repeated.iter_mut().find(|(own, _)| *own == name).map(|(_, list)| &mut **list),
             };
             if let Some(list) = list {
                 list.push(value);
@@ -202,7 +202,8 @@ impl Filter {
                 _ => others.iter_mut().find(|(other, _)| *other == name).map(|(_, it)| &mut **it),
             };
             if slot.is_none_or(|slot| slot.replace(value).is_some()) {
-                let names = others.iter().map(|(name, _)| *name).chain(repeated.map(|own| own.0));
+                let names =
+                    others.iter().map(|(name, _)| *name).chain(repeated.iter().map(|own| own.0));
                 let others: String = names.map(|name| format!(", {name}")).collect();
                 let detail = format!("parameter {:?} is unknown or repeated", abridged(&name));
                 return Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_query", detail)

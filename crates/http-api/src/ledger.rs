@@ -52,6 +52,12 @@ pub trait ReadBackend: Send + Sync {
         false
     }
 
+    /// The records before this one come from a bucket. Their pages end on a timer, and cost several
+    /// round trips however few entries they have, so they are not asked for in small steps.
+    fn archived_before(&self) -> u64 {
+        0
+    }
+
     /// Whether the chain may have records after this backend's newest, beyond the usual delay.
     ///
     /// # Errors

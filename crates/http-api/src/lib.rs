@@ -12,6 +12,7 @@ mod anchor_log;
 mod anchors;
 mod batch;
 mod caching;
+mod calendar;
 mod cancel;
 mod capacity;
 mod chains;

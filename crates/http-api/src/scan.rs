@@ -158,7 +158,8 @@ async fn scan_page(
         ("interval", &mut counted.interval),
         ("time", &mut counted.time),
     ];
-    let filter = Filter::parse_with(&uri, &mut single, Some(("by", &mut counted.by)))?;
+    let mut repeated = [("by", &mut counted.by), ("groupBy", &mut counted.group_by)];
+    let filter = Filter::parse_with(&uri, &mut single, &mut repeated)?;
     let hides_unevaluated = filter.hides_unevaluated(&headers);
     let mut search = filter.for_scan().search(rights.as_deref(), &api.rules())?;
     let to = sequence("to", paging.to.as_deref())?;

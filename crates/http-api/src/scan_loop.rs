@@ -10,9 +10,9 @@ use cretoai_search::{EventFilter, Found, Goal, ListedEntry, Scan, Scanned, Searc
 use std::time::Duration;
 use tokio::time::timeout_at;
 
-/// The index names the candidates for one actor, even under a rule. So the first page of such a
-/// search starts with this budget. Later responses do not, in case the index is being rebuilt.
-const ACTOR_BUDGET: u64 = 1 << 22;
+/// The index names the candidates for an actor or a subject, even under a rule. So the first page of
+/// such a search starts with this budget. Later responses do not, in case the index is being rebuilt.
+const KEYED_BUDGET: u64 = 1 << 22;
 /// A search starts no further page after this time, or after the shorter one if it has a match.
 pub(crate) const SEARCH_TIME: Duration = Duration::from_secs(1);
 const MATCH_TIME: Duration = Duration::from_millis(400);
@@ -65,9 +65,9 @@ async fn scan_entries<F: Future<Output = Result<Scanned, ApiError>>>(
     fetch: &impl Fn(Scan) -> F,
     search: &Search,
 ) -> Result<Matches, ApiError> {
-    let EventFilter { actor, profiles, selection, .. } = &search.event;
-    let is_indexed = actor.is_some() && profiles.is_empty() && selection.is_none();
-    let budget = if is_indexed && search.cursor.is_none() { ACTOR_BUDGET } else { FIRST_BUDGET };
+    let EventFilter { profiles, selection, .. } = &search.event;
+    let is_indexed = search.is_keyed() && profiles.is_empty() && selection.is_none();
+    let budget = if is_indexed && search.cursor.is_none() { KEYED_BUDGET } else { FIRST_BUDGET };
     let mut scan =
         Scan { search: search.clone(), goal: Goal::Entries, budget: scaled(budget, search) };
     let (mut sizer, mut matches) = (PageSizer::new(search), Matches::default());

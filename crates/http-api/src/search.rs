@@ -257,7 +257,7 @@ async fn search_entries(
         ("limit", &mut limit),
         ("skipParts", &mut skip_parts),
     ];
-    let mut filter = Filter::parse_with(&uri, &mut paging, Some(("column", &mut column)))?;
+    let mut filter = Filter::parse_with(&uri, &mut paging, &mut [("column", &mut column)])?;
     check_names("column", &column, MAX_COLUMNS)?;
     let position = filter.position(sort.as_deref())?;
     let (now_ms, hides_unevaluated) = (filter.now_ms()?, filter.hides_unevaluated(&headers));

@@ -3,7 +3,7 @@
 //! A backend ends such a page by its matches, so that nodes end it alike. But each match may cost
 //! the decompression of a block, and a thousand of them take seconds on a slow host. So the loop
 //! asks for a few matches at a time, and ends the page when its time is up. A slow host then gives
-//! more pages instead of a timeout.
+//! more pages instead of a timeout. The history reader watches its time itself, and gets one step.
 
 use crate::{
     ApiError,
@@ -12,7 +12,7 @@ use crate::{
     request::Api,
     scan_loop::{SEARCH_BYTES, SEARCH_TIME},
 };
-use cretoai_search::{ListedEntry, Search};
+use cretoai_search::{ListedEntry, Pager, Search};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
@@ -36,13 +36,30 @@ fn blocks_of(entries: &[ListedEntry]) -> usize {
     entries.chunk_by(|one, next| block(one) == block(next)).count()
 }
 
+/// Whether the next record of a search is before `boundary`, and so comes from a bucket.
+fn is_archived(search: &Search, boundary: u64) -> bool {
+    let (first, last) = Pager::new(search).records().into_inner();
+    (if search.descending { last } else { first }) < boundary
+}
+
 impl Api {
     /// Searches until a page is full, or for about a second.
     pub(crate) async fn search_in_steps(&self, search: &Search) -> Result<Matches, ApiError> {
-        let mut step = Search { limit: search.limit.min(FIRST_STEP), ..search.clone() };
-        let started = Instant::now();
+        let (mut step, started) = (search.clone(), Instant::now());
+        let boundary = self.ledger.archived_before();
+        if !is_archived(search, boundary) {
+            step.limit = step.limit.min(FIRST_STEP);
+        } else if !search.descending {
+            step.to = step.to.min(boundary - 1);
+        }
         let mut page = self.search_once(&step).await?;
         let (mut listed, mut elapsed) = (page.found.entries.len(), started.elapsed());
+        if page.found.next.is_none() && step.to < search.to {
+            // The nodes continue, in steps.
+            page.found.next = Some(step.end_of(step.to));
+            (step.limit, listed, elapsed) = (FIRST_STEP, FIRST_STEP, STEP_TIME);
+        }
+        step.to = search.to;
         loop {
             let found = &mut page.found;
             let bytes: usize = found.entries.iter().map(ListedEntry::data_len).sum();
@@ -59,6 +76,9 @@ impl Api {
             let factor = STEP_TIME.div_duration_f64(elapsed).min(MAX_GROWTH);
             step.limit = ((step.limit as f64 * factor) as usize).max(MIN_STEP).min(left);
             step.cursor = found.next;
+            if search.descending && is_archived(&step, boundary) {
+                step.limit = left;
+            }
             let step_started = Instant::now();
             // Matches come before a failure, which the next request reports.
             let Ok(Ok(next)) = timeout_at(started + SEARCH_DEADLINE, self.search_once(&step)).await

@@ -43,12 +43,13 @@ pub fn scan<I: EntryScan<Error: Send>>(index: &I, scan: &Scan) -> Result<Scanned
     // A page that ended at its own cursor would never advance.
     let may_end_after =
         |sequence| index.is_exhausted() && search.cursor != Some(search.end_of(sequence));
-    index.summaries(
+    index.summaries_of_page(
         Pager::new(search).records(),
         search.descending,
         |summary, records| {
             scanner.plan(summary, records, I::IS_WEIGHED || scan.goal == Goal::Fields)
         },
+        |plan, records| scanner.demand(plan, records),
         |Coverage { records, .. }, plan| {
             let afforded = pager.afford(&plan, &records);
             let (is_last, records) = (afforded.is_some(), afforded.unwrap_or(records));
@@ -85,6 +86,7 @@ pub fn scan<I: EntryScan<Error: Send>>(index: &I, scan: &Scan) -> Result<Scanned
                     },
                 )?;
             }
+            index.note_fill(pager.fill());
             let last = search.last_of(&records);
             if is_last || may_end_after(last) {
                 pager.end_after(last);

@@ -1,7 +1,7 @@
 //! Searches and counts of entries. Summaries name candidates, and each is checked against its entry.
 
 use cretoai_entry::{Cursor, EntryView, SourceList};
-use cretoai_search::{Census, Found, Pager, Part, Search};
+use cretoai_search::{Census, Demand, Found, Pager, Part, Search};
 use cretoai_types::{Hash, Payload};
 use std::{
     io,
@@ -32,6 +32,25 @@ pub trait EntryIndex {
         query: impl Fn(&dyn Part, &RangeInclusive<u64>) -> io::Result<T> + Sync,
         visit: impl FnMut(Coverage, T) -> Result<ControlFlow<()>, Self::Error>,
     ) -> Result<(), Self::Error>;
+
+    /// As [`Self::summaries`], for one page. An index whose records are remote also runs `demand` on
+    /// each result, and fetches what that names before `visit` gets there.
+    ///
+    /// # Errors
+    /// As [`Self::summaries`].
+    fn summaries_of_page<T: Send>(
+        &self,
+        records: RangeInclusive<u64>,
+        descending: bool,
+        query: impl Fn(&dyn Part, &RangeInclusive<u64>) -> io::Result<T> + Sync,
+        _demand: impl Fn(&mut T, &RangeInclusive<u64>) -> Demand + Sync,
+        visit: impl FnMut(Coverage, T) -> Result<ControlFlow<()>, Self::Error>,
+    ) -> Result<(), Self::Error> {
+        self.summaries(records, descending, query, visit)
+    }
+
+    /// Notes the share of the page that is filled, which tells how far reading ahead pays.
+    fn note_fill(&self, _share: f64) {}
 
     /// Reads some entries of one record, in ascending order.
     ///
@@ -135,16 +154,18 @@ pub fn search<I: EntryIndex>(index: &I, search: &Search) -> Result<Found, I::Err
     let (planner, mut pager, descending) =
         (Pager::new(search), Pager::new(search), search.descending);
     let end_of = |records: &RangeInclusive<u64>| search.end_of(search.last_of(records));
-    index.summaries(
+    index.summaries_of_page(
         planner.records(),
         descending,
         |summary, records| planner.candidates(summary, records),
+        |positions, _| Demand::of(positions.iter().copied()),
         |Coverage { records, holes }, positions| {
             if search.cancellation.is_set() {
                 pager.found.unreadable.get_or_insert(*records.start());
                 return Ok(ControlFlow::Break(()));
             }
             let flow = fill(index, &mut pager, &group(&positions, &holes, descending), descending)?;
+            index.note_fill(pager.fill());
             let end = end_of(&records);
             let is_midway = search.cursor != Some(end) && end != end_of(&planner.records());
             if flow.is_continue() && is_midway && index.is_exhausted() {

@@ -12,28 +12,9 @@ type Bucket = [u32; 8];
 pub(crate) const BUCKET_BYTES: usize = size_of::<Bucket>();
 const RECENT_WORDS: usize = 1_024;
 
-/// How large filters are, and when they are full.
-#[derive(Clone, Copy, Debug)]
-pub struct FilterSize {
-    /// A power of two.
-    buckets: usize,
-    words_per_bucket: usize,
-}
-
-impl FilterSize {
-    /// For records that are read block by block: 6,000 words each, and 1 % of false positives.
-    pub const BLOCK: Self = Self { buckets: 1 << 8, words_per_bucket: 23 };
-
-    /// For records that are downloaded together, and take so many bytes compressed. One filter holds
-    /// up to 4 million words, with 0.1 % of false positives.
-    #[must_use]
-    pub fn of_object(bytes: usize) -> Self {
-        let words_per_bucket = 15;
-        // A new word hardly compresses to less than two bytes.
-        let buckets = (bytes / 2 / words_per_bucket).min(1 << 18).next_power_of_two();
-        Self { buckets, words_per_bucket }
-    }
-}
+/// With these, a filter holds 6,000 words and has 1 % of false positives. The first is a power of two.
+const BUCKETS: usize = 1 << 8;
+const WORDS_PER_BUCKET: usize = 23;
 
 #[inline]
 fn bits(hash: u64) -> Bucket {
@@ -80,17 +61,16 @@ pub(crate) struct Reach {
 }
 
 impl Reach {
-    pub(crate) fn positions(self) -> RangeInclusive<Cursor> {
+    fn positions(self) -> RangeInclusive<Cursor> {
         let cursor = |(sequence, index)| Cursor { sequence, index };
         cursor(self.first)..=cursor(self.last)
     }
 }
 
-/// What the filters of a part know about some texts.
-pub struct WordMatches {
-    pub(crate) filters: Vec<Reach>,
-    /// For each text, and for each filter, whether that may have all words of the text.
-    pub(crate) texts: Vec<Vec<bool>>,
+/// Returns the positions of the filters that have passed a test, or that lack words.
+pub(crate) fn passing(filters: impl Iterator<Item = (Reach, bool)>) -> Vec<RangeInclusive<Cursor>> {
+    let passing = filters.filter(|(reach, has_words)| *has_words || reach.is_partial);
+    passing.map(|(reach, _)| reach.positions()).collect()
 }
 
 struct Filter {
@@ -102,23 +82,22 @@ struct Filter {
 
 /// The filters of a part that is being built.
 pub(crate) struct Filters {
-    size: FilterSize,
     all: Vec<Filter>,
     /// A direct-mapped cache of hashes that the last filter has. Most words of a log repeat.
     recent: Vec<u64>,
 }
 
 impl Filters {
-    pub(crate) const fn new(size: FilterSize) -> Self {
-        Self { size, all: Vec::new(), recent: Vec::new() }
+    pub(crate) const fn new() -> Self {
+        Self { all: Vec::new(), recent: Vec::new() }
     }
 
     /// Adds the words of an entry to one filter. Returns how many of them are new there.
     pub(crate) fn add(&mut self, at: Cursor, hashes: &[u64], is_partial: bool) -> usize {
-        let (FilterSize { buckets, words_per_bucket }, at) = (self.size, (at.sequence, at.index));
-        if self.all.last().is_none_or(|filter| filter.words >= buckets * words_per_bucket) {
+        let at = (at.sequence, at.index);
+        if self.all.last().is_none_or(|filter| filter.words >= BUCKETS * WORDS_PER_BUCKET) {
             let reach = Reach { first: at, last: at, is_partial };
-            self.all.push(Filter { reach, buckets: vec![Bucket::default(); buckets], words: 0 });
+            self.all.push(Filter { reach, buckets: vec![Bucket::default(); BUCKETS], words: 0 });
             // No slot starts with a hash that belongs in it.
             self.recent = (1..=RECENT_WORDS as u64).collect();
         }
@@ -143,21 +122,20 @@ impl Filters {
         self.all.iter().map(|filter| filter.reach).collect()
     }
 
-    pub(crate) fn matches(&self, texts: &[&[u64]]) -> WordMatches {
-        let has_all = |filter: &Filter, hashes: &[u64]| {
-            let bucket = |hash| filter.buckets[bucket_of(hash, self.size.buckets)];
-            hashes.iter().all(|&hash| has(bucket(hash), bits(hash)))
+    /// Implements [`crate::Part::word_positions`].
+    pub(crate) fn positions(&self, hashes: &[u64]) -> Vec<RangeInclusive<Cursor>> {
+        let has_all = |filter: &Filter| {
+            hashes.iter().all(|&hash| has(filter.buckets[bucket_of(hash, BUCKETS)], bits(hash)))
         };
-        let each = |hashes: &&[u64]| self.all.iter().map(|one| has_all(one, hashes)).collect();
-        WordMatches { filters: self.reaches(), texts: texts.iter().map(each).collect() }
+        passing(self.all.iter().map(|filter| (filter.reach, has_all(filter))))
     }
 
     /// Appends a stripe for each bucket: that bucket of all filters, and a CRC-32. Filters with few
     /// words are folded to a smaller size first. Returns the number of stripes.
     pub(crate) fn append_to(&self, file: &mut Vec<u8>) -> usize {
         let words = self.all.iter().map(|filter| filter.words).max().unwrap_or(0);
-        let needed = words.div_ceil(self.size.words_per_bucket).next_power_of_two();
-        let stripes = needed.min(self.size.buckets);
+        let needed = words.div_ceil(WORDS_PER_BUCKET).next_power_of_two();
+        let stripes = needed.min(BUCKETS);
         for stripe in 0..stripes {
             let start = file.len();
             for filter in &self.all {

@@ -1,17 +1,19 @@
 //! The index of records that have no summary yet, in memory.
 
 use crate::{
-    Cancellation, Census, EncodedGroup, Extent, Fields, FilterSize, GroupHead, Part, RowFields,
-    TopicColumns, WordMatches,
+    Cancellation, Census, EncodedGroup, Extent, Field, Fields, GroupHead, PackedSet, Part,
+    RowFields, TopicColumns,
     bloom::Filters,
     columnar::{ColumnBuilder, RecordCells},
+    document::Leaf,
+    language::address,
     pool,
     rows::{RecordRows, encode_groups},
     sources::{Count, Origin},
     summary,
     terms::{Term, terms},
     view::View,
-    words::{event_hashes, text_hashes},
+    words::{address_hash, event_hashes, listed_bits, text_hashes},
 };
 use cretoai_entry::{Cursor, EntryView};
 use cretoai_intake::decoded;
@@ -27,10 +29,57 @@ use std::{
 /// A scan that covers less than one in this many of a builder's rows reads their events. A stream
 /// asks for each new record, and encoding whole columns for it would cost more than it saves.
 const MIN_COLUMN_SHARE: u64 = 256;
+/// The size of the direct-mapped cache that keeps most repetitions out of a list of words.
+const RECENT_WORDS: usize = 1 << 16;
+
+/// The distinct words of a builder, as a summary in a bucket lists them.
+struct WordList {
+    words: Vec<u32>,
+    /// The number of words at the start that are sorted and distinct.
+    sorted: usize,
+    recent: Vec<u32>,
+}
+
+impl WordList {
+    fn add(&mut self, hashes: &[u64]) {
+        for word in hashes.iter().copied().map(listed_bits) {
+            if std::mem::replace(&mut self.recent[word as usize % RECENT_WORDS], word) != word {
+                self.words.push(word);
+            }
+        }
+        if self.words.len() > 2 * self.sorted + RECENT_WORDS {
+            self.words.sort_unstable();
+            self.words.dedup();
+            self.sorted = self.words.len();
+        }
+    }
+
+    fn pack(&self) -> PackedSet {
+        let mut words = self.words.clone();
+        words.sort_unstable();
+        words.dedup();
+        PackedSet::new(&words)
+    }
+}
+
+/// Adds the hashes of the IPv6 addresses that an event has in the field `address`.
+fn add_address_hashes(fields: &Fields, view: &View<'_>, hashes: &mut Vec<u64>) {
+    let mut add = |value: Leaf<'_>| {
+        let text = value.text().filter(|text| text.contains(':'));
+        hashes.extend(text.and_then(|text| address(&text)).and_then(address_hash));
+        false
+    };
+    match &fields.address {
+        Some(derived) => add(Leaf::Text(derived)),
+        None => view.search(&[Field::Address.name().into()], &mut add),
+    };
+}
 
 /// The terms of one record. It is filled without access to the builder, which stays searchable.
 pub struct IndexedRecord {
     seed: [u8; 32],
+    /// Whether the parts that the builder has seen stay for as long as its summary does.
+    keeps_parts: bool,
     /// Term hashes and indexes.
     postings: Vec<(u32, u32)>,
     /// Sorted by origin.
@@ -85,12 +134,14 @@ impl IndexedRecord {
             self.postings.push(posting(Term::UNINDEXED));
         }
         let is_partial = (entry.parts.is_some() && event.is_none()) || layers.omissions.any();
-        self.word_ends.push((entry.index, self.words.len(), is_partial));
-        self.rows.add(entry, &fields, &layers);
+        let is_lasting = entry.parts.is_none() || (self.keeps_parts && event.is_some());
+        self.rows.add(entry, &fields, &layers, is_lasting);
         let layers = Cell::new(layers);
         View::with(content_type, &text, &Cancellation::default(), &|| layers.take(), |view| {
-            self.cells.get_or_insert_default().add(entry, &fields, view);
+            self.cells.get_or_insert_default().add(entry, &fields, view, is_lasting);
+            add_address_hashes(&fields, view, &mut self.words);
         });
+        self.word_ends.push((entry.index, self.words.len(), is_partial));
         let Fields { actor_ids, action, outcome, target, address, .. } = fields;
         pool::release(actor_ids, [action, outcome, target, address].into_iter().flatten());
         self.weight += 4 + entry.size.unwrap_or(0) / 1_024;
@@ -111,6 +162,8 @@ pub struct Builder {
     extent: Extent,
     records: BTreeMap<u64, IndexedRecord>,
     filters: Filters,
+    /// Only the builder of an object has one.
+    word_list: Option<WordList>,
     columns: ColumnBuilder,
     /// The weight of all rows, as a scan counts it.
     row_weight: u64,
@@ -124,17 +177,22 @@ impl Builder {
         Self {
             extent: Extent::new(start..start, seed),
             records: BTreeMap::new(),
-            filters: Filters::new(FilterSize::BLOCK),
+            filters: Filters::new(),
+            word_list: None,
             columns: ColumnBuilder::new(),
             row_weight: 0,
             weight: 0,
         }
     }
 
-    /// Sets the size of its word filters. It must be empty.
+    /// As [`Self::new`], for the records of an object in a bucket. These expire together, and get a
+    /// new summary if one of their entries is hidden. So an event whose parts are all among them is
+    /// indexed like any other. The summary also lists the words, for a merged filter.
     #[must_use]
-    pub fn with_filters(self, size: FilterSize) -> Self {
-        Self { filters: Filters::new(size), ..self }
+    pub fn for_object(start: u64, seed: [u8; 32]) -> Self {
+        // No word has all bits set, so the cache starts without any.
+        let list = WordList { words: Vec::new(), sorted: 0, recent: vec![u32::MAX; RECENT_WORDS] };
+        Self { word_list: Some(list), ..Self::new(start, seed) }
     }
 
     /// An empty record for [`Self::push`].
@@ -142,6 +200,7 @@ impl Builder {
     pub fn record(&self) -> IndexedRecord {
         IndexedRecord {
             seed: self.extent.seed,
+            keeps_parts: self.word_list.is_some(),
             postings: Vec::new(),
             counts: Vec::new(),
             rows: RecordRows::default(),
@@ -166,6 +225,9 @@ impl Builder {
         for (index, end, is_partial) in std::mem::take(&mut record.word_ends) {
             added += self.filters.add(Cursor { sequence, index }, &words[start..end], is_partial);
             start = end;
+        }
+        if let Some(list) = &mut self.word_list {
+            list.add(&words);
         }
         if let Some(cells) = record.cells.take() {
             self.columns.push(sequence, *cells);
@@ -194,6 +256,12 @@ impl Builder {
     /// The bytes of its [`crate::Summary`].
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
+        self.encode_with(&[])
+    }
+
+    /// As [`Self::encode`], with the bytes that [`crate::Summary::attachment`] returns.
+    #[must_use]
+    pub fn encode_with(&self, attachment: &[u8]) -> Vec<u8> {
         let mut sources = BTreeMap::<_, Vec<_>>::new();
         for (&sequence, record) in &self.records {
             for (origin, count) in &record.counts {
@@ -211,6 +279,8 @@ impl Builder {
             weights: &weights(rows()),
             filters: &self.filters,
             columns: self.columns.encode(),
+            word_list: self.word_list.as_ref().map(WordList::pack),
+            attachment,
         })
     }
 
@@ -295,7 +365,7 @@ impl Part for Builder {
         Ok(if is_worthwhile { self.columns.read(names, has_topic) } else { Vec::new() })
     }
 
-    fn word_matches(&self, texts: &[&[u64]]) -> io::Result<WordMatches> {
-        Ok(self.filters.matches(texts))
+    fn word_positions(&self, hashes: &[u64]) -> io::Result<Vec<RangeInclusive<Cursor>>> {
+        Ok(self.filters.positions(hashes))
     }
 }

@@ -161,6 +161,8 @@ pub(crate) struct Derivation<'a> {
     pub(crate) depth: usize,
     /// Set once the content of a wrapper stays closed because of its depth.
     pub(crate) is_too_deep: &'a Cell<bool>,
+    /// Set once the content of a wrapper is searched for fields.
+    pub(crate) is_wrapped: &'a Cell<bool>,
     /// The budget of the own profiles.
     pub(crate) budget: &'a Budget<'a>,
     /// That of the shipped ones. They share `budget` in what an own profile has unwrapped.
@@ -319,6 +321,7 @@ impl Derivation<'_> {
         let (inside, mut found) = (Self { depth: self.depth + 1, ..self }, None);
         let mut message = None;
         scope.unwrap(&mut |content, is_text| {
+            self.is_wrapped.set(true);
             let (budget, steps) =
                 (self.shipped_budget, LAYER_STEPS + LAYER_BYTE_STEPS * content.len());
             if self.budget.is_exceeded() || !budget.spend(steps) || !budget.allocate(content.len())

@@ -24,6 +24,8 @@ pub(crate) struct Event<'a, 'v> {
     mapping: Mapping<'a>,
     cancellation: &'a Cancellation,
     pub(crate) fields: OnceCell<Fields>,
+    /// The fields without the own profiles, if those have exceeded their budget.
+    shipped_fields: OnceCell<Box<Fields>>,
 }
 
 impl Predicate {
@@ -89,7 +91,8 @@ impl Event<'_, '_> {
         let input = Input { topic, content_type, text, recorded_ms, is_for_index: false };
         let open = || input.layers(mapping, cancellation);
         View::with(content_type, text, cancellation, &open, |view| {
-            inspect(&Event { entry, bytes, view, mapping, cancellation, fields: OnceCell::new() })
+            let (fields, shipped_fields) = Default::default();
+            inspect(&Event { entry, bytes, view, mapping, cancellation, fields, shipped_fields })
         })
     }
 
@@ -108,8 +111,8 @@ impl Event<'_, '_> {
     fn object_passes(&self, object: &[u8], expr: &Expr<Test>) -> bool {
         let Self { entry, mapping, cancellation, .. } = *self;
         self.view.with_object(object, |view| {
-            let (bytes, fields) = (Some(object), OnceCell::new());
-            let inner = Event { entry, bytes, view, mapping, cancellation, fields };
+            let (bytes, (fields, shipped_fields)) = (Some(object), Default::default());
+            let inner = Event { entry, bytes, view, mapping, cancellation, fields, shipped_fields };
             expr.eval(&|test| inner.passes(test)) == Some(true)
         })
     }
@@ -142,7 +145,27 @@ impl Event<'_, '_> {
         }
     }
 
-    pub(crate) fn fields(&self) -> &Fields {
+    /// Returns the fields in which `field` has its value. If an own profile has exceeded its budget,
+    /// a field that it cannot change is still known, as it is to an index.
+    pub(crate) fn fields_for(&self, field: &Field) -> &Fields {
+        let fields = self.fields();
+        if !fields.is_unevaluated {
+            return fields;
+        }
+        let shipped = self.shipped_fields.get_or_init(|| {
+            let mapping = Mapping { profiles: &[], ..self.mapping };
+            Fields::of_entry_until(self.entry, self.bytes, mapping, self.cancellation).into()
+        });
+        let is_changed = self.mapping.changes(&self.entry.topic, field, shipped.is_wrapped);
+        if is_changed { fields } else { shipped }
+    }
+
+    /// Returns the event's own time.
+    pub(crate) fn time_ms(&self) -> Option<u64> {
+        self.fields_for(&Field::EventTime).time_ms
+    }
+
+    fn fields(&self) -> &Fields {
         self.fields.get_or_init(|| {
             Fields::of_entry_until(self.entry, self.bytes, self.mapping, self.cancellation)
         })
@@ -170,7 +193,7 @@ impl Event<'_, '_> {
 
     /// Whether the field may have values that a budget or a bound has left out.
     pub(crate) fn is_unknown(&self, field: &Field) -> bool {
-        (field.is_derived() && self.fields().is_unevaluated) || self.may_lack(field)
+        (field.is_derived() && self.fields_for(field).is_unevaluated) || self.may_lack(field)
     }
 
     /// Whether the field may have values in a layer that the view lacks.
@@ -178,7 +201,7 @@ impl Event<'_, '_> {
         // `eventTime` is not among these. An export may sort by it without ignoring the bounds, and
         // a count already reports the events that lack it.
         if matches!(field, Field::Actor | Field::Action | Field::Outcome | Field::Result) {
-            return self.fields().is_too_deep
+            return self.fields_for(field).is_too_deep
                 && !self.any(field, &mut |_| true)
                 && self.view.omissions().members;
         }
@@ -201,7 +224,9 @@ impl Event<'_, '_> {
     pub(crate) fn passes(&self, test: &Test) -> Option<bool> {
         let is_match = match test {
             _ if self.cancellation.is_set() => return None,
-            Test::Field(field, _) if field.is_derived() && self.fields().is_unevaluated => {
+            Test::Field(field, _)
+                if field.is_derived() && self.fields_for(field).is_unevaluated =>
+            {
                 return None;
             }
             Test::Phrase(phrase) => self.view.has_phrase(phrase)?,
@@ -216,12 +241,12 @@ impl Event<'_, '_> {
             Test::Field(Field::RecordTime, predicate) => {
                 predicate.fits_time(Some(self.entry.time_ms))
             }
-            Test::Field(Field::EventTime, predicate) => predicate.fits_time(self.fields().time_ms),
-            Test::Field(Field::Actor, predicate) => {
-                self.fields().actor_ids.iter().any(|id| predicate.fits(id))
+            Test::Field(Field::EventTime, predicate) => predicate.fits_time(self.time_ms()),
+            Test::Field(field @ Field::Actor, predicate) => {
+                self.fields_for(field).actor_ids.iter().any(|id| predicate.fits(id))
             }
-            Test::Field(Field::Action, predicate) => {
-                self.fields().actions().any(|action| predicate.fits(action))
+            Test::Field(field @ Field::Action, predicate) => {
+                self.fields_for(field).actions().any(|action| predicate.fits(action))
             }
             Test::Field(field, predicate) => {
                 self.any(field, &mut |value| predicate.fits_leaf(value))
@@ -256,21 +281,21 @@ impl Event<'_, '_> {
             }
             Field::RecordTime | Field::EventTime => {
                 let is_own = *field == Field::EventTime;
-                formatted = time(if is_own { self.fields().time_ms } else { Some(entry.time_ms) });
+                formatted = time(if is_own { self.time_ms() } else { Some(entry.time_ms) });
                 formatted.as_deref()
             }
-            Field::Actor => self.fields().actor_ids.first().map(String::as_str),
-            Field::Action => self.fields().action.as_deref(),
-            Field::Outcome => self.fields().outcome.as_deref(),
-            Field::Result => self.fields().result,
-            Field::Target => self.fields().target.as_deref(),
-            Field::Address => self.fields().address.as_deref(),
-            Field::Message => self.fields().message.as_deref(),
+            Field::Actor => self.fields_for(field).actor_ids.first().map(String::as_str),
+            Field::Action => self.fields_for(field).action.as_deref(),
+            Field::Outcome => self.fields_for(field).outcome.as_deref(),
+            Field::Result => self.fields_for(field).result,
+            Field::Target => self.fields_for(field).target.as_deref(),
+            Field::Address => self.fields_for(field).address.as_deref(),
+            Field::Message => self.fields_for(field).message.as_deref(),
             Field::OwnMessage => {
                 let (steps, budget) = (["message".into()], Budget::unlimited(self.cancellation));
                 let has_member =
                     self.view.stored().search(&steps, &budget, &mut |own| own.text().is_some());
-                if has_member { None } else { self.fields().message.as_deref() }
+                if has_member { None } else { self.fields_for(field).message.as_deref() }
             }
             Field::MultiField(_, steps) => {
                 let parent = &steps[..steps.len().saturating_sub(1)];
@@ -282,7 +307,7 @@ impl Event<'_, '_> {
                 return self.view.walk(&mut visit);
             }
             Field::Texts(names) => return self.any_text(names, visit),
-            Field::Profile => self.fields().profile.as_deref(),
+            Field::Profile => self.fields_for(field).profile.as_deref(),
             Field::Path(path, _) => {
                 let attribute = || entry.attributes.as_ref()?.get(path.strip_prefix(ATTRIBUTES)?);
                 if self.bytes.and(attribute()).is_some_and(|value| visit(Leaf::Text(value))) {

@@ -84,6 +84,8 @@ pub struct Fields {
     pub is_unevaluated: bool,
     /// Whether the event has more wrappers than are opened, so that an absent field may be inside.
     pub(crate) is_too_deep: bool,
+    /// Whether the fields were also sought inside a wrapper.
+    pub(crate) is_wrapped: bool,
     /// The Kubernetes object or collection. It does not depend on [`FIELDS_VERSION`].
     pub(crate) object: Option<String>,
     /// The actions of an event that may name several. A filter matches each, as it does `action`.
@@ -120,7 +122,7 @@ impl Input<'_> {
         if let Some(layers) = layers {
             layers.borrow_mut().start_pass(text.len());
         }
-        let is_too_deep = &Cell::new(false);
+        let (is_too_deep, is_wrapped) = (&Cell::new(false), &Cell::new(false));
         let derivation = Derivation {
             topic,
             own,
@@ -130,12 +132,13 @@ impl Input<'_> {
             clock: None,
             depth: 0,
             is_too_deep,
+            is_wrapped,
             budget,
             shipped_budget,
             layers,
         };
         let mut fields = derivation.fields(&Layer::new(content_type, text, None));
-        fields.is_too_deep = is_too_deep.get();
+        (fields.is_too_deep, fields.is_wrapped) = (is_too_deep.get(), is_wrapped.get());
         (!budget.is_exceeded() && !shipped_budget.is_exceeded()).then_some(fields)
     }
 

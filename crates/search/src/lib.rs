@@ -25,10 +25,12 @@ mod large;
 mod layers;
 mod listed;
 mod notice;
+mod packed_set;
 mod pager;
 mod part;
 mod pool;
 mod query;
+mod remap;
 mod row_group;
 mod rows;
 mod scan;
@@ -43,7 +45,6 @@ mod time;
 mod view;
 mod words;
 
-pub use bloom::{FilterSize, WordMatches};
 pub use budget::{Cancellation, footprint};
 pub use builder::{Builder, IndexedRecord};
 pub use columnar::{MAX_COLUMN_BYTES, TopicColumns};
@@ -55,15 +56,18 @@ pub use language::{Field, Query, Syntax, SyntaxError, WantedTopic};
 pub use large::Reassembly;
 pub use listed::{ListedEntry, Listing, ViewBuffer};
 pub use notice::Notice;
+pub use packed_set::PackedSet;
 pub use pager::{Found, Pager, assemble};
 pub use part::{Extent, Part};
 pub use query::{EventFilter, Search};
 pub use row_group::{EncodedGroup, GroupHead, RowFields};
 pub use scan::{
-    Goal, Grouping, PackedPayload, PayloadBuffer, PayloadForm, Plan, ReadRecord, RecordMatches,
-    Scan, ScanPager, ScanPayload, Scanned, Scanner, Selection, SortKey, Task,
+    Demand, Goal, Grouping, PackedPayload, PayloadBuffer, PayloadForm, Plan, ReadRecord,
+    RecordMatches, Scan, ScanPager, ScanPayload, Scanned, Scanner, Selection, SortKey, Task,
 };
 pub use sources::Census;
 pub use summary::{EARLIER_SUMMARY_FORMATS, ReadAt, SUMMARY_FORMAT, SUMMARY_IDENTITY, Summary};
 pub use table::{Table, TableFormat, event_text, order_text};
+pub use terms::unindexed_hash;
 pub use time::rfc3339;
+pub use words::word_term;

@@ -8,6 +8,7 @@ use crate::{
     EventFilter, Fields, GroupHead, Mapping, Part, RowFields, Search,
     event::Event,
     language::{Expr, Test},
+    part::MAX_PREFETCHED,
     terms::{Clause, Term, clauses, remapped, terms},
 };
 use cretoai_entry::{Content, Cursor, EntryView, MAX_EVENT_BYTES, Stored, read, sha256};
@@ -23,6 +24,11 @@ const GROUP: usize = 32;
 /// An event in parts counts towards the bytes even if it matches.
 const SCAN_ENTRIES: usize = 2_000;
 const SCAN_BYTES: usize = 8 << 20;
+
+/// Returns the largest share that some amounts have of their limits.
+pub(crate) fn share(amounts: &[(usize, usize)]) -> f64 {
+    amounts.iter().map(|&(amount, limit)| amount as f64 / limit as f64).fold(0.0, f64::max)
+}
 
 /// The result of a [`Search`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -85,6 +91,17 @@ impl<'a> Pager<'a> {
         }
     }
 
+    /// The share of the page that is filled, from 0 to about 1.
+    #[must_use]
+    pub fn fill(&self) -> f64 {
+        share(&[
+            (self.found.entries.len(), self.search.limit.saturating_add(1)),
+            (self.bytes, PAGE_BYTES),
+            (self.rejected, SCAN_ENTRIES),
+            (self.scanned_bytes, SCAN_BYTES),
+        ])
+    }
+
     /// The records that remain after the search's cursor.
     #[must_use]
     pub fn records(&self) -> RangeInclusive<u64> {
@@ -113,6 +130,14 @@ impl<'a> Pager<'a> {
             }
             Ok::<_, io::Error>(union)
         };
+        let usable =
+            || self.clauses.iter().filter(|clause| part.is_current() || !clause.is_derived);
+        // The first clause is the rarest, and mostly leaves nothing for the others.
+        if let Some(first) = usable().next() {
+            let terms = first.terms.iter().chain(first.is_derived.then_some(&Term::UNINDEXED));
+            let hashes = terms.take(MAX_PREFETCHED).map(|term| term.hash(&part.extent().seed));
+            part.prefetch(&Vec::from_iter(hashes), &[])?;
+        }
         let mut common: Option<Vec<Cursor>> = None;
         // Returns whether any position is left.
         let mut narrow = |mut union: Vec<Cursor>| {
@@ -125,7 +150,7 @@ impl<'a> Pager<'a> {
             common.as_ref().is_some_and(|common| !common.is_empty())
         };
         let (unindexed, mut is_narrowed) = (Term::UNINDEXED, false);
-        for clause in self.clauses.iter().filter(|clause| part.is_current() || !clause.is_derived) {
+        for clause in usable() {
             let unknown = clause.is_derived.then_some(&unindexed);
             if !narrow(postings(&mut clause.terms.iter().chain(unknown))?) {
                 return Ok(Vec::new());

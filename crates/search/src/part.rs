@@ -1,8 +1,6 @@
 //! What a search asks of a part of an index, whether that is stored or still in memory.
 
-use crate::{
-    Census, EncodedGroup, GroupHead, RowFields, TopicColumns, WordMatches, sources::Origin,
-};
+use crate::{Census, EncodedGroup, GroupHead, RowFields, TopicColumns, sources::Origin};
 use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_entry::Cursor;
 use cretoai_types::Hash;
@@ -11,6 +9,9 @@ use std::{
     io,
     ops::{Range, RangeInclusive},
 };
+
+/// The most terms, and the most words, that a search announces to [`Part::prefetch`].
+pub(crate) const MAX_PREFETCHED: usize = 16;
 
 /// The records that a part of an index covers.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
@@ -109,16 +110,24 @@ pub trait Part {
         has_topic: &dyn Fn(&str) -> bool,
     ) -> io::Result<Vec<TopicColumns>>;
 
-    /// Tests some texts, each given by the hashes of its words, against its filters.
+    /// The positions whose events may have all these words. The ranges may overlap.
     ///
     /// # Errors
     /// As [`Self::postings`]. A part that is not current returns [`io::ErrorKind::Unsupported`].
-    fn word_matches(&self, texts: &[&[u64]]) -> io::Result<WordMatches>;
+    fn word_positions(&self, hashes: &[u64]) -> io::Result<Vec<RangeInclusive<Cursor>>>;
+
+    /// Announces lookups of these terms and words, so that a remote part can read them at once.
+    ///
+    /// # Errors
+    /// As [`Self::postings`].
+    fn prefetch(&self, _terms: &[u32], _words: &[u64]) -> io::Result<()> {
+        Ok(())
+    }
 
     /// Visits the topic and sender, the position and the event time of the entries in a period.
     ///
     /// # Errors
-    /// As [`Self::word_matches`].
+    /// As [`Self::word_positions`].
     fn event_times(
         &self,
         records: &RangeInclusive<u64>,

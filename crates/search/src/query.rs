@@ -176,11 +176,15 @@ impl Search {
 
     /// Whether a filter has no postings, so that a [`crate::Scan`] is faster than a [`crate::Pager`].
     #[must_use]
-    pub const fn needs_scan(&self) -> bool {
+    pub fn needs_scan(&self) -> bool {
         let EventFilter { query, target, address, subject_prefix, rules, .. } = &self.event;
+        let EventFilter { actor, action, outcome, result, profiles, .. } = &self.event;
         let is_keyed = self.subject.is_some() || self.sha256.is_some();
-        let is_unindexed =
-            target.is_some() || address.is_some() || subject_prefix.is_some() || !rules.is_empty();
+        let names_field = [actor, action, outcome, result].iter().any(|value| value.is_some())
+            || self.event.period().is_some();
+        let is_unindexed = [target, address, subject_prefix].iter().any(|value| value.is_some())
+            || !rules.is_empty()
+            || (names_field && !profiles.is_empty());
         query.is_some() || (!is_keyed && (is_unindexed || self.event.reads_content()))
     }
 

@@ -4,19 +4,21 @@
 //!
 //! | block | content |
 //! |---|---|
-//! | base | a dictionary of kinds; each record's sequence, time and size; each row's index and kind |
-//! | actors | a dictionary of lists of identifiers, and each row's code |
+//! | base | the group's kinds; each record's sequence, time and size; each row's index and kind |
+//! | actors | the group's actors, and each row's code |
 //! | event times | a bit for each row, and the times of the rows whose bit is set |
 //!
-//! Dictionaries are in Borsh, and codes are bit-packed. Sequences, indexes and times are stored as
-//! differences.
+//! A summary has one [`Dictionary`] of kinds and one of actors. A group lists the numbers of the
+//! values that it uses, and the code of a row is a position in that list. Numbers and codes are
+//! bit-packed. Sequences, indexes and times are stored as differences.
 
-use crate::encoding::{below, damaged, decompress, delta, take, unpack, varint};
+use crate::encoding::{damaged, decompress, delta, take, unpack, varint};
 use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_entry::Cursor;
 use std::{
     io,
     ops::{Range, RangeInclusive},
+    sync::{Arc, OnceLock},
 };
 
 /// The fields that have few combinations.
@@ -40,22 +42,25 @@ impl Kind<'_> {
     pub(crate) const LAYERED: u8 = 2;
     /// The event has further actions.
     pub(crate) const SEVERAL_ACTIONS: u8 = 4;
-    /// The scan has other profiles than the index had. Only a scan sets this and the next two.
-    pub(crate) const REMAPPED: u8 = 8;
+    /// The index is of a release that derived other fields. Only a scan sets this and the next.
+    pub(crate) const OUTDATED: u8 = 8;
     /// An own profile may add paths, whose names and values the index does not know.
     pub(crate) const OWN_PATHS: u8 = 16;
-    /// The filters of words cannot rule the event out.
-    pub(crate) const UNFILTERED: u8 = 32;
+    /// The event's fields were also sought inside a wrapper.
+    pub(crate) const WRAPPED: u8 = 32;
     /// The event has more wrappers than are opened, so a field that the row lacks may be inside.
     pub(crate) const TOO_DEEP: u8 = 64;
+    /// The event is in parts, and none of them can go while the index stays.
+    pub(crate) const LASTING_PARTS: u8 = 128;
 
     pub(crate) const fn has(&self, traits: u8) -> bool {
         self.traits & traits != 0
     }
 
-    /// Whether the row's derived fields are those of the scan, before the rules of its topic.
+    /// Whether the row has the fields that the shipped profiles derive from its event.
     pub(crate) const fn is_exact(&self) -> bool {
-        !self.is_in_parts && !self.has(Self::REMAPPED | Self::TOO_DEEP)
+        (!self.is_in_parts || self.has(Self::LASTING_PARTS))
+            && !self.has(Self::OUTDATED | Self::TOO_DEEP)
     }
 }
 
@@ -96,8 +101,51 @@ pub struct EncodedGroup {
     pub(crate) base: Vec<u8>,
     pub(crate) actors: Option<Vec<u8>>,
     pub(crate) event_times: Option<Vec<u8>>,
-    /// A group of 0.7 is a single block with varints for codes. Its actors and times are skipped.
-    pub(crate) is_version_6: bool,
+    /// `None` for a group of 0.8. Its base has the kinds themselves, and its actors are skipped.
+    pub(crate) dictionaries: Option<Arc<Dictionaries>>,
+}
+
+/// The values that the groups of one part share.
+pub(crate) struct Dictionaries {
+    pub(crate) kinds: Dictionary,
+    pub(crate) actors: Dictionary,
+}
+
+/// A compressed list of values in Borsh, each after its length. It is decoded on first use.
+#[derive(Default)]
+pub(crate) struct Dictionary {
+    pub(crate) compressed: Vec<u8>,
+    decoded: OnceLock<Option<(Vec<u8>, Vec<usize>)>>,
+}
+
+impl Dictionary {
+    pub(crate) const fn new(compressed: Vec<u8>) -> Self {
+        Self { compressed, decoded: OnceLock::new() }
+    }
+
+    /// Returns the block, and the offset of each value in it.
+    fn decode(&self) -> io::Result<(Vec<u8>, Vec<usize>)> {
+        let block = decompress(&self.compressed)?;
+        let (mut rest, mut offsets) = (&block[..], Vec::new());
+        while !rest.is_empty() {
+            let length = varint(&mut rest)? as usize;
+            offsets.push(block.len() - rest.len());
+            take(&mut rest, length)?;
+        }
+        Ok((block, offsets))
+    }
+
+    /// Reads a group's list of numbers, and returns a reader at each of these values.
+    fn values(
+        &self,
+        list: &mut Reader<'_>,
+    ) -> io::Result<impl Iterator<Item = Reader<'_>> + use<'_>> {
+        let decoded = self.decoded.get_or_init(|| self.decode().ok());
+        let (block, offsets) = decoded.as_ref().ok_or_else(damaged)?;
+        let count = list.length()?;
+        let numbers = unpack(list.bytes()?, count, offsets.len())?;
+        Ok(numbers.into_iter().map(move |number| Reader(&block[offsets[number as usize]..])))
+    }
 }
 
 pub(crate) struct RecordHead {
@@ -186,18 +234,6 @@ impl<'a> Reader<'a> {
             traits: self.byte()?,
         })
     }
-
-    fn actor_dictionary(&mut self) -> io::Result<Actors<'a>> {
-        let mut actors = Actors::default();
-        for _ in 0..self.length()? {
-            let start = actors.identifiers.len();
-            for _ in 0..self.length()? {
-                actors.identifiers.push(self.text()?);
-            }
-            actors.dictionary.push(start..actors.identifiers.len());
-        }
-        Ok(actors)
-    }
 }
 
 fn varints(mut list: &[u8], count: usize) -> io::Result<Vec<u32>> {
@@ -207,12 +243,13 @@ fn varints(mut list: &[u8], count: usize) -> io::Result<Vec<u32>> {
     (0..count).map(|_| Ok(varint(&mut list)? as u32)).collect()
 }
 
-fn decode_base(block: &[u8], is_version_6: bool) -> io::Result<RowGroup<'_>> {
+fn decode_base<'a>(block: &'a [u8], shared: Option<&'a Dictionary>) -> io::Result<RowGroup<'a>> {
     let mut reader = Reader(block);
-    let kinds = (0..reader.length()?).map(|_| reader.kind()).collect::<io::Result<Vec<_>>>()?;
-    if is_version_6 {
-        reader.actor_dictionary()?;
-    }
+    let kinds: io::Result<Vec<_>> = match shared {
+        Some(dictionary) => dictionary.values(&mut reader)?.map(|mut value| value.kind()).collect(),
+        None => (0..reader.length()?).map(|_| reader.kind()).collect(),
+    };
+    let kinds = kinds?;
     let (mut heads, mut records) = (reader.bytes()?, Vec::new());
     let (mut sequence, mut time_ms, mut rows) = (0_u64, 0_u64, 0_usize);
     while !heads.is_empty() {
@@ -230,18 +267,19 @@ fn decode_base(block: &[u8], is_version_6: bool) -> io::Result<RowGroup<'_>> {
             *index = sum;
         }
     }
-    let kind_codes = if is_version_6 {
-        // The lowest bit says whether the row has an event time.
-        below(varints(reader.bytes()?, rows)?.iter().map(|code| code >> 1).collect(), kinds.len())?
-    } else {
-        unpack(reader.bytes()?, rows, kinds.len())?
-    };
+    let kind_codes = unpack(reader.bytes()?, rows, kinds.len())?;
     Ok(RowGroup { records, indexes, kinds, kind_codes, actors: None, event_times: None })
 }
 
-fn decode_actors(block: &[u8], rows: usize) -> io::Result<Actors<'_>> {
-    let mut reader = Reader(block);
-    let actors = reader.actor_dictionary()?;
+fn decode_actors<'a>(block: &[u8], shared: &'a Dictionary, rows: usize) -> io::Result<Actors<'a>> {
+    let (mut reader, mut actors) = (Reader(block), Actors::default());
+    for mut value in shared.values(&mut reader)? {
+        let start = actors.identifiers.len();
+        for _ in 0..value.length()? {
+            actors.identifiers.push(value.text()?);
+        }
+        actors.dictionary.push(start..actors.identifiers.len());
+    }
     Ok(Actors { codes: unpack(reader.0, rows, actors.dictionary.len())?, ..actors })
 }
 
@@ -257,10 +295,10 @@ impl EncodedGroup {
     /// Lends the decoded group to `inspect`.
     pub(crate) fn with_rows<T>(&self, inspect: impl FnOnce(RowGroup<'_>) -> T) -> io::Result<T> {
         let base = decompress(&self.base)?;
-        let actors = self.actors.as_deref().map(decompress).transpose()?;
-        let mut group = decode_base(&base, self.is_version_6)?;
-        if let Some(block) = &actors {
-            group.actors = Some(decode_actors(block, group.len())?);
+        let shared = self.dictionaries.as_deref();
+        let mut group = decode_base(&base, shared.map(|shared| &shared.kinds))?;
+        if let Some((block, shared)) = self.actors.as_ref().zip(shared) {
+            group.actors = Some(decode_actors(&decompress(block)?, &shared.actors, group.len())?);
         }
         if let Some(block) = &self.event_times {
             group.event_times = Some(decode_event_times(&decompress(block)?, group.len())?);

@@ -6,14 +6,14 @@ use crate::{
     Fields,
     encoding::{compress, pack, put_delta, put_varint},
     layers::Layers,
-    row_group::{EncodedGroup, GroupHead, Kind, RowFields},
+    row_group::{Dictionaries, Dictionary, EncodedGroup, GroupHead, Kind, RowFields},
 };
 use borsh::BorshSerialize;
 use cretoai_entry::EntryView;
 use cretoai_intake::{charset, otlp::PROTOBUF};
 use cretoai_types::encode;
 use foldhash::fast::RandomState;
-use std::collections::HashMap;
+use std::{collections::HashMap, sync::Arc};
 
 /// A group ends with the record that brings it to this [`weight`].
 const GROUP_WEIGHT: u64 = 4_096;
@@ -41,7 +41,14 @@ pub(crate) struct RecordRows {
 }
 
 impl RecordRows {
-    pub(crate) fn add(&mut self, entry: &EntryView, fields: &Fields, layers: &Layers) {
+    /// Adds the row of an entry. Unless `is_lasting`, its event may lose a part before it is read.
+    pub(crate) fn add(
+        &mut self,
+        entry: &EntryView,
+        fields: &Fields,
+        layers: &Layers,
+        is_lasting: bool,
+    ) {
         let (start, is_in_parts) = (self.encoded.len(), entry.parts.is_some());
         let Fields { action, outcome, result, actor_ids, time_ms, .. } = fields;
         let content_type = entry.content_type.as_deref().unwrap_or_default();
@@ -52,7 +59,9 @@ impl RecordRows {
         let traits = (u8::from(is_encoded) * Kind::ENCODED)
             | (u8::from(!layers.is_empty()) * Kind::LAYERED)
             | (u8::from(fields.actions().nth(1).is_some()) * Kind::SEVERAL_ACTIONS)
-            | (u8::from(fields.is_too_deep) * Kind::TOO_DEEP);
+            | (u8::from(fields.is_too_deep) * Kind::TOO_DEEP)
+            | (u8::from(fields.is_wrapped) * Kind::WRAPPED)
+            | (u8::from(is_in_parts && is_lasting) * Kind::LASTING_PARTS);
         let kind = (&entry.topic, &entry.sender, action, outcome, result, is_in_parts, traits);
         // Writing to memory cannot fail.
         kind.serialize(&mut self.encoded).unwrap_or_default();
@@ -85,25 +94,40 @@ fn head_of(records: &[(u64, &RecordRows)]) -> GroupHead {
     }
 }
 
-/// Numbers the distinct values of a column.
+/// Writes a [`Dictionary`], and the codes of one group after another.
 #[derive(Default)]
-struct Dictionary<'a> {
-    numbers: HashMap<&'a [u8], u32, RandomState>,
+struct DictionaryWriter<'a> {
+    /// For each value: its number, and its position in `used` if it is there.
+    values: HashMap<&'a [u8], (u32, u32), RandomState>,
     encoded: Vec<u8>,
+    /// The numbers of the values in the current group.
+    used: Vec<u32>,
 }
 
-impl<'a> Dictionary<'a> {
-    fn number(&mut self, value: &'a [u8]) -> u32 {
-        let next = self.numbers.len() as u32;
-        *self.numbers.entry(value).or_insert_with(|| {
+impl<'a> DictionaryWriter<'a> {
+    /// Returns the code of a value in the current group.
+    fn code(&mut self, value: &'a [u8]) -> u32 {
+        let next = self.values.len() as u32;
+        let (number, code) = self.values.entry(value).or_insert_with(|| {
+            put_varint(value.len() as u64, &mut self.encoded);
             self.encoded.extend_from_slice(value);
-            next
-        })
+            (next, 0)
+        });
+        if self.used.get(*code as usize) != Some(number) {
+            *code = self.used.len() as u32;
+            self.used.push(*number);
+        }
+        *code
     }
 
-    /// The encoding of the list of its values.
-    fn finish(self) -> Vec<u8> {
-        [encode(&(self.numbers.len() as u32)), self.encoded].concat()
+    /// Returns the encoded list of the current group's numbers.
+    fn end_group(&mut self) -> Vec<u8> {
+        let used = std::mem::take(&mut self.used);
+        encode(&(used.len() as u32, pack(&used)))
+    }
+
+    fn finish(self) -> Dictionary {
+        Dictionary::new(compress(&self.encoded))
     }
 }
 
@@ -114,6 +138,7 @@ pub(crate) fn encode_groups<'a>(
     is_wanted: &dyn Fn(&GroupHead) -> bool,
 ) -> Vec<EncodedGroup> {
     let (mut groups, mut open, mut weight) = (Vec::new(), Vec::new(), 0);
+    let (mut kinds, mut actors) = (DictionaryWriter::default(), DictionaryWriter::default());
     let mut records = records.filter(|(_, own)| !own.rows.is_empty()).peekable();
     while let Some(record) = records.next() {
         open.push(record);
@@ -123,20 +148,22 @@ pub(crate) fn encode_groups<'a>(
             if is_wanted(&head) {
                 groups.push(EncodedGroup {
                     head,
-                    base: encode_base(&open),
-                    actors: fields.actors.then(|| encode_actors(&open)),
+                    base: encode_base(&open, &mut kinds),
+                    actors: fields.actors.then(|| encode_actors(&open, &mut actors)),
                     event_times: fields.event_times.then(|| encode_event_times(&open)),
-                    is_version_6: false,
+                    dictionaries: None,
                 });
             }
             (open, weight) = (Vec::new(), 0);
         }
     }
+    let shared = Arc::new(Dictionaries { kinds: kinds.finish(), actors: actors.finish() });
+    groups.iter_mut().for_each(|group| group.dictionaries = Some(Arc::clone(&shared)));
     groups
 }
 
-fn encode_base(records: &[(u64, &RecordRows)]) -> Vec<u8> {
-    let (mut kinds, mut codes) = (Dictionary::default(), Vec::new());
+fn encode_base<'a>(records: &[(u64, &'a RecordRows)], kinds: &mut DictionaryWriter<'a>) -> Vec<u8> {
+    let mut codes = Vec::new();
     let (mut heads, mut steps, mut last_sequence, mut last_ms) = (Vec::new(), Vec::new(), 0, 0);
     for &(sequence, record) in records {
         put_varint(sequence - last_sequence, &mut heads);
@@ -146,20 +173,23 @@ fn encode_base(records: &[(u64, &RecordRows)]) -> Vec<u8> {
         let mut last_index = 0;
         for &Pending { index, offsets: [start, middle, _], .. } in &record.rows {
             put_varint((index - std::mem::replace(&mut last_index, index)).into(), &mut steps);
-            codes.push(kinds.number(&record.encoded[start..middle]));
+            codes.push(kinds.code(&record.encoded[start..middle]));
         }
     }
-    compress(&[kinds.finish(), encode(&[heads, steps, pack(&codes)])].concat())
+    compress(&[kinds.end_group(), encode(&[heads, steps, pack(&codes)])].concat())
 }
 
-fn encode_actors(records: &[(u64, &RecordRows)]) -> Vec<u8> {
-    let (mut actors, mut codes) = (Dictionary::default(), Vec::new());
-    for (_, record) in records {
+fn encode_actors<'a>(
+    records: &[(u64, &'a RecordRows)],
+    actors: &mut DictionaryWriter<'a>,
+) -> Vec<u8> {
+    let mut codes = Vec::new();
+    for &(_, record) in records {
         for &Pending { offsets: [_, middle, end], .. } in &record.rows {
-            codes.push(actors.number(&record.encoded[middle..end]));
+            codes.push(actors.code(&record.encoded[middle..end]));
         }
     }
-    compress(&[actors.finish(), pack(&codes)].concat())
+    compress(&[actors.end_group(), pack(&codes)].concat())
 }
 
 fn encode_event_times(records: &[(u64, &RecordRows)]) -> Vec<u8> {

@@ -6,21 +6,27 @@
 //! | shard | for each term hash with this top byte: its other three bytes, and its postings |
 //! | postings | delta-coded positions; a long list has a block of its own |
 //! | sources | for each topic and sender: its totals, and the span of its counts by record |
-//! | rows | for each group of rows: its head and the spans of its blocks; from version 3 |
+//! | rows | the spans of both dictionaries; for each group of rows: its head and its spans |
 //! | weights | the weight of each record; from version 3 |
 //! | words | the reach of each filter of words, and where their stripes are; from version 3 |
 //! | columns | for each topic: the names and spans of its columns; from version 7 |
+//! | word list | the hashes of all words, in the summary of an object; from version 8 |
+//! | attachment | bytes of the summary's writer; from version 8 |
 //!
 //! Blocks are compressed with LZ4. A span has its block's offset, size and CRC-32. Finding a rare
-//! term takes two reads, whatever the number of entries.
+//! term takes two reads, whatever the number of entries. The directories, which are the blocks of
+//! sources, rows, columns, words and the extent, follow each other, so that one request gets them.
 
 use crate::{
-    Census, EncodedGroup, Extent, GroupHead, Part, RowFields, TopicColumns, WordMatches,
-    bloom::{BUCKET_BYTES, Filters, Reach, bucket_of, stored_has},
+    Census, EncodedGroup, Extent, GroupHead, PackedSet, Part, RowFields, TopicColumns,
+    bloom::{BUCKET_BYTES, Filters, Reach, bucket_of, passing, stored_has},
     columnar::TopicDirectory,
     encoding::{MAX_BLOCK_BYTES, compress, damaged, decompress, varint},
     part::supported,
+    row_group::{Dictionaries, Dictionary},
     sources::{Count, Origin},
+    terms::unindexed_hash,
+    words::UNLISTED_BITS,
 };
 use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_entry::Cursor;
@@ -30,17 +36,18 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     io,
     ops::{Range, RangeInclusive},
+    sync::Arc,
 };
 
 /// The version of the derived fields in a summary. Raise it with any change that gives an event
 /// other fields or words, so that stored summaries are rebuilt.
-const VERSION: u8 = 7;
+const VERSION: u8 = 8;
 /// Seven letters name the encoding, and a digit the version of the fields.
 const MAGIC: &[u8; 8] = &[b'C', b'R', b'E', b'T', b'O', b'S', b'I', b'0' + VERSION];
 /// The first version in this encoding, that of 0.3.
 const FIRST_VERSION: u8 = 2;
-/// The first version whose rows and weights this release reads, that of 0.7.
-const FIRST_ROWS_VERSION: u8 = 6;
+/// The first version whose rows and weights this release reads, that of 0.8.
+const FIRST_ROWS_VERSION: u8 = 7;
 const SPAN_BYTES: usize = 12;
 /// The slots of the header. The shards come first.
 const SOURCES: usize = 256;
@@ -49,6 +56,10 @@ const ROWS: usize = 258;
 const WEIGHTS: usize = 259;
 const WORDS: usize = 260;
 const COLUMNS: usize = 261;
+const WORD_LIST: usize = 262;
+const ATTACHMENT: usize = 263;
+/// Larger directories are read one by one, because most questions need only some of them.
+const MAX_PREFETCHED_DIRECTORY_BYTES: u64 = 64 << 10;
 /// The largest block of sources that stays in memory, compressed.
 const MAX_CACHED_BYTES: usize = 2 << 10;
 /// The longest list inside a shard. The length 0 stands for a span.
@@ -62,7 +73,7 @@ pub const SUMMARY_IDENTITY: Range<usize> =
     MAGIC.len() + EXTENT * SPAN_BYTES..MAGIC.len() + (EXTENT + 1) * SPAN_BYTES;
 /// The formats of earlier releases that can be opened, the newest first.
 pub const EARLIER_SUMMARY_FORMATS: &[&[u8]] =
-    &[b"CRETOSI6", b"CRETOSI5", b"CRETOSI4", b"CRETOSI3", b"CRETOSI2"];
+    &[b"CRETOSI7", b"CRETOSI6", b"CRETOSI5", b"CRETOSI4", b"CRETOSI3", b"CRETOSI2"];
 
 /// Where the bytes of a summary are.
 pub trait ReadAt {
@@ -71,6 +82,15 @@ pub trait ReadAt {
     /// # Errors
     /// Those of the storage.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()>;
+
+    /// Announces the ranges that are read next. A remote storage requests them at the same time, and
+    /// a local one does not even compute them.
+    ///
+    /// # Errors
+    /// Those of the storage, and of `ranges`.
+    fn prefetch(&self, _ranges: impl FnOnce() -> io::Result<Vec<Range<u64>>>) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 #[derive(Clone, Copy, Default, BorshSerialize, BorshDeserialize)]
@@ -78,6 +98,17 @@ struct Span {
     offset: u32,
     size: u32,
     checksum: u32,
+}
+
+impl Span {
+    fn range(self) -> Range<u64> {
+        self.offset.into()..u64::from(self.offset) + u64::from(self.size)
+    }
+}
+
+/// Returns the bytes from the first of some spans to the last, which are in ascending order.
+fn hull(spans: &[Span]) -> Option<Range<u64>> {
+    Some(spans.first()?.range().start..spans.last()?.range().end)
 }
 
 fn append(file: &mut Vec<u8>, content: &[u8]) -> Span {
@@ -142,22 +173,31 @@ pub(crate) struct Contents<'a> {
     pub(crate) weights: &'a [(u64, u64)],
     pub(crate) filters: &'a Filters,
     pub(crate) columns: Vec<TopicDirectory<Vec<u8>>>,
+    pub(crate) word_list: Option<PackedSet>,
+    pub(crate) attachment: &'a [u8],
 }
 
-/// Appends the bases of all groups, then their actors, and then their event times.
-fn append_groups(file: &mut Vec<u8>, groups: &[EncodedGroup]) {
+/// Appends the bases of all groups, then their actors, and then their event times. A dictionary
+/// precedes the blocks that use it. Returns their directory.
+fn append_groups(file: &mut Vec<u8>, groups: &[EncodedGroup]) -> Vec<u8> {
     let mut heads: Vec<_> = groups.iter().map(|one| (&one.head, [Span::default(); 3])).collect();
+    let shared = groups.first().and_then(|group| group.dictionaries.as_deref());
+    let mut dictionaries = [Span::default(); 2];
     for section in 0..3 {
+        if let Some((span, shared)) = dictionaries.get_mut(section).zip(shared) {
+            *span = append_compressed(file, &[&shared.kinds, &shared.actors][section].compressed);
+        }
         for (group, (_, spans)) in groups.iter().zip(&mut heads) {
             let blocks = [Some(&group.base), group.actors.as_ref(), group.event_times.as_ref()];
             spans[section] = append_compressed(file, blocks[section].map_or(&[], Vec::as_slice));
         }
     }
-    fill_slot(file, ROWS, &encode(&heads));
+    encode(&(dictionaries, heads))
 }
 
 /// Appends the columns in the order of their names, so that one read gets a member of all topics.
-fn append_columns(file: &mut Vec<u8>, topics: Vec<TopicDirectory<Vec<u8>>>) {
+/// Returns their directory.
+fn append_columns(file: &mut Vec<u8>, topics: Vec<TopicDirectory<Vec<u8>>>) -> Vec<u8> {
     let (mut blocks, mut directory) = (BTreeMap::new(), Vec::new());
     for (position, mut topic) in topics.into_iter().enumerate() {
         blocks.extend(topic.columns.drain(..).map(|(name, block)| ((name, position), block)));
@@ -166,13 +206,13 @@ fn append_columns(file: &mut Vec<u8>, topics: Vec<TopicDirectory<Vec<u8>>>) {
     for ((name, position), block) in blocks {
         directory[position].columns.push((name, append_compressed(file, &block)));
     }
-    fill_slot(file, COLUMNS, &encode(&directory));
+    encode(&directory)
 }
 
 /// The bytes of a summary.
 pub(crate) fn write(contents: Contents<'_>) -> Vec<u8> {
-    let Contents { extent, postings, sources, groups, weights, filters, columns } = contents;
-    let mut file = [&MAGIC[..], &[0; (COLUMNS + 1) * SPAN_BYTES]].concat();
+    let Contents { extent, postings, sources, groups, weights, filters, columns, .. } = contents;
+    let mut file = [&MAGIC[..], &[0; (ATTACHMENT + 1) * SPAN_BYTES]].concat();
     let mut shards = vec![Vec::new(); SOURCES];
     for term in postings.chunk_by(|a, b| a.0 == b.0) {
         let [shard, fingerprint @ ..] = term[0].0.to_be_bytes();
@@ -196,16 +236,20 @@ pub(crate) fn write(contents: Contents<'_>) -> Vec<u8> {
         }
         totals.push((origin, total, append(&mut file, &list)));
     }
-    fill_slot(&mut file, SOURCES, &encode(&totals));
     let (mut list, mut last) = (Vec::new(), 0);
     for &(sequence, weight) in weights {
         encode_varint(sequence - std::mem::replace(&mut last, sequence), &mut list);
         encode_varint(weight, &mut list);
     }
     fill_slot(&mut file, WEIGHTS, &list);
-    append_groups(&mut file, groups);
-    append_columns(&mut file, columns);
+    let rows = append_groups(&mut file, groups);
+    let columns = append_columns(&mut file, columns);
     let (offset, stripes) = (file.len() as u64, filters.append_to(&mut file) as u32);
+    fill_slot(&mut file, WORD_LIST, &encode(&contents.word_list));
+    fill_slot(&mut file, ATTACHMENT, contents.attachment);
+    fill_slot(&mut file, SOURCES, &encode(&totals));
+    fill_slot(&mut file, ROWS, &rows);
+    fill_slot(&mut file, COLUMNS, &columns);
     fill_slot(&mut file, WORDS, &encode(&(filters.reaches(), offset, stripes)));
     fill_slot(&mut file, EXTENT, &encode(extent));
     file
@@ -227,8 +271,7 @@ fn checked(bytes: &[u8], checksum: u32) -> io::Result<&[u8]> {
 /// Returns some compressed blocks, whose spans are in ascending order. One read of them all is
 /// cheaper than a request to a bucket for each.
 fn compressed_blocks(storage: &impl ReadAt, spans: &[Span]) -> io::Result<Vec<Vec<u8>>> {
-    let Some((first, last)) = spans.first().zip(spans.last()) else { return Ok(Vec::new()) };
-    let (start, end) = (u64::from(first.offset), u64::from(last.offset) + u64::from(last.size));
+    let Some(Range { start, end }) = hull(spans) else { return Ok(Vec::new()) };
     let bytes = read(storage, start, end.checked_sub(start).ok_or_else(damaged)?)?;
     let cut = |span: &Span| {
         let at = u64::from(span.offset).checked_sub(start).ok_or_else(damaged)? as usize;
@@ -242,10 +285,32 @@ fn block(storage: &impl ReadAt, span: Span) -> io::Result<Vec<u8>> {
     decompress(checked(&read(storage, span.offset.into(), span.size.into())?, span.checksum)?)
 }
 
-fn slot(storage: &impl ReadAt, slot: usize) -> io::Result<Vec<u8>> {
+fn span_in(storage: &impl ReadAt, slot: usize) -> io::Result<Span> {
     let mut span = [0; SPAN_BYTES];
     storage.read_at((MAGIC.len() + slot * SPAN_BYTES) as u64, &mut span)?;
-    block(storage, borsh::from_slice(&span)?)
+    borsh::from_slice(&span)
+}
+
+fn slot(storage: &impl ReadAt, slot: usize) -> io::Result<Vec<u8>> {
+    block(storage, span_in(storage, slot)?)
+}
+
+/// The directory of the filters of words.
+#[derive(BorshDeserialize)]
+struct Stripes {
+    filters: Vec<Reach>,
+    offset: u64,
+    count: u32,
+}
+
+impl Stripes {
+    /// Returns the bytes of the stripe that has a word.
+    fn range(&self, hash: u64) -> Range<u64> {
+        let size = (self.filters.len() * BUCKET_BYTES + size_of::<u32>()) as u64;
+        let number = bucket_of(hash, self.count as usize) as u64;
+        let start = self.offset.saturating_add(number.saturating_mul(size));
+        start..start.saturating_add(size)
+    }
 }
 
 /// Takes the next term off a shard. Returns the rest of its hash, the length of its inline list, and
@@ -281,6 +346,13 @@ impl<S: ReadAt> Summary<S> {
         if !MAGIC.starts_with(&encoding) || !(FIRST_VERSION..=9).contains(&version) {
             return Err(damaged());
         }
+        storage.prefetch(|| {
+            let directories = hull(&[span_in(&storage, SOURCES)?, span_in(&storage, EXTENT)?]);
+            let is_small = |range: &Range<u64>| {
+                range.end.saturating_sub(range.start) <= MAX_PREFETCHED_DIRECTORY_BYTES
+            };
+            Ok(Vec::from_iter(directories.filter(is_small)))
+        })?;
         let extent = borsh::from_slice(&slot(&storage, EXTENT)?)?;
         Ok(Self { storage, extent, version, sources: None })
     }
@@ -316,11 +388,29 @@ impl<S: ReadAt> Summary<S> {
         Ok(None)
     }
 
-    /// The hashes of all terms and keys for which [`Part::postings`] finds something.
+    fn stripes(&self) -> io::Result<Stripes> {
+        supported(self.is_current())?;
+        borsh::from_slice(&slot(&self.storage, WORDS)?)
+    }
+
+    /// Returns the bytes that [`crate::Builder::encode_with`] got. An earlier version has none.
     ///
     /// # Errors
     /// As [`Part::postings`].
-    pub fn term_hashes(&self) -> io::Result<Vec<u32>> {
+    pub fn attachment(&self) -> io::Result<Vec<u8>> {
+        if self.is_current() { slot(&self.storage, ATTACHMENT) } else { Ok(Vec::new()) }
+    }
+
+    /// Returns what a filter over several summaries needs of this one: the hashes of its terms and
+    /// keys, and the [`crate::word_term`] of each word. If some of its words are unknown, it has
+    /// [`unindexed_hash`].
+    ///
+    /// # Errors
+    /// As [`Part::postings`]. The summary must be from [`crate::Builder::for_object`].
+    pub fn filter_hashes(&self) -> io::Result<PackedSet> {
+        let is_partial = self.stripes()?.filters.iter().any(|reach| reach.is_partial);
+        let words: Option<PackedSet> = borsh::from_slice(&slot(&self.storage, WORD_LIST)?)?;
+        let words = words.ok_or_else(damaged)?.numbers()?;
         let mut hashes = Vec::new();
         for top in 0..=u8::MAX {
             let shard = slot(&self.storage, top.into())?;
@@ -330,8 +420,12 @@ impl<S: ReadAt> Summary<S> {
                 hashes.push(u32::from_be_bytes([top, high, middle, low]));
             }
         }
-        hashes.shrink_to_fit();
-        Ok(hashes)
+        hashes.extend(words.into_iter().map(|word| word << UNLISTED_BITS));
+        hashes.extend(is_partial.then(|| unindexed_hash(&self.extent.seed)));
+        // The stable sort merges the runs that are sorted already.
+        hashes.sort();
+        hashes.dedup();
+        Ok(PackedSet::new(&hashes))
     }
 }
 
@@ -384,24 +478,40 @@ impl<S: ReadAt> Part for Summary<S> {
         is_wanted: &dyn Fn(&GroupHead) -> bool,
     ) -> io::Result<Vec<EncodedGroup>> {
         supported(self.has_rows())?;
-        let (directory, is_version_6) = (slot(&self.storage, ROWS)?, !self.is_current());
-        let mut heads: Vec<(GroupHead, [Span; 3])> = if is_version_6 {
-            let heads: Vec<(GroupHead, Span)> = borsh::from_slice(&directory)?;
-            heads.into_iter().map(|(head, span)| (head, [span; 3])).collect()
-        } else {
+        type Heads = Vec<(GroupHead, [Span; 3])>;
+        let (directory, is_current) = (slot(&self.storage, ROWS)?, self.is_current());
+        let (dictionaries, mut heads): ([Span; 2], Heads) = if is_current {
             borsh::from_slice(&directory)?
+        } else {
+            (Default::default(), borsh::from_slice(&directory)?)
         };
         heads.retain(|(head, _)| head.overlaps(records) && is_wanted(head));
-        let section = |number: usize, is_needed: bool| {
-            let spans = heads.iter().filter(|_| is_needed).map(|(_, spans)| spans[number]);
-            compressed_blocks(&self.storage, &spans.collect::<Vec<_>>()).map(Vec::into_iter)
+        if heads.is_empty() {
+            return Ok(Vec::new());
+        }
+        // The derived fields of another release are of no use.
+        let is_needed = [true, fields.actors && is_current, fields.event_times && is_current];
+        let section = |number: usize| -> Vec<Span> {
+            heads.iter().filter(|_| is_needed[number]).map(|(_, spans)| spans[number]).collect()
         };
-        let bases = section(0, true)?;
-        let mut actors = section(1, fields.actors && !is_version_6)?;
-        let mut event_times = section(2, fields.event_times && !is_version_6)?;
+        let dictionaries = &dictionaries[..usize::from(is_current) + usize::from(is_needed[1])];
+        self.storage.prefetch(|| {
+            let sections = (0..3).filter_map(|number| hull(&section(number)));
+            Ok(sections.chain(dictionaries.iter().map(|span| span.range())).collect())
+        })?;
+        let dictionary = |number: usize| {
+            let span = dictionaries.get(number..=number).unwrap_or_default();
+            let block = compressed_blocks(&self.storage, span)?.pop();
+            Ok::<_, io::Error>(Dictionary::new(block.unwrap_or_default()))
+        };
+        let shared = Arc::new(Dictionaries { kinds: dictionary(0)?, actors: dictionary(1)? });
+        let blocks =
+            |number| compressed_blocks(&self.storage, &section(number)).map(Vec::into_iter);
+        let (bases, mut actors, mut event_times) = (blocks(0)?, blocks(1)?, blocks(2)?);
         let group = |((head, _), base)| {
             let (actors, event_times) = (actors.next(), event_times.next());
-            EncodedGroup { head, base, actors, event_times, is_version_6 }
+            let dictionaries = is_current.then(|| Arc::clone(&shared));
+            EncodedGroup { head, base, actors, event_times, dictionaries }
         };
         Ok(heads.into_iter().zip(bases).map(group).collect())
     }
@@ -418,6 +528,13 @@ impl<S: ReadAt> Part for Summary<S> {
         let mut topics: Vec<TopicDirectory<Span>> =
             borsh::from_slice(&slot(&self.storage, COLUMNS)?)?;
         topics.retain(|directory| has_topic(&directory.topic));
+        self.storage.prefetch(|| {
+            let spans = |name: &String| -> Vec<Span> {
+                let all = topics.iter().flat_map(|topic| &topic.columns);
+                all.filter(|(own, _)| own == name.as_bytes()).map(|(_, span)| *span).collect()
+            };
+            Ok(names.iter().filter_map(|name| hull(&spans(name))).collect())
+        })?;
         let mut columns = vec![Vec::new(); topics.len()];
         for name in names.iter().map(String::as_bytes) {
             let stored = topics.iter().zip(&mut columns).filter_map(|(topic, columns)| {
@@ -432,29 +549,32 @@ impl<S: ReadAt> Part for Summary<S> {
         Ok(topics.map(|(topic, columns)| TopicColumns::new(topic.with_columns(columns))).collect())
     }
 
-    fn word_matches(&self, texts: &[&[u64]]) -> io::Result<WordMatches> {
-        supported(self.is_current())?;
-        let (filters, offset, stripes): (Vec<Reach>, u64, u32) =
-            borsh::from_slice(&slot(&self.storage, WORDS)?)?;
-        let size = (filters.len() * BUCKET_BYTES + size_of::<u32>()) as u64;
-        let test = |hashes: &&[u64]| {
-            let mut passing = vec![true; filters.len()];
-            for &hash in *hashes {
-                if !passing.contains(&true) {
-                    break;
-                }
-                let number = bucket_of(hash, stripes as usize) as u64;
-                let stripe = read(&self.storage, offset.saturating_add(number * size), size)?;
-                let (buckets, checksum) = stripe.split_last_chunk().ok_or_else(damaged)?;
-                let buckets = checked(buckets, u32::from_le_bytes(*checksum))?.as_chunks().0;
-                passing
-                    .iter_mut()
-                    .zip(buckets)
-                    .for_each(|(own, one)| *own &= stored_has(one, hash));
+    fn word_positions(&self, hashes: &[u64]) -> io::Result<Vec<RangeInclusive<Cursor>>> {
+        let stripes = self.stripes()?;
+        let mut has_words = vec![true; stripes.filters.len()];
+        for &hash in hashes {
+            if !has_words.contains(&true) {
+                break;
             }
-            Ok(passing)
-        };
-        Ok(WordMatches { texts: texts.iter().map(test).collect::<io::Result<_>>()?, filters })
+            let Range { start, end } = stripes.range(hash);
+            let stripe = read(&self.storage, start, end - start)?;
+            let (buckets, checksum) = stripe.split_last_chunk().ok_or_else(damaged)?;
+            let buckets = checked(buckets, u32::from_le_bytes(*checksum))?.as_chunks().0;
+            has_words.iter_mut().zip(buckets).for_each(|(own, one)| *own &= stored_has(one, hash));
+        }
+        Ok(passing(stripes.filters.into_iter().zip(has_words)))
+    }
+
+    fn prefetch(&self, terms: &[u32], words: &[u64]) -> io::Result<()> {
+        self.storage.prefetch(|| {
+            let shard = |hash: &u32| span_in(&self.storage, (hash >> 24) as usize).map(Span::range);
+            let mut ranges = terms.iter().map(shard).collect::<io::Result<Vec<_>>>()?;
+            if !words.is_empty() {
+                let stripes = self.stripes()?;
+                ranges.extend(words.iter().map(|hash| stripes.range(*hash)));
+            }
+            Ok(ranges)
+        })
     }
 
     fn count(&self, records: &RangeInclusive<u64>, census: &mut Census<'_>) -> io::Result<()> {

@@ -24,6 +24,8 @@ enum Kind {
     Result,
     /// An event whose fields the index may not have, because it is in parts or too deeply wrapped.
     Unindexed,
+    /// An event whose fields were also sought inside a wrapper.
+    Wrapped,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,17 +34,22 @@ pub(crate) struct Term<'a>(Kind, &'a str);
 impl<'a> Term<'a> {
     pub(crate) const ANY: Self = Self(Kind::Any, "");
     pub(crate) const UNINDEXED: Self = Self(Kind::Unindexed, "");
+    pub(crate) const WRAPPED: Self = Self(Kind::Wrapped, "");
 
     pub(crate) const fn topic(name: &'a str) -> Self {
         Self(Kind::Topic, name)
     }
 
-    /// The term of a derived field that a topic's rule can replace.
-    pub(crate) const fn derived(field: &crate::Field, value: &'a str) -> Option<Self> {
+    /// The term of the entries that have a value in a field, if the index has such terms.
+    pub(crate) const fn of(field: &crate::Field, value: &'a str) -> Option<Self> {
         match field {
+            crate::Field::Sender => Some(Self(Kind::Sender, value)),
+            crate::Field::Subject => Some(Self(Kind::Subject, value)),
+            crate::Field::Sha256 => Some(Self(Kind::Digest, value)),
             crate::Field::Actor => Some(Self(Kind::Actor, value)),
             crate::Field::Action => Some(Self(Kind::Action, value)),
             crate::Field::Outcome => Some(Self(Kind::Outcome, value)),
+            crate::Field::Result => Some(Self(Kind::Result, value)),
             _ => None,
         }
     }
@@ -52,7 +59,7 @@ impl<'a> Term<'a> {
     /// Rows have the topic and the sender too. Their postings stay, because a node that is rolled
     /// back to 0.7 searches by them until it has rebuilt its index.
     pub(crate) const fn is_in_rows(&self) -> bool {
-        matches!(self.0, Kind::Action | Kind::Outcome | Kind::Result)
+        matches!(self.0, Kind::Action | Kind::Outcome | Kind::Result | Kind::Wrapped)
     }
 
     /// Whether an entry of this kind may have the term.
@@ -71,6 +78,13 @@ impl<'a> Term<'a> {
         let [low, high] = [0, 1].map(|word| u64::from_le_bytes(seed.as_chunks().0[word]));
         SipHasher13::new_with_keys(low & !0xff | self.0 as u64, high).hash(self.1.as_bytes()) as u32
     }
+}
+
+/// The hash of the term of the events that the index knows only in part. Nearly every search asks
+/// for it beside its own terms.
+#[must_use]
+pub fn unindexed_hash(seed: &[u8; 32]) -> u32 {
+    Term::UNINDEXED.hash(seed)
 }
 
 fn present<const N: usize>(values: [(Kind, Option<&str>); N]) -> impl Iterator<Item = Term<'_>> {
@@ -97,6 +111,7 @@ pub(crate) fn terms<'a>(
         (Kind::Sender, entry.sender.as_deref()),
         (Kind::Outcome, fields.outcome.as_deref()),
         (Kind::Result, fields.result),
+        (Kind::Wrapped, fields.is_wrapped.then_some("")),
         (Kind::Object, object.filter(|_| object != subject)),
         (Kind::Collection, object.filter(|_| fields.action.as_deref() == Some("deletecollection"))),
     ])
@@ -105,7 +120,7 @@ pub(crate) fn terms<'a>(
 }
 
 /// The terms of the entries that have a subject, or with `related` are events of that object.
-fn subject_terms(subject: Option<&str>, related: bool) -> Vec<Term<'_>> {
+pub(crate) fn subject_terms(subject: Option<&str>, related: bool) -> Vec<Term<'_>> {
     let object = subject.filter(|_| related).map(canonical_object);
     any_of([
         (Kind::Subject, subject),
@@ -143,7 +158,8 @@ pub(crate) struct Clause<'a> {
 }
 
 /// The terms of the entries whose field a server's own rule or profile may decide. Only the results
-/// of the shipped profiles are indexed, so these are scanned.
+/// of the shipped profiles are indexed, so these are scanned. They count towards the end of a page,
+/// which released gateways compare, so only a scan may trust the index for more.
 pub(crate) fn remapped(filter: &EventFilter, field: Field) -> Vec<Term<'_>> {
     let ruled = filter.rules.iter().filter(|rule| rule.field == field);
     if filter.profiles.iter().any(|profile| profile.topics.is_empty()) {

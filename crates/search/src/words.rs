@@ -11,17 +11,21 @@ use crate::{
 };
 use cretoai_entry::json;
 use cretoai_intake::otlp::PROTOBUF;
-use std::{borrow::Cow, cell::Cell};
+use std::{borrow::Cow, cell::Cell, net::Ipv6Addr};
 
 /// JSON in a string of JSON in a string is the deepest that a path reaches.
 const MAX_NESTING: usize = 2;
 /// In folded text, a full stop. Any other separator is 0.
 const DOT: u8 = 1;
 /// Two words up to this size around a full stop also count as one. The numbers of an IPv4 address
-/// are common, and only their pairs are rare.
+/// are common, and only their pairs are rare. Four in a row count as one too, so that a filter can
+/// rule out an address all of whose pairs occur in other addresses.
 const PAIRED_BYTES: usize = 3;
 /// The most hashes that a query tests for one text. Each costs a read of every summary.
 const MAX_REQUIRED: usize = 4;
+/// A summary lists 28 bits of each word. Among the 600,000 words of a full object, one absent word
+/// in 450 then seems to be present, and each further bit would take 1 % of the summary.
+pub(crate) const UNLISTED_BITS: u32 = 4;
 /// The largest buffer for folded text that a thread keeps.
 const MAX_KEPT_BYTES: usize = 16 << 10;
 
@@ -210,6 +214,24 @@ pub(crate) fn required_hashes(text: &str, is_open_start: bool, is_open_end: bool
     words.into_iter().rev().take(MAX_REQUIRED).map(|(.., hash)| hash).collect()
 }
 
+/// The hash under which the filters know an IPv6 address, however it is spelt. An IPv4 address has
+/// none, because its words tell it apart.
+pub(crate) fn address_hash(address: u128) -> Option<u64> {
+    let is_ipv6 = Ipv6Addr::from_bits(address).to_ipv4_mapped().is_none();
+    is_ipv6.then(|| mix(mix((address >> 64) as u64) ^ address as u64))
+}
+
+/// The hash under which [`crate::Summary::filter_hashes`] lists a word.
+#[must_use]
+pub const fn word_term(hash: u64) -> u32 {
+    listed_bits(hash) << UNLISTED_BITS
+}
+
+/// The part of a word's hash that a summary lists.
+pub(crate) const fn listed_bits(hash: u64) -> u32 {
+    (hash >> (32 + UNLISTED_BITS)) as u32
+}
+
 const fn mix(value: u64) -> u64 {
     let product = (value ^ 0x243f_6a88_85a3_08d3) as u128 * 0x9e37_79b9_7f4a_7c15;
     (product >> 64) as u64 ^ product as u64
@@ -247,6 +269,8 @@ fn each_word(text: &str, mut visit: impl FnMut(u64, usize)) {
     let load = |at: usize| folded.get(at..)?.first_chunk().copied().map(u64::from_le_bytes);
     // The hash of the previous word, and where a word must start to form a pair with it.
     let (mut at, mut previous) = (0, (0_u64, usize::MAX));
+    // The hashes of the last two pairs, as far as they lead up to the previous word.
+    let mut pairs = [None::<u64>; 2];
     while let Some(chunk) = load(at) {
         let word_bytes = chunk & !ONES;
         at += word_bytes.trailing_zeros() as usize / 8;
@@ -267,7 +291,14 @@ fn each_word(text: &str, mut visit: impl FnMut(u64, usize)) {
         visit(hash, at - start);
         let is_short = at - start <= PAIRED_BYTES;
         if is_short && start == previous.1 {
-            visit(mix(previous.0.rotate_left(1) ^ hash), 2 * PAIRED_BYTES + 1);
+            let pair = mix(previous.0.rotate_left(1) ^ hash);
+            visit(pair, 2 * PAIRED_BYTES + 1);
+            if let Some(first) = pairs[0] {
+                visit(mix(first.rotate_left(2) ^ pair), 4 * PAIRED_BYTES + 3);
+            }
+            pairs = [pairs[1], Some(pair)];
+        } else {
+            pairs = [None; 2];
         }
         previous = (hash, if is_short && folded[at] == DOT { at + 1 } else { usize::MAX });
     }

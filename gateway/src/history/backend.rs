@@ -147,6 +147,11 @@ impl ReadBackend for TieredBackend {
         true
     }
 
+    fn archived_before(&self) -> u64 {
+        // Without nodes, the search itself reports why.
+        self.live.first().map_or(0, |first| first.0)
+    }
+
     fn is_catching_up(&self) -> Result<bool, ApiError> {
         self.live.is_catching_up()
     }

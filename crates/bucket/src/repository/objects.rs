@@ -8,9 +8,10 @@ use crate::{
     BackupError,
     key::ADDED,
     manifest::{MAX_OBJECT, Object},
-    pack::{most_packed, pack, stated_length, unpack},
+    pack::{most_packed, pack, pack_raw, stated_length, unpack},
 };
 use bytes::Bytes;
+use cretoai_archive::Block;
 use cretoai_trash::Written;
 use cretoai_types::Hash;
 use object_store::{ObjectMeta, path::Path};
@@ -102,7 +103,9 @@ impl Repository {
     ) -> Result<(Object, bool), BackupError> {
         let (hash, key) = (object.hash, self.key.clone());
         let packed = compute(content.len(), move || {
-            let mut packed = pack(&content)?;
+            // Without a key nothing would vouch for a single block, so such an object is read whole.
+            let is_read_by_range = key.is_some() && Block::has_magic(&content);
+            let mut packed = if is_read_by_range { pack_raw(&content)? } else { pack(&content)? };
             if let Some(key) = key {
                 key.seal(hash, &mut packed)?;
             }

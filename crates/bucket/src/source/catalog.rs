@@ -41,7 +41,7 @@ pub struct Catalog {
     /// The hidden positions, also by orders after the range.
     pub masks: Arc<Masks>,
     pub(super) spans: Spans,
-    pub(super) eras: Vec<Era>,
+    pub(super) eras: Arc<[Era]>,
     /// The merged filters in the bucket, in ascending order.
     pub(super) filters: Vec<ListedFilter>,
 }
@@ -73,7 +73,7 @@ impl Catalog {
         let range = CatalogRange { chain_id, first, last, chain_hash, expired };
         let spans = Spans::new(spans, Arc::clone(&masks));
         let filters = ListedFilter::among(repository, repository.list(filter::DIRECTORY).await?);
-        Ok(Self { range, lineage, holes, problem, masks, spans, eras, filters })
+        Ok(Self { range, lineage, holes, problem, masks, spans, eras: eras.into(), filters })
     }
 
     /// Whether a hole starts at `sequence`. A page ends there, so that the records before it are

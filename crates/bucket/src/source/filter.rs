@@ -1,23 +1,30 @@
-//! Merged filters: one Bloom filter over the terms of many consecutive summaries, stored as
+//! Merged filters: one Bloom filter over the terms and words of many consecutive summaries, stored as
 //! `filters/FIRST-LAST-PAGES-DIGEST[.KEY]`.
 //!
 //! The hash of a term selects a page. In that page, the term sets other bits for each span that has
 //! it, so one range request tells which spans may have the term. A filter is only a shortcut: where
 //! it is missing or damaged, the summaries are read.
+//!
+//! The term of the events that an index knows only in part is set in every page. Nearly every query
+//! asks for it too, and needs no second request that way.
 
 use super::summary::{self, PAGE, SEALED_PAGE};
 use crate::{BackupError, inventory::Span, key::KeyId, manifest::Object, repository::Repository};
+use cretoai_search::{PackedSet, unindexed_hash};
 use cretoai_types::{Hash, encode};
 use object_store::ObjectMeta;
 use std::{cmp::Reverse, ops::Range};
 
 pub(crate) const DIRECTORY: &str = "filters";
-/// With 16 bits and 11 probes for each term, one span in 2,000 is a false positive.
-const TERMS_PER_PAGE: usize = PAGE * 8 / 16;
-const PROBES: u64 = 11;
-/// A filter is full at so many spans or terms. The latter bounds the memory to build it.
+/// With 12 bits and 8 probes for each term, one span in 300 is a false positive.
+const TERMS_PER_PAGE: usize = PAGE * 8 / 12;
+const PROBES: u64 = 8;
+/// A filter is full at so many spans or terms. The latter bounds the memory to build it: such a filter
+/// has 48 MiB, and covers about 40 full objects.
 pub(super) const MAX_SPANS: usize = 1_024;
-const MAX_TERMS: usize = 1 << 23;
+const MAX_TERMS: usize = 1 << 25;
+/// The pages of a filter that are checked at a time.
+const CHECKED_PAGES: usize = 2_048;
 /// The last span may take a filter past its limit, but not this far.
 const MAX_PAGES: usize = 4 * MAX_TERMS / TERMS_PER_PAGE;
 
@@ -51,7 +58,7 @@ pub(super) fn probes(hash: u32, first: u64) -> impl Iterator<Item = usize> {
 impl Filter {
     /// Describes the filter of some `spans` of `all`, which have so many terms together.
     pub(super) fn new(all: &[Span], spans: Range<usize>, terms: usize) -> Option<Self> {
-        // A term that all spans have takes half of its page, so such pages must be rare.
+        // A term that all spans have takes a fifth of its page, so such pages must be rare.
         let pages = terms.div_ceil(TERMS_PER_PAGE).max(spans.len().div_ceil(4));
         Self::with_pages(all, spans, pages)
     }
@@ -107,12 +114,21 @@ impl Filter {
     }
 
     /// Returns its stored bytes. `terms` has the hashes of each span.
-    pub(super) fn build(&self, all: &[Span], terms: Vec<Vec<u32>>) -> Result<Vec<u8>, BackupError> {
-        let mut bits = vec![0_u8; self.pages * PAGE];
+    pub(super) fn build(
+        &self,
+        all: &[Span],
+        terms: Vec<PackedSet>,
+    ) -> Result<Vec<u8>, BackupError> {
+        let (mut bits, unindexed) = (vec![0_u8; self.pages * PAGE], unindexed_hash(&summary::SEED));
         for (span, hashes) in all[self.spans.clone()].iter().zip(terms) {
+            let hashes =
+                hashes.numbers().map_err(|error| BackupError::Settings(error.to_string()))?;
             for hash in hashes {
-                let page = &mut bits[page_of(hash, self.pages) * PAGE..][..PAGE];
-                probes(hash, span.first).for_each(|bit| page[bit / 8] |= 1 << (bit % 8));
+                let own = page_of(hash, self.pages);
+                for page in if hash == unindexed { 0..self.pages } else { own..own + 1 } {
+                    let page = &mut bits[page * PAGE..][..PAGE];
+                    probes(hash, span.first).for_each(|bit| page[bit / 8] |= 1 << (bit % 8));
+                }
             }
         }
         summary::seal(self.id(), all[self.spans.start].key()?, &bits).map_err(BackupError::Settings)
@@ -120,7 +136,13 @@ impl Filter {
 
     /// Whether all its pages can be read.
     pub(super) async fn is_intact(&self, repository: &Repository) -> Result<bool, BackupError> {
-        Ok(read(repository, &self.name, 0..self.pages).await?.is_some())
+        for start in (0..self.pages).step_by(CHECKED_PAGES) {
+            let pages = start..self.pages.min(start + CHECKED_PAGES);
+            if read(repository, &self.name, pages).await?.is_none() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 }
 

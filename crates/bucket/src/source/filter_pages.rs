@@ -1,16 +1,19 @@
 //! Reads the merged filters for a request.
 
 use super::{
-    FAN_OUT,
+    Archive, FAN_OUT,
     filter::{self, Filter, MAX_SPANS, probes},
     spans::Spans,
     summary::{self, SEALED_PAGE, SpanIndex},
 };
 use crate::{BackupError, inventory::Span, repository::Repository};
+use bytes::Bytes;
 use cretoai_entry::Cursor;
 use cretoai_search::{
-    Census, EncodedGroup, Extent, GroupHead, Part, RowFields, TopicColumns, WordMatches,
+    Census, EncodedGroup, Extent, GroupHead, Part, RowFields, TopicColumns, unindexed_hash,
+    word_term,
 };
+use cretoai_types::Hash;
 use futures::future::join_all;
 use object_store::ObjectMeta;
 use std::{
@@ -21,6 +24,15 @@ use std::{
     ops::RangeInclusive,
 };
 use tokio::{runtime::Handle, sync::OnceCell};
+
+/// For each filter that a page has used, it reads so many further ones at a time.
+const PAGE_GROWTH: usize = 8;
+
+/// The records that a page goes through, and their order.
+pub(super) struct Direction {
+    pub(super) records: RangeInclusive<u64>,
+    pub(super) is_descending: bool,
+}
 
 /// A filter in the bucket. It is compared with the catalog's spans on first use.
 pub(super) struct ListedFilter {
@@ -61,11 +73,11 @@ impl ListedFilter {
 }
 
 /// The bits of a page, or `None` if it is lost.
-type Page = Option<Vec<u8>>;
+type Page = Option<Bytes>;
 
 /// The pages that one request has read of the filters of a catalog. Reading blocks.
 pub(super) struct Pages<'a> {
-    repository: &'a Repository,
+    archive: &'a Archive,
     runtime: &'a Handle,
     spans: &'a Spans,
     filters: &'a [ListedFilter],
@@ -73,27 +85,36 @@ pub(super) struct Pages<'a> {
     recent: Cell<usize>,
     /// The page of each hash in each filter.
     read: RefCell<HashMap<(u32, usize), Page>>,
+    /// For each filter that was used, one of its pages.
+    used: RefCell<HashMap<usize, Page>>,
+    unindexed: u32,
 }
 
 impl<'a> Pages<'a> {
     pub(super) fn new(
-        repository: &'a Repository,
+        archive: &'a Archive,
         runtime: &'a Handle,
         spans: &'a Spans,
         filters: &'a [ListedFilter],
     ) -> Self {
         Self {
-            repository,
+            archive,
             runtime,
             spans,
             filters,
             recent: Cell::default(),
             read: RefCell::default(),
+            used: RefCell::default(),
+            unindexed: unindexed_hash(&summary::SEED),
         }
     }
 
     /// Returns the index of a span as far as its filter knows it, if it has one.
-    pub(super) fn index(&self, span: &Span) -> Result<Option<Filtered<'_>>, BackupError> {
+    pub(super) fn index<'s>(
+        &'s self,
+        span: &Span,
+        direction: Option<&'s Direction>,
+    ) -> Result<Option<Filtered<'s>>, BackupError> {
         for filter in [self.recent.get()].into_iter().chain(0..self.filters.len()) {
             if let Some(listed) = self.filters.get(filter)
                 && listed.records.contains(&span.first)
@@ -101,45 +122,89 @@ impl<'a> Pages<'a> {
             {
                 self.recent.set(filter);
                 let extent = Extent::new(span.first..span.last + 1, summary::SEED);
-                return Ok(Some(Filtered { pages: self, filter, extent }));
+                return Ok(Some(Filtered { pages: self, filter, extent, direction }));
             }
         }
         Ok(None)
     }
 
-    fn may_have(&self, filter: usize, first: u64, hash: u32) -> Result<bool, BackupError> {
-        let mut read = self.read.borrow_mut();
-        if !read.contains_key(&(hash, filter)) {
-            // The further a request has come in one direction, the more it reads ahead.
-            let is_read = |other: &usize| read.contains_key(&(hash, *other));
-            let earlier = (0..filter).rev().take(FAN_OUT).take_while(is_read).count();
-            let later = (filter + 1..).take(FAN_OUT).take_while(is_read).count();
-            let width = (4 * earlier.max(later)).clamp(1, FAN_OUT);
-            let ahead = if later > earlier {
-                (filter + 1).saturating_sub(width)..filter + 1
-            } else {
-                filter..self.filters.len().min(filter + width)
-            };
-            let pages = self.filters[ahead.clone()].iter().map(|filter| {
-                let page = filter::page_of(hash, filter.pages);
-                filter::read(self.repository, &filter.name, page..page + 1)
-            });
-            for (other, page) in ahead.zip(self.runtime.block_on(join_all(pages))) {
-                read.insert((hash, other), page?);
+    /// Returns the filters whose pages for a hash are read together with that of one filter. The
+    /// further a request has come, the more it reads ahead.
+    fn ahead(&self, filter: usize, hash: u32, direction: Option<&Direction>) -> Vec<usize> {
+        let read = self.read.borrow();
+        let is_read = |other: &usize| read.contains_key(&(hash, *other));
+        let (width, is_descending) = match direction {
+            Some(page) => (PAGE_GROWTH * (self.used.borrow().len() + 1), page.is_descending),
+            None => {
+                let earlier = (0..filter).rev().take(FAN_OUT).take_while(is_read).count();
+                let later = (filter + 1..).take(FAN_OUT).take_while(is_read).count();
+                (4 * earlier.max(later), later > earlier)
+            }
+        };
+        let width = width.clamp(1, FAN_OUT);
+        let ahead = if is_descending {
+            (filter + 1).saturating_sub(width)..filter + 1
+        } else {
+            filter..self.filters.len().min(filter + width)
+        };
+        let is_needed = |other: &usize| {
+            let own = &self.filters[*other].records;
+            direction.is_none_or(|Direction { records, .. }| {
+                own.start() <= records.end() && records.start() <= own.end()
+            })
+        };
+        ahead.filter(|other| *other == filter || (is_needed(other) && !is_read(other))).collect()
+    }
+
+    async fn fetch(&self, filter: &ListedFilter, hash: u32) -> Result<Page, BackupError> {
+        let number = filter::page_of(hash, filter.pages);
+        let key = (Hash::of_bytes(filter.name.as_bytes()), number as u64);
+        if let Some(page) = self.archive.pages.get(&key) {
+            return Ok(Some(page));
+        }
+        let page = filter::read(&self.archive.repository, &filter.name, number..number + 1).await?;
+        Ok(page
+            .map(Bytes::from)
+            .inspect(|page| self.archive.pages.insert(key, page.clone(), page.len())))
+    }
+
+    fn page(
+        &self,
+        filter: usize,
+        hash: u32,
+        direction: Option<&Direction>,
+    ) -> Result<Page, BackupError> {
+        if let Some(page) = self.used.borrow().get(&filter).filter(|_| hash == self.unindexed) {
+            return Ok(page.clone());
+        }
+        if !self.read.borrow().contains_key(&(hash, filter)) {
+            let ahead = self.ahead(filter, hash, direction);
+            let pages = join_all(ahead.iter().map(|other| self.fetch(&self.filters[*other], hash)));
+            for (other, page) in ahead.iter().zip(self.runtime.block_on(pages)) {
+                self.read.borrow_mut().insert((hash, *other), page?);
             }
         }
-        let page = read.get(&(hash, filter)).and_then(Option::as_ref);
-        Ok(page
-            .is_none_or(|page| probes(hash, first).all(|bit| page[bit / 8] >> (bit % 8) & 1 == 1)))
+        let page = self.read.borrow().get(&(hash, filter)).cloned().flatten();
+        self.used.borrow_mut().insert(filter, page.clone());
+        Ok(page)
     }
 }
 
-/// The index of a span, as far as a merged filter knows it: only which terms it lacks. Any other
-/// question fails with [`io::ErrorKind::WouldBlock`], and has to go to the summary.
+/// The index of a span, as far as a merged filter knows it: only which terms and words it lacks. Any
+/// other question fails with [`io::ErrorKind::WouldBlock`], and has to go to the summary.
 pub(super) struct Filtered<'a> {
     pages: &'a Pages<'a>,
     filter: usize,
     extent: Extent,
+    direction: Option<&'a Direction>,
+}
+
+impl Filtered<'_> {
+    fn may_have(&self, hash: u32) -> io::Result<bool> {
+        let page = self.pages.page(self.filter, hash, self.direction).map_err(io::Error::other)?;
+        let mut bits = probes(hash, self.extent.start);
+        Ok(page.is_none_or(|page| bits.all(|bit| page[bit / 8] >> (bit % 8) & 1 == 1)))
+    }
 }
 
 fn unknown<T>() -> io::Result<T> {
@@ -150,6 +215,10 @@ impl SpanIndex for Filtered<'_> {
     fn last_time_ms(&self) -> io::Result<u64> {
         unknown()
     }
+
+    fn attachment(&self) -> io::Result<Vec<u8>> {
+        unknown()
+    }
 }
 
 impl Part for Filtered<'_> {
@@ -158,8 +227,7 @@ impl Part for Filtered<'_> {
     }
 
     fn postings(&self, hash: u32, _: &RangeInclusive<u64>) -> io::Result<Vec<Cursor>> {
-        let may_have = self.pages.may_have(self.filter, self.extent.start, hash);
-        if may_have.map_err(io::Error::other)? { unknown() } else { Ok(Vec::new()) }
+        if self.may_have(hash)? { unknown() } else { Ok(Vec::new()) }
     }
 
     fn count(&self, _: &RangeInclusive<u64>, _: &mut Census<'_>) -> io::Result<()> {
@@ -196,7 +264,12 @@ impl Part for Filtered<'_> {
         unknown()
     }
 
-    fn word_matches(&self, _: &[&[u64]]) -> io::Result<WordMatches> {
+    fn word_positions(&self, hashes: &[u64]) -> io::Result<Vec<RangeInclusive<Cursor>>> {
+        for hash in hashes {
+            if !self.may_have(word_term(*hash))? && !self.may_have(self.pages.unindexed)? {
+                return Ok(Vec::new());
+            }
+        }
         unknown()
     }
 }

@@ -1,13 +1,13 @@
 //! Implements the traits of [`cretoai_ledger`] for a [`Scan`].
 
-use super::{ArchivedRecord, ReadError, Scan, catalog::Span};
+use super::{ArchivedRecord, ReadError, Scan, catalog::Span, filter_pages::Direction, pass::Page};
 use cretoai_archive::ChainProof;
 use cretoai_entry::{Cursor, EntryView};
 use cretoai_ledger::{
     Candidates, Coverage, EntryIndex, EntryScan, PageProgress, RecordSource, executed,
     executed_as_stored, is_hidden, is_visible, lookup, unless_hidden,
 };
-use cretoai_search::{Part, ReadRecord, Task};
+use cretoai_search::{Demand, Part, ReadRecord, Task};
 use cretoai_types::{Epoch, Hash, MAX_FOLLOWING, Outcome, Payload, Proof, Sequence};
 use std::{
     io,
@@ -54,6 +54,33 @@ impl RecordSource for Scan<'_> {
     }
 }
 
+fn share_of(span: &Span, records: &RangeInclusive<u64>) -> RangeInclusive<u64> {
+    span.first.max(*records.start())..=span.last.min(*records.end())
+}
+
+impl Scan<'_> {
+    fn visit_summaries<T: Send>(
+        &self,
+        records: &RangeInclusive<u64>,
+        descending: bool,
+        page: Option<Page<'_, T>>,
+        query: impl Fn(&dyn Part, &RangeInclusive<u64>) -> io::Result<T> + Sync,
+        mut visit: impl FnMut(Coverage, T) -> Result<ControlFlow<()>, ReadError>,
+    ) -> Result<(), ReadError> {
+        let Range { start, end } = self.overlapping(*records.start(), *records.end())?;
+        let positions = (start..end)
+            .map(|position| if descending { start + end - 1 - position } else { position });
+        let mut following = positions.clone().skip(1);
+        let visit = |span: &Span, result: Result<T, ReadError>| {
+            self.is_before_hole
+                .set(following.next().is_some_and(|next| self.catalog.spans.has_fault(next)));
+            let coverage = Coverage { records: share_of(span, records), holes: Vec::new() };
+            Ok(visit(coverage, result?)?.break_value())
+        };
+        self.pass(positions, page, |summary| query(summary, records), visit).map(drop)
+    }
+}
+
 impl EntryIndex for Scan<'_> {
     type Error = ReadError;
 
@@ -64,25 +91,31 @@ impl EntryIndex for Scan<'_> {
         records: RangeInclusive<u64>,
         descending: bool,
         query: impl Fn(&dyn Part, &RangeInclusive<u64>) -> io::Result<T> + Sync,
-        mut visit: impl FnMut(Coverage, T) -> Result<ControlFlow<()>, ReadError>,
+        visit: impl FnMut(Coverage, T) -> Result<ControlFlow<()>, ReadError>,
     ) -> Result<(), ReadError> {
-        let (first, last) = (*records.start(), *records.end());
-        let Range { start, end } = self.overlapping(first, last)?;
-        self.pass.replace(start..end);
-        let positions = (start..end)
-            .map(|position| if descending { start + end - 1 - position } else { position });
-        let mut following = positions.clone().skip(1);
-        let visit = |span: &Span, result| {
-            self.is_before_hole
-                .set(following.next().is_some_and(|next| self.catalog.spans.has_fault(next)));
-            let records = span.first.max(first)..=span.last.min(last);
-            Ok(visit(Coverage { records, holes: Vec::new() }, result)?.break_value())
-        };
-        self.find_map(positions, |summary| query(summary, &records), visit).map(drop)
+        self.visit_summaries(&records, descending, None, query, visit)
+    }
+
+    fn summaries_of_page<T: Send>(
+        &self,
+        records: RangeInclusive<u64>,
+        descending: bool,
+        query: impl Fn(&dyn Part, &RangeInclusive<u64>) -> io::Result<T> + Sync,
+        demand: impl Fn(&mut T, &RangeInclusive<u64>) -> Demand + Sync,
+        visit: impl FnMut(Coverage, T) -> Result<ControlFlow<()>, ReadError>,
+    ) -> Result<(), ReadError> {
+        let demand = &|result: &mut T, span: &Span| demand(result, &share_of(span, &records));
+        let direction = Direction { records: records.clone(), is_descending: descending };
+        self.visit_summaries(&records, descending, Some(Page { direction, demand }), query, visit)
+    }
+
+    fn note_fill(&self, share: f64) {
+        self.fill.set(share);
     }
 
     fn entries(&self, candidates: &Candidates) -> Result<Vec<EntryView>, ReadError> {
-        let (record, mut entries) = (self.read(candidates.sequence)?, Vec::new());
+        let record = self.read_entries(candidates.sequence, candidates.indexes.as_deref())?;
+        let mut entries = Vec::new();
         executed(
             &record,
             candidates.indexes.as_deref(),
@@ -115,7 +148,7 @@ impl EntryScan for Scan<'_> {
         for task in tasks {
             self.check_deadline()?;
             let result = work(task, &|sequence, wanted, each| {
-                executed_as_stored(&self.read(sequence)?, wanted, &mut |payload| {
+                executed_as_stored(&self.read_entries(sequence, wanted)?, wanted, &mut |payload| {
                     if is_visible(self.masks(), &payload) {
                         each(payload);
                     }

@@ -9,9 +9,10 @@ use crate::{
     BackupError,
     content::{Content, Fault},
 };
-use cretoai_archive::{ArchiveError, Blocks, Frame, FrameError, Frames};
+use cretoai_archive::{ArchiveError, Block, Blocks, Era, Frame, FrameError, Frames};
 use cretoai_types::{Record, Sequence};
-use std::{ops::Range, rc::Rc};
+use std::{ops::Range, rc::Rc, sync::Arc};
+use tokio::task::spawn_blocking;
 
 /// The size from which uncompressed frames start a new chunk.
 const CHUNK_BYTES: usize = 256 << 10;
@@ -59,25 +60,27 @@ fn chunks(content: &Content) -> Result<Vec<(u64, Range<usize>)>, Fault> {
 
 impl Replayed {
     /// Checks that the content leads from the span's first chain hash to its last.
-    pub(super) fn new(
-        catalog: &Catalog,
-        span: &Span,
-        content: &Content,
-    ) -> Result<Self, BackupError> {
-        Self::replay(catalog, span, content).map_err(|fault| span.error(fault))
+    pub(super) fn new(eras: &[Era], span: &Span, content: &Content) -> Result<Self, BackupError> {
+        Self::replay(eras, span, content).map_err(|fault| span.error(fault))
     }
 
-    fn replay(catalog: &Catalog, span: &Span, content: &Content) -> Result<Self, Fault> {
+    /// Downloads and replays the object of a span. Also returns all of its content.
+    pub(super) async fn download(
+        eras: Arc<[Era]>,
+        span: Span,
+    ) -> Result<(Self, Content), BackupError> {
+        let content = span.download().await?;
+        let replayed = spawn_blocking(move || Ok((Self::new(&eras, &span, &content)?, content)));
+        replayed.await.map_err(|error| BackupError::Settings(error.to_string()))?
+    }
+
+    fn replay(eras: &[Era], span: &Span, content: &Content) -> Result<Self, Fault> {
         let mut times = Vec::new();
-        let (content, replay) = span.replay(&catalog.eras, content, |taken| {
+        let (content, replay) = span.replay(eras, content, |taken| {
             times.extend(taken.finished.map(|it| it.record.proposal.time_ms));
         })?;
         let certified = replay.certified().map_or(0, |sequence| sequence.0);
         Ok(Self { span: span.clone(), certified, times, chunks: chunks(&content)?, content })
-    }
-
-    pub(super) fn stored_bytes(&self) -> usize {
-        self.content.bytes.len()
     }
 
     pub(super) fn size(&self) -> usize {
@@ -98,52 +101,92 @@ impl Replayed {
         catalog: &Catalog,
         sequence: u64,
     ) -> Result<Vec<ArchivedRecord>, ReadError> {
-        let records = self.decode(catalog, sequence);
-        let records = records.map_err(|fault| ReadError::of(&self.span, self.span.error(fault)))?;
-        Ok(records.into_iter().map(Rc::new).map(ArchivedRecord).collect())
+        self.decode(catalog, sequence)
+            .map_err(|fault| ReadError::of(&self.span, self.span.error(fault)))
     }
 
-    fn decode(&self, catalog: &Catalog, sequence: u64) -> Result<Vec<FullRecord>, Fault> {
+    fn decode(&self, catalog: &Catalog, sequence: u64) -> Result<Vec<ArchivedRecord>, Fault> {
         let unproven = || ArchiveError::Unproven(Sequence(sequence));
         let chunk = self.chunks.iter().rfind(|(first, _)| *first <= sequence);
-        let (first, range) = chunk.ok_or_else(unproven)?;
-        let (bytes, mut records) = (&self.content.bytes[range.clone()], Vec::new());
-        let begin = |record: Record| {
-            let domain = catalog.era(record.proposal.sequence.0).ok_or_else(unproven)?.domain;
-            let (chain_hash, vertices) = (record.chain_hash(&domain), Vec::new());
-            Ok::<_, Fault>(FullRecord { domain, record, chain_hash, vertices, certificate: None })
-        };
-        if !self.content.blocks {
-            for frame in Frames::of(bytes) {
-                match (frame?, records.last_mut()) {
-                    (Frame::Record(record), _) => records.push(begin(record)?),
-                    (Frame::Checkpoint(certificate), Some(open)) => {
-                        open.certificate = Some(*certificate);
-                    }
-                    (frame, open) => {
-                        let ((vertex, outcomes), open) =
-                            frame.into_vertex().zip(open).ok_or_else(unproven)?;
-                        open.vertices.push(ArchivedVertex::Framed(vertex, outcomes));
-                    }
+        let bytes = &self.content.bytes[chunk.ok_or_else(unproven)?.1.clone()];
+        let mut decoder = Decoder::new(catalog);
+        if self.content.blocks {
+            for block in Blocks::new(bytes) {
+                decoder.add_block(&block?, None)?;
+            }
+            return Ok(decoder.finish());
+        }
+        for frame in Frames::of(bytes) {
+            match (frame?, decoder.records.last_mut()) {
+                (Frame::Record(record), _) => decoder.begin(record)?,
+                (Frame::Checkpoint(certificate), Some(open)) => {
+                    open.certificate = Some(*certificate)
+                }
+                (frame, open) => {
+                    let ((vertex, outcomes), open) =
+                        frame.into_vertex().zip(open).ok_or_else(unproven)?;
+                    open.push(ArchivedVertex::Framed(vertex, outcomes));
                 }
             }
-            return Ok(records);
         }
-        for block in Blocks::new(bytes) {
-            let block = block?;
-            let decoded = block.decode()?;
-            for (record, _) in decoded.records {
-                records.push(begin(record)?);
-            }
-            for vertex in decoded.vertices {
-                let position = vertex.sequence.0.checked_sub(*first);
-                let owner = position.and_then(|position| records.get_mut(position as usize));
-                owner.ok_or_else(unproven)?.vertices.push(ArchivedVertex::Stored(vertex));
-            }
-            if let Some(certificate) = block.certificate()? {
-                records.last_mut().ok_or_else(unproven)?.certificate = Some(certificate);
-            }
+        Ok(decoder.finish())
+    }
+}
+
+/// Collects consecutive records.
+pub(super) struct Decoder<'a> {
+    catalog: &'a Catalog,
+    records: Vec<FullRecord>,
+}
+
+impl<'a> Decoder<'a> {
+    pub(super) const fn new(catalog: &'a Catalog) -> Self {
+        Self { catalog, records: Vec::new() }
+    }
+
+    fn begin(&mut self, record: Record) -> Result<(), Fault> {
+        let sequence = record.proposal.sequence;
+        let domain = self.catalog.era(sequence.0).ok_or(ArchiveError::Unproven(sequence))?.domain;
+        let (chain_hash, vertices) = (record.chain_hash(&domain), Vec::new());
+        self.records.push(FullRecord {
+            domain,
+            record,
+            chain_hash,
+            vertices,
+            next_index: 0,
+            certificate: None,
+        });
+        Ok(())
+    }
+
+    /// Adds the next block. If blocks of its record were skipped, `first_index` must be the index of
+    /// its first payload.
+    pub(super) fn add_block(
+        &mut self,
+        block: &Block,
+        first_index: Option<u32>,
+    ) -> Result<(), Fault> {
+        let (decoded, info) = (block.decode()?, block.info());
+        let unproven = || ArchiveError::Unproven(info.first);
+        if let Some(index) = first_index.filter(|_| !info.starts_record()) {
+            self.records.last_mut().ok_or_else(unproven)?.next_index = index;
         }
-        Ok(records)
+        for (record, _) in decoded.records {
+            self.begin(record)?;
+        }
+        let first = self.records.first().ok_or_else(unproven)?.record.proposal.sequence.0;
+        for vertex in decoded.vertices {
+            let position = vertex.sequence.0.checked_sub(first);
+            let owner = position.and_then(|position| self.records.get_mut(position as usize));
+            owner.ok_or_else(unproven)?.push(ArchivedVertex::Stored(vertex));
+        }
+        if let Some(certificate) = block.certificate()? {
+            self.records.last_mut().ok_or_else(unproven)?.certificate = Some(certificate);
+        }
+        Ok(())
+    }
+
+    pub(super) fn finish(self) -> Vec<ArchivedRecord> {
+        self.records.into_iter().map(Rc::new).map(ArchivedRecord).collect()
     }
 }

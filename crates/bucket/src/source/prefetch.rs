@@ -1,18 +1,24 @@
-//! Downloads the next object of a scan while the current one is searched.
+//! Downloads and replays the next whole objects of a page while the current one is searched.
 
-use super::{Archive, catalog::Span};
-use crate::{BackupError, content::Content};
-use cretoai_types::Hash;
-use std::{
-    cell::Cell,
-    sync::{Mutex, MutexGuard, PoisonError, atomic::Ordering},
+use super::{
+    Archive,
+    catalog::{Catalog, Span},
+    object::Replayed,
 };
+use crate::BackupError;
+use cretoai_types::Hash;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak, atomic::Ordering};
 use tokio::{runtime::Handle, task::JoinHandle};
+
+/// The most objects that a reader holds ahead of all its requests together.
+pub(super) const MAX_AHEAD: usize = 2;
 
 /// A download that ends when it is dropped.
 struct Download {
     span: Hash,
-    task: JoinHandle<Result<Content, BackupError>>,
+    /// The request that has started it, while that lasts.
+    owner: Weak<()>,
+    task: JoinHandle<Result<Replayed, BackupError>>,
 }
 
 impl Drop for Download {
@@ -21,67 +27,72 @@ impl Drop for Download {
     }
 }
 
-/// The last download that a request has started and not used. A page that runs out of time leaves
-/// one, and the next page starts with that object. One slot for all requests bounds the memory.
+/// The downloads that are not used yet. A page that runs out of time leaves some, and the next page
+/// starts with those objects.
 #[derive(Default)]
-pub(super) struct UnusedDownload(Mutex<Option<Download>>);
+pub(super) struct Downloads(Mutex<Vec<Download>>);
 
-impl UnusedDownload {
-    fn lock(&self) -> MutexGuard<'_, Option<Download>> {
+impl Downloads {
+    fn lock(&self) -> MutexGuard<'_, Vec<Download>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// A request fetches at most one object ahead, and only after it has needed two neighbours in a
-/// row. A search for a rare word thus downloads nothing that it does not read.
+/// The downloads of one request.
 pub(super) struct Prefetch<'a> {
     archive: &'a Archive,
-    previous_position: Cell<Option<usize>>,
-    ahead: Cell<Option<Download>>,
+    catalog: &'a Catalog,
+    runtime: &'a Handle,
+    alive: Arc<()>,
+    /// The download of the object that the request needs next. It leaves its place to a later one.
+    claimed: std::cell::Cell<Option<Download>>,
 }
 
 impl<'a> Prefetch<'a> {
-    pub(super) const fn new(archive: &'a Archive) -> Self {
-        Self { archive, previous_position: Cell::new(None), ahead: Cell::new(None) }
+    pub(super) fn new(archive: &'a Archive, catalog: &'a Catalog, runtime: &'a Handle) -> Self {
+        Self { archive, catalog, runtime, alive: Arc::default(), claimed: None.into() }
     }
 
-    /// Returns the content of the span at a position. Blocks. `next` returns the span at the following
-    /// position, if the request may need it.
-    pub(super) fn download<'s>(
-        &self,
-        runtime: &Handle,
-        (position, span): (usize, &Span),
-        next: impl FnOnce(usize) -> Option<&'s Span>,
-    ) -> Result<Content, BackupError> {
-        let own = self.ahead.take().filter(|download| download.span == span.id());
-        let is_own = own.is_some();
-        let started = own.or_else(|| {
-            self.archive.unused_download.lock().take_if(|download| download.span == span.id())
-        });
-        let previous = self.previous_position.replace(Some(position));
-        if let Some(previous) = previous.filter(|previous| previous.abs_diff(position) == 1)
-            && let Some(next) = (2 * position).checked_sub(previous).and_then(next).cloned()
-        {
-            self.archive.downloads.fetch_add(1, Ordering::Relaxed);
-            let (span, task) = (next.id(), runtime.spawn(async move { next.download().await }));
-            self.ahead.set(Some(Download { span, task }));
+    /// Takes over the download of a span's object, if one has been started.
+    pub(super) fn claim(&self, span: &Span) {
+        let (id, mut ahead) = (span.id(), self.archive.ahead.lock());
+        if let Some(position) = ahead.iter().position(|download| download.span == id) {
+            self.claimed.set(Some(ahead.remove(position)));
         }
-        // The error of another request may be old, for example from an outage that has ended.
-        if let Some(mut download) = started
-            && let Ok(content) = runtime.block_on(&mut download.task)
-            && (is_own || content.is_ok())
-        {
-            return content;
+    }
+
+    /// Starts the download of a span's object, unless other requests leave no room for it.
+    pub(super) fn start(&self, span: &Span) {
+        let (id, owner, mut ahead) =
+            (span.id(), Arc::downgrade(&self.alive), self.archive.ahead.lock());
+        if let Some(started) = ahead.iter_mut().find(|download| download.span == id) {
+            started.owner = owner;
+            return;
+        }
+        if ahead.len() >= MAX_AHEAD {
+            let abandoned = ahead.iter().rposition(|download| download.owner.strong_count() == 0);
+            let Some(position) = abandoned else { return };
+            ahead.remove(position);
         }
         self.archive.downloads.fetch_add(1, Ordering::Relaxed);
-        runtime.block_on(span.download())
+        let download = Replayed::download(Arc::clone(&self.catalog.eras), span.clone());
+        let task = self.runtime.spawn(async { Ok(download.await?.0) });
+        ahead.push(Download { span: id, owner, task });
     }
-}
 
-impl Drop for Prefetch<'_> {
-    fn drop(&mut self) {
-        if let Some(download) = self.ahead.take() {
-            *self.archive.unused_download.lock() = Some(download);
+    /// Returns the replayed object of a span. Blocks.
+    pub(super) fn replayed(&self, span: &Span) -> Result<Replayed, BackupError> {
+        self.claim(span);
+        match self.claimed.take() {
+            // An error may be old, for example from an outage that has ended.
+            Some(mut started) if started.span == span.id() => {
+                if let Ok(Ok(object)) = self.runtime.block_on(&mut started.task) {
+                    return Ok(object);
+                }
+            }
+            other => self.claimed.set(other),
         }
+        self.archive.downloads.fetch_add(1, Ordering::Relaxed);
+        Replayed::new(&self.catalog.eras, span, &self.runtime.block_on(span.download())?)
     }
 }

@@ -33,11 +33,23 @@ pub(super) struct FullRecord {
     pub(super) domain: Domain,
     pub(super) record: Record,
     pub(super) chain_hash: Hash,
-    pub(super) vertices: Vec<ArchivedVertex>,
+    /// Each vertex, after the index of its first payload.
+    pub(super) vertices: Vec<(u32, ArchivedVertex)>,
+    /// The index of the payload after those of `vertices`.
+    pub(super) next_index: u32,
     pub(super) certificate: Option<CheckpointCertificate>,
 }
 
-/// A record whose vertices are all in memory. Clones share them.
+impl FullRecord {
+    pub(super) fn push(&mut self, vertex: ArchivedVertex) {
+        let first_index = self.next_index;
+        self.next_index += vertex.parts().2.len() as u32;
+        self.vertices.push((first_index, vertex));
+    }
+}
+
+/// A record whose vertices are in memory. Clones share them. A record that was read for some of its
+/// entries may lack the vertices of the others, and never leaves this module.
 #[derive(Clone)]
 pub struct ArchivedRecord(pub(super) Rc<FullRecord>);
 
@@ -55,14 +67,23 @@ impl RecordData for ArchivedRecord {
     }
 
     fn payload_count(&self) -> Result<u32, ReadError> {
-        Ok(self.0.vertices.iter().map(|vertex| vertex.parts().2.len() as u32).sum())
+        Ok(self.0.next_index)
     }
 
     fn scan(
         &self,
         selection: Selection<'_>,
-        visit: impl FnMut(VertexRef<'_, ReadError>) -> Result<ControlFlow<()>, ReadError>,
+        mut visit: impl FnMut(VertexRef<'_, ReadError>) -> Result<ControlFlow<()>, ReadError>,
     ) -> Result<(), ReadError> {
-        selection.scan(self.0.vertices.iter().map(ArchivedVertex::parts), visit)
+        for &(first_index, ref vertex) in &self.0.vertices {
+            let (header, payloads, outcomes) = vertex.parts();
+            let indexes = first_index..first_index + outcomes.len() as u32;
+            if selection.includes((header.author, header.height), &indexes)
+                && visit(VertexRef { header, first_index, payloads, outcomes })?.is_break()
+            {
+                break;
+            }
+        }
+        Ok(())
     }
 }

@@ -1,44 +1,62 @@
 //! One request's access to records and summaries, with its limits. Everything here blocks.
 
 use super::{
-    Archive, FAN_OUT, ReadError,
+    Archive, ReadError,
+    block_table::BlockTable,
+    blocks::{BlockReader, is_ranged},
     catalog::{Catalog, Span},
     filter_pages::Pages,
     index,
-    object::Replayed,
+    object::{Decoder, Replayed},
     prefetch::Prefetch,
+    ranges::Waiter,
     record::ArchivedRecord,
-    summary::{self, SpanIndex, Storage},
+    summary::{self, BUILT, Storage},
 };
 use crate::BackupError;
+use cretoai_archive::Blocks;
+use cretoai_entry::Cursor;
 use cretoai_erasure::Masks;
-use cretoai_search::{EARLIER_SUMMARY_FORMATS, SUMMARY_FORMAT, Summary};
+use cretoai_search::{SUMMARY_FORMAT, Summary};
 use cretoai_types::MAX_FOLLOWING;
 use std::{
     cell::{Cell, RefCell},
+    collections::BTreeSet,
     io,
     ops::Range,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
-    thread,
     time::{Duration, Instant},
 };
 use tokio::runtime::Handle;
 
 /// A page ends after so many downloaded objects or read summaries, or after this time. Released
 /// clients wait 4 s, and the step that is under way still has to finish.
-const PAGE_OBJECTS: usize = 8;
+pub(super) const PAGE_OBJECTS: usize = 8;
 const PAGE_SUMMARIES: usize = 2_048;
 const PAGE_TIME: Duration = Duration::from_millis(1_500);
+/// After this time a page starts no further read of a summary, and ends with the last that is in
+/// flight. The next page then has none to repeat.
+const CLOSING_TIME: Duration = Duration::from_millis(1_150);
 /// A request without pages fails after so many objects that have no summary, or after this time.
 const MAX_UNSUMMARIZED: usize = 16;
 const TIMEOUT: Duration = Duration::from_secs(50);
-/// The most spans that merged filters judge before their results are passed on.
-const BATCH: usize = 256;
-/// The page number under which a summary that was built here is cached.
-const BUILT: u64 = u64::MAX;
+
+/// The records that a request has decoded last.
+#[derive(Default)]
+struct Chunk {
+    records: Vec<ArchivedRecord>,
+    /// If they were read by blocks, the numbers of those. A record may then lack vertices.
+    blocks: Option<Vec<usize>>,
+}
+
+impl Chunk {
+    fn get(&self, sequence: u64) -> Option<ArchivedRecord> {
+        self.records.get(sequence.checked_sub(self.records.first()?.sequence())? as usize).cloned()
+    }
+}
 
 /// One request's view of an [`Archive`]. Its methods block on `runtime`, so they must run on a
 /// thread outside it.
@@ -46,22 +64,30 @@ pub struct Scan<'a> {
     pub(super) archive: &'a Archive,
     pub(super) catalog: &'a Catalog,
     pub(super) valid_until_ms: Option<u64>,
-    runtime: &'a Handle,
-    filters: Pages<'a>,
+    pub(super) reads_blocks: bool,
+    pub(super) runtime: &'a Handle,
+    pub(super) filters: Pages<'a>,
     started: Instant,
     is_cancelled: Arc<AtomicBool>,
     /// Whether the next span of a page has a fault. The page ends before it.
     pub(super) is_before_hole: Cell<bool>,
-    /// The positions of the spans that a pass over the summaries visits. Only they are prefetched.
-    pub(super) pass: RefCell<Range<usize>>,
-    prefetch: Prefetch<'a>,
-    downloads: Cell<usize>,
-    summaries: Cell<usize>,
+    /// Whether the page is closing, and has reached the last summary that was in flight.
+    pub(super) is_drained: Cell<bool>,
+    /// The share of the page that is filled.
+    pub(super) fill: Cell<f64>,
+    pub(super) prefetch: Prefetch<'a>,
+    /// The object whose blocks the page has announced last, and the last other one that was opened.
+    pub(super) announced: RefCell<Option<BlockReader>>,
+    opened: RefCell<Option<BlockReader>>,
+    /// The first sequences of the spans that cannot be read by blocks.
+    pub(super) unranged: RefCell<BTreeSet<u64>>,
+    pub(super) downloads: Cell<usize>,
+    pub(super) summaries: Cell<usize>,
     unsummarized: Cell<usize>,
     /// Records that this request has followed to a certificate.
     certified: RefCell<Range<u64>>,
     object: RefCell<Option<Arc<Replayed>>>,
-    chunk: RefCell<Vec<ArchivedRecord>>,
+    chunk: RefCell<Chunk>,
 }
 
 impl<'a> Scan<'a> {
@@ -71,13 +97,18 @@ impl<'a> Scan<'a> {
             archive,
             catalog,
             valid_until_ms: None,
+            reads_blocks: false,
             runtime,
-            filters: Pages::new(&archive.repository, runtime, &catalog.spans, &catalog.filters),
+            filters: Pages::new(archive, runtime, &catalog.spans, &catalog.filters),
             started: Instant::now(),
             is_cancelled: Arc::default(),
             is_before_hole: Cell::default(),
-            pass: RefCell::default(),
-            prefetch: Prefetch::new(archive),
+            is_drained: Cell::default(),
+            fill: Cell::default(),
+            prefetch: Prefetch::new(archive, catalog, runtime),
+            announced: RefCell::default(),
+            opened: RefCell::default(),
+            unranged: RefCell::default(),
             downloads: Cell::default(),
             summaries: Cell::default(),
             unsummarized: Cell::default(),
@@ -85,6 +116,13 @@ impl<'a> Scan<'a> {
             object: RefCell::default(),
             chunk: RefCell::default(),
         }
+    }
+
+    /// Reads single blocks of the objects whose summaries vouch for them, instead of replaying these
+    /// objects. The results then rest on the backup key, so receipts and extracts must not use this.
+    #[must_use]
+    pub fn by_blocks(self) -> Self {
+        Self { reads_blocks: true, ..self }
     }
 
     /// Limits lookups by id to the objects of the validity window that ends at this time.
@@ -111,6 +149,11 @@ impl<'a> Scan<'a> {
             || self.summaries.get() >= PAGE_SUMMARIES
             || self.is_out_of_time()
             || self.is_before_hole.get()
+            || self.is_drained.get()
+    }
+
+    pub(super) fn is_closing(&self) -> bool {
+        self.started.elapsed() >= CLOSING_TIME
     }
 
     pub(super) fn is_out_of_time(&self) -> bool {
@@ -163,24 +206,22 @@ impl<'a> Scan<'a> {
         if let Some(current) = self.object.borrow().clone().filter(has_it) {
             return Ok(current);
         }
-        let position = self.overlapping(sequence, sequence)?.next();
-        let position = position.ok_or(ReadError::OutOfRange(sequence))?;
-        let span = self.span(position)?;
-        if let Some(object) = self.archive.objects.get(&span.id()) {
+        let span = self.span_of(sequence)?;
+        self.archive.recent.insert(span.first, span.first, 0);
+        if let Some(object) = self.archive.cached_object(span.id()) {
             return Ok(object);
         }
         self.check_deadline()?;
         self.downloads.update(|count| count + 1);
-        // The visit of the next span reports it if that span is unreadable.
-        let next = |next: usize| {
-            (self.pass.borrow().contains(&next) && !self.is_over_budget()).then_some(())?;
-            self.span(next).ok().filter(|next| self.archive.objects.get(&next.id()).is_none())
-        };
-        let content = self.prefetch.download(self.runtime, (position, span), next);
-        let object = content.and_then(|content| Replayed::new(self.catalog, span, &content));
-        let object = Arc::new(object.map_err(|error| ReadError::of(span, error))?);
-        self.archive.objects.insert(span.id(), Arc::clone(&object), object.size());
+        let object = self.prefetch.replayed(span).map_err(|error| ReadError::of(span, error))?;
+        let object = Arc::new(object);
+        self.archive.cache_object(&object);
         Ok(object)
+    }
+
+    fn span_of(&self, sequence: u64) -> Result<&'a Span, ReadError> {
+        let position = self.overlapping(sequence, sequence)?.next();
+        self.span(position.ok_or(ReadError::OutOfRange(sequence))?)
     }
 
     /// The object with a record, after following that record to a certificate.
@@ -206,121 +247,112 @@ impl<'a> Scan<'a> {
     /// # Errors
     /// The record is outside the archive, or its object cannot be read.
     pub fn read(&self, sequence: u64) -> Result<ArchivedRecord, ReadError> {
-        let object = self.object(sequence)?;
-        let find = |chunk: &[ArchivedRecord]| {
-            chunk.get(sequence.checked_sub(chunk.first()?.sequence())? as usize).cloned()
-        };
-        let mut chunk = self.chunk.borrow_mut();
-        if find(&chunk).is_none() {
-            *chunk = object.chunk(self.catalog, sequence)?;
+        self.read_entries(sequence, None)
+    }
+
+    /// As [`Self::read`]. With `indexes`, the record may lack the vertices of other entries.
+    pub(super) fn read_entries(
+        &self,
+        sequence: u64,
+        indexes: Option<&[u32]>,
+    ) -> Result<ArchivedRecord, ReadError> {
+        let from_blocks = |reader: &mut BlockReader| self.decode_blocks(reader, sequence, indexes);
+        if let Some(record) = self.with_blocks(sequence, from_blocks)? {
+            return Ok(record);
         }
-        find(&chunk).ok_or_else(|| ReadError::Internal(format!("record {sequence} is missing")))
+        let object = self.object(sequence)?;
+        let mut chunk = self.chunk.borrow_mut();
+        if chunk.blocks.is_some() || chunk.get(sequence).is_none() {
+            *chunk = Chunk { records: object.chunk(self.catalog, sequence)?, blocks: None };
+        }
+        chunk
+            .get(sequence)
+            .ok_or_else(|| ReadError::Internal(format!("record {sequence} is missing")))
     }
 
-    /// Runs `query` on the summary of each span, and passes the results to `visit` in order, until
-    /// that returns something. A merged filter takes the place of a summary where it can. The reads
-    /// ahead double, so that an early result costs few.
-    pub(super) fn find_map<T: Send, R>(
+    /// Runs `read` on the table of the object that has a record, if that can be read by blocks.
+    pub(super) fn with_table<T>(
         &self,
-        positions: impl IntoIterator<Item = usize>,
-        query: impl Fn(&dyn SpanIndex) -> io::Result<T> + Sync,
-        mut visit: impl FnMut(&Span, T) -> Result<Option<R>, ReadError>,
-    ) -> Result<Option<R>, ReadError> {
-        self.try_find_map(positions, query, |span, found| visit(span, found?))
+        sequence: u64,
+        read: impl FnOnce(&BlockTable) -> T,
+    ) -> Result<Option<T>, ReadError> {
+        self.with_blocks(sequence, |reader| Some(read(reader.table())))
     }
 
-    /// As [`Self::find_map`], and leaves it to `visit` whether an unreadable span ends the search.
-    /// An unreadable page of the manifest is passed as one span.
-    pub(super) fn try_find_map<T: Send, R>(
+    /// Runs `read` on the blocks of the object that has a record. Returns `None` if the whole object
+    /// has to be read. After a failure, that holds for the rest of the request.
+    fn with_blocks<T>(
         &self,
-        positions: impl IntoIterator<Item = usize>,
-        query: impl Fn(&dyn SpanIndex) -> io::Result<T> + Sync,
-        mut visit: impl FnMut(&Span, Result<T, ReadError>) -> Result<Option<R>, ReadError>,
-    ) -> Result<Option<R>, ReadError> {
-        let (archive, runtime, mut positions, mut width) =
-            (self.archive, self.runtime, positions.into_iter(), 1);
-        let run = |storage: Storage<'a>| query(&Summary::open(storage)?);
-        // An earlier release's summary serves until the archiver has written this release's.
-        let run_stored = |span: &'a Span| {
-            // Asking the bucket again for a missing summary would cost a request for each format.
-            if let Some(built) = archive.pages.get(&(span.id(), BUILT)) {
-                return run(Storage::Built(built));
-            }
-            let open = |format| run(Storage::Bucket(archive, runtime, span, format));
-            EARLIER_SUMMARY_FORMATS.iter().fold(open(SUMMARY_FORMAT), |result, format| match result
+        sequence: u64,
+        read: impl FnOnce(&mut BlockReader) -> Option<T>,
+    ) -> Result<Option<T>, ReadError> {
+        if !self.reads_blocks {
+            return Ok(None);
+        }
+        let has_it =
+            |reader: &BlockReader| (reader.span().first..=reader.span().last).contains(&sequence);
+        let is_announced = self.announced.borrow().as_ref().is_some_and(has_it);
+        let mut slot = if is_announced { &self.announced } else { &self.opened }.borrow_mut();
+        if !slot.as_ref().is_some_and(has_it) {
+            let span = self.span_of(sequence)?;
+            if !is_ranged(span)
+                || self.unranged.borrow().contains(&span.first)
+                || self.archive.cached_object(span.id()).is_some()
             {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => open(format),
-                result => result,
-            })
-        };
-        let mut skipped = 0..0;
-        loop {
-            self.check_deadline()?;
-            let (mut batch, mut unread, mut lost_page) = (Vec::new(), Vec::new(), None);
-            while unread.len() < width
-                && batch.len() < BATCH
-                && let Some(position) = positions.find(|position| !skipped.contains(position))
-            {
-                let span = match self.span(position) {
-                    Err(error) if error.is_local() => {
-                        let page = self.catalog.spans.enclosing(position);
-                        skipped = self.catalog.spans.enclosing_range(page.first, page.first);
-                        lost_page = Some((page, error));
-                        break;
-                    }
-                    span => span?,
-                };
-                let index = self.filters.index(span).map_err(ReadError::of_page)?;
-                let filtered = index.map(|index| query(&index)).filter(|result| {
-                    !result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
-                });
-                let is_last = filtered
-                    .as_ref()
-                    .is_some_and(|result| result.is_err() || self.is_out_of_time());
-                unread.extend(filtered.is_none().then_some(span));
-                batch.push((span, filtered));
-                if is_last {
-                    break;
-                }
-            }
-            if batch.is_empty() && lost_page.is_none() {
                 return Ok(None);
             }
-            let results: Vec<thread::Result<io::Result<T>>> = thread::scope(|scope| {
-                let spawn = |span| scope.spawn(move || run_stored(span));
-                let threads: Vec<_> = unread.iter().copied().map(spawn).collect();
-                threads.into_iter().map(thread::ScopedJoinHandle::join).collect()
-            });
-            let mut results = results.into_iter();
-            for (span, filtered) in batch {
-                let result = filtered.or_else(|| {
-                    self.summaries.update(|count| count + 1);
-                    results.next()?.ok()
-                });
-                let result =
-                    result.ok_or_else(|| ReadError::Internal("a query panicked".into()))?;
-                let found = result.or_else(|error| {
-                    run(self.rebuild(span, error)?)
-                        .map_err(|error| ReadError::Internal(error.to_string()))
-                });
-                if let Some(result) = visit(span, found)? {
-                    return Ok(Some(result));
-                }
-            }
-            if let Some((page, error)) = lost_page
-                && let Some(result) = visit(page, Err(error))?
-            {
-                return Ok(Some(result));
-            }
-            if unread.len() == width {
-                width = FAN_OUT.min(2 * width);
+            self.check_deadline()?;
+            let waiter = Waiter::new(self.runtime);
+            let summary =
+                Summary::open(Storage::stored(self.archive, &waiter, span, SUMMARY_FORMAT));
+            *slot =
+                summary.ok().and_then(|summary| BlockReader::open(self.archive, span, &summary));
+            if slot.is_none() {
+                self.unranged.borrow_mut().insert(span.first);
             }
         }
+        let Some(reader) = slot.as_mut().filter(|reader| reader.table().has(sequence)) else {
+            return Ok(None);
+        };
+        self.check_deadline()?;
+        let (first, result) = (reader.span().first, read(reader));
+        self.archive.recent.insert(first, first, 0);
+        if result.is_none() {
+            *slot = None;
+            self.unranged.borrow_mut().insert(first);
+        }
+        Ok(result)
+    }
+
+    fn decode_blocks(
+        &self,
+        reader: &mut BlockReader,
+        sequence: u64,
+        indexes: Option<&[u32]>,
+    ) -> Option<ArchivedRecord> {
+        let (table, at) = (reader.table(), |index| Cursor { sequence, index });
+        let mut numbers: Vec<usize> = table.blocks(at(0)..=at(u32::MAX)).collect();
+        if let Some(indexes) = indexes.filter(|_| numbers.len() > 1) {
+            let others = indexes.iter().flat_map(|index| table.blocks(at(*index)..=at(*index)));
+            numbers = Vec::from_iter(BTreeSet::from_iter(others.chain([numbers[0]])));
+        }
+        let mut chunk = self.chunk.borrow_mut();
+        let has_all = |held: &Vec<usize>| numbers.iter().all(|number| held.contains(number));
+        if chunk.get(sequence).is_none() || !chunk.blocks.as_ref().is_none_or(has_all) {
+            let (blocks, mut decoder) =
+                (reader.read(self.archive, self.runtime, &numbers)?, Decoder::new(self.catalog));
+            for (number, bytes) in numbers.iter().zip(blocks) {
+                let first_index = reader.table().entry(*number).indexes.start;
+                decoder.add_block(&Blocks::new(&*bytes).next()?.ok()?, Some(first_index)).ok()?;
+            }
+            *chunk = Chunk { records: decoder.finish(), blocks: Some(numbers) };
+        }
+        chunk.get(sequence)
     }
 
     /// Builds a summary that is missing or damaged from its object.
-    fn rebuild(&self, span: &Span, cause: io::Error) -> Result<Storage<'a>, ReadError> {
-        // Another query may have built it since this batch was read. Also, a span whose merged
+    pub(super) fn rebuild(&self, span: &Span, cause: io::Error) -> Result<Storage<'a>, ReadError> {
+        // Another query may have built it since this one has looked. Also, a span whose merged
         // filter has failed gets here without any earlier lookup.
         if let Some(built) = self.archive.pages.get(&(span.id(), BUILT)) {
             return Ok(Storage::Built(built));
@@ -338,7 +370,7 @@ impl<'a> Scan<'a> {
             return Err(ReadError::Unsummarized(span.to_string()));
         }
         let object = self.object(span.last)?;
-        let built = bytes::Bytes::from(index::build(self.catalog, &object)?);
+        let built = bytes::Bytes::from(index::build(self.catalog, &object, &[])?);
         self.archive.pages.insert((span.id(), BUILT), built.clone(), built.len());
         Ok(Storage::Built(built))
     }

@@ -2,6 +2,7 @@
 
 use super::{
     ArchivedRecord, ReadError,
+    catalog::Span,
     scan::Scan,
     summary::{payload_key, topic_key, vertex_key},
 };
@@ -79,14 +80,15 @@ impl Scan<'_> {
         let mut searched = self.archive.searched.get(&progress_key).unwrap_or(newest.last + 1);
         let remaining = overlapping.start..self.at_least(0, searched - 1)?.end;
         let mut recent = Vec::new();
-        for object in self.archive.objects.recent(RECENT) {
-            let position = self.overlapping(object.span.first, object.span.first)?.next();
+        for first in self.archive.recent.recent(RECENT) {
+            let position = self.at_least(first, first)?.next();
             recent.extend(position.filter(|at| remaining.contains(at) && !recent.contains(at)));
         }
         let others = remaining.rev().filter(|position| !recent.contains(position));
         let (mut failure, mut without_key) = (None, BTreeMap::new());
-        let found = self.try_find_map(
+        let found = self.pass(
             recent.iter().copied().chain(others),
+            None,
             |summary| records_with_key(summary, key, &records),
             |span, sequences| {
                 let lookup = sequences.and_then(|sequences| {
@@ -166,8 +168,9 @@ impl Scan<'_> {
         let (mut low, mut high, mut known) = (0, spans.len(), spans.len());
         while low < high {
             let middle = low.midpoint(high);
-            let readable = self.try_find_map(
+            let readable = self.pass(
                 middle..high,
+                None,
                 |summary| summary.last_time_ms(),
                 |span, end| match end {
                     Err(error) if error.is_local() => Ok(None),
@@ -183,6 +186,17 @@ impl Scan<'_> {
         Ok(low..=known)
     }
 
+    /// Returns how many records of a span are before a time.
+    fn count_before(&self, span: &Span, time_ms: u64) -> Result<usize, ReadError> {
+        let block = self.with_table(span.first, |table| table.records_at(span.first, time_ms))?;
+        for sequence in block.flatten().into_iter().flatten() {
+            if self.read_entries(sequence, Some(&[]))?.0.record.proposal.time_ms >= time_ms {
+                return Ok((sequence - span.first) as usize);
+            }
+        }
+        Ok(self.object(span.first)?.times.partition_point(|time| *time < time_ms))
+    }
+
     /// The first record that is not before a time, or the one after the last.
     ///
     /// # Errors
@@ -191,7 +205,7 @@ impl Scan<'_> {
         let (first, last) = self.spans_around(time_ms)?.into_inner();
         let next = self.span_unless_end(last)?;
         let earlier = match next {
-            Some(span) => self.object(span.first)?.times.partition_point(|time| *time < time_ms),
+            Some(span) => self.count_before(span, time_ms)?,
             None => 0,
         };
         if earlier == 0 && first < last {

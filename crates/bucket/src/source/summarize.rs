@@ -1,6 +1,7 @@
 //! Keeps one intact summary in the bucket for each object, and merged filters over them.
 
 use super::{
+    block_table::BlockTable,
     catalog::{Catalog, Span},
     filter::{self, Filter},
     index,
@@ -13,7 +14,8 @@ use crate::{
     key::BackupKey,
     repository::{Repository, age},
 };
-use cretoai_types::Hash;
+use cretoai_search::PackedSet;
+use cretoai_types::{Hash, MAX_FOLLOWING};
 use futures::{StreamExt, stream};
 use object_store::ObjectMeta;
 use std::{
@@ -21,7 +23,7 @@ use std::{
     hash::{BuildHasher, RandomState},
     ops::Range,
     sync::{
-        Arc,
+        Arc, Mutex, PoisonError,
         atomic::{AtomicUsize, Ordering},
     },
     time::Duration,
@@ -33,7 +35,7 @@ use tracing::{info, warn};
 const SCRUBBED: usize = 32;
 /// A run of spans is merged again once so many of them have no filter.
 const MIN_UNMERGED: usize = 16;
-const CONCURRENT_READS: usize = 8;
+const CONCURRENT_READS: usize = 4;
 /// How long a filter of other spans stays, because the reader of another owner may use it.
 const FOREIGN_SECONDS: i64 = 24 * 3600;
 /// The time between two passes over all summaries of a large archive.
@@ -106,7 +108,8 @@ impl Summarizer {
         let spans =
             Arc::new(catalog.spans.cloned(catalog.spans.overlapping(from, u64::MAX).await?).await?);
         let (sample, written) = (RandomState::new().hash_one(()) as usize, AtomicUsize::new(0));
-        let job = Job { repository, catalog, spans, is_full: last.is_none(), sample, written };
+        let (is_full, confirmed) = (last.is_none(), Mutex::default());
+        let job = Job { repository, catalog, spans, is_full, sample, written, confirmed };
         let has_summary = match last {
             Some(last) => job.write_after(last.settled.last).await?,
             None => job.write_missing().await?,
@@ -145,6 +148,9 @@ struct Job<'a> {
     /// A random number that selects what is scrubbed.
     sample: usize,
     written: AtomicUsize,
+    /// A sequence and a chain hash that lead to a certificate. Summaries are written newest first, so
+    /// this is mostly the end of the next span.
+    confirmed: Mutex<Option<(u64, Hash)>>,
 }
 
 impl Job<'_> {
@@ -242,11 +248,46 @@ impl Job<'_> {
         Ok(is_written)
     }
 
+    /// Returns the last record of an object that a certificate covers, or 0. That certificate may be
+    /// in a later object.
+    async fn certified(&self, object: &Replayed) -> Result<u64, BackupError> {
+        let (span, catalog) = (&object.span, &self.catalog);
+        let confirmed = *self.confirmed.lock().unwrap_or_else(PoisonError::into_inner);
+        let (mut end, mut is_confirmed) =
+            ((span.last, span.chain_hash), object.certified == span.last);
+        while !is_confirmed && confirmed != Some(end) {
+            let position = catalog.spans.overlapping(end.0 + 1, end.0 + 1).await?.next();
+            let Some(position) = position.filter(|_| end.0 - span.last <= MAX_FOLLOWING as u64)
+            else {
+                return Ok(object.certified);
+            };
+            let next = catalog.spans.get(position).await?;
+            if (next.first, next.previous) != (end.0 + 1, Some(end.1)) || next.fault.is_some() {
+                return Ok(object.certified);
+            }
+            match Replayed::download(Arc::clone(&catalog.eras), next.clone()).await {
+                Ok((next, _)) => is_confirmed = next.certified > 0,
+                Err(error) if error.is_outage() => return Err(error),
+                Err(_) => return Ok(object.certified),
+            }
+            end = (next.last, next.chain_hash);
+        }
+        Ok(span.last)
+    }
+
     async fn build(&self, span: &Span) -> Result<Vec<u8>, BackupError> {
-        let (content, catalog) = (span.download().await?, Arc::clone(&self.catalog));
-        let span = span.clone();
+        let (catalog, span) = (Arc::clone(&self.catalog), span.clone());
+        let (object, content) = Replayed::download(Arc::clone(&catalog.eras), span.clone()).await?;
+        let certified =
+            if BlockTable::is_kept_for(&span) { self.certified(&object).await? } else { 0 };
+        if certified > 0 {
+            let start = span.previous.map(|chain_hash| (span.first - 1, chain_hash));
+            *self.confirmed.lock().unwrap_or_else(PoisonError::into_inner) = start;
+        }
         let sealed = spawn_blocking(move || {
-            let plain = index::build(&catalog, &Replayed::new(&catalog, &span, &content)?);
+            let table =
+                (certified > 0).then(|| BlockTable::encode(&content, &(span.first..=certified)));
+            let plain = index::build(&catalog, &object, &table.unwrap_or_default());
             let plain = plain.map_err(|error| BackupError::Damaged {
                 object: span.to_string(),
                 why: error.to_string(),
@@ -258,7 +299,7 @@ impl Job<'_> {
 
     /// Returns the term hashes of a span's summary, which it rewrites if it is damaged. Returns
     /// `None` if that is impossible.
-    async fn terms(&self, span: &Span) -> Result<Option<Vec<u32>>, BackupError> {
+    async fn terms(&self, span: &Span) -> Result<Option<PackedSet>, BackupError> {
         if let Some(terms) = summary::terms(self.repository, span).await? {
             return Ok(Some(terms));
         }
@@ -325,7 +366,7 @@ impl Job<'_> {
         let (mut filters, mut start, mut terms, mut count) = (Vec::new(), run.start, Vec::new(), 0);
         while let Some(own) = reads.next().await.transpose()? {
             let is_unreadable = own.is_none();
-            count += own.as_ref().map_or(0, Vec::len);
+            count += own.as_ref().map_or(0, PackedSet::count);
             terms.extend(own);
             let end = start + terms.len();
             if is_unreadable || end == run.end || filter::is_full(terms.len(), count) {
@@ -340,7 +381,7 @@ impl Job<'_> {
         Ok(filters)
     }
 
-    async fn write_filter(&self, filter: Filter, terms: Vec<Vec<u32>>) -> Result<(), BackupError> {
+    async fn write_filter(&self, filter: Filter, terms: Vec<PackedSet>) -> Result<(), BackupError> {
         let path = self.repository.path_in(filter::DIRECTORY, &filter.name);
         let spans = Arc::clone(&self.spans);
         let sealed = spawn_blocking(move || filter.build(&spans, terms)).await;

@@ -1,10 +1,13 @@
 //! The search summary of an object, as the bucket stores it: `summaries/FORMAT.LAYOUT.SPAN-OBJECT`.
 //!
 //! It is the time of the last record, then a summary as nodes write it, with keys for payloads,
-//! topics and vertices. Pages are sealed one by one with the object's key, so that a lookup reads
+//! topics and vertices, and with the table of its object's blocks. Pages are sealed one by one with the object's key, so that a lookup reads
 //! two or three ranges. Each is bound to its number and to the span's chain hashes.
 
-use super::Archive;
+use super::{
+    Archive,
+    ranges::{MAX_GAP, Waiter, coalesce},
+};
 use crate::{
     BackupError,
     inventory::Span,
@@ -13,10 +16,9 @@ use crate::{
     repository::Repository,
 };
 use bytes::Bytes;
-use cretoai_search::{MAX_COLUMN_BYTES, Part, ReadAt, SUMMARY_FORMAT, Summary};
+use cretoai_search::{MAX_COLUMN_BYTES, PackedSet, Part, ReadAt, SUMMARY_FORMAT, Summary};
 use cretoai_types::{Hash, Height, NodeId, Topic, encode};
-use std::io;
-use tokio::runtime::Handle;
+use std::{cell::RefCell, collections::BTreeMap, io, ops::Range};
 
 pub(super) const DIRECTORY: &str = "summaries";
 /// The version of what this module adds to a summary: its time, keys and pages.
@@ -27,9 +29,8 @@ const TIME_BYTES: usize = 8;
 /// All summaries share one seed, so that a merged filter can find a term in each of them. A sender
 /// can therefore choose terms that collide, which only costs downloads.
 pub(super) const SEED: [u8; 32] = [0; 32];
-/// Reads up to this size are of the header, which every query needs. Only their pages are cached,
-/// so that one pass over the archive does not evict them.
-const HEADER_READ: usize = 128;
+/// The page number under which a summary that the reader has built is cached.
+pub(super) const BUILT: u64 = u64::MAX;
 
 /// Each format has its own name, so that readers of two releases can share a bucket.
 pub(super) fn name(span: &Span) -> String {
@@ -84,7 +85,7 @@ fn checksum(id: Hash, page: &[u8]) -> Vec<u8> {
 
 /// Seals each page of a summary or a filter, bound to its number and to `id`.
 pub(super) fn seal(id: Hash, key: Option<&BackupKey>, plain: &[u8]) -> Result<Vec<u8>, String> {
-    let mut sealed = Vec::new();
+    let mut sealed = Vec::with_capacity(plain.len().div_ceil(PAGE) * SEALED_PAGE);
     for (content, number) in plain.chunks(PAGE).zip(0..) {
         let (id, mut page) = (page_id(id, number), content.to_vec());
         match key {
@@ -143,20 +144,23 @@ pub(super) async fn read(
     Ok(plain.filter(is_whole))
 }
 
-/// Returns the term hashes of a span's summary, or `None` if that is missing or damaged.
+/// Returns the hashes of the terms and words of a span's summary, or `None` if that is missing or damaged.
 pub(super) async fn terms(
     repository: &Repository,
     span: &Span,
-) -> Result<Option<Vec<u32>>, BackupError> {
+) -> Result<Option<PackedSet>, BackupError> {
     let Ok(key) = span.key() else { return Ok(None) };
     let plain = read(repository, span, (&name(span), key)).await?;
-    Ok(plain.and_then(|plain| Summary::open(Storage::Built(plain)).ok()?.term_hashes().ok()))
+    Ok(plain.and_then(|plain| Summary::open(Storage::Built(plain)).ok()?.filter_hashes().ok()))
 }
 
 /// What a request can learn about a span without downloading its object.
 pub(super) trait SpanIndex: Part {
     /// Returns the time of its last record.
     fn last_time_ms(&self) -> io::Result<u64>;
+
+    /// Returns the encoded table of its blocks, which may be empty.
+    fn attachment(&self) -> io::Result<Vec<u8>>;
 }
 
 impl SpanIndex for Summary<Storage<'_>> {
@@ -165,71 +169,138 @@ impl SpanIndex for Summary<Storage<'_>> {
         self.storage.read(0, &mut time)?;
         Ok(u64::from_le_bytes(time))
     }
+
+    fn attachment(&self) -> io::Result<Vec<u8>> {
+        Self::attachment(self)
+    }
 }
 
 /// The bytes of a summary. Reading blocks.
 pub(super) enum Storage<'a> {
-    /// The stored summary of a span, in a format.
-    Bucket(&'a Archive, &'a Handle, &'a Span, &'static [u8]),
+    Bucket(Stored<'a>),
     Built(Bytes),
 }
 
-impl Storage<'_> {
-    fn read(&self, offset: usize, buffer: &mut [u8]) -> io::Result<()> {
-        let (bytes, start) = match self {
-            Self::Built(bytes) => (bytes.clone(), offset),
-            Self::Bucket(archive, runtime, span, format) => (
-                runtime.block_on(pages(archive, span, format, offset, buffer.len()))?,
-                offset % PAGE,
-            ),
+/// The stored summary of a span, in a format.
+pub(super) struct Stored<'a> {
+    archive: &'a Archive,
+    waiter: &'a Waiter<'a>,
+    span: &'a Span,
+    format: &'static [u8],
+    cache_key: Hash,
+    /// The pages that this query has read. The shared caches may evict them at any time.
+    held: RefCell<BTreeMap<u64, Bytes>>,
+}
+
+const fn pages_of(bytes: &Range<u64>) -> Range<u64> {
+    bytes.start / PAGE as u64..bytes.end.div_ceil(PAGE as u64)
+}
+
+impl Stored<'_> {
+    fn cached(&self, number: u64) -> Option<Bytes> {
+        let key = (self.cache_key, number);
+        if number == 0 { self.archive.pages.get(&key) } else { self.archive.cached_bytes(key) }
+    }
+
+    fn cache(&self, number: u64, page: &Bytes) {
+        match (self.cache_key, number) {
+            key @ (_, 0) => self.archive.pages.insert(key, page.clone(), PAGE),
+            key => self.archive.cache_bytes(key, page),
+        }
+    }
+
+    /// Makes it hold the pages of some ranges. An outage is [`io::ErrorKind::Other`].
+    fn load(&self, ranges: &[Range<u64>]) -> io::Result<()> {
+        let (mut held, mut missing) = (self.held.borrow_mut(), Vec::new());
+        for number in ranges.iter().filter(|range| !range.is_empty()).flat_map(pages_of) {
+            match held.get(&number).cloned().or_else(|| self.cached(number)) {
+                Some(page) => drop(held.insert(number, page)),
+                None => missing.push(number..number + 1),
+            }
+        }
+        if missing.is_empty() {
+            return Ok(());
+        }
+        let Self { archive, span, .. } = *self;
+        let (repository, key) = (&archive.repository, span.key().map_err(io::Error::other)?);
+        let path = repository.path_in(DIRECTORY, &name_in(self.format, span));
+        let runs = coalesce(missing, MAX_GAP / PAGE as u64);
+        let sealed =
+            |run: &Range<u64>| run.start * SEALED_PAGE as u64..run.end * SEALED_PAGE as u64;
+        let reads = archive.requests.read(repository, &path, runs.iter().map(sealed).collect());
+        let responses = match self.waiter.wait(reads)? {
+            Err(BackupError::Missing(_)) => return Err(io::ErrorKind::NotFound.into()),
+            Err(error) if error.is_unreadable() => {
+                return Err(io::Error::new(io::ErrorKind::InvalidData, error));
+            }
+            responses => responses.map_err(io::Error::other)?,
         };
-        buffer.copy_from_slice(
-            bytes.get(start..start + buffer.len()).ok_or(io::ErrorKind::InvalidData)?,
-        );
+        let id = span.id();
+        for (run, response) in runs.into_iter().zip(responses) {
+            for (number, sealed) in run.zip(response.chunks(SEALED_PAGE)) {
+                let page = open_page(page_id(id, number), key, sealed);
+                let page = page.ok_or(io::ErrorKind::InvalidData)?;
+                self.cache(number, &page);
+                held.insert(number, page);
+            }
+        }
+        Ok(())
+    }
+
+    fn read(&self, offset: u64, mut buffer: &mut [u8]) -> io::Result<()> {
+        let bytes = offset..offset.saturating_add(buffer.len() as u64);
+        self.load(std::slice::from_ref(&bytes))?;
+        let (held, mut at) = (self.held.borrow(), offset as usize);
+        while !buffer.is_empty() {
+            let (start, length) = (at % PAGE, buffer.len().min(PAGE - at % PAGE));
+            let piece =
+                held.get(&((at / PAGE) as u64)).and_then(|page| page.get(start..start + length));
+            let target;
+            (target, buffer) = buffer.split_at_mut(length);
+            target.copy_from_slice(piece.ok_or(io::ErrorKind::InvalidData)?);
+            at += length;
+        }
         Ok(())
     }
 }
 
-/// The pages that hold `length` bytes from `offset` on. An outage is [`io::ErrorKind::Other`].
-async fn pages(
-    archive: &Archive,
-    span: &Span,
-    format: &[u8],
-    offset: usize,
-    length: usize,
-) -> io::Result<Bytes> {
-    let (id, repository) = (span.id(), &archive.repository);
-    let cache_key = Hash::of_bytes(&[&id.0[..], format].concat());
-    let numbers = (offset / PAGE) as u64..(offset + length).div_ceil(PAGE) as u64;
-    let cached: Option<Vec<Bytes>> =
-        numbers.clone().map(|it| archive.pages.get(&(cache_key, it))).collect();
-    if let Some(pages) = cached {
-        return Ok(pages.concat().into());
+impl<'a> Storage<'a> {
+    pub(super) fn stored(
+        archive: &'a Archive,
+        waiter: &'a Waiter<'a>,
+        span: &'a Span,
+        format: &'static [u8],
+    ) -> Self {
+        let cache_key =
+            Hash::of_bytes(&[&span.id().0[..], name_in(format, span).as_bytes()].concat());
+        Self::Bucket(Stored { archive, waiter, span, format, cache_key, held: RefCell::default() })
     }
-    let key = span.key().map_err(io::Error::other)?;
-    let range = numbers.start * SEALED_PAGE as u64..numbers.end * SEALED_PAGE as u64;
-    let sealed = match repository
-        .read_range(&repository.path_in(DIRECTORY, &name_in(format, span)), range)
-        .await
-    {
-        Err(BackupError::Missing(_)) => return Err(io::ErrorKind::NotFound.into()),
-        Err(error) if error.is_unreadable() => {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, error));
-        }
-        sealed => sealed.map_err(io::Error::other)?,
-    };
-    let plain = open(id, key, numbers.start, &sealed).ok_or(io::ErrorKind::InvalidData)?;
-    if length <= HEADER_READ {
-        for (page, number) in plain.chunks(PAGE).zip(numbers) {
-            archive.pages.insert((cache_key, number), Bytes::copy_from_slice(page), PAGE);
+
+    fn read(&self, offset: usize, buffer: &mut [u8]) -> io::Result<()> {
+        match self {
+            Self::Bucket(stored) => stored.read(offset as u64, buffer),
+            Self::Built(bytes) => {
+                let own = bytes.get(offset..offset + buffer.len());
+                buffer.copy_from_slice(own.ok_or(io::ErrorKind::InvalidData)?);
+                Ok(())
+            }
         }
     }
-    Ok(plain.into())
 }
 
 impl ReadAt for Storage<'_> {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
         self.read(TIME_BYTES + offset as usize, buffer)
+    }
+
+    fn prefetch(&self, ranges: impl FnOnce() -> io::Result<Vec<Range<u64>>>) -> io::Result<()> {
+        let Self::Bucket(stored) = self else { return Ok(()) };
+        let shift = |offset: u64| offset.saturating_add(TIME_BYTES as u64);
+        // The ranges of a forged summary could be of any size. Its reads report that.
+        let ranges = ranges()?
+            .into_iter()
+            .filter(|range| range.end.saturating_sub(range.start) <= MAX_COLUMN_BYTES as u64);
+        stored.load(&Vec::from_iter(ranges.map(|range| shift(range.start)..shift(range.end))))
     }
 }
 

@@ -136,8 +136,10 @@ fn each_event_matches_a_query_or_its_negation_or_is_unevaluated_explored() {
         assert!(unevaluated <= exceeding, "{text}");
 
         let all = [12 - exceeding, exceeding];
-        assert_eq!(totals(&pages(&index, of(Some("actor:x OR NOT actor:x")), &Goal::Entries)), all);
-        let by = [*costly::PATHS.choose(rng).unwrap(), "target"];
+        // Any own profile may change this field. One that it cannot change stays known.
+        let either = of(Some("profile:x OR NOT profile:x"));
+        assert_eq!(totals(&pages(&index, either, &Goal::Entries)), all);
+        let by = [*costly::PATHS.choose(rng).unwrap(), "profile"];
         assert_eq!(totals(&pages(&index, of(None), &count_by(&by))), all);
     }
 }

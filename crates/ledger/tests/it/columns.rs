@@ -24,7 +24,7 @@ const PATHS: &str = "a|a|a|b|a.b|a.a|b.a.b|a.0|/a.b|/a/|user|status|detail.a|att
 const VALUES: &str = "1|1.0|0|120|x|x*|*y|\"X y\"|é|\"\"|true|*|>1|[0 TO 1]|denied|10.0.0.0/8|\
                       2024-03-01|9007199254740992";
 
-fn pick(rng: &mut StdRng, list: &'static str) -> &'static str {
+pub fn pick(rng: &mut StdRng, list: &'static str) -> &'static str {
     Vec::from_iter(list.split('|')).choose(rng).unwrap()
 }
 
@@ -65,7 +65,7 @@ fn event(rng: &mut StdRng) -> String {
     }
 }
 
-fn payload(topic: &str, event: &str, has_attributes: bool) -> Payload {
+pub fn payload(topic: &str, event: &str, has_attributes: bool) -> Payload {
     let mut metadata = Metadata { content_type: "text/plain".into(), ..Metadata::default() };
     if has_attributes {
         let attributes = [("a", "x"), ("time", "2024-03-01T01:00:00Z"), ("type", "x")];
@@ -107,11 +107,12 @@ fn query(rng: &mut StdRng, depth: u32) -> String {
 fn random_scan(rng: &mut StdRng, history: &History) -> Scan {
     let by = [pick(rng, PATHS), pick(rng, "topic|result|a")].map(Field::named).into();
     let interval_ms = NonZeroU64::new(1_000);
+    let group_by = (0..rng.random_range(0..5)).map(|_| Field::named(pick(rng, PATHS))).collect();
     let goal = match rng.random_range(0..8) {
         0 => Goal::Entries,
         1 => Goal::Keys(None),
         2 => Goal::Fields,
-        _ => Goal::Counts(Grouping { by, interval_ms, is_by_event_time: rng.random() }),
+        _ => Goal::Counts(Grouping { by, group_by, interval_ms, is_by_event_time: rng.random() }),
     };
     let mut scan = scan_of(history, &query(rng, 2), goal);
     (scan.budget, scan.search.descending) = (rng.random_range(20..400), rng.random());
@@ -134,7 +135,7 @@ fn random_scan(rng: &mut StdRng, history: &History) -> Scan {
 }
 
 /// An index in which every record is a hole, so that a scan reads all events.
-fn unindexed(history: &History) -> Index<'_> {
+pub fn unindexed(history: &History) -> Index<'_> {
     history.index(1, &[Kind::WithHole])
 }
 
@@ -145,7 +146,7 @@ fn columns_and_events_give_equal_pages_explored() {
         let history = random_history(rng);
         let events = unindexed(&history);
         let indexes = [
-            history.index(36, &[Kind::Stored]),
+            history.index(36, &[Kind::Stored]).remote(),
             history.index(6, &[Kind::Backwards, Kind::InMemory, Kind::Object]),
         ];
         for _ in 0..120 {
@@ -160,13 +161,13 @@ fn columns_and_events_give_equal_pages_explored() {
     }
 }
 
-fn count_by(names: &[&str]) -> Goal {
+pub fn count_by(names: &[&str]) -> Goal {
     let by = names.iter().map(|name| Field::named(name)).collect();
     Goal::Counts(Grouping { by, ..Grouping::default() })
 }
 
 /// Records of 100 events each.
-fn history_of(records: usize, event: impl Fn(usize) -> serde_json::Value) -> History {
+pub fn history_of(records: usize, event: impl Fn(usize) -> serde_json::Value) -> History {
     let payload = |number| payload("app", &event(number).to_string(), false);
     History::of((0..records).map(|at| (100 * at..100 * (at + 1)).map(payload).collect()).collect())
 }
@@ -256,13 +257,50 @@ fn page_that_fills_with_values_ends_at_the_same_record_without_columns() {
 }
 
 #[test]
+fn page_that_fills_with_groups_ends_at_the_same_record_without_columns() {
+    let long = |number: usize| format!("{number:0>500}");
+    let history =
+        history_of(60, |number| json!({ "a": long(number % 89), "b": long(number % 83) }));
+    let group_by = ["a", "b", "a", "b"].map(Field::named).into();
+    let mut scan =
+        scan_of(&history, "*", Goal::Counts(Grouping { group_by, ..Grouping::default() }));
+    let index = history.index(60, &[Kind::InMemory]);
+    for descending in [false, true] {
+        scan.search.descending = descending;
+        let found = pages(&index, scan.clone());
+        assert_eq!((found.len(), index.reads.get()), (2, 0));
+        assert!(found == pages(&unindexed(&history), scan.clone()));
+        assert_eq!(
+            sum(found).groups.map(|all| (all.distinct, all.approximate)),
+            Some((6_000, false))
+        );
+    }
+}
+
+#[test]
+fn event_with_arrays_is_in_each_combination_up_to_a_bound() {
+    let groups = |length: usize| {
+        let elements = Vec::from_iter((0..length).chain([0]));
+        let history =
+            History::of(vec![vec![payload("app", &json!({ "a": elements }).to_string(), false)]]);
+        let group_by = ["a", "a", "absent"].map(Field::named).into();
+        let scan =
+            scan_of(&history, "*", Goal::Counts(Grouping { group_by, ..Grouping::default() }));
+        let found = pages(&history.index(1, &[Kind::Stored]), scan.clone());
+        assert!(found == pages(&unindexed(&history), scan));
+        sum(found).groups.map(|groups| (groups.distinct, groups.approximate))
+    };
+    assert_eq!([groups(3), groups(40)], [Some((9, false)), Some((1_000, true))]);
+}
+
+#[test]
 fn hidden_entry_leaves_no_trace_in_a_summary() {
     let [one, other] = ["secret", "password"].map(|word| {
         let secret = json!({ "clerk": word, word: 1 });
         let mut history =
             history_of(3, |at| if at % 100 == 2 { secret.clone() } else { order(at) });
         history.masks = hidden(&history);
-        history.builder(1..=3, Kind::Stored).encode()
+        [Kind::Stored, Kind::Object].map(|kind| history.builder(1..=3, kind).encode())
     });
     assert!(one == other);
 }

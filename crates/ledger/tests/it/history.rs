@@ -4,12 +4,12 @@ use crate::{blocks::StoredRecord, model::Event};
 use cretoai_entry::{Cursor, EntryView, ExecutedPayload, Metadata};
 use cretoai_erasure::Masks;
 use cretoai_ledger::{Candidates, Coverage, EntryIndex, EntryScan, executed_as_stored, is_visible};
-use cretoai_search::{Builder, FilterSize, Part, ReadAt, ReadRecord, Reassembly, Summary, Task};
+use cretoai_search::{Builder, Demand, Part, ReadAt, ReadRecord, Reassembly, Summary, Task};
 use cretoai_types::{Hash, Payload};
 use rand::{Rng, rngs::StdRng};
 use serde_json::json;
 use std::{
-    cell::Cell,
+    cell::{Cell, RefCell},
     collections::HashMap,
     io,
     ops::{ControlFlow, RangeInclusive},
@@ -106,7 +106,8 @@ impl History {
     }
 
     pub fn of(records: Vec<Vec<Payload>>) -> Self {
-        let (by_id, events, masks) = Default::default();
+        let (events, masks) = Default::default();
+        let by_id = records.iter().flatten().map(|one| (one.id(Hash::ZERO), one.clone())).collect();
         Self { records, by_id, events, masks }
     }
 
@@ -129,9 +130,8 @@ impl History {
             sequences.reverse();
         }
         let start = sequences[0] + u64::from(kind == Kind::Backwards);
-        let size =
-            if kind == Kind::Object { FilterSize::of_object(9_000) } else { FilterSize::BLOCK };
-        let mut builder = Builder::new(start, [start as u8; 32]).with_filters(size);
+        let new = if kind == Kind::Object { Builder::for_object } else { Builder::new };
+        let mut builder = new(start, [start as u8; 32]);
         let mut reassembly = Reassembly::default();
         for sequence in sequences {
             let mut record = builder.record();
@@ -167,6 +167,9 @@ impl History {
             parts: starts.map(part).collect(),
             reads: Cell::new(0),
             damaged: None,
+            is_remote: false,
+            announced: RefCell::default(),
+            unannounced: Cell::new(0),
             blocks: Vec::new(),
         }
     }
@@ -198,11 +201,20 @@ pub struct Index<'a> {
     /// The number of payloads that scans have read.
     pub reads: Cell<usize>,
     pub damaged: Option<u64>,
+    /// Whether it asks for the demand of each plan, as the history reader does.
+    is_remote: bool,
+    announced: RefCell<Demand>,
+    /// The number of payloads that scans have read although no demand named them.
+    pub unannounced: Cell<usize>,
     /// If there are any, scans read the records from these.
     blocks: Vec<StoredRecord>,
 }
 
 impl Index<'_> {
+    pub fn remote(self) -> Self {
+        Self { is_remote: true, ..self }
+    }
+
     pub fn in_blocks(self) -> Self {
         let block = |(sequence, payloads): (u64, &Vec<Payload>)| {
             StoredRecord::new(sequence, sequence * 100, payloads.clone())
@@ -244,6 +256,22 @@ impl EntryIndex for Index<'_> {
         Ok(())
     }
 
+    fn summaries_of_page<T: Send>(
+        &self,
+        records: RangeInclusive<u64>,
+        descending: bool,
+        query: impl Fn(&dyn Part, &RangeInclusive<u64>) -> io::Result<T> + Sync,
+        demand: impl Fn(&mut T, &RangeInclusive<u64>) -> Demand + Sync,
+        mut visit: impl FnMut(Coverage, T) -> Result<ControlFlow<()>, Self::Error>,
+    ) -> Result<(), Self::Error> {
+        self.summaries(records, descending, query, |coverage, mut result| {
+            if self.is_remote {
+                self.announced.replace(demand(&mut result, &coverage.records));
+            }
+            visit(coverage, result)
+        })
+    }
+
     fn entries(
         &self,
         Candidates { sequence, indexes }: &Candidates,
@@ -270,6 +298,11 @@ impl EntryScan for Index<'_> {
             let result = work(task, &|sequence, wanted, each| {
                 if self.damaged == Some(sequence) {
                     return Err("damaged");
+                }
+                for &index in wanted.filter(|_| self.is_remote).unwrap_or_default() {
+                    let (at, demand) = (Cursor { sequence, index }, self.announced.borrow());
+                    let is_announced = demand.positions.iter().any(|range| range.contains(&at));
+                    self.unannounced.update(|count| count + usize::from(!is_announced));
                 }
                 if let Some(block) = self.blocks.get(sequence as usize - 1) {
                     let Ok(()) = executed_as_stored(block, wanted, &mut |payload| {

@@ -6,4 +6,5 @@ mod blocks;
 mod columns;
 mod history;
 mod model;
+mod plans;
 mod scans;

@@ -62,6 +62,17 @@ fn assert_counts(counts: &Counts, by: &Field, matches: &[&(Cursor, Event)], text
         (matches.len() as u64, tally(events().map(value))),
         "{text}"
     );
+    let mut groups = BTreeMap::new();
+    for event in events() {
+        let (key, time) = (vec![Some(event.topic.to_owned()), value(event)], Some(event.time_ms()));
+        let (count, first, last) = groups.entry(key).or_insert((0, time, time));
+        (*count, *first, *last) = (*count + 1, time.min(*first), time.max(*last));
+    }
+    let found = counts.groups.as_ref().unwrap();
+    assert_eq!((found.distinct, found.approximate), (groups.len() as u64, false), "{text}");
+    let rows =
+        found.rows.iter().map(|row| (row.values.clone(), (row.count, row.first_ms, row.last_ms)));
+    assert_eq!(BTreeMap::from_iter(rows), groups, "{text}");
     let histogram: BTreeMap<_, _> =
         counts.histogram.iter().map(|one| (one.start_ms, one.count)).collect();
     assert_eq!(histogram, tally(events().map(Event::time_ms)), "{text}");
@@ -75,14 +86,20 @@ fn queries_equal_the_model_and_end_their_pages_alike_with_any_index_explored() {
         let events: Vec<Event> = history.events.iter().map(|(_, event)| event.clone()).collect();
         let indexes = [
             history.index(2, &[Kind::Stored, Kind::InMemory]),
-            history.index(7, &[Kind::Backwards, Kind::Outdated, Kind::Object, Kind::WithHole]),
+            history
+                .index(7, &[Kind::Backwards, Kind::Outdated, Kind::Object, Kind::WithHole])
+                .remote(),
         ];
         for _ in 0..60 {
             let query = random_query(rng, &events, 2);
             let by = if rng.random() { Field::Actor } else { Field::named("size") };
             let (interval_ms, is_by_event_time) = (NonZeroU64::new(HOUR_MS), true);
-            let counts =
-                Goal::Counts(Grouping { by: vec![by.clone()], interval_ms, is_by_event_time });
+            let counts = Goal::Counts(Grouping {
+                by: vec![by.clone()],
+                group_by: vec![Field::Topic, by.clone()],
+                interval_ms,
+                is_by_event_time,
+            });
             let mut scan =
                 scan_of(&history, &query.text, if rng.random() { counts } else { Goal::Entries });
             let search = &mut scan.search;

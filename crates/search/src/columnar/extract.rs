@@ -56,7 +56,14 @@ struct Mark {
 }
 
 impl RecordCells {
-    pub(crate) fn add(&mut self, entry: &EntryView, fields: &Fields, view: &View<'_>) {
+    /// Adds the row of an entry. Unless `is_lasting`, its event may lose a part before it is read.
+    pub(crate) fn add(
+        &mut self,
+        entry: &EntryView,
+        fields: &Fields,
+        view: &View<'_>,
+        is_lasting: bool,
+    ) {
         let topic = self.text.len()..self.text.len() + entry.topic.len();
         self.text.extend_from_slice(entry.topic.as_bytes());
         let (start, event_bytes) = (self.mark(), view.text.len());
@@ -64,8 +71,7 @@ impl RecordCells {
             items: start.items + MAX_EVENT_VALUES,
             bytes: start.bytes + BASE_BYTES + BYTES_PER_EVENT_BYTE * event_bytes,
         };
-        // The members of an event in parts are gone once a part is pruned or hidden.
-        let is_known = entry.parts.is_none() && !view.omissions().any();
+        let is_known = is_lasting && !view.omissions().any();
         if !is_known || !self.add_event(entry, fields, view, limit) {
             self.truncate(start);
             self.name.clear();

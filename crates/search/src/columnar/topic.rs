@@ -74,6 +74,11 @@ impl TopicColumns {
         Self { directory, records: OnceLock::new(), decoded }
     }
 
+    /// Frees the decoded columns, which are many times larger than their blocks.
+    pub(crate) fn shrink(&mut self) {
+        self.decoded.fill_with(OnceLock::new);
+    }
+
     pub(crate) fn topic(&self) -> &str {
         &self.directory.topic
     }

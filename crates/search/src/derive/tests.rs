@@ -80,6 +80,7 @@ fn shapes_change_neither_fields_nor_the_remaining_budget() {
                     clock: None,
                     depth: 0,
                     is_too_deep: &std::cell::Cell::new(false),
+                    is_wrapped: &std::cell::Cell::new(false),
                     budget,
                     shipped_budget: &Budget::unlimited(&cancellation),
                     layers: None,

@@ -102,14 +102,19 @@ impl<'a> Coded<'a> {
         Self { values, codes: Cow::Borrowed(&group.kind_codes) }
     }
 
-    /// Makes the value unknown in each row whose derived fields may not be those of the scan.
-    pub(super) fn forget_inexact(&mut self, group: &RowGroup<'_>) {
-        if group.kinds.iter().all(Kind::is_exact) {
+    /// Makes the value unknown in the rows of each kind that is not exact.
+    pub(super) fn forget_inexact(
+        &mut self,
+        group: &RowGroup<'_>,
+        is_exact: impl Fn(&Kind<'_>) -> bool,
+    ) {
+        let by_kind: Vec<bool> = group.kinds.iter().map(is_exact).collect();
+        if !by_kind.contains(&false) {
             return;
         }
         let unknown = self.add(Value::Unknown);
-        for (row, code) in self.codes.to_mut().iter_mut().enumerate() {
-            if !group.kind(row).is_exact() {
+        for (code, kind) in self.codes.to_mut().iter_mut().zip(&group.kind_codes) {
+            if !by_kind[*kind as usize] {
                 *code = unknown;
             }
         }

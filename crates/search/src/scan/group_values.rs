@@ -10,6 +10,7 @@ use super::{
     members::Members,
     projection::rules_of,
     tally::Tally,
+    tuples::Sum,
 };
 use crate::{
     Field, TopicColumns,
@@ -17,7 +18,9 @@ use crate::{
     row_group::{Kind, RecordHead, RowGroup},
     time::utc_ms,
 };
-use std::cell::OnceCell;
+use cretoai_entry::Groups;
+use foldhash::fast::RandomState;
+use std::{cell::OnceCell, collections::HashMap};
 
 /// What a scan knows about a row before it reads the event. The first three are the values of
 /// [`Expr::eval`], in an order in which AND is the minimum and OR the maximum.
@@ -25,7 +28,7 @@ use std::cell::OnceCell;
 pub(super) struct Verdict(u8);
 
 impl Verdict {
-    const MISS: Self = Self(0);
+    pub(super) const MISS: Self = Self(0);
     const UNKNOWN: Self = Self(1);
     pub(super) const MATCH: Self = Self(2);
     /// A match whose row has all that the goal needs.
@@ -130,7 +133,7 @@ impl<'a> GroupValues<'a> {
             };
             self.each_rule(field, |member| coded.apply_rule(field, &member));
             if field.is_derived() {
-                coded.forget_inexact(self.group);
+                coded.forget_inexact(self.group, |kind| self.scanner.is_exact(kind, field));
             }
             coded
         })
@@ -151,7 +154,8 @@ impl<'a> GroupValues<'a> {
                 let ruled = member.map(|value| value.by_rule(&Field::EventTime).map(parse));
                 times.iter_mut().zip(ruled).for_each(|(time, own)| *time = own.unwrap_or(*time));
             });
-            self.set_by_kind(&mut times, EventTime::Unknown, |kind| !kind.is_exact());
+            let is_inexact = |kind: &Kind<'_>| !self.scanner.is_exact(kind, &Field::EventTime);
+            self.set_by_kind(&mut times, EventTime::Unknown, is_inexact);
             times
         })
     }
@@ -247,9 +251,7 @@ impl<'a> GroupValues<'a> {
         if has_cursor || Verdict::UNKNOWN.is_among(&verdicts) {
             group.rows_in(&(0..=u64::MAX)).for_each(|(row, at)| {
                 let is_candidate = |kind: &Kind<'_>| {
-                    (plan.has_unfiltered_topic && kind.has(Kind::UNFILTERED))
-                        || (search.skip_parts && kind.is_in_parts)
-                        || plan.overlaps(at, at)
+                    (search.skip_parts && kind.is_in_parts) || plan.overlaps(at, at)
                 };
                 let is_ruled_out =
                     verdicts[row] == Verdict::UNKNOWN && !is_candidate(group.kind(row));
@@ -305,14 +307,8 @@ impl<'a> GroupValues<'a> {
         if rows.is_empty() {
             return;
         }
-        let mut rest = rows;
-        let by_record = records.iter().filter_map(|record| {
-            let window = &rest[..rest.len().min(record.rows.len())];
-            let length = window.partition_point(|row| (*row as usize) < record.rows.end);
-            Some((record, rest.split_off(..length).filter(|own| !own.is_empty())?))
-        });
         let Goal::Counts(grouping) = &self.scanner.scan.goal else {
-            for (record, rows) in by_record {
+            for (record, rows) in by_record(records, rows) {
                 result.keys.extend(rows.iter().filter_map(|row| {
                     let time_ms = self.event_times()[*row as usize].ms()?;
                     Some(SortKey { time_ms, at: self.group.cursor(record, *row as usize) })
@@ -325,14 +321,65 @@ impl<'a> GroupValues<'a> {
             let times = self.event_times();
             add_times(tally, grouping, rows.iter().map(|row| (times[*row as usize].ms(), 1)));
         } else if grouping.interval_ms.is_some() {
-            let times = by_record.map(|(record, rows)| (Some(record.time_ms), rows.len() as u64));
+            let times = by_record(records, rows)
+                .map(|(record, rows)| (Some(record.time_ms), rows.len() as u64));
             add_times(tally, grouping, times);
         } else {
             tally.add(grouping, None, rows.len() as u64);
         }
-        for (position, slot) in self.scanner.projection.counted.iter().flatten().enumerate() {
-            add_values(tally, position, self.field(*slot), rows);
+        let mut fields =
+            self.scanner.projection.counted.iter().flatten().map(|slot| self.field(*slot));
+        for (position, field) in fields.by_ref().take(grouping.by.len()).enumerate() {
+            add_values(tally, position, field, rows);
         }
+        let fields: Vec<&Coded<'_>> = fields.collect();
+        if fields.is_empty() {
+            return;
+        }
+        if grouping.is_by_event_time {
+            let times = self.event_times();
+            add_tuples(tally, &fields, rows.iter().map(|row| (*row, times[*row as usize].ms())));
+        } else {
+            let timed = by_record(records, rows)
+                .flat_map(|(record, rows)| rows.iter().map(|row| (*row, Some(record.time_ms))));
+            add_tuples(tally, &fields, timed);
+        }
+    }
+}
+
+/// Divides sorted rows among their records, and leaves out the records without any.
+fn by_record<'r>(
+    records: &'r [RecordHead],
+    mut rows: &'r [u32],
+) -> impl Iterator<Item = (&'r RecordHead, &'r [u32])> {
+    records.iter().filter_map(move |record| {
+        let window = &rows[..rows.len().min(record.rows.len())];
+        let length = window.partition_point(|row| (*row as usize) < record.rows.end);
+        Some((record, rows.split_off(..length).filter(|own| !own.is_empty())?))
+    })
+}
+
+/// Adds the groups of some rows, each given with its time. Rows are first added up by their codes,
+/// so that the texts of a group are looked up once.
+fn add_tuples(
+    tally: &mut Tally,
+    fields: &[&Coded<'_>],
+    rows: impl Iterator<Item = (u32, Option<u64>)>,
+) {
+    let mut sums = HashMap::<[u32; Groups::MAX_FIELDS], Sum, RandomState>::default();
+    rows.for_each(|(row, time_ms)| {
+        let mut codes = [0; Groups::MAX_FIELDS];
+        codes.iter_mut().zip(fields).for_each(|(code, field)| *code = field.codes[row as usize]);
+        sums.entry(codes).or_default().add(Sum::of(time_ms));
+    });
+    tally.reserve_groups(sums.len());
+    let (mut texts, mut key) = (vec![Vec::new(); fields.len()], String::new());
+    for (codes, sum) in sums {
+        for ((texts, field), code) in texts.iter_mut().zip(fields).zip(codes) {
+            texts.clear();
+            texts.extend(field.values[code as usize].counted_texts());
+        }
+        tally.add_groups(&mut texts, sum, &mut key);
     }
 }
 

@@ -6,7 +6,7 @@ use crate::{
     document::ATTRIBUTES,
     language::{Number, Predicate, Test},
     row_group::Kind,
-    words::required_hashes,
+    words::{address_hash, required_hashes},
 };
 use memchr::memmem::Finder;
 
@@ -17,7 +17,7 @@ pub(super) struct Leaf {
     pub(super) number: usize,
     /// The position of its field in the projection, if rows or columns can have that field.
     pub(super) slot: Option<usize>,
-    /// Words that each entry which passes has.
+    /// Words that each entry which passes has, unless an own profile has changed it.
     pub(super) hashes: Vec<u64>,
     /// Text that the payload of each such entry has.
     pub(super) needle: Option<Finder<'static>>,
@@ -36,7 +36,7 @@ fn by_name<'s>(
 }
 
 impl Leaf {
-    pub(super) fn new(test: Test, number: usize, has_own_profiles: bool) -> Self {
+    pub(super) fn new(test: Test, number: usize) -> Self {
         let mut is_needle_a_name = false;
         let (hashes, needle) = match &test {
             Test::Phrase(phrase) => {
@@ -49,9 +49,14 @@ impl Leaf {
                 match field {
                     Field::Path(..) | Field::Members(..) => (hashes, needle(text)),
                     Field::Subject => (Vec::new(), needle(text)),
-                    Field::Target | Field::Address if !has_own_profiles => (hashes, None),
+                    Field::Target | Field::Address => (hashes, None),
                     _ => (Vec::new(), None),
                 }
+            }
+            Test::Field(Field::Address, Predicate::Addresses(network))
+                if network.start() == network.end() =>
+            {
+                (Vec::from_iter(address_hash(*network.start())), None)
             }
             Test::Field(Field::Path(..) | Field::Members(..), Predicate::Wildcard(pattern)) => {
                 let piece = pattern.longest_piece();
@@ -76,7 +81,7 @@ impl Leaf {
     }
 
     /// Whether it tests a path of the event's view.
-    pub(super) const fn reads_members(&self) -> bool {
+    const fn reads_members(&self) -> bool {
         let (Test::Field(field, _) | Test::Nested(field, _)) = &self.test else { return false };
         field.reads_members()
     }

@@ -57,7 +57,7 @@ impl<E> RecordMatches<E> {
             }
             Goal::Keys(_) if !event.is_unknown(&Field::EventTime) => {
                 let at = event.entry.cursor();
-                self.keys.extend(event.fields().time_ms.map(|time_ms| SortKey { time_ms, at }));
+                self.keys.extend(event.time_ms().map(|time_ms| SortKey { time_ms, at }));
             }
             _ => return None,
         }

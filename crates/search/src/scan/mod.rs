@@ -1,15 +1,17 @@
 //! Scans: searches and counts that may have to read every entry.
 //!
-//! A scan tests its query four times, each time with more knowledge: against the word filters, rows
-//! and columns, the stored bytes of an event, and the parsed event. Each test passes what it cannot
+//! A scan tests its query four times, each time with more knowledge: against postings and word
+//! filters, rows and columns, the stored bytes of an event, and the parsed event. Each test passes what it cannot
 //! judge.
 //!
 //! Invariant: the page of a scan depends only on the chain and the [`Scan`]. Its budget counts all
 //! entries that it passes, whether or not an index has let it skip them.
 
 mod coded;
+mod demand;
 mod group_values;
 mod leaf;
+mod lookup;
 mod matches;
 mod members;
 mod near_miss;
@@ -22,11 +24,14 @@ mod scanner;
 mod selection;
 mod tally;
 mod task;
+mod tuples;
 mod worker;
 
+pub use demand::Demand;
 pub use matches::RecordMatches;
 pub use page::ScanPager;
 pub use payload::{PackedPayload, PayloadBuffer, PayloadForm, ScanPayload};
+pub(crate) use projection::rules_of;
 pub use scanner::Scanner;
 pub use selection::{Selection, SortKey};
 pub use task::{Plan, Task};
@@ -34,7 +39,7 @@ pub use worker::ReadRecord;
 
 use crate::{
     FIELDS_VERSION, Field, ListedEntry, Search,
-    language::{Expr, Test},
+    language::{Expr, Predicate, Test},
 };
 use cretoai_entry::{Counts, Cursor};
 use std::{
@@ -72,9 +77,11 @@ pub enum Goal {
 pub struct Grouping {
     /// The fields whose values are counted, each on its own.
     pub by: Vec<Field>,
+    /// The fields whose combinations of values are counted as groups.
+    pub group_by: Vec<Field>,
     /// The interval of the histogram.
     pub interval_ms: Option<NonZeroU64>,
-    /// Whether the histogram goes by the events' times, and not by those of their records.
+    /// Whether the histogram and the groups have the events' times, and not those of their records.
     pub is_by_event_time: bool,
 }
 
@@ -104,7 +111,7 @@ impl Scan {
     pub fn is_revised(&self) -> bool {
         match &self.goal {
             Goal::Counts(grouping)
-                if grouping.is_by_event_time || !grouping.by.iter().all(Field::is_of_entry) =>
+                if grouping.is_by_event_time || !grouping.fields().all(Field::is_of_entry) =>
             {
                 !self.search.event.accepts_any_revision
             }
@@ -132,9 +139,10 @@ impl Scan {
                 parameters.extend(after.map(|key| ("after", key.to_string())));
             }
             Goal::Fields => parameters.push(("goal", "fields".into())),
-            Goal::Counts(Grouping { by, interval_ms, is_by_event_time }) => {
+            Goal::Counts(Grouping { by, group_by, interval_ms, is_by_event_time }) => {
                 parameters.push(("goal", "counts".into()));
                 parameters.extend(by.iter().map(|field| ("by", field.to_string())));
+                parameters.extend(group_by.iter().map(|field| ("groupBy", field.to_string())));
                 parameters.extend(interval_ms.map(|ms| ("interval", ms.to_string())));
                 parameters.extend(is_by_event_time.then(|| ("time", "event".into())));
             }
@@ -147,13 +155,22 @@ impl Scan {
     pub fn reads_content(&self) -> bool {
         match &self.goal {
             Goal::Fields => false,
-            Goal::Counts(grouping) if grouping.by.iter().any(Field::reads_members) => true,
+            Goal::Counts(grouping) if grouping.fields().any(Field::reads_members) => true,
             _ => self.search.expr().leaves().into_iter().any(Test::reads_content),
         }
     }
 }
 
 impl Test {
+    /// Whether postings name the very entries that pass it, and these are usually few.
+    const fn is_key(&self) -> bool {
+        matches!(
+            self,
+            Self::Field(Field::Actor | Field::Subject | Field::Sha256, Predicate::Equals(_))
+                | Self::Object { is_prefix: false, .. }
+        )
+    }
+
     fn reads_content(&self) -> bool {
         match self {
             Self::Phrase(_) | Self::Contains(_) | Self::Nested(..) => true,
@@ -178,6 +195,12 @@ impl Search {
             Some(selection) => selection.apply(expr),
             None => expr,
         }
+    }
+
+    /// Whether each match has one of some actors, subjects or digests, which postings name.
+    #[must_use]
+    pub fn is_keyed(&self) -> bool {
+        self.expr().eval(&|test| test.is_key().then_some(false)) == Some(false)
     }
 
     /// The fields of events that its filters and its query name.

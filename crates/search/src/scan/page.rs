@@ -1,7 +1,11 @@
 //! Fills one page of a scan. Where it ends is part of the protocol between a gateway and its nodes.
 
 use super::{Goal, Plan, RecordMatches, Scanned, Scanner, SortKey, tally::Tally};
-use crate::{ListedEntry, assemble, event::Event, pager::PAGE_BYTES};
+use crate::{
+    ListedEntry, assemble,
+    event::Event,
+    pager::{PAGE_BYTES, share},
+};
 use cretoai_entry::{Cursor, EntryView};
 use cretoai_types::{Hash, Payload};
 use std::ops::RangeInclusive;
@@ -39,6 +43,19 @@ impl<'a> ScanPager<'a> {
     #[must_use]
     pub fn is_ended(&self) -> bool {
         self.is_ended || self.scanner.scan.search.cancellation.is_set()
+    }
+
+    /// The share of the page that is filled, from 0 to about 1.
+    #[must_use]
+    pub fn fill(&self) -> f64 {
+        let scan = self.scanner.scan;
+        share(&[
+            (self.scanned.entries.len(), scan.search.scan_limit().saturating_add(1)),
+            (self.bytes, PAGE_BYTES),
+            (self.tally.len(), PAGE_VALUES),
+            (self.tally.bytes(), PAGE_VALUE_BYTES),
+            (self.spent as usize, scan.budget as usize),
+        ])
     }
 
     /// Charges a record to the budget. Returns whether that is used up.

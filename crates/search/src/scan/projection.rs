@@ -13,7 +13,7 @@ const MAX_MEMBERS: usize = 32;
 const MAX_RULE_COLUMNS: usize = 32;
 
 /// Returns the rules that decide a field.
-pub(super) fn rules_of<'r>(
+pub(crate) fn rules_of<'r>(
     rules: &'r [FieldRule],
     field: &Field,
 ) -> impl Iterator<Item = &'r FieldRule> + use<'r> {
@@ -31,7 +31,7 @@ pub(super) fn rules_of<'r>(
 pub(super) struct Projection {
     /// The position of a field here is its slot.
     pub(super) fields: Vec<Field>,
-    /// The slot of each field of a count, if it has one.
+    /// The slot of each field of a count, if it has one. Those of its groups come last.
     pub(super) counted: Vec<Option<usize>>,
     pub(super) row_fields: RowFields,
     pub(super) column_names: Vec<String>,
@@ -42,7 +42,7 @@ impl Projection {
     pub(super) fn new(scan: &Scan) -> Self {
         let (mut projection, rules) = (Self::default(), &scan.search.event.rules);
         if let Goal::Counts(grouping) = &scan.goal {
-            projection.counted = grouping.by.iter().map(|by| projection.add(by, rules)).collect();
+            projection.counted = grouping.fields().map(|by| projection.add(by, rules)).collect();
         }
         if scan.goal.needs_event_time() {
             projection.add(&Field::EventTime, rules);

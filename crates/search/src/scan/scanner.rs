@@ -16,10 +16,6 @@ use std::{
     },
 };
 
-/// Only so many tests of a long query use the filters of words. Each costs reads of every summary,
-/// which for a history reader are requests to a bucket.
-const MAX_FILTERED_LEAVES: usize = 128;
-
 /// A compiled [`Scan`], for one page.
 pub struct Scanner<'a> {
     pub(super) scan: &'a Scan,
@@ -45,13 +41,10 @@ impl<'a> Scanner<'a> {
     #[must_use]
     pub fn new(scan: &'a Scan) -> Self {
         let (search, event) = (&scan.search, &scan.search.event);
-        let (mut leaves, is_long) = (0, event.query.as_ref().is_some_and(|query| query.cost() > 1));
+        let mut leaves = 0;
         let mut projection = Projection::new(scan);
         let mut compile = |test| {
-            let mut leaf = Leaf::new(test, leaves, !event.profiles.is_empty());
-            if is_long && leaves >= MAX_FILTERED_LEAVES {
-                leaf.hashes.clear();
-            }
+            let mut leaf = Leaf::new(test, leaves);
             if let Test::Field(field, _) | Test::Nested(field, _) = &leaf.test {
                 leaf.slot = projection.add(field, &event.rules);
             }
@@ -63,8 +56,9 @@ impl<'a> Scanner<'a> {
         let probes = fields.into_iter().map(|field| compile(Test::Field(field, Predicate::Exists)));
         let probes: Vec<Leaf> = probes.collect();
         let tests_digest = |leaf: &&Leaf| matches!(leaf.test, Test::Field(Field::Sha256, _));
+        let is_digest = |field: &Field| *field == Field::Sha256;
         let reads_digests = expr.leaves().iter().any(tests_digest)
-            || matches!(&scan.goal, Goal::Counts(grouping) if grouping.by.contains(&Field::Sha256));
+            || matches!(&scan.goal, Goal::Counts(grouping) if grouping.fields().any(is_digest));
         Self {
             scan,
             reads_digests,
@@ -96,27 +90,21 @@ impl<'a> Scanner<'a> {
     }
 
     /// The traits that the search's profiles give the rows of a topic.
-    pub(super) fn own_traits(&self, topic: &str) -> u8 {
-        let mapping = self.mapping();
-        if mapping.has_profile(topic, Profile::adds_paths) {
-            let traits = Kind::REMAPPED | Kind::LAYERED | Kind::OWN_PATHS;
-            let filters_path = |leaf: &&Leaf| leaf.reads_members() && !leaf.hashes.is_empty();
-            if mapping.has_profile(topic, Profile::adds_text) {
-                traits | Kind::ENCODED | Kind::UNFILTERED
-            } else if self.expr.leaves().iter().any(filters_path) {
-                traits | Kind::UNFILTERED
-            } else {
-                traits
-            }
-        } else {
-            u8::from(mapping.has_profile(topic, |_| true)) * Kind::REMAPPED
-        }
+    fn own_traits(&self, topic: &str) -> u8 {
+        let has = |has_it| u8::from(self.mapping().has_profile(topic, has_it));
+        (has(Profile::adds_paths) * (Kind::LAYERED | Kind::OWN_PATHS))
+            | (has(Profile::adds_text) * Kind::ENCODED)
+    }
+
+    /// Whether the rows of a kind have a derived field as this scan sees it, before any rule.
+    pub(super) fn is_exact(&self, kind: &Kind<'_>, field: &Field) -> bool {
+        kind.is_exact() && !self.mapping().changes(kind.topic, field, kind.has(Kind::WRAPPED))
     }
 
     /// Adds the traits that the index of a plan could not know to the kinds of a group.
     pub(super) fn add_traits(&self, plan: &Plan, group: &mut RowGroup<'_>) {
         let outdated =
-            u8::from(plan.is_outdated) * (Kind::REMAPPED | Kind::LAYERED | Kind::ENCODED);
+            u8::from(plan.is_outdated) * (Kind::OUTDATED | Kind::LAYERED | Kind::ENCODED);
         group
             .kinds
             .iter_mut()

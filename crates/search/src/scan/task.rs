@@ -36,15 +36,24 @@ pub struct Plan {
     pub(super) candidates: Vec<RangeInclusive<Cursor>>,
     /// The columns that the scan needs, sorted by topic.
     pub(super) columns: Vec<TopicColumns>,
-    /// Whether the part has a topic whose entries may match outside of `candidates`.
-    pub(super) has_unfiltered_topic: bool,
     /// Whether the part is of an earlier release, which derived other fields and knew no layers.
     pub(super) is_outdated: bool,
 }
 
+/// Whether one of some ranges, which are sorted and disjoint, has a position from `first` to `last`.
+pub(super) fn overlaps(ranges: &[RangeInclusive<Cursor>], first: Cursor, last: Cursor) -> bool {
+    let next = ranges.partition_point(|range| *range.end() < first);
+    ranges.get(next).is_some_and(|range| *range.start() <= last)
+}
+
+/// Returns all positions of some records.
+pub(super) const fn positions(records: &RangeInclusive<u64>) -> RangeInclusive<Cursor> {
+    let first = Cursor { sequence: *records.start(), index: 0 };
+    first..=Cursor { sequence: *records.end(), index: u32::MAX }
+}
+
 impl Plan {
     pub(super) fn overlaps(&self, first: Cursor, last: Cursor) -> bool {
-        let next = self.candidates.partition_point(|range| *range.end() < first);
-        self.candidates.get(next).is_some_and(|range| *range.start() <= last)
+        overlaps(&self.candidates, first, last)
     }
 }

@@ -423,9 +423,9 @@ fn filter_matches_each_action_of_an_event_that_has_several() {
 
 #[test]
 fn summary_of_the_previous_release_hides_no_new_match_and_still_counts_by_topic() {
-    // 0.7 wrote this summary for `Ledger::new(["unknown"; 2])`. It found no more fields, layers or
+    // 0.8 wrote this summary for `Ledger::new(["unknown"; 2])`. It found no more fields, layers or
     // decoded words in the events below.
-    let earlier = include_bytes!("version-6.summary").to_vec();
+    let earlier = include_bytes!("version-7.summary").to_vec();
     let earlier = Summary::open(Stored(earlier)).unwrap();
     let ledger = Ledger::new([
         format!("type=CWD msg=audit(1.0:7): cwd={}", hex("/home/ada l")),
