@@ -4,6 +4,7 @@ import asyncio
 import csv
 import json
 import os
+import warnings
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 
@@ -13,6 +14,8 @@ from cretoai import (
     AsyncClient,
     Client,
     FieldCounts,
+    Group,
+    Groups,
     IncompleteResult,
     LackingField,
     QueryAdvice,
@@ -41,6 +44,14 @@ def test_query_searches_follows_counts_and_exports() -> None:
         counts = ledger.count(topic=topic, query=query, by="actor", top=1, interval=timedelta(1))
         assert (counts.total, sum(counts.histogram.values()), counts.complete) == (3, 3, True)
         assert counts.fields == {"actor": FieldCounts({"ada": 2}, 0, 1, approximate=False)}
+        groups = ledger.count(topic=topic, query=query, group_by=["actor", "note"]).groups
+        assert groups
+        assert {key: group.count for key, group in groups.rows.items()} == {
+            ("ada", None): 2,
+            ("bob", None): 1,
+        }
+        days = ledger.count(topic=topic, interval=timedelta(1), time_zone="+05:30").histogram
+        assert {(start.hour, start.minute) for start in days} == {(18, 30)}
         assert ledger.count(topic=topic, query="amuont:5").lacking == {"amuont": [topic]}
         with pytest.warns(LackingField, match="amuont") as warned:
             assert not list(ledger.search(topic=topic, query="amuont:5"))
@@ -100,6 +111,29 @@ def test_count_adds_up_its_parts_and_is_approximate_if_one_omits_values(other: i
     assert counts.fields["a"] == FieldCounts({"y": 4}, 2, 4 + other, approximate=other > 0)
     assert (counts.total, counts.untimed, counts.complete) == (10 + other, 2, False)
     assert (counts.histogram, counts.lacking) == ({datetime.fromtimestamp(1, UTC): 8}, {"b": ["t"]})
+
+
+@pytest.mark.parametrize("other", [0, 1])
+def test_count_adds_up_groups_and_says_what_it_cuts(other: int) -> None:
+    def groups(other: int, *rows: tuple[str | None, int, int]) -> dict[str, object]:
+        listed = [{"values": [v], "count": n, "firstMs": ms, "lastMs": ms} for v, n, ms in rows]
+        return {"rows": listed, "distinct": len(rows) + other, "other": other, "approximate": False}
+
+    responses = [
+        part({}, 0, [], groups=groups(other, ("ada", 2, 1000), (None, 1, 2000)), next="5-0"),
+        part({}, 0, [], groups=groups(0, ("bob", 1, 3000), ("ada", 1, 4000))),
+    ]
+
+    def respond(request: httpx.Request) -> httpx.Response:
+        assert (request.url.params["maxGroups"], request.url.params["time"]) == ("100000", "event")
+        return responses.pop(0)
+
+    with warnings.catch_warnings(action="ignore"):
+        counts = client(respond).count(group_by="a", max_groups=2, time="event")
+    one, two, four = (datetime.fromtimestamp(second, UTC) for second in (1, 2, 4))
+    assert counts.groups == Groups(
+        {("ada",): Group(3, one, four), (None,): Group(1, two, two)}, 3, 1 + other, other > 0
+    )
 
 
 def test_count_adds_up_unevaluated_events_and_warns_with_their_number() -> None:

@@ -14,9 +14,28 @@
  *   be absent.
  */
 /**
+ * @typedef {object} Group The matches that have the same value in each field of `groupBy`.
+ * @property {(string | null)[]} values Null stands for a missing field.
+ * @property {number} count
+ * @property {number} [firstMs] The earliest time of a match. Absent if the count goes by event time
+ *   and no match names one.
+ * @property {number} [lastMs]
+ */
+/**
+ * @typedef {object} Groups
+ * @property {string[]} fields
+ * @property {Group[]} rows The largest groups, in that order.
+ * @property {number} distinct The number of groups. If `rows` has fewer, it is cut.
+ * @property {number} other The matches in the groups that `rows` lacks.
+ * @property {boolean} approximate Whether there were too many groups to count, so that the numbers
+ *   are lower bounds, a group may have earlier and later matches than it says, and any group may be
+ *   absent.
+ */
+/**
  * @typedef {object} Counts The matches of a search, as a server counts them.
  * @property {number} total
  * @property {FieldCounts[]} fields Those of `by`, in its order.
+ * @property {Groups} [groups] Those of `groupBy`.
  * @property {{ startMs: number, count: number }[]} histogram Oldest first, without empty intervals.
  * @property {number} untimed The matches without an event time, if the histogram is by event time.
  * @property {number} [unevaluated] The events that no other number includes, because a profile
@@ -29,6 +48,7 @@
  */
 
 const MAX_TOP = 10_000;
+export const MAX_GROUPS = 100_000;
 
 /** @param {number[]} numbers */
 const sum = (numbers) => numbers.reduce((total, number) => total + number, 0);
@@ -73,6 +93,55 @@ function addField(field, parts, top) {
     // A value that one part lists may be among the others of the next.
     approximate: parts.some((part) => part.approximate) || (parts.length > 1 && unlisted > 0),
   };
+}
+
+/**
+ * @param {Group} one
+ * @param {Group} other
+ */
+function bySizeAndValues(one, other) {
+  if (one.count !== other.count) return other.count - one.count;
+  const nth = one.values.findIndex((value, index) => value !== other.values[index]);
+  const [a, b] = [one.values[nth], other.values[nth]];
+  return a == null || (b != null && a < b) ? -1 : 1;
+}
+
+/**
+ * @param {Groups} groups
+ * @param {number} most
+ * @returns {Groups}
+ */
+export function largest(groups, most) {
+  const rows = [...groups.rows].sort(bySizeAndValues);
+  const other = groups.other + sum(rows.slice(most).map(({ count }) => count));
+  return { ...groups, rows: rows.slice(0, most), other };
+}
+
+/**
+ * Adds the groups of a further part, and keeps a bounded number.
+ *
+ * @param {Groups | undefined} before
+ * @param {Groups} part
+ * @returns {Groups}
+ */
+export function addGroups(before, part) {
+  if (!before) return part;
+  /** @type {Map<string, Group>} */
+  const rows = new Map();
+  for (const row of before.rows.concat(part.rows)) {
+    const key = JSON.stringify(row.values);
+    const known = rows.get(key);
+    const times = [known, row].flatMap((one) => [one?.firstMs ?? [], one?.lastMs ?? []].flat());
+    const ends = times.length > 0 && { firstMs: Math.min(...times), lastMs: Math.max(...times) };
+    rows.set(key, { ...row, ...ends, count: row.count + (known?.count ?? 0) });
+  }
+  const other = before.other + part.other;
+  // A group that one side has left out may be listed by the other.
+  const isDoubtful = Math.min(before.distinct, part.distinct, other) > 0;
+  const approximate = before.approximate || part.approximate || isDoubtful;
+  const distinct = Math.max(before.distinct, part.distinct, rows.size);
+  const groups = { ...part, rows: [...rows.values()], distinct, other, approximate };
+  return rows.size > MAX_GROUPS ? largest(groups, MAX_GROUPS) : groups;
 }
 
 /**

@@ -6,7 +6,7 @@
 
 import { naming, only, payloadBytes, randomKey, text } from "./arguments.js";
 import { isExport, json, octets } from "./bodies.js";
-import { addUp, requestedTop } from "./counts.js";
+import { MAX_GROUPS, addGroups, addUp, largest, requestedTop } from "./counts.js";
 import { PAUSE } from "./servers.js";
 import { Refused, UnexpectedResponse, Unreachable, pause, restoreWarning } from "./transport.js";
 
@@ -78,6 +78,7 @@ import { Refused, UnexpectedResponse, Unreachable, pause, restoreWarning } from 
 /**
  * @typedef {Omit<Filters, "newestFirst" | "sort" | "exactIntegers"> & {
  *   by?: string | string[], top?: number, intervalMs?: number, time?: "record" | "event",
+ *   groupBy?: string | string[], maxGroups?: number, timeZone?: string,
  * }} CountOptions
  */
 /**
@@ -444,22 +445,33 @@ export class Events {
   /** @param {CountOptions} [options] */
   async count(options) {
     const names = [...FILTERS, "until", ...LISTENERS, "by", "top", "intervalMs", "time"];
+    names.push("groupBy", "maxGroups", "timeZone");
     const { onWarning = toConsole, onAdvice = toConsole, ...rest } = only(options, names);
-    const { signal, by, top = 10, intervalMs: interval, ...filters } = rest;
+    const { signal, by, top = 10, intervalMs: interval, ...others } = rest;
+    const { groupBy, maxGroups = top, ...filters } = others;
     const query = toQuery(filters);
     Object.assign(query, { by: fieldNames("by", by), top: requestedTop(top), interval });
+    if (!Number.isInteger(maxGroups) || maxGroups < 1 || maxGroups > MAX_GROUPS) {
+      throw new TypeError(`maxGroups must be an integer from 1 to ${MAX_GROUPS}`);
+    }
+    // The sum of several parts is exact only if each has all groups.
+    const grouping = { groupBy: fieldNames("groupBy", groupBy), maxGroups: MAX_GROUPS };
+    if (groupBy?.length) Object.assign(query, grouping);
     /** @type {Parser} */
     const parse = (body, type, head) => {
       Object.assign(query, resolvedTimes(body, type, head));
       return json("total")(body, type);
     };
     const [parts, waiting] = [/** @type {any[]} */ ([]), { signal, silenceMs: COUNT_SILENCE }];
+    let groups;
     do {
       const part = await this.#get("/v1/counts", query, confirmingSyntax(query, parse), waiting);
-      parts.push(part);
+      if (part.groups) groups = addGroups(groups, part.groups);
+      parts.push({ ...part, groups: undefined });
       [query.cursor, query.to] = [part.next, part.to];
     } while (query.cursor);
     const counts = addUp(parts, top);
+    if (groups) counts.groups = largest(groups, maxGroups);
     for (const part of parts) part.unevaluated &&= counts.unevaluated;
     const warnings = new Map(parts.map((part) => [incompleteness(part), warningCodes(part)]));
     for (const [warning, codes] of warnings) if (warning) onWarning(warning, { codes });

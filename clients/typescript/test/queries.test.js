@@ -31,6 +31,11 @@ test("a query searches, follows, counts and exports", { skip }, async () => {
   const actors = { field: "actor", values, missing: 0, other: 1, approximate: false };
   assert.deepEqual([counts.total, counts.fields, counts.complete], [3, [actors], true]);
   assert.equal(counts.histogram.reduce((sum, { count }) => sum + count, 0), 3);
+  const { groups } = await ledger.count({ ...filters, groupBy: ["actor", "note"] });
+  const sizes = groups.rows.map((row) => [...row.values, row.count]);
+  assert.deepEqual(sizes, [["ada", null, 2], ["bob", null, 1]]);
+  const days = await ledger.count({ topic, intervalMs: 86_400_000, timeZone: "+05:30" });
+  assert.match(new Date(days.histogram[0].startMs).toJSON(), /T18:30/);
   const misspelt = { topic, query: "amuont:5", onWarning: (message) => warnings.push(message) };
   assert.deepEqual((await ledger.count(misspelt)).lacking, [{ field: "amuont", topics: [topic] }]);
   assert.deepEqual(await all(ledger.search(misspelt)), []);
@@ -160,3 +165,27 @@ for (const method of ["search", "count", "export"]) {
     await assert.rejects(run({ "x-creto-syntax": "lucene" }), UnexpectedResponse);
   });
 }
+
+test("a count adds up groups, and says what it cuts", async () => {
+  const row = ([value, count, firstMs, lastMs = firstMs]) => {
+    return { values: [value], count, firstMs, lastMs };
+  };
+  const groups = (other, ...rows) => {
+    const distinct = rows.length + other;
+    return { fields: ["a"], rows: rows.map(row), distinct, other, approximate: false };
+  };
+  for (const other of [0, 1]) {
+    const parts = [
+      part({}, 0, [], { groups: groups(other, ["ada", 2, 1], [null, 1, 2]), next: "5-0" }),
+      part({}, 0, [], { groups: groups(0, ["bob", 1, 3], ["ada", 1, 4]) }),
+    ];
+    const ledger = mock((url) => {
+      assert.match(`${url}`, /groupBy=a&maxGroups=100000/);
+      return parts.shift();
+    });
+    assert.deepEqual((await ledger.count({ groupBy: "a", maxGroups: 2 })).groups, {
+      ...groups(1 + other, ["ada", 3, 1, 4], [null, 1, 2]),
+      ...{ distinct: 3, approximate: other > 0 },
+    });
+  }
+});

@@ -83,8 +83,9 @@ export class Client {
      */
     follow(filters?: Omit<Filters, "until" | "newestFirst" | "sort">): AsyncGenerator<LogEntry, void, void>;
     /**
-     * The number of matches, and the `top` values of each field in `by`. `intervalMs` adds a
-     * histogram by the records' or the events' `time`.
+     * The number of matches, and the `top` values of each field in `by`. `groupBy` adds the largest
+     * `maxGroups`, or else `top`, combinations of up to four fields. `intervalMs` adds a histogram,
+     * whose days and weeks follow `timeZone`. Both go by the records' or the events' `time`.
      *
      * @param {CountOptions} [options]
      */

@@ -5,6 +5,20 @@
  */
 export function requestedTop(top: number): number;
 /**
+ * @param {Groups} groups
+ * @param {number} most
+ * @returns {Groups}
+ */
+export function largest(groups: Groups, most: number): Groups;
+/**
+ * Adds the groups of a further part, and keeps a bounded number.
+ *
+ * @param {Groups | undefined} before
+ * @param {Groups} part
+ * @returns {Groups}
+ */
+export function addGroups(before: Groups | undefined, part: Groups): Groups;
+/**
  * The sum of the parts of one count.
  *
  * @param {(Partial<Counts> & Pick<Counts, "total" | "complete">)[]} parts
@@ -12,6 +26,7 @@ export function requestedTop(top: number): number;
  * @returns {Counts}
  */
 export function addUp(parts: (Partial<Counts> & Pick<Counts, "total" | "complete">)[], top: number): Counts;
+export const MAX_GROUPS: 100000;
 export type FieldCounts = {
     field: string;
     /**
@@ -36,6 +51,43 @@ export type FieldCounts = {
     approximate: boolean;
 };
 /**
+ * The matches that have the same value in each field of `groupBy`.
+ */
+export type Group = {
+    /**
+     * Null stands for a missing field.
+     */
+    values: (string | null)[];
+    count: number;
+    /**
+     * The earliest time of a match. Absent if the count goes by event time
+     * and no match names one.
+     */
+    firstMs?: number | undefined;
+    lastMs?: number | undefined;
+};
+export type Groups = {
+    fields: string[];
+    /**
+     * The largest groups, in that order.
+     */
+    rows: Group[];
+    /**
+     * The number of groups. If `rows` has fewer, it is cut.
+     */
+    distinct: number;
+    /**
+     * The matches in the groups that `rows` lacks.
+     */
+    other: number;
+    /**
+     * Whether there were too many groups to count, so that the numbers
+     * are lower bounds, a group may have earlier and later matches than it says, and any group may be
+     * absent.
+     */
+    approximate: boolean;
+};
+/**
  * The matches of a search, as a server counts them.
  */
 export type Counts = {
@@ -44,6 +96,10 @@ export type Counts = {
      * Those of `by`, in its order.
      */
     fields: FieldCounts[];
+    /**
+     * Those of `groupBy`.
+     */
+    groups?: Groups | undefined;
     /**
      * Oldest first, without empty intervals.
      */

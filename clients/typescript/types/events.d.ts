@@ -161,6 +161,9 @@ export type CountOptions = Omit<Filters, "newestFirst" | "sort" | "exactIntegers
     top?: number;
     intervalMs?: number;
     time?: "record" | "event";
+    groupBy?: string | string[];
+    maxGroups?: number;
+    timeZone?: string;
 };
 export type ExportOptions = Omit<Filters, "exactIntegers"> & {
     format?: "jsonl" | "csv";

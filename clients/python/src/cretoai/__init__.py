@@ -8,7 +8,7 @@ from .async_client import AsyncClient
 from .audit import Audit, audit_extract, audit_receipt
 from .bundle import BundleAudit, audit_bundle
 from .client import Client, OtherHistory, Refused, UnexpectedResponse, Unreachable
-from .counts import Counts, FieldCounts
+from .counts import Counts, FieldCounts, Group, Groups
 from .entries import Entry, Extracted
 from .erased import ErasedContent, ErasedRow
 from .extract import Extract, verify_extract
@@ -33,6 +33,8 @@ __all__ = [
     "Extract",
     "Extracted",
     "FieldCounts",
+    "Group",
+    "Groups",
     "IncompleteResult",
     "InvalidReceipt",
     "LackingField",

@@ -32,7 +32,16 @@ from ._responses import (
 )
 from ._restores import CHAIN_HEADER, restore_of
 from .api import EntryView, SourceList
-from .counts import Counts, add_up, doubtful_in, requested_top
+from .counts import (
+    MAX_GROUPS,
+    Counts,
+    add_groups,
+    add_up,
+    check_max_groups,
+    doubtful_in,
+    largest,
+    requested_top,
+)
 from .extract import ERASED_VERSION, EXTRACT_MAGIC, VERSION, Extract, verify_extract
 from .receipt import InvalidReceipt
 from .search import (
@@ -377,24 +386,35 @@ class EventCalls(Calls):
         top: int,
         interval: timedelta | None,
         clock: str,
+        group_by: str | Sequence[str],
+        max_groups: int | None,
+        time_zone: str | None,
     ) -> Call[Counts]:
         query = parameters(filters) | {"by": names("by", by), "top": requested_top(top)}
         if interval is not None:
             if not isinstance(interval, timedelta):
                 raise arguments.wrong_type("interval", interval, "a timedelta")
             query |= {"interval": interval // timedelta(milliseconds=1), "time": clock}
+        most = top if max_groups is None else check_max_groups(max_groups)
+        if grouped := names("group_by", group_by):
+            # The sum of several parts is exact only if each has all groups.
+            query |= {"groupBy": grouped, "maxGroups": MAX_GROUPS, "time": clock}
+        if time_zone is not None:
+            query["timeZone"] = time_zone
 
         def parse(response: httpx.Response) -> Any:
             query.update(resolved_times(response))
             return document("total")(response)
 
-        parts = []
+        parts, groups = [], None
         while True:
             part = yield from self._query("/v1/counts", parse, query, timeout=COUNT_TIMEOUT)
             warn_if_incomplete(part)
+            if more := part.pop("groups", None):
+                groups = add_groups(groups, more)
             parts.append(part)
             if not part.get("next"):
-                return add_up(parts, top)
+                return add_up(parts, top, groups and largest(groups, most))
             query |= {"cursor": part["next"], "to": part["to"]}
 
     def _export(

@@ -134,10 +134,14 @@ class AsyncClient(EventCalls):
         top: int = 10,
         interval: timedelta | None = None,
         time: Literal["record", "event"] = "record",
+        group_by: str | Sequence[str] = (),
+        max_groups: int | None = None,
+        time_zone: str | None = None,
         **filters: Unpack[Filters],
     ) -> Counts:
         """As `Client.count`."""
-        return await self._run(self._count(filters, by, top, interval, time))
+        call = self._count(filters, by, top, interval, time, group_by, max_groups, time_zone)
+        return await self._run(call)
 
     async def export(
         self,

@@ -267,14 +267,19 @@ class Client(EventCalls):
         top: int = 10,
         interval: timedelta | None = None,
         time: Literal["record", "event"] = "record",
+        group_by: str | Sequence[str] = (),
+        max_groups: int | None = None,
+        time_zone: str | None = None,
         **filters: Unpack[Filters],
     ) -> Counts:
         """The number of matches, and the `top` values of each field in `by`.
 
-        `interval` adds a histogram by the records' or the events' `time`. It may warn with
-        `IncompleteResult`.
+        `group_by` adds the largest `max_groups`, or else `top`, combinations of up to four fields.
+        `interval` adds a histogram, whose days and weeks follow `time_zone`. Both go by the
+        records' or the events' `time`. It may warn with `IncompleteResult`.
         """
-        return self._run(self._count(filters, by, top, interval, time))
+        call = self._count(filters, by, top, interval, time, group_by, max_groups, time_zone)
+        return self._run(call)
 
     def export(
         self,

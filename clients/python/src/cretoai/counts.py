@@ -2,11 +2,13 @@
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
 MAX_TOP = 10_000
+MAX_GROUPS = 100_000
+EPOCH = datetime.fromtimestamp(0, UTC)
 Part = Mapping[str, Any]
 
 
@@ -22,6 +24,31 @@ class FieldCounts:
     """The occurrences that `values` does not count."""
     approximate: bool
     """Whether the counts are lower bounds, so that a frequent value may be absent."""
+
+
+@dataclass(frozen=True)
+class Group:
+    """The matches that have the same value in each field of `group_by`."""
+
+    count: int
+    first: datetime | None
+    """The earliest time of a match. None if the count goes by event time and no match names one."""
+    last: datetime | None
+
+
+@dataclass(frozen=True)
+class Groups:
+    """The combinations of values that the matches have in several fields."""
+
+    rows: dict[tuple[str | None, ...], Group]
+    """The largest groups, in that order. None stands for a missing field."""
+    distinct: int
+    """The number of groups. If `rows` has fewer, it is cut."""
+    other: int
+    """The matches in the groups that `rows` lacks."""
+    approximate: bool
+    """Whether there were too many groups to count, so that the numbers are lower bounds, a group
+    may have earlier and later matches than it says, and any group may be absent."""
 
 
 @dataclass(frozen=True)
@@ -42,6 +69,7 @@ class Counts:
     """The events that no other number includes, because a profile exceeded its budget on them."""
     missing_event_time: int = 0
     """The events that a period by event time leaves out, because they name none."""
+    groups: Groups | None = None
 
 
 def requested_top(top: int) -> int:
@@ -66,6 +94,44 @@ def add_field(parts: Sequence[Part], top: int) -> FieldCounts:
     )
 
 
+def check_max_groups(most: int) -> int:
+    if isinstance(most, bool) or not isinstance(most, int) or not 1 <= most <= MAX_GROUPS:
+        raise ValueError(f"max_groups must be an int from 1 to {MAX_GROUPS}")
+    return most
+
+
+def time_of(ms: int | None) -> datetime | None:
+    return None if ms is None else EPOCH + timedelta(milliseconds=ms)
+
+
+def largest(groups: Groups, most: int) -> Groups:
+    def order(row: tuple[tuple[str | None, ...], Group]) -> Any:
+        return -row[1].count, [(value is not None, value) for value in row[0]]
+
+    rows = sorted(groups.rows.items(), key=order)
+    other = groups.other + sum(group.count for _, group in rows[most:])
+    return replace(groups, rows=dict(rows[:most]), other=other)
+
+
+def add_groups(before: Groups | None, part: Part) -> Groups:
+    """Adds the groups of a further part, and keeps a bounded number."""
+    before = before or Groups({}, 0, 0, approximate=False)
+    rows = dict(before.rows)
+    for row in part["rows"]:
+        known = rows.get(values := tuple(row["values"]), Group(0, None, None))
+        ends = known.first, known.last, time_of(row.get("firstMs")), time_of(row.get("lastMs"))
+        times = [time for time in ends if time]
+        first, last = min(times, default=None), max(times, default=None)
+        rows[values] = Group(known.count + row["count"], first, last)
+    other = before.other + part["other"]
+    # A group that one side has left out may be listed by the other.
+    is_doubtful = min(before.distinct, part["distinct"], other) > 0
+    approximate = before.approximate or part["approximate"] or is_doubtful
+    distinct = max(before.distinct, part["distinct"], len(rows))
+    groups = Groups(rows, distinct, other, approximate)
+    return largest(groups, MAX_GROUPS) if len(rows) > MAX_GROUPS else groups
+
+
 def lacking_in(part: Part) -> dict[str, list[str]]:
     return {one["field"]: one["topics"] for one in part.get("lacking") or ()}
 
@@ -79,7 +145,7 @@ def doubtful_in(part: Part) -> dict[str, list[str]]:
     }
 
 
-def add_up(parts: Sequence[Part], top: int) -> Counts:
+def add_up(parts: Sequence[Part], top: int, groups: Groups | None = None) -> Counts:
     """The sum of the parts of one count."""
     fields: dict[str, list[Part]] = {}
     starts: Counter[int] = Counter()
@@ -94,14 +160,14 @@ def add_up(parts: Sequence[Part], top: int) -> Counts:
             name: [topic for topic in topics if topic in own.get(name, ())]
             for name, topics in lacking.items()
         }
-    epoch = datetime.fromtimestamp(0, UTC)
     return Counts(
         total=sum(part["total"] for part in parts),
         fields={name: add_field(own, top) for name, own in fields.items()},
-        histogram={epoch + timedelta(milliseconds=ms): n for ms, n in sorted(starts.items())},
+        histogram={EPOCH + timedelta(milliseconds=ms): n for ms, n in sorted(starts.items())},
         untimed=sum(part.get("untimed") or 0 for part in parts),
         lacking={name: topics for name, topics in lacking.items() if topics},
         complete=all(part["complete"] for part in parts),
         unevaluated=sum(part.get("unevaluated") or 0 for part in parts),
         missing_event_time=sum(part.get("missingEventTime") or 0 for part in parts),
+        groups=groups,
     )
