@@ -333,8 +333,14 @@ async function addUpPartialCounts() {
     const next = parts < 13 ? `${parts}-0` : undefined;
     return route.fulfill({ json: { total: 3, fields, from: 1, to: 9, complete: true, next } });
   });
+  await page.route("**/v1/entries?cursor=*", (route) => {
+    const day = Number.parseInt(new URL(route.request().url()).searchParams.get("cursor"));
+    return route.fulfill({ json: { entries: [{ timeMs: Date.UTC(2025, 0, 31 - day) }] } });
+  });
   await search(page, { topic: "shop" });
   await page.getByRole("button", { name: "Continue counting" }).waitFor();
+  await shows("#counts-note", "They cover the records after 2025-01-19 00:00:00.000 UTC.");
+  await page.unroute("**/v1/entries?cursor=*");
   await shows("#total", "At least 36 events");
   await shows("#counts-note", "partial");
   await page.getByRole("button", { name: "Continue counting" }).click();
@@ -376,13 +382,60 @@ async function showFirstMatchesEarly() {
   await page.locator("#chips").waitFor({ state: "hidden" });
 }
 
+async function openOnNewestDays() {
+  const since = page.locator("[name=since]");
+  await page.route("**/v1/entries?order=desc&limit=1", (route) =>
+    route.fulfill({ json: { entries: [{ timeMs: START + HOUR }] } }),
+  );
+  await page.goto(`${server}/`);
+  await page.locator("#entries tr").first().waitFor();
+  assert.equal(await since.inputValue(), "2025-02-25");
+  await page.unroute("**/v1/entries?order=desc&limit=1");
+
+  await page.goto(`${server}/#search?q=topic:shop&since=2020-01-01&until=2020-02-01`);
+  await shows("#entries-note", "No entries match since 2020-01-01 and before 2020-02-01.");
+  await page.getByRole("link", { name: "Search all time" }).click();
+  await total(3);
+  await page.goto(`${server}/#search?`);
+  await page.reload();
+  await page.locator("#entries tr").first().waitFor();
+  assert.equal(await since.inputValue(), "", "a released link keeps its period");
+
+  await page.goto(`${server}/`);
+  await page.locator("#entries tr").first().waitFor();
+  assert.equal(await since.inputValue(), "7d");
+}
+
+async function showRolesAndExportCounts() {
+  const arn = "arn:aws:sts::111122223333:assumed-role/backup/i-0c9aa098bb0c9aa098bb0c9aa098bb";
+  const events = [
+    { ...aws[0], userIdentity: { type: "AssumedRole", arn } },
+    { actor: '=1+1;@"x"' },
+  ];
+  await ingest(server, "roles", events);
+  await page.goto(`${server}/#search?q=topic:roles`);
+  await total(2);
+  for (const place of ["#fields", "#entries"]) {
+    const kept = page.locator(`${place} .path + span`).first();
+    assert.match(await kept.textContent(), /^backup\/i-0c9/);
+  }
+  const lines = `${await download(page, "Export counts")}`.split("\r\n");
+  for (const line of [
+    '"total","","","2","true"',
+    `"value","actor","${arn}","1","true"`,
+    `"value","actor","'=1+1;'@""x""","1","true"`,
+  ]) {
+    assert.ok(lines.includes(line), `${line} in ${lines.join("\n")}`);
+  }
+}
+
 try {
   await ingest(server, "shop", shop);
   for (let nth = 0; nth < 10; nth += 1) {
     await ingest(server, "aws", aws.slice(16 * nth, 16 * (nth + 1)));
     await ingest(server, "kubernetes", kubernetes.slice(9 * nth, 9 * (nth + 1)));
   }
-  await page.goto(`${server}/`);
+  await openOnNewestDays();
   await narrowBySidebar();
   await page.reload();
   await zoomByEventTime();
@@ -396,6 +449,7 @@ try {
   await addUpPartialCounts();
   await countWithoutOrder();
   await showFirstMatchesEarly();
+  await showRolesAndExportCounts();
 
   // The total follows the chain.
   await search(page, { topic: "shop" });

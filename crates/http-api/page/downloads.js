@@ -1,5 +1,6 @@
 /**
- * Saves the matches of a search as CSV or JSON Lines, or its topic as an extract or a bundle.
+ * Saves the matches of a search as CSV or JSON Lines, its counts as CSV, or its topic as an extract
+ * or a bundle.
  *
  * @module
  */
@@ -8,6 +9,7 @@ import { typedView } from "./form.js";
 import { fetchCounts, fetchExport, ledger } from "./ledger.js";
 import { clockOf, filtersOf, isKql, orderOf, timeFieldOf } from "./query.js";
 import { at, count, escaped, save, showResult } from "./text.js";
+import { currentCounts } from "./totals.js";
 
 const ONLY_A_TOPIC = /^(creto\.)?topic:(?:"([^"\\]+)"|([\w.-]+))$/;
 
@@ -66,6 +68,36 @@ async function exportMatches(format) {
   at("export-cancel").hidden = true;
 }
 
+/** A cell that no spreadsheet evaluates, wherever it splits the line. */
+function cell(value) {
+  const inert = `${value}`.replace(/(^|[;\t\r\n])(?='|[\s"]*[=+\-@＝＋－＠])/gu, "$&'");
+  return `"${inert.replaceAll('"', '""')}"`;
+}
+
+/** Saves the numbers of the total, the open fields and the histogram. */
+function exportCounts() {
+  const counts = currentCounts();
+  if (!counts) return show("waits", "No file was saved", "The matches are not counted yet.");
+  const isExact = !counts.next && counts.complete && !counts.unevaluated;
+  const rows = [["total", "", "", counts.total, isExact]];
+  for (const { field, values, missing, other, approximate } of counts.fields) {
+    const exact = isExact && !approximate;
+    rows.push(...values.map((one) => ["value", field, one.value, one.count, exact]));
+    if (missing) rows.push(["no value", field, "", missing, isExact]);
+    if (other) rows.push(["other values", field, "", other, exact]);
+  }
+  const clock = `${counts.query.get("time")}Time`;
+  for (const { startMs, count: number } of counts.histogram) {
+    const ends = [startMs, startMs + counts.interval].map((ms) => new Date(ms).toJSON());
+    rows.push(["interval", clock, ends.join("/"), number, isExact]);
+  }
+  const lines = [["kind", "field", "value", "count", "exact"], ...rows].map((row) => row.map(cell));
+  save("counts.csv", `\ufeff${lines.join("\r\n")}\r\n`);
+  const scope = "It has the total, the open fields and the histogram.";
+  const doubt = isExact ? "" : " The counts are lower bounds.";
+  return show(isExact ? "good" : "waits", "Saved counts.csv", scope + doubt);
+}
+
 /** The topics that the filters name, which may be empty, or else two of those that match. */
 async function topicsOf(filters) {
   if (filters.has("topic")) return filters.getAll("topic");
@@ -108,6 +140,7 @@ async function makeExtract(isBundle) {
 
 at("export-csv").addEventListener("click", () => exportMatches("csv"));
 at("export-jsonl").addEventListener("click", () => exportMatches("jsonl"));
+at("export-counts").addEventListener("click", exportCounts);
 at("export-cancel").addEventListener("click", () => exporting.abort());
 at("extract").addEventListener("click", () => makeExtract(false));
 at("bundle").addEventListener("click", () => makeExtract(true));

@@ -8,7 +8,7 @@ import { clearCounts, keepCounts, showCounts, showLacking } from "./totals.js";
 import { memberColumns } from "./fields.js";
 import { showFailure, showForm, typedView } from "./form.js";
 import { searchEntries } from "./ledger.js";
-import { clockOf, filtersOf, fragment, orderOf } from "./query.js";
+import { clockOf, filtersOf, fragment, orderOf, periodOf } from "./query.js";
 import { showFields } from "./sidebar.js";
 import { showTable } from "./table.js";
 import { at, showMessage } from "./text.js";
@@ -16,8 +16,13 @@ import { at, showMessage } from "./text.js";
 const PAGE_SIZE = 50;
 /** A scan returns short pages. One action of the user fetches at most so many. */
 const MAX_REQUESTS = 50;
+const DAY_MS = 86_400_000;
+/** Without a link, the page opens on so many days. A count of all time may read a whole bucket. */
+const FIRST_DAYS = 7;
 
 let view = new URLSearchParams();
+/** Whether a link, the user or `searchNewestDays` has set the view. */
+let isChosen = false;
 /** The cursors that lead to the page shown. */
 let cursors = [];
 /** Aborts the request for a page, while there is one. */
@@ -40,6 +45,17 @@ function prepended(newer) {
   const last = all.length > PAGE_SIZE && all[PAGE_SIZE - 1];
   const next = last ? `${last.sequence}-${last.index}` : shown.next;
   return { ...shown, entries: all.slice(0, PAGE_SIZE), next, to: Math.max(shown.to, newer.to) };
+}
+
+/** The period of the view, as the end of a sentence. It is empty for all time. */
+function periodText() {
+  const texts = ["record", "event"].map((clock) => {
+    const [since, until] = periodOf(clock).map((name) => view.get(name));
+    const start = /^\d+[smhdw]$/.test(since) ? `in the last ${since}` : since && `since ${since}`;
+    const text = [start, until && `before ${until}`].filter(Boolean).join(" and ");
+    return text && ` ${text}${clock === "event" ? " by event time" : ""}`;
+  });
+  return texts.filter(Boolean).join(", and");
 }
 
 /** With `from`, only that record and later ones are searched, and put before the rows shown. */
@@ -90,8 +106,12 @@ async function load(path, from) {
   const [back, onward] = isAscending ? ["Older", "Newer"] : ["Newer", "Older"];
   [at("entries-newer").textContent, at("entries-older").textContent] = [back, onward];
   const further = path.length ? `${onward.toLowerCase()} ` : "";
+  const isEmpty = !failure && !ids && !page.next;
+  const ends = [...periodOf("record"), ...periodOf("event")].map((name) => [name, ""]);
+  at("all-time").href = fragment(view, Object.fromEntries(ends));
+  at("all-time").hidden = !isEmpty || !periodText();
   const notes = [
-    !failure && !ids && !page.next && `No ${further}entries match.`,
+    isEmpty && `No ${further}entries match${periodText()}.`,
     page.next &&
       page.entries.length < PAGE_SIZE &&
       `The search paused here; ${onward} continues it.`,
@@ -128,8 +148,8 @@ export const currentSearch = () => fragment(view);
 /** Shows a view. If only its columns have changed, the rows stay unless `force` is set. */
 export function search(next, { force = false } = {}) {
   const selection = (one) => `${clockOf(one)} ${orderOf(one)} ${filtersOf(one)}`;
-  const isSame = !force && selection(next) === selection(view);
-  view = next;
+  const isSame = !force && isChosen && selection(next) === selection(view);
+  [view, isChosen] = [next, true];
   showForm(view);
   at("tabs").firstElementChild.href = currentSearch();
   if (isSame) {
@@ -142,10 +162,33 @@ export function search(next, { force = false } = {}) {
     return load(cursors);
   }
   [rendered, isReplaced] = [undefined, false];
-  at("extracted").hidden = true;
+  [at("extracted").hidden, at("all-time").hidden] = [true, true];
   clearCounts(view);
   at("total").textContent = "Searching…";
   return load([]);
+}
+
+/** Shows a link's view, unless it is shown already. */
+export function openSearch(next) {
+  if (!isChosen || fragment(next) !== currentSearch()) search(next);
+}
+
+/** Shows the newest days that have entries. */
+export async function searchNewestDays() {
+  loading?.abort();
+  loading = new AbortController();
+  const { signal } = loading;
+  const newest = new URLSearchParams({ order: "desc", limit: 1 });
+  // The search that follows reports a failure.
+  const page = await searchEntries(newest, signal).catch(() => undefined);
+  if (signal.aborted) return;
+  const newestMs = page?.entries[0]?.timeMs ?? Date.now();
+  const firstDay = new Date(newestMs - (FIRST_DAYS - 1) * DAY_MS).toJSON().slice(0, 10);
+  // The user may have begun to type.
+  const next = isChosen ? new URLSearchParams() : typedView();
+  const since = Date.now() - newestMs < DAY_MS ? `${FIRST_DAYS}d` : firstDay;
+  if (clockOf(next) === "record" && !next.has("since")) next.set("since", since);
+  search(next, { force: true });
 }
 
 /** Reloads the first page if the user follows it and the chain has grown. */
@@ -160,7 +203,9 @@ export function refreshEntries({ sequence, chainId }) {
     return;
   }
   const isDue = rendered === undefined || (at("follow").checked && searched !== sequence);
-  if (isDue && !loading && !cursors.length) load([], shown.to && shown.to + 1);
+  if (!isDue || loading || cursors.length) return;
+  if (isChosen) load([], shown.to && shown.to + 1);
+  else searchNewestDays();
 }
 
 at("filters").addEventListener("submit", (event) => {

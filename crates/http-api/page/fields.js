@@ -24,6 +24,8 @@ const OPTIONAL = ["target", "address", "message", "profile"];
 const MAX_COLUMNS = 63;
 /** A longer value may be cut in a cell. */
 const SHORT = 20;
+/** The session of a machine has a generated name, so the role tells more. */
+const MACHINE_SESSION = /^(.*:assumed-role\/)([^/]+\/[^/@]*[\da-f]{8}[^/@]*)$/;
 
 const scalars = (value) => (value == null ? [] : [`${value}`]);
 
@@ -53,12 +55,13 @@ export function eventFields(entries) {
 
 /**
  * A link that shows a value. Of a long path, such as an ARN, the start is cut before the last
- * part, which names the person or thing.
+ * part, which names the person or thing. For a machine's session, that part starts with its role.
  */
 export function valueLink(value, href) {
   const text = escaped(value) || '""';
   const isPath = text.length > SHORT && !/\s/.test(text);
-  const cut = isPath ? text.search(/[^/:\\]+[/:\\]*$/) : 0;
+  const account = MACHINE_SESSION.exec(text)?.[1];
+  const cut = account?.length ?? (isPath ? text.search(/[^/:\\]+[/:\\]*$/) : 0);
   const link = element("a", "", { href, className: "value", title: text });
   if (cut > 0) link.append(element("span", text.slice(0, cut), { className: "path" }));
   link.append(element("span", text.slice(Math.max(cut, 0))));

@@ -9,12 +9,11 @@
 
 import { Refused } from "./client.js";
 import "./downloads.js";
-import { currentSearch, refreshEntries, search } from "./entries.js";
+import { openSearch, refreshEntries, searchNewestDays } from "./entries.js";
 import { ledger } from "./ledger.js";
 import { acceptDocuments } from "./notarize.js";
 import { acceptFiles } from "./offline.js";
 import { openPayload, openRecord } from "./payload.js";
-import { fragment } from "./query.js";
 import { addRecord, clearRecords, setRange, showRecords } from "./records.js";
 import { openAlert, refreshReview } from "./review.js";
 import { Score } from "./score.js";
@@ -209,7 +208,11 @@ function closeDetails() {
  * of an alert, `#review?name=QUERY`.
  */
 function open() {
-  const route = location.hash.slice(1) || "search?";
+  const route = location.hash.slice(1);
+  if (!route) {
+    showView("entries");
+    return searchNewestDays();
+  }
   if (route === "review") refreshReview();
   if (at(`view-${route}`)) return showView(route);
   if (route.startsWith("review?")) {
@@ -221,7 +224,7 @@ function open() {
   const entry = query.get("entry");
   query.delete("entry");
   showView("entries");
-  if (fragment(query) !== currentSearch()) search(query);
+  openSearch(query);
   return entry && showDetails(entry);
 }
 

@@ -8,10 +8,10 @@
  */
 
 import { BARS, intervalFor, showHistogram, spanOf } from "./histogram.js";
-import { fetchCounts, fetchSources } from "./ledger.js";
+import { fetchCounts, fetchSources, searchEntries } from "./ledger.js";
 import { clockOf, filtersOf, periodOf } from "./query.js";
 import { openFields, showValues } from "./sidebar.js";
-import { at, count, showMessage } from "./text.js";
+import { at, count, showMessage, utc } from "./text.js";
 
 const TOP = 100;
 /** The histogram is counted finer than it is drawn, because the matches may span less time. */
@@ -62,6 +62,7 @@ function added(before, part) {
     complete: before.complete && part.complete,
     warning: before.warning ?? part.warning,
     next: part.next,
+    edgeMs: part.edgeMs,
   };
 }
 
@@ -80,6 +81,12 @@ export function showLacking(lacking = [], view = undefined) {
   showMessage("lacking", absent.map(lackingSentence).join(" "));
 }
 
+function coveredPeriod({ query, edgeMs }) {
+  const isNewestFirst = query.has("order");
+  if (!edgeMs) return isNewestFirst && "They cover the newest records.";
+  return `They cover the records ${isNewestFirst ? "after" : "before"} ${utc(edgeMs)}.`;
+}
+
 function show(failure) {
   const { total, next, untimed, unevaluated, complete, warning, advice } = counts ?? {};
   const number = counts && count(total, "event");
@@ -89,7 +96,7 @@ function show(failure) {
   const notes = [
     failure && `Counting failed: ${failure.message}.`,
     next && `The counts and the histogram are partial${running ? "; counting goes on" : ""}.`,
-    next && counts.query.has("order") && "They cover the newest records.",
+    next && coveredPeriod(counts),
     complete === false && "Records that this server lacks are not counted.",
     unevaluated && `The counts may omit ${count(unevaluated, "event")} too costly to evaluate.`,
     counts?.missingEventTime &&
@@ -120,8 +127,16 @@ async function firstInterval(view, signal) {
   return intervalFor(Math.max(...times) - Math.min(...times), BUCKETS);
 }
 
+/** The record time of the first entry that a partial count has not reached, whatever the filters. */
+async function edgeOf(cursor, order, signal) {
+  const query = new URLSearchParams({ cursor, order: order ?? "asc", limit: 1 });
+  const page = await searchEntries(query, signal).catch(() => undefined);
+  return page?.entries[0]?.timeMs;
+}
+
 async function countPart(query, signal) {
   const part = await fetchCounts(query, signal);
+  if (part.next) part.edgeMs = await edgeOf(part.next, query.get("order"), signal);
   signal.throwIfAborted();
   const interval = Number(query.get("interval"));
   return { fields: [], histogram: [], untimed: 0, ...part, query, interval };
@@ -188,6 +203,9 @@ async function run(before) {
 function schedule() {
   if (!running && !counts?.next) timer ??= setTimeout(run, due - Date.now());
 }
+
+/** The counts that are shown, if any. */
+export const currentCounts = () => counts;
 
 /** Removes the counts of the previous search. */
 export function clearCounts(view) {
