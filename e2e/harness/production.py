@@ -270,26 +270,27 @@ class Production(ProcessGroup):
 
         wait_for(", ".join(pods), lambda: all(map(is_ready, pods)))
 
-    def start(self) -> None:
+    def start(self, has_history: bool = True) -> None:
         for pod in "bucket", *self.nodes:
             self.start_pod(pod)
         self.await_ready(*self.nodes)
         self.run("cretoai-node", "protocol", self.protocol, f"--dir={self.chain}")
-        for pod in "archiver", *self.readers, *self.gateways:
+        pods = (["archiver", *self.readers] if has_history else []) + self.gateways
+        for pod in pods:
             self.start_pod(pod)
-        self.await_ready("archiver", *self.readers, *self.gateways)
+        self.await_ready(*pods)
 
     def stop(self) -> None:
         self.kill(*self.processes)
 
-    def back_up(self) -> Any:
+    def back_up(self, timeout: float = 300) -> Any:
         """Runs the two Jobs of a scheduled backup, and returns the verification's result."""
 
         def run_job(name: str, values: dict[str, str], *flags: str) -> Any:
             template = self.template("Job", name)
             template["spec"]["containers"][0]["args"] += flags
             script = self.write_pod(name, template, values=values | {"0.0.0.0": address})
-            subprocess.run([script], stdout=subprocess.DEVNULL, check=True, timeout=300)
+            subprocess.run([script], stdout=subprocess.DEVNULL, check=True, timeout=timeout)
             return json.loads(script.with_name("result").read_text())
 
         node, address = self.nodes[0], self.address(self.nodes[0])

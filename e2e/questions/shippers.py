@@ -53,8 +53,9 @@ class FleetChain(Production):
         network: str,
         binaries: Path,
         scale: Mapping[str, object] | None = None,
+        shippers: Mapping[str, Sequence[str]] | None = None,
     ) -> None:
-        shippers = {name: ["audit"] for name in CLIENTS}
+        shippers = shippers or {name: ["audit"] for name in CLIENTS}
         super().__init__(directory, network, binaries, {"replicas": 4, **(scale or {})}, shippers)
         self.tls = ssl.create_default_context(cafile=self.ca)
         self.urls = [f"https://{self.address(pod)}:8080" for pod in self.gateways]

@@ -24,8 +24,8 @@ Command = list[str | Path]
 Question = Command | Callable[[], int]
 
 
-def eventually(what: str, check: Callable[[], object]) -> None:
-    deadline = time.monotonic() + 300
+def eventually(what: str, check: Callable[[], object], seconds: float = 300) -> None:
+    deadline = time.monotonic() + seconds
     while time.monotonic() < deadline:
         try:
             if check():
