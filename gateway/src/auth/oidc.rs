@@ -16,6 +16,7 @@ use crate::metrics::Metrics;
 use anyhow::{Context, Result, ensure};
 use cretoai_client::{Credentials, Options, Proxies, Server};
 use cretoai_http_api::SignInProviders;
+use cretoai_types::{Hash, encode};
 use futures::future::join_all;
 use hyper::Uri;
 use serde::{Deserialize, de::DeserializeOwned};
@@ -35,6 +36,8 @@ const LOOK: Duration = Duration::from_secs(300);
 const PAUSE: Duration = Duration::from_secs(5);
 /// How long a provider may take to answer.
 const ANSWER: Duration = Duration::from_secs(5);
+/// Anybody can make up key ids. Forgetting one only delays its 401 by another fetch.
+const MAX_UNKNOWN_KEYS: usize = 4_096;
 /// Without `name_claim`, the first of these that a token has names its person.
 const NAME_CLAIMS: [&str; 4] = ["preferred_username", "email", "upn", "name"];
 
@@ -58,13 +61,21 @@ pub(crate) struct Provider {
     pub(crate) sign_in: Option<SignIn>,
 }
 
-/// When a provider's keys and endpoints were fetched, and those.
-type Fetched = (Instant, Vec<Key>, Endpoints);
+/// What one fetch has returned.
+#[derive(Debug)]
+struct Fetched {
+    began: Instant,
+    ended: Instant,
+    keys: Vec<Key>,
+    endpoints: Endpoints,
+}
 
 /// The keys of all providers, by issuer.
 #[derive(Debug, Default)]
 pub(crate) struct Keys {
     known: Mutex<HashMap<String, Fetched>>,
+    /// For the hash of each issuer and unknown key id, when a token first named them.
+    first_seen: Mutex<HashMap<Hash, Instant>>,
     /// Whether each provider was asked once.
     asked: AtomicBool,
     missing: Notify,
@@ -125,13 +136,14 @@ impl Provider {
         struct KeySet {
             keys: Vec<Value>,
         }
+        let began = Instant::now();
         let issuer = self.issuer.trim_end_matches('/');
         let configuration = format!("{issuer}/.well-known/openid-configuration");
         let Configuration { issuer, jwks_uri, rest } = self.get(&configuration).await?;
         ensure!(issuer == self.issuer, "{configuration} names another issuer, {issuer:?}");
         let KeySet { keys } = self.get(&jwks_uri).await?;
         let keys = keys.into_iter().filter_map(Key::parse).collect();
-        Ok((Instant::now(), keys, Endpoints::of(&rest)))
+        Ok(Fetched { began, ended: Instant::now(), keys, endpoints: Endpoints::of(&rest) })
     }
 
     async fn get<T: DeserializeOwned>(&self, address: &str) -> Result<T> {
@@ -154,20 +166,36 @@ impl Keys {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Returns when a token first named an unknown key.
+    fn first_seen(&self, issuer: &str, id: Option<&str>) -> Instant {
+        let mut all = self.first_seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let name = Hash::of_bytes(&encode(&(issuer, id)));
+        if all.len() >= MAX_UNKNOWN_KEYS && !all.contains_key(&name) {
+            all.clear();
+        }
+        *all.entry(name).or_insert_with(Instant::now)
+    }
+
     /// The issuer's key with this id. A token without an id is signed by the only key.
+    ///
+    /// A 401 is final for a shipper, so only a fetch that began after the id was first seen shows that
+    /// the key does not exist. An earlier one may just have preceded a rotation.
     fn of(&self, issuer: &str, id: Option<&str>) -> Result<Key, Rejection> {
         let unavailable = || {
             Check::KeyUnavailable
                 .failed("the token's signing key has not been fetched from its issuer yet")
         };
         let known = self.known();
-        let (fetched, keys, _) = known.get(issuer).ok_or_else(unavailable)?;
+        let Some(Fetched { began, ended, keys, .. }) = known.get(issuer) else {
+            self.first_seen(issuer, id);
+            return Err(unavailable());
+        };
         let key = match id {
             Some(_) => keys.iter().find(|key| key.id.as_deref() == id),
             None => keys.first().filter(|_| keys.len() == 1),
         };
         key.cloned().ok_or_else(|| {
-            if fetched.elapsed() < PAUSE {
+            if self.first_seen(issuer, id) < *began && ended.elapsed() < PAUSE {
                 Check::Key.failed("the issuer does not publish the token's signing key (kid)")
             } else {
                 unavailable()
@@ -204,7 +232,7 @@ impl Keys {
         let (mut offers, mut buttons) = (Vec::new(), Vec::new());
         for Provider { issuer, sign_in, audience, audience_claim, .. } in providers {
             let Some(sign_in) = sign_in else { continue };
-            let endpoints = self.known().get(issuer).map(|(.., endpoints)| endpoints.clone());
+            let endpoints = self.known().get(issuer).map(|fetched| fetched.endpoints.clone());
             if endpoints.is_none() {
                 self.missing.notify_one();
             }
@@ -253,5 +281,45 @@ impl Keys {
             () = self.missing.notified() => {}
             () = sleep(LOOK) => {}
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ISSUER: &str = "https://idp.example";
+
+    fn complete_fetch(keys: &Keys, began: Instant) {
+        let (ended, endpoints) = (Instant::now(), Endpoints::default());
+        keys.known().insert(ISSUER.into(), Fetched { began, ended, keys: Vec::new(), endpoints });
+    }
+
+    fn check(keys: &Keys, id: &str) -> Option<Check> {
+        keys.of(ISSUER, Some(id)).err().map(|rejection| rejection.check)
+    }
+
+    #[test]
+    fn unknown_key_is_refused_only_by_a_fetch_that_began_after_it_was_first_seen() {
+        let (keys, start) = (Keys::default(), Instant::now());
+        complete_fetch(&keys, start);
+        assert_eq!(check(&keys, "retired"), Some(Check::KeyUnavailable));
+        // This fetch was under way when the id was first seen.
+        complete_fetch(&keys, start);
+        assert_eq!(check(&keys, "retired"), Some(Check::KeyUnavailable));
+        let later = std::iter::repeat_with(Instant::now)
+            .find(|now| *now > keys.first_seen(ISSUER, Some("retired")));
+        complete_fetch(&keys, later.unwrap_or(start));
+        assert_eq!(check(&keys, "retired"), Some(Check::Key));
+        assert_eq!(check(&keys, "new"), Some(Check::KeyUnavailable));
+    }
+
+    #[test]
+    fn unknown_keys_take_bounded_memory() {
+        let keys = Keys::default();
+        for id in 0..=MAX_UNKNOWN_KEYS {
+            check(&keys, &id.to_string());
+        }
+        assert!(keys.first_seen.lock().is_ok_and(|all| all.len() <= MAX_UNKNOWN_KEYS));
     }
 }
