@@ -12,6 +12,7 @@ from base64 import b64encode
 from contextlib import suppress
 from hashlib import sha256
 from pathlib import Path
+from urllib.parse import quote
 
 import pytest
 from conftest import HOST, Lab, get
@@ -82,6 +83,14 @@ def test_masked_fields_and_digests_leave_no_canary(lab: Lab, monkeypatch) -> Non
     audit = logging.Logger("audit")
     audit.addHandler(handler)
     audit.info("sign-in password=%s", password, extra={"password": password, "email": email})
+    person = {"password": password, "email": email}
+    for message in (person, {"users": [person]}, json.dumps(person), f"password={password} %d"):
+        audit.info(message)
+    audit.info("%s, %s", person, 1, extra={"user": person})
+    audit.info("refund %d", "x")
+    assert person == {"password": password, "email": email}
+    handler.flush()
+    assert handler.failed == 0
     monkeypatch.setenv("MASK_KEY", "")
     keyless = logging.makeLogRecord({"email": email})
     assert handler.filter(keyless)
@@ -117,7 +126,16 @@ def test_collector_passes_on_no_canary(lab: Lab, key: str) -> None:
     wait_for("the Collector", is_listening)
     body = otlp_request(f"sign-in password={password}", password=password, email=email)
     assert request("POST", f"http://{HOST}:4318/v1/logs", JSON, body).status == 200
-    wait_for("the records", lambda: b'"total":2' in get(f"{NODE}/v1/counts?topic=audit"))
+    person = {"password": password, "note": f"password={password}", "email": email}
+    pairs = [{"key": name, "value": {"stringValue": value}} for name, value in person.items()]
+    bodies = [{"kvlistValue": {"values": pairs}}, {"stringValue": json.dumps({"user": person})}]
+    records = [{"body": body} for body in bodies]
+    body = json.dumps({"resourceLogs": [{"scopeLogs": [{"logRecords": records}]}]})
+    assert request("POST", f"http://{HOST}:4318/v1/logs", JSON, body).status == 200
+    wait_for("the records", lambda: b'"total":4' in get(f"{NODE}/v1/counts?topic=audit"))
+    masked = sha256(f"{key}{email}".encode()).hexdigest() if key else "***"
+    query = quote(f'email:"{masked}" OR user.email:"{masked}"')
+    assert json.loads(get(f"{NODE}/v1/counts?q={query}"))["total"] == (3 if key else 2)
     lab.kill("collector")
     if key:
         assert_only_the_pseudonym_is_stored(region, email, password)

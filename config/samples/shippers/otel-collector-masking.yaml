@@ -12,7 +12,25 @@ processors:
         set(log.attributes["email"],
         SHA256(Concat(["${env:MASK_KEY}", log.attributes["email"]], "")))
         where log.attributes["email"] != nil
-      - replace_pattern(log.body, "password=\\S+", "password=***") where IsString(log.body)
+      # A structured body becomes JSON, in which the patterns find a member at any depth.
+      - set(log.body, String(log.body)) where IsMap(log.body) or IsList(log.body)
+      - set(log.cache["json"], true) where IsString(log.body) and IsMatch(log.body, "^\\s*[\\[{]")
+      - >-
+        replace_pattern(log.body, "\"password\"\\s*:\\s*(?:\"(?:[^\"\\\\]|\\\\.)*\"|\\[[^\\]]*\\]|[\\w.+-]+)",
+        "\"password\":\"***\"") where IsString(log.body)
+      - >-
+        replace_pattern(log.body, "\"email\"\\s*:\\s*\"(?:[^\"\\\\]|\\\\.)*\"", "\"email\":\"***\"")
+        where IsString(log.body) and "${env:MASK_KEY}" == ""
+      - >-
+        replace_pattern(log.body, "\"email\"\\s*:\\s*\"((?:[^\"\\\\]|\\\\.)*)\"", "${env:MASK_KEY}$$1",
+        SHA256, "\"email\":\"%s\"") where IsString(log.body) and "${env:MASK_KEY}" != ""
+      # In JSON the value ends with its string at the latest.
+      - >-
+        replace_pattern(log.body, "password=(?:[^\\s\"\\\\]|\\\\.)+", "password=***")
+        where log.cache["json"] == true
+      - >-
+        replace_pattern(log.body, "password=\\S+", "password=***")
+        where IsString(log.body) and log.cache["json"] == nil
 service:
   pipelines:
     logs:
