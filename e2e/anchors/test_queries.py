@@ -133,7 +133,7 @@ def test_timeline_continues_at_any_cursor_and_ends_with_untimed_events(client):
 
 @pytest.mark.filterwarnings("error::cretoai.IncompleteResult", "error::cretoai.QueryAdvice")
 def test_value_outside_its_field_is_reported(lab, client):
-    ingest("app", ['{"user":"ada","action":"drop","database":"orders"}'])
+    ingest("app", ['{"user":"ada","action":"drop","target":"db-1","database":"orders"}'])
     for filters in ({"query": "target:orders"}, {"target": "orders"}, {"actor": "orders"}):
         with pytest.warns(QueryAdvice, match="but not as its"):
             assert client.count(**filters).total == 0
@@ -198,7 +198,7 @@ def test_documented_query_finds_each_refused_key_once(client):
     assert sorted(entry.actor for entry in client.search(query=query)) == ["ada", "eve"]
 
 
-@pytest.mark.filterwarnings("ignore::cretoai.LackingField")
+@pytest.mark.filterwarnings("ignore::cretoai.LackingField", "ignore::cretoai.QueryAdvice")
 def test_documented_query_finds_the_failed_sign_ins_of_each_source(client):
     named = tomllib.loads((ROOT / "config/samples/queries/queries.toml").read_text())["query"]
     [query] = (one["q"] for one in named if one["name"] == "failed-sign-ins")
@@ -206,8 +206,9 @@ def test_documented_query_finds_the_failed_sign_ins_of_each_source(client):
     ingest("samples", samples())
     found = Counter(entry.profile for entry in client.search(query=query))
     once = "gcp microsoft-365 google-workspace github gitlab vault ecs cef fortigate".split()
-    twice = "auditd pgaudit keycloak ocsf".split()
-    more = Counter(cloudtrail=3, entra=3, okta=3, windows=5, sshd=5)
+    once += "1password slack teleport snowflake mysql mariadb generic".split()
+    twice = "auditd pgaudit keycloak ocsf salesforce".split()
+    more = Counter(cloudtrail=3, entra=3, okta=3, windows=6, sshd=5)
     assert found == Counter(once + 2 * twice) + more
 
 
@@ -223,7 +224,7 @@ def test_second_machine_imports_only_what_the_ledger_lacks(lab, client):
     assert [entry.event.strip() for entry in stored] == ["a", "b", "c", "b"]
 
 
-def test_period_counts_the_events_without_a_time_and_mixed_topics_get_no_note(lab, client):
+def test_period_counts_the_events_without_a_time_and_mixed_topics_get_one_note(lab, client):
     timed = [{"actor": "ada", "time": f"2020-0{month}-13T10:00:00Z"} for month in (4, 5)]
     events = [*timed, *[{"actor": "ada", "time": "teatime"}] * 3, {"actor": "bob"}]
     Path("app.jsonl").write_text("".join(f"{json.dumps(event)}\n" for event in events))
@@ -238,7 +239,8 @@ def test_period_counts_the_events_without_a_time_and_mixed_topics_get_no_note(la
         assert "omits 4 events without an event time" in found.stderr
 
     ingest("shop", ['{"order": 1}'])
-    assert lab.attempt(*count, "actor:ada").stderr == ""
+    [note] = lab.attempt(*count, "actor:ada").stderr.splitlines()
+    assert "1 entry that no profile recognized lacks the field actor" in note
     assert "acter" in lab.attempt(*count, "acter:ada").stderr
     assert client.count(query="actor:ada").lacking == {"actor": ["shop"]}
 

@@ -2150,6 +2150,13 @@ export interface operations {
                 /** @description Only events that contain this text, in any case. */
                 contains?: string;
                 /**
+                 * @description Lets the `contains` terms of `q` also read the subject, the content type and the attributes,
+                 *     and returns only the entries that `q` misses otherwise.
+                 */
+                envelopeOnly?: boolean;
+                /** @description A field that entries may lack without the advice `unrecognized_entries`. May be repeated. */
+                optional?: string;
+                /**
                  * @description `TOPIC=FIELD:/PATH`: where a topic has the actor, action, outcome or time that is filtered
                  *     by. It replaces the server's rule. May be repeated.
                  */
@@ -2311,6 +2318,11 @@ export interface operations {
                     contains?: string;
                     /** @description Continues after this position: the `next` of a page, or `SEQUENCE-INDEX` of an entry. */
                     cursor?: string;
+                    /**
+                     * @description Lets the `contains` terms of `q` also read the subject, the content type and the attributes,
+                     *     and returns only the entries that `q` misses otherwise.
+                     */
+                    envelopeOnly?: boolean;
                     /** @description Only events that name this time or a later one. */
                     eventSince?: string;
                     /** @description Only events that name an earlier time. */
@@ -2339,6 +2351,8 @@ export interface operations {
                      * @description The clock for relative times, Unix milliseconds. The default is the server's.
                      */
                     now?: number;
+                    /** @description A field that entries may lack without the advice `unrecognized_entries`. May be repeated. */
+                    optional?: string;
                     /** @description With `desc`, a partial count covers the newest records. */
                     order?: string;
                     /** @description Only this outcome. */
@@ -2575,6 +2589,13 @@ export interface operations {
                 /** @description Only events that contain this text, in any case. */
                 contains?: string;
                 /**
+                 * @description Lets the `contains` terms of `q` also read the subject, the content type and the attributes,
+                 *     and returns only the entries that `q` misses otherwise.
+                 */
+                envelopeOnly?: boolean;
+                /** @description A field that entries may lack without the advice `unrecognized_entries`. May be repeated. */
+                optional?: string;
+                /**
                  * @description `TOPIC=FIELD:/PATH`: where a topic has the actor, action, outcome or time that is filtered
                  *     by. It replaces the server's rule. May be repeated.
                  */
@@ -2742,6 +2763,11 @@ export interface operations {
                     contains?: string;
                     /** @description Continues after this position: the `next` of a page, or `SEQUENCE-INDEX` of an entry. */
                     cursor?: string;
+                    /**
+                     * @description Lets the `contains` terms of `q` also read the subject, the content type and the attributes,
+                     *     and returns only the entries that `q` misses otherwise.
+                     */
+                    envelopeOnly?: boolean;
                     /** @description Only events that name this time or a later one. */
                     eventSince?: string;
                     /** @description Only events that name an earlier time. */
@@ -2770,6 +2796,8 @@ export interface operations {
                      * @description The clock for relative times, Unix milliseconds. The default is the server's.
                      */
                     now?: number;
+                    /** @description A field that entries may lack without the advice `unrecognized_entries`. May be repeated. */
+                    optional?: string;
                     /** @description `asc` for the oldest first, the default; `desc` for the newest first. */
                     order?: string;
                     /** @description Only this outcome. */
@@ -3450,6 +3478,13 @@ export interface operations {
                 /** @description Only events that contain this text, in any case. */
                 contains?: string;
                 /**
+                 * @description Lets the `contains` terms of `q` also read the subject, the content type and the attributes,
+                 *     and returns only the entries that `q` misses otherwise.
+                 */
+                envelopeOnly?: boolean;
+                /** @description A field that entries may lack without the advice `unrecognized_entries`. May be repeated. */
+                optional?: string;
+                /**
                  * @description `TOPIC=FIELD:/PATH`: where a topic has the actor, action, outcome or time that is filtered
                  *     by. It replaces the server's rule. May be repeated.
                  */
@@ -3623,6 +3658,11 @@ export interface operations {
                     contains?: string;
                     /** @description Continues after this position: the `next` of a page, or `SEQUENCE-INDEX` of an entry. */
                     cursor?: string;
+                    /**
+                     * @description Lets the `contains` terms of `q` also read the subject, the content type and the attributes,
+                     *     and returns only the entries that `q` misses otherwise.
+                     */
+                    envelopeOnly?: boolean;
                     /** @description Only events that name this time or a later one. */
                     eventSince?: string;
                     /** @description Only events that name an earlier time. */
@@ -3651,6 +3691,8 @@ export interface operations {
                      * @description The clock for relative times, Unix milliseconds. The default is the server's.
                      */
                     now?: number;
+                    /** @description A field that entries may lack without the advice `unrecognized_entries`. May be repeated. */
+                    optional?: string;
                     /** @description `asc` for the oldest first, the default; `desc` for the newest first. */
                     order?: string;
                     /** @description Only this outcome. */
@@ -5413,6 +5455,13 @@ export interface operations {
                 /** @description Only events that contain this text, in any case. */
                 contains?: string;
                 /**
+                 * @description Lets the `contains` terms of `q` also read the subject, the content type and the attributes,
+                 *     and returns only the entries that `q` misses otherwise.
+                 */
+                envelopeOnly?: boolean;
+                /** @description A field that entries may lack without the advice `unrecognized_entries`. May be repeated. */
+                optional?: string;
+                /**
                  * @description `TOPIC=FIELD:/PATH`: where a topic has the actor, action, outcome or time that is filtered
                  *     by. It replaces the server's rule. May be repeated.
                  */
@@ -5447,7 +5496,7 @@ export interface operations {
                  * @description `near` for near misses instead of matches, `kql` for the entries that KQL judges otherwise;
                  *     or only the matches that are `untimed`, have the event times `START..END`, or are at
                  *     positions that each end with `_`. `untimed-any-period` also ignores the period that `q` sets
-                 *     for the event time.
+                 *     for the event time. `unrecognized:FIELD` is for the entries of unknown sources without it.
                  */
                 select?: string;
                 /**
@@ -5869,6 +5918,13 @@ export interface operations {
                 field?: string;
                 /** @description Only events that contain this text, in any case. */
                 contains?: string;
+                /**
+                 * @description Lets the `contains` terms of `q` also read the subject, the content type and the attributes,
+                 *     and returns only the entries that `q` misses otherwise.
+                 */
+                envelopeOnly?: boolean;
+                /** @description A field that entries may lack without the advice `unrecognized_entries`. May be repeated. */
+                optional?: string;
                 /**
                  * @description `TOPIC=FIELD:/PATH`: where a topic has the actor, action, outcome or time that is filtered
                  *     by. It replaces the server's rule. May be repeated.

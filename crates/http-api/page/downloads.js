@@ -119,6 +119,7 @@ async function makeExtract(isBundle) {
     const { report, payloads, untilMs, restores, erasedPayloads } = isBundle ? made.extract : made;
     save(name, made.file);
     const ignored = [...filters].flatMap(([parameter, value]) => {
+      if (parameter === "optional") return [];
       if (parameter === "q") return onlyTopic(filters) ? [] : [value];
       const isApplied = ["topic", "since", "until", "syntax"].includes(parameter);
       return isApplied ? [] : [`${parameter}: ${value}`];

@@ -1,12 +1,11 @@
 /**
  * The view of a search, as the URL's fragment holds it: the parameters of `GET /v1/entries`, and
- * `time`, `order`, `zone`, `column` and `optional`, which the page reads. Only the server parses
- * the query `q`.
+ * `time`, `order`, `zone` and `column`, which the page reads. Only the server parses the query `q`.
  *
  * @module
  */
 
-const PRESENTATION = ["time", "order", "zone", "column", "optional"];
+const PRESENTATION = ["time", "order", "zone", "column"];
 /** In KQL, these names belong to members of the event, and the server's fields have a prefix. */
 const PREFIXED = [
   ...["topic", "sender", "subject", "sha256", "recordTime", "eventTime"],
@@ -51,7 +50,7 @@ export const periodOf = (clock) => PERIODS[clock];
 
 /** The filters that neither the search bar nor the period shows, as pairs of name and value. */
 export function otherFilters(view) {
-  const shown = ["q", "syntax", ...periodOf(clockOf(view))];
+  const shown = ["q", "syntax", "optional", ...periodOf(clockOf(view))];
   return [...filtersOf(view)].filter(([name]) => !shown.includes(name));
 }
 

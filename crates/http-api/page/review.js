@@ -152,9 +152,16 @@ function showRemarks(rows, remarks) {
   }
 }
 
+const UNRECOGNIZED = "unrecognized_entries";
+
 function remarksOf({ advice = [] }, counted) {
   const warnings = counted?.parts.flatMap((part) => part.warning?.split("; also, ") ?? []);
-  return [...advice.map(({ message }) => message), ...new Set(warnings)];
+  // The count has examined the reader's own topics, and has done so just now.
+  const [first] = counted?.parts ?? [];
+  const isUnread = first?.adviceCodes?.includes(UNRECOGNIZED);
+  const listed = advice.filter(({ code }) => !isUnread || code !== UNRECOGNIZED);
+  const own = isUnread ? first.advice.split("; also, ") : [];
+  return [...new Set([...listed.map(({ message }) => message), ...own, ...(warnings ?? [])])];
 }
 
 function row(named) {

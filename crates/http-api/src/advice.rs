@@ -20,6 +20,8 @@ pub(crate) struct FirstPage<'a> {
     pub(crate) grant: Option<&'a TopicGrant>,
     /// `None` if the topics could not be examined for the filtered fields.
     pub(crate) lacking: Option<&'a [Lacking]>,
+    /// The advice on unrecognized entries, or `None` if they could not be examined.
+    pub(crate) unrecognized: Option<Vec<Notice>>,
     pub(crate) started: Instant,
     pub(crate) since_ms: Option<u64>,
     /// Whether the request names its first record, as gateways and followers do.
@@ -115,14 +117,15 @@ impl Api {
             return;
         }
         advice.extend_from_slice(query_advice(search));
-        advice.extend(match page.lacking {
-            Some(lacking) => prefix_advice(search, lacking),
-            None => Some(Notice::new(
+        advice.extend(page.lacking.and_then(|lacking| prefix_advice(search, lacking)));
+        if page.lacking.is_none() || page.unrecognized.is_none() {
+            advice.push(Notice::new(
                 "fields_unchecked",
                 "the server could not tell from the newest entries whether the topics have the \
-                 filtered fields, so a misspelt one goes unnoticed",
-            )),
-        });
+                 filtered fields, so a misspelt one or an unread source goes unnoticed",
+            ));
+        }
+        advice.extend(page.unrecognized.into_iter().flatten());
         if !page.has_from && self.has_scans() {
             let deadline = page.started + DEADLINE;
             advice.extend(self.probe(search, page.is_empty, deadline).await);

@@ -77,7 +77,8 @@ async fn count(
     let started = Instant::now();
     let (may_skip, is_first) = (search.from == 0, search.from == 0 && search.cursor.is_none());
     let held = api.resolve(&mut search, period).await?;
-    let lacking = api.lacking(&search, is_first);
+    let unrecognized = api.unrecognized_advice(&search, &grouping.by, is_first);
+    let lacking = join(api.lacking(&search, is_first), unrecognized);
     let untimed = search.missing_event_time();
     let fetch = |scan| async move {
         let mut page = api.scan(&scan).await?;
@@ -85,7 +86,7 @@ async fn count(
         Ok(page)
     };
     let counting = scan_counts(&fetch, &search, grouping, untimed.as_ref());
-    let (scanned, lacking) = join(counting, lacking).await;
+    let (scanned, (lacking, unrecognized)) = join(counting, lacking).await;
     let (scanned, unchecked) = match scanned {
         // Older nodes refuse the second scan, and it may need records that the count does not.
         Err(_) if untimed.is_some() => {
@@ -106,6 +107,7 @@ async fn count(
     let first = FirstPage {
         grant,
         lacking: lacking.as_deref(),
+        unrecognized,
         started,
         since_ms,
         has_from,

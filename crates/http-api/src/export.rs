@@ -137,10 +137,12 @@ async fn export_entries(
     if !reserved.grow(RESERVED_BYTES) {
         return Err(ApiError::overloaded("this server has reached its limit of exports"));
     }
-    let (mut first, lacking, mut search, held) = retry_from_first(|| async {
+    let (mut first, (lacking, unrecognized), mut search, held) = retry_from_first(|| async {
         let mut search = search.clone();
         let held = api.resolve(&mut search, period).await?;
-        let lacking = api.lacking(&search, position.is_start() && search.cursor.is_none());
+        let is_first = position.is_start() && search.cursor.is_none();
+        let unrecognized = api.unrecognized_advice(&search, &[], is_first);
+        let lacking = join(api.lacking(&search, is_first), unrecognized);
         let (first, lacking) = join(api.locate_sorted(&search, position.clone()), lacking).await;
         Ok((first?, lacking, search, held))
     })
@@ -158,6 +160,7 @@ async fn export_entries(
     let page = FirstPage {
         grant: topics.as_deref(),
         lacking: lacking.as_deref(),
+        unrecognized,
         started,
         since_ms,
         has_from: false,

@@ -5,6 +5,7 @@ use crate::{
     json::abridged,
     parameters::{LARGEST, bad_query, number, period, readable_topic, sequence},
     request::unix_ms,
+    unrecognized::optional_fields,
 };
 use axum::{
     extract::Query,
@@ -80,6 +81,13 @@ pub(crate) struct Filter {
     field: Vec<String>,
     /// Only events that contain this text, in any case.
     contains: Option<String>,
+    /// Lets the `contains` terms of `q` also read the subject, the content type and the attributes,
+    /// and returns only the entries that `q` misses otherwise.
+    #[param(value_type = Option<bool>)]
+    envelope_only: Option<String>,
+    /// A field that entries may lack without the advice `unrecognized_entries`. May be repeated.
+    #[param(value_type = Option<String>)]
+    optional: Vec<String>,
     /// `TOPIC=FIELD:/PATH`: where a topic has the actor, action, outcome or time that is filtered
     /// by. It replaces the server's rule. May be repeated.
     #[param(value_type = Option<String>)]
@@ -168,6 +176,7 @@ impl Filter {
                 "topicPrefix" => Some(&mut filter.topic_prefix),
                 "excludeTopic" => Some(&mut filter.exclude_topic),
                 "field" => Some(&mut filter.field),
+                "optional" => Some(&mut filter.optional),
                 "rule" => Some(&mut filter.rule),
                 "profile" => Some(&mut filter.profile),
                 _ => repeated.iter_mut().find(|(own, _)| *own == name).map(|(_, list)| &mut **list),
@@ -187,6 +196,7 @@ impl Filter {
                 "target" => Some(&mut filter.target),
                 "address" => Some(&mut filter.address),
                 "related" => Some(&mut filter.related),
+                "envelopeOnly" => Some(&mut filter.envelope_only),
                 "subjectPrefix" => Some(&mut filter.subject_prefix),
                 "actor" => Some(&mut filter.actor),
                 "action" => Some(&mut filter.action),
@@ -299,7 +309,10 @@ impl Filter {
     /// A gateway of an earlier revision takes every unevaluated event for the fault of a profile,
     /// and compares the page with those of nodes that know no bounds.
     fn ignores_bounds(&self) -> Result<bool, ApiError> {
-        let is_earlier = self.revision.as_ref().is_some_and(|text| *text != REVISION.to_string());
+        /// The first revision that knows the bounds, that of 0.8.
+        const FIRST_WITH_BOUNDS: u8 = 4;
+        let revision = self.revision.as_ref().and_then(|text| text.parse::<u8>().ok());
+        let is_earlier = revision.is_some_and(|revision| revision < FIRST_WITH_BOUNDS);
         Ok(boolean("ignoreBounds", self.ignore_bounds.as_deref())? || is_earlier)
     }
 
@@ -360,6 +373,9 @@ impl Filter {
             subject_prefix: clipped(&self.subject_prefix),
             values: self.field.iter().map(value).collect::<Result<_, _>>()?,
             contains: self.contains.clone(),
+            is_envelope_only: boolean("envelopeOnly", self.envelope_only.as_deref())?
+                && query.is_some(),
+            optional_fields: optional_fields(&self.optional),
             query,
             rules,
             ignores_bounds: self.ignores_bounds()?,
@@ -462,9 +478,12 @@ mod tests {
 
     #[test]
     fn bounds_are_ignored_on_request_and_for_an_earlier_gateway() {
-        for (query, expected) in
-            [("/?q=a", false), ("/?q=a&ignoreBounds=true", true), ("/?q=a&revision=3", true)]
-        {
+        for (query, expected) in [
+            ("/?q=a", false),
+            ("/?q=a&revision=4", false),
+            ("/?q=a&ignoreBounds=true", true),
+            ("/?q=a&revision=3", true),
+        ] {
             let filter = Filter::parse(&Uri::from_static(query), &mut []).unwrap();
             let search = filter.search(None, &Rules::default()).unwrap();
             let is_passed_on = search.parameters().iter().any(|(name, _)| *name == "ignoreBounds");

@@ -305,6 +305,7 @@ async fn ingest(api: &WriteApi, shipper: &Shipper, request: Request) -> Result<R
     if lists_absent && count == 0 && query.ids != Some(true) {
         response.headers_mut().insert("x-creto-chain", chain_ids(api)?);
         response.headers_mut().insert("x-creto-batch", HeaderValue::from_static("true"));
+        response.headers_mut().insert("x-creto-xml", HeaderValue::from_static("true"));
         if api.may_have_hidden(&topic).await {
             response.headers_mut().insert("x-creto-hidden", HeaderValue::from_static("true"));
         }

@@ -80,6 +80,7 @@ mod submission;
 mod submit;
 mod timeline;
 mod topic_path;
+mod unrecognized;
 mod write_state;
 mod writer;
 
@@ -117,3 +118,5 @@ pub use status::ServerStatus;
 pub use submission::{Settlement, Submission, not_final};
 pub use topic_path::restore_topic_path;
 pub use writer::{AuthenticatedGateway, RELAYED, RELAYED_FIELD, ReservedTopics};
+#[doc(hidden)]
+pub use {named_queries::diagnose_except, unrecognized::UNRECOGNIZED_ENTRIES};

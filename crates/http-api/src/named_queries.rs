@@ -7,6 +7,7 @@ use crate::{
     page_budget::{FIRST_BUDGET, scaled},
     parameters::LARGEST,
     request::{Api, Shared},
+    unrecognized::optional_fields,
 };
 use axum::{Extension, http::Extensions, response::Response};
 use cretoai_entry::EntryView;
@@ -135,6 +136,20 @@ pub async fn diagnose(
     query: Arc<Query>,
     by: Option<&Field>,
 ) -> Result<Diagnosis, ApiError> {
+    diagnose_except(backends, query, by, &[]).await
+}
+
+/// As [`diagnose`], without advice on the unrecognized entries that lack an `optional` field.
+///
+/// # Errors
+/// The ledger cannot be read.
+#[doc(hidden)]
+pub async fn diagnose_except(
+    backends: Backends,
+    query: Arc<Query>,
+    by: Option<&Field>,
+    optional: &[String],
+) -> Result<Diagnosis, ApiError> {
     let Backends { reads, writes } = backends;
     let open = move |_: &Extensions| (Arc::clone(&reads), Some(Arc::clone(&writes)));
     let api = Api::open(&Arc::new(Shared::new(Box::new(open), 0)), &Extensions::new());
@@ -142,6 +157,7 @@ pub async fn diagnose(
     api.resolve(&mut everything, [None; 2]).await?;
     let (rules, profiles) = (api.rules().fields.to_vec(), api.rules().profiles.to_vec());
     let event = EventFilter { query: Some(query.clone()), rules, profiles, ..Default::default() };
+    let event = EventFilter { optional_fields: optional_fields(optional), ..event };
     let search = Search { event, ..everything.clone() };
     let mut advice = query_advice(&search).to_vec();
     if search.is_empty() {
@@ -149,6 +165,11 @@ pub async fn diagnose(
     }
     let is_empty = api.recent_match(&search, None, false).await?.is_none();
     advice.extend(api.probe(&search, is_empty, Instant::now() + PROBE_TIME).await);
+    match api.examine_sources(&search, &[], Instant::now() + PROBE_TIME).await {
+        // The other checks still work during an upgrade.
+        Err(error) if error.code() == "older_nodes" => {}
+        unrecognized => advice.extend(unrecognized?),
+    }
     let mut newest = None;
     for topic in query.wanted_topics() {
         let topics = Some([topic.start.to_owned()].into());

@@ -4,10 +4,11 @@
 //! without it a misspelt field looks like "nothing happened", so its callers report a failure.
 
 use crate::{
-    ApiError, cancel_on_drop,
+    ApiError, TopicGrant, cancel_on_drop,
     count_loop::{untimed_events, untimed_scan},
     page_budget::{FIRST_BUDGET, scaled},
     request::Api,
+    unrecognized::INDEXED_BUDGET,
 };
 use cretoai_entry::{EntryView, FILE_ENTRY_MEMBERS, IMPORT_ACTION, Lacking};
 use cretoai_search::{
@@ -218,13 +219,44 @@ impl Api {
         Ok(sample)
     }
 
+    /// As [`Self::sample_fields`]. If other topics fill the sample, it takes a second one that starts
+    /// at the newest entry of the searched topics.
+    async fn sample_own_fields(&self, search: &Search) -> Result<Scanned, ApiError> {
+        let sample = self.sample_fields(search).await?;
+        if !sample.fields.is_empty() || sample.next.is_none() {
+            return Ok(sample);
+        }
+        let mut own = Search {
+            topics: search.topics.clone(),
+            topic_prefixes: search.topic_prefixes.clone(),
+            excluded_topics: search.excluded_topics.clone(),
+            from: search.from,
+            to: search.to,
+            cursor: sample.next,
+            descending: true,
+            limit: 1,
+            ..Search::default()
+        };
+        if let Some((names, prefixes)) = search.event.query.as_ref().and_then(|q| q.topic_bounds())
+        {
+            TopicGrant::Only { names: names.into(), prefixes: prefixes.into() }.restrict(&mut own);
+        }
+        let scan = Scan { search: own, goal: Goal::Entries, budget: INDEXED_BUDGET };
+        let page = self.scan(&scan).await?;
+        match page.entries.first().map(|newest| newest.cursor().sequence) {
+            Some(to) => self.sample_fields(&Search { to, ..search.clone() }).await,
+            None => Ok(page),
+        }
+    }
+
     /// Returns the topics that lack a filtered field, or `None` if they could not be examined.
     pub(crate) async fn lacking(&self, search: &Search, is_wanted: bool) -> Option<Vec<Lacking>> {
         let fields = if is_wanted { search.filtered_fields() } else { Vec::new() };
         if fields.is_empty() {
             return Some(Vec::new());
         }
-        let sample = self.has_scans().then(|| timeout(SAMPLE_TIME, self.sample_fields(search)))?;
+        let sample =
+            self.has_scans().then(|| timeout(SAMPLE_TIME, self.sample_own_fields(search)))?;
         let page = sample.await.ok()?.ok()?;
         // Other topics have filled the sample.
         if page.fields.is_empty() && page.next.is_some() {

@@ -113,9 +113,9 @@ struct Paging {
     /// `near` for near misses instead of matches, `kql` for the entries that KQL judges otherwise;
     /// or only the matches that are `untimed`, have the event times `START..END`, or are at
     /// positions that each end with `_`. `untimed-any-period` also ignores the period that `q` sets
-    /// for the event time.
+    /// for the event time. `unrecognized:FIELD` is for the entries of unknown sources without it.
     #[param(
-        pattern = "^(near|kql|untimed|untimed-any-period|[0-9]+[.][.][0-9]+|([0-9]+-[0-9]+_)*)$"
+        pattern = "^(near|kql|untimed|untimed-any-period|unrecognized:[^:]+|[0-9]+[.][.][0-9]+|([0-9]+-[0-9]+_)*)$"
     )]
     select: Option<String>,
     /// A node's page ends with the record that brings it to so many entries, matching or not. An

@@ -187,8 +187,10 @@ impl Api {
         let may_skip = search.from == 0;
         let held = self.resolve(&mut search, period).await?;
         let is_first = may_skip && position.is_start();
-        let lacking = self.lacking(&search, is_first);
-        let (matches, lacking) = join(self.locate_sorted(&search, position.clone()), lacking).await;
+        let unrecognized = self.unrecognized_advice(&search, &[], is_first);
+        let lacking = join(self.lacking(&search, is_first), unrecognized);
+        let (matches, (lacking, unrecognized)) =
+            join(self.locate_sorted(&search, position.clone()), lacking).await;
         let (Matches { found, is_other_version }, next) = matches?;
         if let Some(sequence) = found.unreadable.filter(|_| !may_skip) {
             return Err(self.ledger.unreadable_error(sequence));
@@ -201,6 +203,7 @@ impl Api {
             let first = FirstPage {
                 grant,
                 lacking: lacking.as_deref(),
+                unrecognized,
                 started,
                 since_ms,
                 has_from,

@@ -68,3 +68,37 @@ time:
   # The header of syslog or of a container runtime.
   - {path: prefix, pattern: '^(?:<\d+>(?:1 )?)?(\d{4}-\S+T\S+|[A-Z][a-z]{2} +\d+ [\d:]{8})'}
 message: $text
+---
+# The server's other lines in stderr, with the time first, or inside syslog. The first severity of a
+# line ends its prefix, so a statement that quotes another line does not pass for that.
+name: pgaudit
+patterns:
+  - command: login
+    result: success
+    pattern:
+      - &prefix '^(?P<prefix>(?:\d{4}-\d\d-\d\d \d|\[\d)(?: ?[^"''\n ])*? ?|)'
+      - 'LOG:  (?:00000: )?(?:replication )?connection authorized: user=(?P<user>\S+)'
+  - result: denied
+    pattern:
+      - *prefix
+      - '(?:ERROR|FATAL):  (?:42501: )?(?:permission denied|must be owner) '
+      - '(?:(?:for|of) [a-z ]+ "?(?P<object>[^\s"]+))?'
+  # Other programs have these words too, so the prefix must have the process id, as by default.
+  - result: failure
+    pattern:
+      - &usual '^(?P<prefix>\d{4}-\d\d-\d\d [\d:.]+ [\w+-]+(?: ?[^"''\n ])*? ?\[\d+\](?: ?[^"''\n ])*? ?)'
+      - '(?:ERROR|FATAL|PANIC):  '
+  - [*usual, '(?:LOG|DETAIL|HINT|STATEMENT|CONTEXT|WARNING|NOTICE|INFO):  ']
+actor:
+  - user
+  - {path: prefix, pattern: '\buser=([^\s,\[]+)'}
+  - {path: prefix, pattern: '(?:^|[ :])([\w.@-]+)@[\w-]+[ :]'}
+action: command
+result: result
+target: object
+address:
+  - {path: prefix, pattern: '\b(?:client|host)=([\w.:-]+)'}
+  - {path: prefix, pattern: ':([\d.]+)\(\d+\):'}
+  - {path: $text, pattern: '^[^"'']*?LOG:  connection received: host=([\w.:-]+)'}
+time: {path: prefix, pattern: '\d{4}-\d\d-\d\d \d\d:\d\d:\d\d(?:\.\d+)? (?:[A-Z]+|[+-]\d+)'}
+message: $text

@@ -92,8 +92,8 @@ time:
 # The same events as XML.
 name: windows
 patterns:
-  - ['^\s*(?:<\?xml[^>]*>\s*)?<Event[ >].*?<EventID[^>]*>(?P<id>\d+)<.*?<Keywords>',
-    '(?P<keywords>\w+)<.*?SystemTime=["''](?P<time>[^"'']+)']
+  - ['^\s*(?:<\?xml[^>]*>\s*)?<Event[\s>].*?<EventID[^>]*>(?P<id>\d+)<',
+    '(?:.*?<Keywords>(?P<keywords>\w+)<)?(?:.*?SystemTime=["''](?P<time>[^"'']+))?']
 pairs: '<(?:Data Name=["''])?(\w+)["'']?>([^<]+)</'
 decode: {names: '.', path: $text, as: xml}
 empty: ['-', S-1-0-0, NULL SID]
@@ -106,13 +106,15 @@ actor:
   - {when: {id: [4778, 4779]}, path: AccountName}
   - {when: {Channel: Microsoft-Windows-Sysmon/Operational}, path: User}
 action: id
-result: {path: keywords, map: {'0x8020000000000000': success, '0x8010000000000000': failure}}
+result:
+  - {path: keywords, map: {'0x8020000000000000': success, '0x8010000000000000': failure}}
+  - {when: {keywords: false}, path: id, map: {'4624': success, '4625': failure}}
 target:
   - {when: *signs_in, path: Computer}
   - NewProcessName
   - [TargetUserName, ObjectName, ServiceName, TaskName, ShareName]
 address: [IpAddress, ClientAddress]
-time: time
+time: [time, {path: $text, pattern: 'SystemTime=["'']([^"'']+)'}]
 message: $text
 ---
 # The CSV that an English Event Viewer saves. Its last column has the message, but no name. Its time

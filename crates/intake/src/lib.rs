@@ -20,6 +20,10 @@ pub use field_rule::{Field, FieldRule};
 pub use otlp::to_json as otlp_to_json;
 pub use rules::{IntakeArguments, Rules, TopicRule, salt_of};
 pub use split::{Format, UnsplitList, dominant_array, split};
+#[doc(hidden)]
+pub use split::{
+    NoXmlEvent, XmlEvent, declared_encoding, first_xml_event, members_beside, xml_fragment_len,
+};
 pub use subject::{canonical_object, hec_event};
 pub use text::{WideEncoding, charset, decoded};
 

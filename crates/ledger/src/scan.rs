@@ -1,7 +1,7 @@
 //! The pages of scans: queries, counts, and searches by filters that have no postings.
 
 use crate::{Coverage, EntryIndex};
-use cretoai_search::{Goal, Pager, ReadRecord, Scan, ScanPager, Scanned, Scanner, Task};
+use cretoai_search::{Pager, ReadRecord, Scan, ScanPager, Scanned, Scanner, Task};
 use std::ops::ControlFlow;
 
 /// An index whose records can be read in bulk.
@@ -46,9 +46,7 @@ pub fn scan<I: EntryScan<Error: Send>>(index: &I, scan: &Scan) -> Result<Scanned
     index.summaries_of_page(
         Pager::new(search).records(),
         search.descending,
-        |summary, records| {
-            scanner.plan(summary, records, I::IS_WEIGHED || scan.goal == Goal::Fields)
-        },
+        |summary, records| scanner.plan(summary, records, I::IS_WEIGHED || scan.is_sample()),
         |plan, records| scanner.demand(plan, records),
         |Coverage { records, .. }, plan| {
             let afforded = pager.afford(&plan, &records);

@@ -121,6 +121,7 @@ impl IndexedRecord {
         for text in attributes.chain(&fields.target).chain(&fields.address) {
             text_hashes(text, &mut self.words);
         }
+        fields.add_absences(&entry.topic, &mut self.words);
         if entry.parts.is_some() {
             // Once its parts are pruned, the entry matches by the fields that it carries.
             let (carried, _) = Fields::indexed(entry, None);

@@ -6,13 +6,15 @@ use crate::{
     Fields,
     budget::{Budget, footprint},
     layers::{Layers, Precedence},
+    respelled::FieldSet,
     scope::{Layer, Scope, is_structured},
+    shape::Shape,
     time::Reader,
 };
 use cretoai_entry::clip_subject;
 use cretoai_intake::{
     canonical_object,
-    profile::{Clock, Profile, shipped_profiles},
+    profile::{Clock, Profile, respelled_profile, shipped_profiles},
 };
 use std::{
     cell::{Cell, RefCell},
@@ -74,6 +76,8 @@ fn fold_account_name(actor_ids: &mut Vec<String>) {
 #[derive(Default)]
 struct Derived {
     fields: Fields,
+    /// The values for those that remain empty. See [`crate::respelled`].
+    respelled: Option<Box<Fields>>,
     /// Whether the profile knows no source.
     is_generic: bool,
     /// Whether it is one of the server's own.
@@ -92,7 +96,7 @@ impl Derived {
     }
 
     /// Combines the fields of a wrapper with those of its content.
-    fn around(self, inner: Self) -> Self {
+    fn around(mut self, inner: Self) -> Self {
         let are_both_generic = self.is_generic && inner.is_generic;
         // An event that names its action is no wrapper: its data may describe the target.
         if are_both_generic && self.fields.action.is_some() {
@@ -103,6 +107,7 @@ impl Derived {
             self.names_deed() || [outcome, target, address].into_iter().any(Option::is_some);
         let is_inner_event = (inner.is_own || (inner.names_deed() && !are_both_generic))
             && !(inner.yields_to_wrapper && is_parsed);
+        let names_action = self.is_generic && self.fields.action.is_some();
         let (outer, content) = (self.fields, inner.fields);
         if is_inner_event {
             let fields = Fields {
@@ -113,6 +118,11 @@ impl Derived {
                 ..content
             };
             return Self { fields, ..inner };
+        }
+        match (&mut self.respelled, inner.respelled.filter(|_| !names_action)) {
+            (Some(own), Some(inside)) if own.action.is_none() => own.complete_with(*inside),
+            (own @ None, inside) => *own = inside,
+            _ => {}
         }
         let (actor, actor_ids) = match outer.actor {
             Some(actor) => (Some(actor), outer.actor_ids),
@@ -173,7 +183,11 @@ pub(crate) struct Derivation<'a> {
 
 impl Derivation<'_> {
     pub(crate) fn fields(self, layer: &Layer<'_>) -> Fields {
-        self.derive(layer).fields
+        let Derived { mut fields, respelled, .. } = self.derive(layer);
+        if let Some(respelled) = respelled {
+            fields.complete_with(*respelled);
+        }
+        fields
     }
 
     /// An own profile decides the fields that it defines. The shipped ones supply the others.
@@ -219,8 +233,11 @@ impl Derivation<'_> {
                 *field = value;
             }
         }
+        if let Some(respelled) = &mut derived.respelled {
+            respelled.clear_defined_by(profile);
+        }
         if is_defined {
-            fields.profile = own.profile;
+            (fields.profile, fields.is_unrecognized) = (own.profile, false);
             (derived.is_generic, derived.is_own) = (false, derived.names_deed());
             derived.yields_to_wrapper = profile.yields_to_wrapper;
         }
@@ -248,7 +265,8 @@ impl Derivation<'_> {
         }
         let may_wrap = fields.actor.is_none() || (fields.action.is_none() && !is_generic);
         let yields_to_wrapper = scope.profile.yields_to_wrapper;
-        let outer = Derived { fields, is_generic, is_own: false, yields_to_wrapper };
+        let respelled = is_generic.then(|| self.respelled(&scope, shape, &fields)).flatten();
+        let outer = Derived { fields, respelled, is_generic, is_own: false, yields_to_wrapper };
         let inner = may_wrap.then(|| self.unwrapped(&scope)).flatten();
         if let Some(layers) = self.layers {
             // A pass with own profiles must not spend more of their budget than their fields do.
@@ -263,6 +281,26 @@ impl Derivation<'_> {
             Some(inner) => outer.around(inner),
             None => outer,
         }
+    }
+
+    /// Reads the generic names in other spellings, if one of them may supply an empty field.
+    fn respelled(
+        self,
+        scope: &Scope<'_>,
+        shape: Option<&Shape>,
+        fields: &Fields,
+    ) -> Option<Box<Fields>> {
+        let offered = shape.map_or_else(|| FieldSet::offered_by(scope.names()), |own| own.offered);
+        if !offered.may_complete(fields, self.is_for_index) {
+            return None;
+        }
+        let layer = scope.respelled();
+        let scope = Scope::assume(respelled_profile(), &layer, self.shipped_budget, None);
+        let mut respelled = self.read(&scope, true);
+        if fields.outcome.is_none() {
+            respelled.result = respelled.result.or_else(|| result_of(respelled.outcome.as_ref()?));
+        }
+        Some(Box::new(respelled))
     }
 
     /// Records the JSON and the pairs in texts that the fields did not need, because the wrapper
@@ -299,7 +337,7 @@ impl Derivation<'_> {
     }
 
     /// The first content of a wrapper that names an actor or an action, or else one with a time.
-    /// Of any other content from a known source, it returns only the message.
+    /// Of any other content, it returns only the respelled names, and a known source's message.
     fn unwrapped(self, scope: &Scope<'_>) -> Option<Derived> {
         if scope.profile.unwrap.is_empty() {
             return None;
@@ -319,7 +357,7 @@ impl Derivation<'_> {
         }
         let program = scope.value(&scope.profile.program);
         let (inside, mut found) = (Self { depth: self.depth + 1, ..self }, None);
-        let mut message = None;
+        let (mut message, mut respelled) = (None, None);
         scope.unwrap(&mut |content, is_text| {
             self.is_wrapped.set(true);
             let (budget, steps) =
@@ -335,14 +373,19 @@ impl Derivation<'_> {
             let ends = inner.names_deed();
             if ends || (found.is_none() && inner.is_event()) {
                 found = Some(inner);
-            } else if message.is_none() && !inner.is_generic {
+                return ends;
+            }
+            if message.is_none() && !inner.is_generic {
                 message = inner.fields.message;
             }
-            ends
+            respelled = respelled.take().or(inner.respelled);
+            false
         });
         found.or_else(|| {
-            let fields = Fields { message: Some(message?), ..Fields::default() };
-            Some(Derived { fields, ..Derived::default() })
+            (message.is_some() || respelled.is_some()).then(|| {
+                let fields = Fields { message, ..Fields::default() };
+                Derived { fields, respelled, ..Derived::default() }
+            })
         })
     }
 
@@ -351,7 +394,9 @@ impl Derivation<'_> {
         let (clock, mut unread) = (&scope.profile.clock, None);
         let own = self.clock.unwrap_or(clock);
         let [known, stated] = [clock, own].map(|clock| clock.zone.as_ref());
-        let zone = if is_generic { stated.or(known) } else { known.or(stated) };
+        // These profiles only assume UTC, whereas the others know the zone of their source.
+        let is_assumed = is_generic || scope.profile.name == "mariadb";
+        let zone = if is_assumed { stated.or(known) } else { known.or(stated) };
         let formats = if own.formats.is_empty() { &clock.formats } else { &own.formats };
         let time_ms = scope.find(&scope.profile.time, |alternative, text| {
             let steps = |format: &String| FORMAT_STEPS + format.len() + text.len();
@@ -392,6 +437,7 @@ impl Derivation<'_> {
             result,
             time_ms,
             unread_time,
+            is_unrecognized: is_generic,
             ..Fields::default()
         };
         if result == Some("failure") && profile.name == "windows" {

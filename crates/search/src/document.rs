@@ -1,11 +1,11 @@
 //! The named values in an event.
 
-use crate::budget::Budget;
+use crate::{budget::Budget, respelled::is_generic_name};
 use cretoai_entry::json;
 use cretoai_intake::{
     decoded, hec_event,
     otlp::{Encoded, PROTOBUF},
-    profile::NameFilter,
+    profile::{NameFilter, fold_name},
 };
 use std::borrow::Cow;
 
@@ -155,6 +155,25 @@ pub(crate) fn after<'p>(mut path: &'p [String], mut name: &str) -> Option<&'p [S
     }
 }
 
+/// Adds a member under its folded name. If that begins a generic name, the members inside follow.
+fn add_respelled<'a>(
+    members: &mut Vec<(Cow<'a, str>, &'a [u8])>,
+    (parent, depth): (&str, usize),
+    (name, value): (Cow<'_, str>, &'a [u8]),
+) {
+    /// The most objects around a generic name, as in `actor.user.name`.
+    const MAX_PARENTS: usize = 2;
+    let mut folded = parent.to_owned();
+    fold_name(&name, &mut folded);
+    let is_generic = is_generic_name(&folded);
+    if is_generic && depth < MAX_PARENTS {
+        json::members(value).for_each(|inner| add_respelled(members, (&folded, depth + 1), inner));
+    }
+    if (is_generic || depth == 0) && members.len() < MAX_VALUES {
+        members.push((folded.into(), value));
+    }
+}
+
 impl<'a> Document<'a> {
     /// `event` is in UTF-8, unless it is protobuf.
     pub(crate) fn parse(content_type: &str, event: &'a [u8]) -> Self {
@@ -196,6 +215,19 @@ impl<'a> Document<'a> {
     /// The groups and pairs of a line.
     pub(crate) fn of_pairs(pairs: &'a [(String, String)]) -> Self {
         Self { attributes: pairs.into(), ..Self::default() }.with_names()
+    }
+
+    /// Its values and some further pairs, each under its name without case and separators.
+    pub(crate) fn respelled(&self, pairs: &[(String, String)]) -> Document<'_> {
+        let mut members = Vec::with_capacity(self.members.len());
+        self.entries().for_each(|member| add_respelled(&mut members, ("", 0), member));
+        let fold = |(name, value): &(String, String)| {
+            let mut folded = String::new();
+            fold_name(name, &mut folded);
+            (folded, value.clone())
+        };
+        let attributes = self.attributes.iter().chain(pairs).map(fold).collect();
+        Document { members, attributes, ..Document::default() }.with_names()
     }
 
     /// Passes every value to `visit`, until that returns true.

@@ -229,6 +229,13 @@ impl Event<'_, '_> {
             {
                 return None;
             }
+            Test::Unrecognized { .. } => self.fields().is_unrecognized,
+            Test::InEnvelope(wanted) => {
+                let EntryView { subject, content_type, attributes, .. } = self.entry;
+                let pairs = attributes.iter().flatten().flat_map(|(name, value)| [name, value]);
+                let mut texts = subject.iter().chain(content_type).chain(pairs);
+                texts.any(|text| lowercase(text).contains(wanted.as_str()))
+            }
             Test::Phrase(phrase) => self.view.has_phrase(phrase)?,
             Test::Positions(positions) => positions.binary_search(&self.entry.cursor()).is_ok(),
             Test::Nested(field, inner) => self.any(field, &mut |value| {

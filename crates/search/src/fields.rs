@@ -29,7 +29,7 @@ pub const FIELDS_VERSION: u8 = 3;
 /// Counts the corrections of profiles and queries within [`FIELDS_VERSION`]; 0.4 has none. If too
 /// few nodes accept it, a gateway asks again with the least that can read the query, and warns its
 /// caller.
-pub const REVISION: u8 = 4;
+pub const REVISION: u8 = 5;
 
 /// The attributes in which an entry whose event is in parts carries the fields that the intake
 /// derived. They stand in where the parts cannot be read.
@@ -82,6 +82,12 @@ pub struct Fields {
     pub profile: Option<String>,
     /// Whether a profile that is not shipped exceeded its budget. All fields are then unknown.
     pub is_unevaluated: bool,
+    /// Whether that profile only goes by common names, and knows no source.
+    pub(crate) is_unrecognized: bool,
+    /// Whether only respelled names were left for the action. An attribute then takes precedence.
+    pub(crate) has_respelled_action: bool,
+    /// The same for the time.
+    pub(crate) has_respelled_time: bool,
     /// Whether the event has more wrappers than are opened, so that an absent field may be inside.
     pub(crate) is_too_deep: bool,
     /// Whether the fields were also sought inside a wrapper.
@@ -196,6 +202,8 @@ impl Fields {
             found.is_some()
         });
         let Some(value) = found else { return };
+        self.has_respelled_action &= rule.field != Field::Action;
+        self.has_respelled_time &= rule.field != Field::Time;
         match rule.field {
             Field::Actor => (self.actor_ids, self.actor) = (vec![value.clone()], Some(value)),
             Field::Action => (self.action, self.all_actions) = (Some(value), Vec::new()),
@@ -217,6 +225,18 @@ impl Fields {
             }
         }
         self
+    }
+
+    /// Whether a document with these fields is a batch, given the fields of the first element of its
+    /// list. The import and the intake both decide by this rule.
+    ///
+    /// The elements are events if they name a time or an actor, unless the document is an event
+    /// itself: it names an actor, or a profile recognizes it. So neither the items of an order nor
+    /// the changes that one user has made are a batch.
+    #[must_use]
+    pub const fn is_batch_of(&self, first: &Self) -> bool {
+        let names_time = first.time_ms.is_some() || first.unread_time.is_some();
+        (names_time || first.actor.is_some()) && self.actor.is_none() && self.is_unrecognized
     }
 
     /// Its action, and the others that its event names.
@@ -287,8 +307,12 @@ impl Fields {
             return fields;
         }
         // A CloudEvent in binary mode, or the parameters of HEC.
-        fields.action = fields.action.or_else(|| attribute("type"));
-        fields.time_ms = fields.time_ms.or_else(|| utc_ms(&attribute("time")?));
+        if fields.action.is_none() || fields.has_respelled_action {
+            fields.action = attribute("type").or(fields.action);
+        }
+        if fields.time_ms.is_none() || fields.has_respelled_time {
+            fields.time_ms = attribute("time").and_then(|time| utc_ms(&time)).or(fields.time_ms);
+        }
         fields
     }
 

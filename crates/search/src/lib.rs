@@ -31,6 +31,7 @@ mod part;
 mod pool;
 mod query;
 mod remap;
+mod respelled;
 mod row_group;
 mod rows;
 mod scan;

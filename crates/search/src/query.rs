@@ -1,7 +1,8 @@
 //! What a search asks for.
 
 use crate::{
-    FIELDS_VERSION, Listing, Query, REVISION, Selection, budget::Cancellation, document::ATTRIBUTES,
+    FIELDS_VERSION, Field, Listing, Query, REVISION, Selection, budget::Cancellation,
+    document::ATTRIBUTES,
 };
 use cretoai_entry::Cursor;
 use cretoai_intake::{FieldRule, profile::Profile};
@@ -79,6 +80,11 @@ pub struct EventFilter {
     pub contains: Option<String>,
     /// A query. Only a [`crate::Scan`] evaluates it.
     pub query: Option<Arc<Query>>,
+    /// Whether the query matches only the entries that it would miss unless its `contains` terms
+    /// also read the envelope.
+    pub is_envelope_only: bool,
+    /// The derived fields that unrecognized entries may lack without advice. No match depends on it.
+    pub optional_fields: Vec<Field>,
     /// What the server adds. Only a [`crate::Scan`] evaluates it.
     pub selection: Option<Selection>,
     /// The topics' rules for these fields. Nodes know only the rules that a search carries.
@@ -133,7 +139,11 @@ impl EventFilter {
     #[must_use]
     pub fn is_revised(&self) -> bool {
         let reads_event = self.query.is_some() || self.reads_fields() || self.reads_content();
-        reads_event && !self.accepts_any_revision
+        (reads_event || self.selects_unrecognized()) && !self.accepts_any_revision
+    }
+
+    pub(crate) const fn selects_unrecognized(&self) -> bool {
+        matches!(self.selection, Some(Selection::Unrecognized { .. }))
     }
 
     /// The revision that its query names. One that need not be the newest still demands the first
@@ -244,6 +254,7 @@ impl Search {
             ("eventUntil", event.until_ms.map(|ms| ms.to_string())),
             ("subjectPrefix", event.subject_prefix),
             ("contains", event.contains),
+            ("envelopeOnly", event.is_envelope_only.then(|| "true".into())),
             ("q", event.query.as_ref().map(|query| query.text.clone())),
             ("now", event.query.and_then(|query| query.clock_ms()).map(|ms| ms.to_string())),
             ("select", event.selection.map(|selection| selection.to_string())),

@@ -31,29 +31,32 @@ pub(crate) struct Kind<'a> {
     /// Whether the event is in parts. Its derived fields then depend on what is pruned.
     pub(crate) is_in_parts: bool,
     /// What the row and the stored bytes do not show, as a set of the bits below.
-    pub(crate) traits: u8,
+    pub(crate) traits: u16,
 }
 
 impl Kind<'_> {
     /// The bytes may lack text of the event: it is in protobuf, names a charset other than UTF-8,
     /// or has text that its source has encoded.
-    pub(crate) const ENCODED: u8 = 1;
+    pub(crate) const ENCODED: u16 = 1;
     /// The event has layers, so it may have paths whose names are not in its bytes.
-    pub(crate) const LAYERED: u8 = 2;
+    pub(crate) const LAYERED: u16 = 2;
     /// The event has further actions.
-    pub(crate) const SEVERAL_ACTIONS: u8 = 4;
-    /// The index is of a release that derived other fields. Only a scan sets this and the next.
-    pub(crate) const OUTDATED: u8 = 8;
-    /// An own profile may add paths, whose names and values the index does not know.
-    pub(crate) const OWN_PATHS: u8 = 16;
+    pub(crate) const SEVERAL_ACTIONS: u16 = 4;
+    /// No shipped profile knows the source of the event.
+    pub(crate) const UNRECOGNIZED: u16 = 8;
     /// The event's fields were also sought inside a wrapper.
-    pub(crate) const WRAPPED: u8 = 32;
+    pub(crate) const WRAPPED: u16 = 32;
     /// The event has more wrappers than are opened, so a field that the row lacks may be inside.
-    pub(crate) const TOO_DEEP: u8 = 64;
+    pub(crate) const TOO_DEEP: u16 = 64;
     /// The event is in parts, and none of them can go while the index stays.
-    pub(crate) const LASTING_PARTS: u8 = 128;
+    pub(crate) const LASTING_PARTS: u16 = 128;
+    /// The index is of a release that derived other fields. The index stores only the low byte, and
+    /// a scan sets this and the next.
+    pub(crate) const OUTDATED: u16 = 256;
+    /// An own profile may add paths, whose names and values the index does not know.
+    pub(crate) const OWN_PATHS: u16 = 512;
 
-    pub(crate) const fn has(&self, traits: u8) -> bool {
+    pub(crate) const fn has(&self, traits: u16) -> bool {
         self.traits & traits != 0
     }
 
@@ -231,7 +234,7 @@ impl<'a> Reader<'a> {
             outcome: self.optional_text()?,
             result: self.optional_text()?,
             is_in_parts: self.byte()? != 0,
-            traits: self.byte()?,
+            traits: self.byte()?.into(),
         })
     }
 }

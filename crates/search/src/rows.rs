@@ -56,12 +56,14 @@ impl RecordRows {
             || charset(content_type).is_some()
             || !layers.decoded.is_empty()
             || layers.omissions.any();
-        let traits = (u8::from(is_encoded) * Kind::ENCODED)
-            | (u8::from(!layers.is_empty()) * Kind::LAYERED)
-            | (u8::from(fields.actions().nth(1).is_some()) * Kind::SEVERAL_ACTIONS)
-            | (u8::from(fields.is_too_deep) * Kind::TOO_DEEP)
-            | (u8::from(fields.is_wrapped) * Kind::WRAPPED)
-            | (u8::from(is_in_parts && is_lasting) * Kind::LASTING_PARTS);
+        let traits = (u16::from(is_encoded) * Kind::ENCODED)
+            | (u16::from(!layers.is_empty()) * Kind::LAYERED)
+            | (u16::from(fields.actions().nth(1).is_some()) * Kind::SEVERAL_ACTIONS)
+            | (u16::from(fields.is_unrecognized) * Kind::UNRECOGNIZED)
+            | (u16::from(fields.is_too_deep) * Kind::TOO_DEEP)
+            | (u16::from(fields.is_wrapped) * Kind::WRAPPED)
+            | (u16::from(is_in_parts && is_lasting) * Kind::LASTING_PARTS);
+        let [traits, _] = traits.to_le_bytes();
         let kind = (&entry.topic, &entry.sender, action, outcome, result, is_in_parts, traits);
         // Writing to memory cannot fail.
         kind.serialize(&mut self.encoded).unwrap_or_default();

@@ -138,6 +138,18 @@ impl<'a> Scope<'a> {
         Some(scope)
     }
 
+    /// The names of the event's members, and of the pairs that the profile has found.
+    pub(crate) fn names(&self) -> impl Iterator<Item = Cow<'_, str>> {
+        let captured = self.captured.values.iter().map(|(name, _)| name.into());
+        self.layer.document.all_names().chain(captured)
+    }
+
+    /// The same members and pairs under their folded names.
+    pub(crate) fn respelled(&self) -> Layer<'_> {
+        let document = self.layer.document.respelled(&self.captured.values);
+        Layer { document, text: None, tail: &[], program: None }
+    }
+
     /// A pattern, if the budget allows a search of the text with it.
     fn afford<'p>(&self, pattern: &'p Pattern, text: &str) -> Option<&'p Compiled> {
         let steps = |own: &Compiled| own.steps_per_byte.saturating_mul(text.len() + 1);

@@ -4,7 +4,10 @@
 //! Invariant: a shape skips only work that would find nothing, and none that a limited budget pays
 //! for. Fields thus never depend on the cache.
 
-use crate::document::{Document, after};
+use crate::{
+    document::{Document, after},
+    respelled::FieldSet,
+};
 use cretoai_intake::profile::{Path, Pattern, Profile, Test, shipped_profiles};
 use foldhash::fast::RandomState;
 use std::{cell::RefCell, collections::HashMap, rc::Rc};
@@ -31,6 +34,8 @@ pub(crate) struct Shape {
     names: String,
     /// The shipped profiles that may recognize such an event, in their order.
     pub(crate) profiles: Vec<&'static Profile>,
+    /// The fields that its names may supply in another spelling.
+    pub(crate) offered: FieldSet,
     /// By the number of a path, whether a name fits it. It is filled on demand.
     fits: RefCell<Vec<Option<bool>>>,
 }
@@ -63,7 +68,8 @@ impl Shape {
     }
 
     fn new(names: String, document: &Document<'_>) -> Self {
-        let shape = Self { names, profiles: Vec::new(), fits: RefCell::default() };
+        let offered = FieldSet::offered_by(document.all_names());
+        let shape = Self { names, profiles: Vec::new(), offered, fits: RefCell::default() };
         let may_pass = |(path, test): &(Path, Test)| {
             matches!(test, Test::Exists(false))
                 || (document.names.intersects(&path.starts) && shape.may_have(path))

@@ -3,7 +3,9 @@
 
 use super::{POLL_INTERVAL, Source, file::NamedQuery};
 use crate::metrics::Metrics;
-use cretoai_http_api::{ApiError, Backends, Diagnosis, NamedQueryAdvice, diagnose};
+use cretoai_http_api::{
+    ApiError, Backends, Diagnosis, NamedQueryAdvice, UNRECOGNIZED_ENTRIES, diagnose_except,
+};
 use cretoai_search::{Field, Notice};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
@@ -31,7 +33,11 @@ struct Checked {
 
 async fn advice_for(named: &NamedQuery, backends: &Backends) -> Result<Vec<Notice>, ApiError> {
     let Diagnosis { mut advice, absent_fields, .. } =
-        diagnose(backends.clone(), Arc::clone(&named.query), None).await?;
+        diagnose_except(backends.clone(), Arc::clone(&named.query), None, &named.optional_fields)
+            .await?;
+    for notice in advice.iter_mut().filter(|notice| notice.code == UNRECOGNIZED_ENTRIES) {
+        notice.message += ", or list what it lacks in optional_fields";
+    }
     let required = absent_fields.iter().filter(|field| !named.is_optional(field));
     let names: Vec<&str> = required.map(Field::name).collect();
     if !names.is_empty() {
@@ -61,10 +67,12 @@ impl Checked {
     }
 
     /// The advice for the list of queries. A message that describes an entry is replaced, because
-    /// the check reads all topics and the caller may not.
+    /// the check reads all topics and the caller may not. That on unrecognized entries stays: it
+    /// ignores the ledger's own topics, and a caller that is limited to some others never gets it.
     fn listed(&self) -> Vec<NamedQueryAdvice> {
         let view = |notice: &Notice| {
-            let is_about_query = [LACKING, UNCHECKED, "empty_topic"].contains(&notice.code)
+            let is_about_query = [LACKING, UNCHECKED, UNRECOGNIZED_ENTRIES, "empty_topic"]
+                .contains(&notice.code)
                 || self.query.query.advice().contains(notice);
             let message = if is_about_query {
                 notice.message.clone()

@@ -2,26 +2,27 @@
 //! split it. Six failed sign-ins in one entry count as one, and entries cannot be changed.
 
 use crate::{json::abridged, request::unix_ms};
-use cretoai_intake::{Rules, UnsplitList};
+use cretoai_intake::{Rules, UnsplitList, members_beside};
 use cretoai_search::{Fields, Mapping};
 
-/// Returns the warning for a list whose elements seem to be events. They do if they name a time or
-/// an actor, and the document around them names no actor of its own. So neither the items of an
-/// order nor the changes of one user's action are reported.
+/// Returns the warning for a list whose elements seem to be events, by [`Fields::is_batch_of`].
 pub(super) fn warning(list: &UnsplitList, topic: &str, rules: &Rules) -> Option<String> {
     let mapping = Mapping { rules: &rules.fields, profiles: &rules.profiles };
     let fields = |event| Fields::of_event(topic, "application/json", event, unix_ms(), mapping);
-    let first = fields(&list.first);
-    if first.time_ms.is_none() && first.actor.is_none() {
+    if !fields(&list.document).is_batch_of(&fields(&list.first)) {
         return None;
     }
     let fix = match &list.pointer {
         None => "send the array with Content-Type: application/json".to_owned(),
-        Some(_) if fields(&list.document).actor.is_some() => return None,
         Some(pointer) => {
+            let loss = match members_beside(&list.document, pointer).join(", ") {
+                names if names.is_empty() => names,
+                names => format!(", which discards the members {:?}", abridged(&names)),
+            };
             let pointer = abridged(pointer);
             format!(
-                "give the topic the rule `events: {pointer}` (--intake-events {topic}={pointer})"
+                "give the topic the rule `events: {pointer}` (--intake-events {topic}={pointer})\
+                 {loss}"
             )
         }
     };
@@ -55,7 +56,10 @@ mod tests {
         let hook = json!({"eventTime": time, "data": {"events": [sign_in, sign_in]}});
         for (body, expected) in [
             (hook, "logs=/data/events"),
-            (json!({"logGroup": "app", "logEvents": [line, line]}), "logs=/logEvents"),
+            (
+                json!({"logGroup": "app", "logEvents": [line, line]}),
+                r#"logs=/logEvents), which discards the members "logGroup""#,
+            ),
             (json!({"records": [{"time": time}, {"time": time}]}), "logs=/records"),
             (json!([line, line]), "application/json"),
         ] {

@@ -4,9 +4,12 @@
 mod names;
 mod parse;
 mod pattern;
+mod spelling;
 
 pub use names::NameFilter;
 pub use pattern::{Compiled, Pattern};
+#[doc(hidden)]
+pub use spelling::{RESPELLED_PROFILE, fold_name, respelled_profile};
 
 use jiff::tz::TimeZone;
 use pattern::MAX_OWN_SIZE;
@@ -32,7 +35,8 @@ pub const SHIPPED_PROFILES: &[(&str, &str)] = files!(
     "kubernetes" "cloudtrail" "gcp" "entra" "azure-activity" "microsoft-365" "azure-devops"
     "google-workspace" "okta" "gitlab" "github" "vault" "keycloak" "minio" "ocsf" "windows"
     "pgaudit" "journald" "ecs" "sentinel" "cloudwatch" "syslog" "auditd" "sshd" "sudo" "su" "doas"
-    "access-log" "cef" "fortigate" "logfmt" "generic"
+    "access-log" "cef" "fortigate" "1password" "slack" "teleport" "mysql" "mariadb"
+    "salesforce" "snowflake" "logfmt" "generic"
 );
 
 /// The text of the alternatives that end the actor, action and outcome of shipped profiles.
@@ -381,7 +385,7 @@ mod tests {
 
     #[test]
     fn shipped_files_are_valid_and_survive_a_query() {
-        for (name, text) in SHIPPED_PROFILES {
+        for (name, text) in SHIPPED_PROFILES.iter().chain(&[("respelled", RESPELLED_PROFILE)]) {
             for profile in Profile::from_yaml(text).map_err(|why| format!("{name}: {why}")).unwrap()
             {
                 profile.all_patterns.iter().for_each(|own| assert!(own.compiled().is_ok()));

@@ -5,11 +5,13 @@ mod otlp;
 mod tests;
 mod unsplit;
 mod values;
+mod windows;
 
-pub use unsplit::{UnsplitList, dominant_array};
+pub use unsplit::{UnsplitList, dominant_array, members_beside};
+pub use windows::{NoXmlEvent, XmlEvent, declared_encoding, first_xml_event, xml_fragment_len};
 
 use crate::{
-    Events, Rejection, TopicRule,
+    Events, MAX_EVENTS, Rejection, TopicRule,
     events::Collector,
     otlp::PROTOBUF,
     subject::{object_ref, subject_of},
@@ -38,6 +40,8 @@ pub enum Format {
     OtlpJson,
     /// A CloudEvent in structured mode, or a batch of them.
     CloudEvents,
+    /// The events of Windows, or else one event, of this media type.
+    Xml(String),
     /// One event of this media type.
     Whole(String),
 }
@@ -59,9 +63,8 @@ impl Format {
             CLOUDEVENT | "application/cloudevents-batch+json" => Self::CloudEvents,
             // syslog-ng and curl label unencoded text as a form unless told otherwise.
             "" | "text/plain" | "application/x-www-form-urlencoded" => Self::Lines,
-            whole @ ("application/octet-stream" | "application/xml" | "text/xml") => {
-                Self::Whole(whole.into())
-            }
+            whole @ "application/octet-stream" => Self::Whole(whole.into()),
+            xml @ ("application/xml" | "text/xml") => Self::Xml(xml.into()),
             other if is_json(other) => Self::Json,
             _ => return None,
         })
@@ -73,7 +76,7 @@ impl Format {
             Self::Lines => "text/plain",
             Self::OtlpProtobuf => PROTOBUF,
             Self::CloudEvents => CLOUDEVENT,
-            Self::Whole(content_type) => content_type,
+            Self::Xml(content_type) | Self::Whole(content_type) => content_type,
         }
     }
 }
@@ -89,6 +92,11 @@ pub fn split(
     rule: &TopicRule,
 ) -> Result<Events, Rejection> {
     let (body, charset) = match format {
+        Format::Xml(content_type) => {
+            let whole = Format::Whole(content_type.clone());
+            return split_xml(format, &body, charset, rule)
+                .unwrap_or_else(|| split(&whole, body, charset, rule));
+        }
         Format::OtlpProtobuf => (body, None),
         Format::Whole(content_type) => (body, charset.filter(|_| !content_type.contains(';'))),
         _ => prepare(body, charset)?,
@@ -99,7 +107,7 @@ pub fn split(
         Format::Whole(content_type) if !is_json(content_type) => {
             out.add(&body, None, None, false)?
         }
-        Format::Whole(_) => add(format, &body, &mut out)?,
+        Format::Xml(_) | Format::Whole(_) => add(format, &body, &mut out)?,
         // curl labels a JSON file as a form unless told otherwise.
         Format::Lines if is_wrapped(&body, rule) => {
             return split(&Format::Json, body, charset, rule);
@@ -108,6 +116,9 @@ pub fn split(
             lines(&body).try_for_each(|line| add(format, line, &mut out))?;
         }
         Format::Lines => {
+            if let Some(pieces) = windows::pieces(&body, MAX_EVENTS) {
+                return collect_xml(format, &body, &pieces, charset, rule);
+            }
             lines(&body).try_for_each(|line| add_unsplit(format, &body, line, &mut out))?;
         }
         Format::JsonLines => {
@@ -135,6 +146,49 @@ pub fn split(
                 }
             }
         }
+    }
+    Ok(out.finish())
+}
+
+/// Splits a document that consists of Windows' events. Returns `None` if it is stored as it came,
+/// which also holds for a single event that has nothing but a declaration around it.
+fn split_xml(
+    format: &Format,
+    body: &Bytes,
+    charset: Option<&str>,
+    rule: &TopicRule,
+) -> Option<Result<Events, Rejection>> {
+    let (text, charset) = prepare(body.clone(), charset).ok()?;
+    let first = first_xml_event(&text).ok()?;
+    let is_single = !first.opens_root && text[first.range.end..].trim_ascii().is_empty();
+    // The profile reads neither UTF-16 nor a byte order mark.
+    if is_single && text.len() == body.len() {
+        return None;
+    }
+    let pieces = windows::pieces(&text, MAX_EVENTS).or_else(|| {
+        let own: Vec<_> = lines(&text).take(MAX_EVENTS + 1).collect();
+        (own.len() <= MAX_EVENTS).then_some(own)
+    })?;
+    Some(collect_xml(format, &text, &pieces, charset, rule))
+}
+
+fn collect_xml(
+    format: &Format,
+    body: &Bytes,
+    pieces: &[&[u8]],
+    charset: Option<&str>,
+    rule: &TopicRule,
+) -> Result<Events, Rejection> {
+    // The declaration is not stored. A body that was converted is UTF-8, whatever it declares.
+    let declared = declared_encoding(body).filter(|_| str::from_utf8(body).is_err());
+    let charset = charset.map(String::from).or(declared.map(|own| own.name().to_lowercase()));
+    let parameter = charset.map(|label| format!("; charset={label}")).unwrap_or_default();
+    let mut out = Collector::new(body.clone(), format.event_type().to_owned() + &parameter, rule);
+    for piece in pieces {
+        let text = decoded(&out.found.content_type, piece);
+        let is_broken = text.starts_with(b"<Event") && !text.trim_ascii().ends_with(b"</Event>");
+        let subject = subject_of(&text, rule.subject.as_deref());
+        out.add(piece, None, subject, is_broken || str::from_utf8(&text).is_err())?;
     }
     Ok(out.finish())
 }

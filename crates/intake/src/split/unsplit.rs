@@ -39,6 +39,20 @@ pub fn dominant_array(document: &[u8]) -> Option<String> {
     None
 }
 
+/// Returns the names of a document's members that are left out if it is split at a JSON Pointer.
+#[must_use]
+pub fn members_beside(document: &[u8], pointer: &str) -> Vec<String> {
+    /// Further names would not help whoever reads the message.
+    const MAX_NAMES: usize = 10;
+    let (mut object, mut names) = (document, Vec::new());
+    for step in json::tokens(pointer) {
+        let others = json::members(object).map(|(name, _)| name).filter(|name| *name != step);
+        names.extend(others.take(MAX_NAMES - names.len()).map(String::from));
+        object = json::member(object, &step).unwrap_or_default();
+    }
+    names
+}
+
 fn is_list(value: &[u8]) -> bool {
     is_object_array(value) && json::elements(value).nth(1).is_some()
 }

@@ -373,6 +373,13 @@ pub(crate) enum Test {
     Positions(Vec<Cursor>),
     /// Holds if one object at the field passes the expression, whose paths start at that object.
     Nested(Field, Box<Expr<Test>>),
+    /// Holds if no profile knows the source of the event. Every match of the whole expression has
+    /// `word` in the index.
+    Unrecognized {
+        word: Option<u64>,
+    },
+    /// A substring of the subject, the content type or an attribute, in lower case.
+    InEnvelope(String),
 }
 
 impl Test {

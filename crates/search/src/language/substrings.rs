@@ -69,7 +69,24 @@ impl Query {
             Test::Contains(text) => spellings(text).len() > 1,
             _ => text_of(test).is_some(),
         };
-        widened(&self.expr).filter(|_| self.expr.leaves().iter().any(is_narrower))
+        self.widened().filter(|_| self.expr.leaves().iter().any(is_narrower))
+    }
+
+    /// As [`Self::as_substrings`], but also if that finds nothing more in an event.
+    #[must_use]
+    pub fn widened(&self) -> Option<String> {
+        widened(&self.expr)
+    }
+
+    /// Matches the entries that match only if each `contains` term also reads the envelope.
+    pub(crate) fn envelope_matches(&self) -> Expr<Test> {
+        let with_envelope = self.expr.clone().map(&mut |test| match &test {
+            Test::Contains(text) => {
+                Expr::Any(vec![Expr::Leaf(Test::InEnvelope(text.clone())), Expr::Leaf(test)])
+            }
+            _ => Expr::Leaf(test),
+        });
+        Expr::All(vec![with_envelope, Expr::Not(self.expr.clone().into())])
     }
 }
 

@@ -189,6 +189,17 @@ impl<'a> GroupValues<'a> {
             return self.field(slot).map(|value| Verdict::of(value.passes(&leaf.test)));
         }
         let mut verdicts = vec![Verdict::UNKNOWN; self.group.len()];
+        if let Test::Unrecognized { .. } = leaf.test {
+            for (verdict, is_unrecognized) in [(Verdict::MATCH, true), (Verdict::MISS, false)] {
+                self.set_by_kind(&mut verdicts, verdict, |kind| {
+                    // The index does not know which events an own profile recognizes.
+                    let has_own_profile = self.scanner.mapping().has_profile(kind.topic, |_| true);
+                    kind.is_exact()
+                        && !has_own_profile
+                        && kind.has(Kind::UNRECOGNIZED) == is_unrecognized
+                });
+            }
+        }
         if matches!(leaf.test, Test::Field(Field::RecordTime | Field::EventTime, _)) {
             for record in &self.group.records {
                 for row in record.rows.clone() {

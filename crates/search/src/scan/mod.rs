@@ -25,6 +25,7 @@ mod selection;
 mod tally;
 mod task;
 mod tuples;
+mod unrecognized;
 mod worker;
 
 pub use demand::Demand;
@@ -150,6 +151,13 @@ impl Scan {
         parameters
     }
 
+    /// Whether it only samples entries, so that its budget applies on any server.
+    #[must_use]
+    pub fn is_sample(&self) -> bool {
+        self.goal == Goal::Fields
+            || (self.goal != Goal::Entries && self.search.event.selects_unrecognized())
+    }
+
     /// Whether the result depends on more of an event in parts than its entry carries.
     #[must_use]
     pub fn reads_content(&self) -> bool {
@@ -174,7 +182,8 @@ impl Test {
     fn reads_content(&self) -> bool {
         match self {
             Self::Phrase(_) | Self::Contains(_) | Self::Nested(..) => true,
-            Self::Object { .. } | Self::Positions(_) => false,
+            Self::Unrecognized { .. } => true,
+            Self::Object { .. } | Self::Positions(_) | Self::InEnvelope(_) => false,
             Self::Field(field, _) => field.reads_members(),
         }
     }
@@ -188,11 +197,12 @@ impl Search {
             Some(Selection::KqlDifferences) => {
                 query.kql_differences().cloned().unwrap_or(Expr::Any(Vec::new()))
             }
+            _ if event.is_envelope_only => query.envelope_matches(),
             _ => query.expr.clone(),
         });
         let expr = self.all_of(self.field_tests().chain(self.content_tests()).chain(query));
         match &event.selection {
-            Some(selection) => selection.apply(expr),
+            Some(selection) => selection.apply(expr, event),
             None => expr,
         }
     }

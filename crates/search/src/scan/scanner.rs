@@ -90,8 +90,8 @@ impl<'a> Scanner<'a> {
     }
 
     /// The traits that the search's profiles give the rows of a topic.
-    fn own_traits(&self, topic: &str) -> u8 {
-        let has = |has_it| u8::from(self.mapping().has_profile(topic, has_it));
+    fn own_traits(&self, topic: &str) -> u16 {
+        let has = |has_it| u16::from(self.mapping().has_profile(topic, has_it));
         (has(Profile::adds_paths) * (Kind::LAYERED | Kind::OWN_PATHS))
             | (has(Profile::adds_text) * Kind::ENCODED)
     }
@@ -104,7 +104,7 @@ impl<'a> Scanner<'a> {
     /// Adds the traits that the index of a plan could not know to the kinds of a group.
     pub(super) fn add_traits(&self, plan: &Plan, group: &mut RowGroup<'_>) {
         let outdated =
-            u8::from(plan.is_outdated) * (Kind::OUTDATED | Kind::LAYERED | Kind::ENCODED);
+            u16::from(plan.is_outdated) * (Kind::OUTDATED | Kind::LAYERED | Kind::ENCODED);
         group
             .kinds
             .iter_mut()

@@ -1,7 +1,8 @@
 //! What a server adds to its caller's filters, to sort their matches or to warn about them.
 
+use super::unrecognized;
 use crate::{
-    Field, Search,
+    EventFilter, Field, Search,
     language::{Expr, Predicate, Test},
 };
 use cretoai_entry::Cursor;
@@ -22,6 +23,14 @@ pub enum Selection {
     UntimedInAnyPeriod,
     /// The matches at these positions, in ascending order.
     Positions(Vec<Cursor>),
+    /// Instead of the matches, the entries that no profile recognized, that lack a derived field,
+    /// and that could match if they had it.
+    Unrecognized {
+        /// The field.
+        field: Field,
+        /// The senders that are left out of the topics of own profiles.
+        busy_senders: Vec<String>,
+    },
 }
 
 const fn is_period(test: &Test) -> bool {
@@ -56,7 +65,7 @@ impl Search {
 }
 
 impl Selection {
-    pub(super) fn apply(&self, expr: Expr<Test>) -> Expr<Test> {
+    pub(super) fn apply(&self, expr: Expr<Test>, event: &EventFilter) -> Expr<Test> {
         let time = |predicate| Expr::Leaf(Test::Field(Field::EventTime, predicate));
         let test = match self {
             Self::NearMisses => return expr.near_misses().unwrap_or(Expr::Any(Vec::new())),
@@ -64,7 +73,10 @@ impl Selection {
             Self::KqlDifferences => return expr,
             Self::Period(period) => time(Predicate::Times(period.clone())),
             Self::Untimed => Expr::Not(time(Predicate::Exists).into()),
-            Self::UntimedInAnyPeriod => return Self::Untimed.apply(without_period(expr)),
+            Self::UntimedInAnyPeriod => return Self::Untimed.apply(without_period(expr), event),
+            Self::Unrecognized { field, busy_senders } => {
+                return unrecognized::select(&expr, event, field, busy_senders);
+            }
             Self::Positions(positions) => Expr::Leaf(Test::Positions(positions.clone())),
         };
         Expr::All(vec![expr, test])
@@ -80,6 +92,10 @@ impl fmt::Display for Selection {
             Self::Untimed => f.write_str("untimed"),
             Self::UntimedInAnyPeriod => f.write_str("untimed-any-period"),
             Self::Positions(positions) => positions.iter().try_for_each(|at| write!(f, "{at}_")),
+            Self::Unrecognized { field, busy_senders } => {
+                write!(f, "unrecognized:{field}")?;
+                busy_senders.iter().try_for_each(|sender| write!(f, "\n{sender}"))
+            }
         }
     }
 }
@@ -88,6 +104,12 @@ impl FromStr for Selection {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
+        if let Some(rest) = text.strip_prefix("unrecognized:") {
+            let mut lines = rest.split('\n');
+            let field = lines.next().map(Field::named).filter(Field::needs_profile);
+            let field = field.ok_or("names no derived field")?;
+            return Ok(Self::Unrecognized { field, busy_senders: lines.map(Into::into).collect() });
+        }
         let number = |text: &str| text.parse().map_err(|_| "is not a period");
         Ok(match (text, text.split_once("..")) {
             ("near", _) => Self::NearMisses,

@@ -8,4 +8,5 @@ mod kql;
 mod language;
 mod ledger;
 mod profiles;
+mod unrecognized;
 mod view;

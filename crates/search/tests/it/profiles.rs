@@ -4,7 +4,7 @@
 //! by `PROFILE | ACTORS | ACTION | RESULT | TARGET | ADDRESS | TIME`. A star marks the `actor` if
 //! it is not the first identifier, and `as` names an `outcome` that differs from the result.
 
-use cretoai_intake::profile::{FALLBACK_PROFILE, Profile, SHIPPED_PROFILES};
+use cretoai_intake::profile::{FALLBACK_PROFILE, Profile, RESPELLED_PROFILE, SHIPPED_PROFILES};
 use cretoai_search::{Fields, Mapping, SUMMARY_FORMAT};
 use serde_json::json;
 use std::sync::Arc;
@@ -206,11 +206,28 @@ fn own_profile_supplies_the_zone_and_year_of_a_shipped_one() {
         r#"{"EventTime":"2024-03-01 13:00:00","EventID":4608,"Channel":"Security"}"#,
         r#"{"CreationTime":"2024-03-01T12:00:00","Operation":"FileAccessed"}"#,
         r#"{"time":"2024-03-01 13:00:00"}"#,
+        r#"{"Created At":"2024-03-01 13:00:00"}"#,
+        "20240301 13:00:00,db,ada,localhost,7,0,CONNECT,,,0",
         r#"{"Event time":"2024-03-01, 01:00:00 PM","Event name":"a","Event source":"b"}"#,
         r#"{"Date and Time":"01.03.2024 13:00:00","Source":"Disk","Event ID":"7"}"#,
     ] {
         assert_eq!(derive(event, own).time_ms, Some(NOON_MS), "{event}");
     }
+}
+
+#[test]
+fn respelled_name_yields_to_an_own_profile_and_to_an_attribute() {
+    let event =
+        r#"{"USER_NAME":"bob","Event Type":"a","Client IP":"192.0.2.1","Created At":"1709294400"}"#;
+    assert_eq!(
+        row(derive(event, "{name: own, actor: clerk}")),
+        "own | - | a | - | - | 192.0.2.1 | noon"
+    );
+    let attributes = [("type", "b"), ("time", "1709294401")];
+    let attributes = Some(attributes.map(|(name, value)| (name.into(), value.into())).into());
+    let entry = cretoai_entry::EntryView { attributes, ..Default::default() };
+    let fields = Fields::of_entry(&entry, Some(event.as_bytes()), Mapping::default());
+    assert_eq!((fields.action.as_deref(), fields.time_ms), (Some("b"), Some(NOON_MS + 1_000)));
 }
 
 #[test]
@@ -244,12 +261,13 @@ fn windows_values_without_names_have_an_address() {
 
 #[test]
 fn change_of_the_shipped_profiles_needs_a_new_version() {
-    let profiles = SHIPPED_PROFILES.iter().map(|(_, text)| *text).chain([FALLBACK_PROFILE]);
+    let profiles =
+        SHIPPED_PROFILES.iter().map(|(_, text)| *text).chain([FALLBACK_PROFILE, RESPELLED_PROFILE]);
     let profiles = profiles.flat_map(str::lines);
     let text: String = profiles.filter(|line| !line.trim_start().starts_with('#')).collect();
     assert_eq!(
         (SUMMARY_FORMAT, &cretoai_entry::sha256(text.as_bytes())[..16]),
-        (&b"CRETOSI8"[..], "9f45ac59df4011d7"),
+        (&b"CRETOSI8"[..], "b1d89d0a91b4ec26"),
         "if this version is released, raise it, and add its format to EARLIER_SUMMARY_FORMATS"
     );
 }
