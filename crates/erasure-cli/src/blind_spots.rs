@@ -59,10 +59,12 @@ pub(crate) async fn blind_spots(
         }
     };
     warnings.extend(query.advice().iter().map(|advice| advice.message.clone()));
+    let selected = &selection.positions();
     let checks = [
         ("other topics", confinement(source, filter).await),
         ("the access record", access_record(source, filter, &query).await),
-        ("further matches", substrings(source, filter, &query, &selection.positions()).await),
+        ("further matches", substrings(source, filter, &query, selected).await),
+        ("subjects and attributes", envelopes(source, filter, &query, selected).await),
     ];
     warnings.extend(checks.into_iter().filter_map(|(what, result)| {
         result.unwrap_or_else(|error| Some(format!("checking for {what} failed: {error:#}")))
@@ -117,7 +119,34 @@ async fn substrings(
     selected: &Positions,
 ) -> Result<Option<String>> {
     let Some(wider) = query.as_substrings() else { return Ok(None) };
-    let (filter, mut lines) = (Filter { query: Some(wider), ..filter.clone() }, Vec::new());
+    let finding = "contain the searched text, and are not selected; a query with contains:\"TEXT\" \
+                   selects them, if TEXT is spelled as they have it, such as %40 for @";
+    unselected(source, &Filter { query: Some(wider), ..filter.clone() }, selected, finding).await
+}
+
+/// A sender also chooses the text around its event. The clients' `log` sends a subject only there.
+async fn envelopes(
+    source: &Source,
+    filter: &Filter,
+    query: &Query,
+    selected: &Positions,
+) -> Result<Option<String>> {
+    let Some(wider) = query.widened() else { return Ok(None) };
+    let filter = Filter { query: Some(wider), is_envelope_only: true, ..filter.clone() };
+    let finding = "have the searched text in their subject, attributes or content type, and are \
+                   not selected; add subject:\"VALUE\" or attributes.NAME:\"VALUE\" to the query \
+                   with OR, or select them by their sha256";
+    unselected(source, &filter, selected, finding).await
+}
+
+/// Lists the first matches of a filter that the plan does not hide, with what they have in common.
+async fn unselected(
+    source: &Source,
+    filter: &Filter,
+    selected: &Positions,
+    finding: &str,
+) -> Result<Option<String>> {
+    let mut lines = Vec::new();
     let each = |entry: EntryView| {
         if !selected.contains(&entry.topic, (entry.sequence, entry.index))
             && !PROTECTED_TOPICS.contains(&entry.topic.as_str())
@@ -126,9 +155,11 @@ async fn substrings(
         }
         if lines.len() > LISTED { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     };
-    let searched = tokio::time::timeout(SUBSTRING_TIMEOUT, source.search(&filter, each)).await;
+    let searched = tokio::time::timeout(SUBSTRING_TIMEOUT, source.search(filter, each)).await;
     let searched = searched.unwrap_or_else(|_| {
-        Err(anyhow!("the search for substrings takes too long; try a query with contains:\"TEXT\""))
+        Err(anyhow!(
+            "the search for substrings takes too long; repeat the plan for shorter periods"
+        ))
     });
     if lines.is_empty() {
         return searched.map(|()| None);
@@ -136,10 +167,5 @@ async fn substrings(
     let is_all = searched.is_ok() && lines.len() <= LISTED;
     let count = format!("{}{}", if is_all { "" } else { "at least " }, lines.len());
     lines.truncate(LISTED);
-    Ok(Some(format!(
-        "{count} further entries contain the searched text, and are not selected; a query with \
-         contains:\"TEXT\" selects them, if TEXT is spelled as they have it, such as \
-         %40 for @:\n{}",
-        lines.join("\n")
-    )))
+    Ok(Some(format!("{count} further entries {finding}:\n{}", lines.join("\n"))))
 }

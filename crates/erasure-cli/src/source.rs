@@ -86,6 +86,8 @@ impl Advised {
 pub(crate) struct Filter {
     pub(crate) topics: Vec<String>,
     pub(crate) query: Option<String>,
+    /// Whether it finds only the entries that have the query's substrings in their envelopes.
+    pub(crate) is_envelope_only: bool,
     pub(crate) since_ms: Option<u64>,
     pub(crate) until_ms: Option<u64>,
     pub(crate) from: Option<u64>,
@@ -120,6 +122,7 @@ impl Filter {
         let topics = self.topics.iter().map(|topic| ("topic", Some(topic.as_str())));
         let texts = [
             ("q", self.query.as_deref()),
+            ("envelopeOnly", self.is_envelope_only.then_some("true")),
             ("sha256", self.sha256.as_deref()),
             ("action", self.action),
         ];
