@@ -7,7 +7,7 @@
 use crate::{
     print,
     search::output::printable,
-    source::{Doubt, Flags, Input, Reader, Settings, list},
+    source::{Doubt, Flags, Input, Reader, Settings, Tail, list},
 };
 use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
@@ -74,7 +74,8 @@ pub(crate) fn run(options: &Options, json: bool) -> Result<()> {
     let salt = options.salt()?;
     let algorithm = if salt.is_some() { "hmac-sha256" } else { "sha256" };
     let settings = Settings::new(&options.flags, None, Doubt::value_variants())?;
-    for input in list(&options.paths, &options.flags.exclude)? {
+    for mut input in list(&options.paths, &options.flags.exclude)? {
+        input.reading.tail = Tail::WaitsIfCut;
         let mut number = 0;
         let mut show = |content_type: &str, event: &[u8]| {
             number += 1;
@@ -97,7 +98,7 @@ pub(crate) fn run(options: &Options, json: bool) -> Result<()> {
             Some(content_type) => options.read_request(&input, content_type, show),
             None => Reader::open(&input, &settings).and_then(|reader| {
                 let content_type = reader.format.content_type();
-                reader.read(&mut |event| show(content_type, event)).map(drop)
+                reader.read(&mut |event| show(content_type, event)).map(|it| it.warn(&input.name))
             }),
         };
         read.context(input.name)?;

@@ -6,11 +6,11 @@ use crate::{
         output::{printable, time},
         warn_of_unevaluated,
     },
-    source::{Doubt, Flags, Reader, Settings, list},
+    source::{Doubt, Flags, Reader, Settings, Tail, list},
 };
 use anyhow::{Context, Result, anyhow};
 use clap::{Args, ValueEnum};
-use cretoai_intake::profile::SHIPPED_PROFILES;
+use cretoai_intake::profile::{RESPELLED_PROFILE, SHIPPED_PROFILES};
 use cretoai_search::Fields;
 use serde_json::json;
 use std::path::PathBuf;
@@ -79,9 +79,9 @@ fn json_line(fields: &Fields) -> String {
 
 pub(crate) fn run(options: &Options, json: bool) -> Result<()> {
     if let Some(wanted) = &options.show {
-        let names =
-            || SHIPPED_PROFILES.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
-        let found = SHIPPED_PROFILES.iter().find(|(name, _)| name == wanted);
+        let all = || SHIPPED_PROFILES.iter().chain(&[("respelled", RESPELLED_PROFILE)]);
+        let names = || all().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
+        let found = all().find(|(name, _)| name == wanted);
         let (_, text) = found.ok_or_else(|| anyhow!("the shipped profiles are {}", names()))?;
         return print(text.as_bytes());
     }
@@ -89,7 +89,8 @@ pub(crate) fn run(options: &Options, json: bool) -> Result<()> {
         Settings::new(&options.flags, options.topic.as_deref(), Doubt::value_variants())?;
     let inputs = list(&options.paths, &options.flags.exclude)?;
     let (mut head, mut unread, mut unevaluated) = ((!json).then(table_head), None, 0);
-    for input in inputs {
+    for mut input in inputs {
+        input.reading.tail = Tail::WaitsIfCut;
         let mut show = |event: &[u8]| {
             let fields = settings.fields(event);
             let line = if json { json_line(&fields) } else { table_row(&fields) };
@@ -98,7 +99,7 @@ pub(crate) fn run(options: &Options, json: bool) -> Result<()> {
             print((head.take().unwrap_or_default() + &line).as_bytes())
         };
         let read = Reader::open(&input, &settings).and_then(|reader| reader.read(&mut show));
-        read.context(input.name)?;
+        read.with_context(|| input.name.clone())?.warn(&input.name);
     }
     warn_of_unevaluated(unevaluated, "shown without fields");
     if let Some(text) = unread {

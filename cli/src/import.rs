@@ -93,6 +93,8 @@ struct Destination {
     derives_keys: bool,
     /// Whether the topic may have hidden entries. A server before 0.6 does not tell.
     may_have_hidden: bool,
+    /// Whether the server cuts XML at the ends of its events, and not at line ends.
+    cuts_xml: bool,
     chain: Hash,
     /// The chain that it was restored from.
     origin: Option<Hash>,
@@ -116,7 +118,8 @@ impl Destination {
         let derives_keys = response.header("x-creto-batch").is_some();
         let (may_have_hidden, origin) =
             (response.header("x-creto-hidden").is_some(), ids.next().flatten());
-        Ok(Self { topic: topic.into(), derives_keys, may_have_hidden, chain, origin })
+        let cuts_xml = response.header("x-creto-xml").is_some();
+        Ok(Self { topic: topic.into(), derives_keys, cuts_xml, may_have_hidden, chain, origin })
     }
 
     fn journal(&self, options: &Options, home: Option<&Path>) -> Result<PathBuf> {
@@ -191,6 +194,11 @@ pub(crate) async fn run(
     }
     let digests = DigestFile::open(path.as_deref(), &state)?;
     let mut files = plan::files(inputs, &state, &digests, &settings, options)?;
+    if destination.is_some_and(|own| !own.cuts_xml) {
+        let multiline = files.iter().filter(|file| file.has_multiline_xml);
+        let why = "events in XML that span several lines need a server of 0.9 or later";
+        plan::refuse(multiline.map(|file| format!("{}: {why}", file.input.name)).collect())?;
+    }
     let known = Known::read(&digests, &state, &mut files)?;
     let skips_stored = options.skip_stored;
     let is_restored = destination.is_some_and(|own| own.origin.is_some());

@@ -9,6 +9,8 @@ mod json;
 #[cfg(test)]
 mod tests;
 mod text;
+mod window;
+mod xml;
 
 pub(crate) use input::{Input, Reading, Tail, list};
 pub(crate) use text::WRITE_BUFFER_BYTES;
@@ -17,10 +19,11 @@ use anyhow::{Result, anyhow, bail};
 use clap::{Args, ValueEnum};
 use cretoai_intake::profile::{Profile, shipped_profiles};
 use cretoai_search::{Fields, Mapping};
+use cretoai_types::quoted;
 use encoding_rs::Encoding;
 use input::Opened;
 use regex::bytes::Regex;
-use std::{path::PathBuf, sync::Arc, time::SystemTime};
+use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::SystemTime};
 
 /// An event must fit into a request.
 const MAX_EVENT_BYTES: usize = 16 << 20;
@@ -36,11 +39,13 @@ pub(crate) enum Format {
     /// An event goes on until the next timestamp, or without one while its lines are indented. Each
     /// becomes the member `message` of a JSON object.
     Multiline,
+    /// Each `Event` element of an export of Windows is an event.
+    Xml,
 }
 
 impl Format {
     pub(crate) const fn content_type(self) -> &'static str {
-        if matches!(self, Self::Lines) { "text/plain" } else { "application/json" }
+        if matches!(self, Self::Lines | Self::Xml) { "text/plain" } else { "application/json" }
     }
 }
 
@@ -169,6 +174,19 @@ pub(crate) struct Reader<'a> {
     settings: &'a Settings,
 }
 
+/// What the reader of a format has found out about a file.
+struct Layout {
+    description: String,
+    has_tail: bool,
+    discarded: BTreeSet<String>,
+}
+
+impl Layout {
+    fn new(description: impl Into<String>, has_tail: bool) -> Self {
+        Self { description: description.into(), has_tail, discarded: BTreeSet::new() }
+    }
+}
+
 /// What is known once a file has been read.
 pub(crate) struct Ending {
     /// Its compression, encoding and layout, for people.
@@ -177,11 +195,33 @@ pub(crate) struct Ending {
     pub(crate) sha256: Option<String>,
     /// Whether an unterminated last record was left out.
     pub(crate) has_tail: bool,
+    /// The names of some members beside the array that `--events` names. They are in no event.
+    pub(crate) discarded: BTreeSet<String>,
+}
+
+/// The warning about the members of a file that `--events` leaves out, if there are any.
+pub(crate) fn discard_warning(name: &str, members: &BTreeSet<String>) -> Option<String> {
+    let members: Vec<_> = members.iter().map(|member| quoted(member)).collect();
+    (!members.is_empty()).then(|| {
+        format!("--events discards these members of {}: {}", quoted(name), members.join(", "))
+    })
+}
+
+impl Ending {
+    /// Says what a command that stores nothing has left out of a file.
+    pub(crate) fn warn(&self, name: &str) {
+        if self.has_tail {
+            eprintln!("cretoai: warning: the end of {} is incomplete, and left out", quoted(name));
+        }
+        if let Some(warning) = discard_warning(name, &self.discarded) {
+            eprintln!("cretoai: warning: {warning}");
+        }
+    }
 }
 
 impl<'a> Reader<'a> {
     pub(crate) fn open(input: &Input, settings: &'a Settings) -> Result<Self> {
-        let opened = input.open(settings.flags.encoding, settings.flags.format.is_some())?;
+        let opened = input.open(settings.flags.encoding, settings.flags.format)?;
         let format =
             settings.flags.format.map_or_else(|| detect(input, &opened.head, settings), Ok)?;
         Ok(Self { format, opened, settings })
@@ -195,14 +235,15 @@ impl<'a> Reader<'a> {
     pub(crate) fn read(self, sink: Sink<'_>) -> Result<Ending> {
         let Self { format, mut opened, settings } = self;
         let (head, text, reading) = (&opened.head, &mut *opened.text, opened.reading);
-        let (layout, has_tail) = match format {
+        let Layout { description, has_tail, discarded } = match format {
             Format::Json => json::read(text, settings, reading, sink)?,
             Format::Csv => csv::read(text, head, settings, reading, sink)?,
+            Format::Xml => xml::read(text, reading, sink)?,
             Format::Lines | Format::Multiline => text::read(text, head, settings, reading, sink)?,
         };
         let sha256 = opened.sha256()?;
-        opened.layers.insert(0, layout);
-        Ok(Ending { description: opened.layers.join(", "), sha256, has_tail })
+        opened.layers.insert(0, description);
+        Ok(Ending { description: opened.layers.join(", "), sha256, has_tail, discarded })
     }
 }
 
@@ -215,6 +256,9 @@ fn detect(input: &Input, head: &[u8], settings: &Settings) -> Result<Format> {
     if start.starts_with(b"{") || matches!(is_array, Some([] | [b'{' | b']' | b'[' | b'"', ..])) {
         return Ok(Format::Json);
     }
+    if xml::is_likely(head) {
+        return Ok(Format::Xml);
+    }
     let has_csv_flag = separator.is_some() || skip_lines.is_some() || !columns.is_empty();
     if name.ends_with(".csv") || name.ends_with(".tsv") || has_csv_flag {
         return Ok(Format::Csv);
@@ -224,10 +268,16 @@ fn detect(input: &Input, head: &[u8], settings: &Settings) -> Result<Format> {
     }
     if [&b"<?xml"[..], b"<!DOCTYPE", b"<html", b"<Events"].iter().any(|tag| start.starts_with(tag))
     {
-        bail!("it is XML or HTML; if each line is an event, pass --format lines");
+        bail!(
+            "it is XML or HTML, but no export of Windows; convert it to JSON, or pass --format \
+             lines to store each line as text without fields"
+        );
     }
     if csv::is_likely(head, settings) {
-        bail!("it looks like a table; pass --format csv, or --format lines to store its lines");
+        bail!(
+            "it looks like a table; pass --format csv, or --format lines to store its lines as \
+             text without the names of the columns"
+        );
     }
     Ok(Format::Lines)
 }

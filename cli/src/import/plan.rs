@@ -16,7 +16,7 @@ use anyhow::{Context, Result, bail};
 use cretoai_entry::sha256;
 use cretoai_search::Fields;
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeSet, HashMap, HashSet},
     fs,
 };
 
@@ -57,6 +57,10 @@ pub(super) struct File {
     pub(super) copy_of: Option<String>,
     /// Whether its last record waits for a later import.
     pub(super) has_tail: bool,
+    /// The names of some members that `--events` leaves out.
+    pub(super) discarded: BTreeSet<String>,
+    /// Whether it has an event in XML that spans several lines.
+    pub(super) has_multiline_xml: bool,
     /// The earlier path of its source, if that differs.
     pub(super) renamed_from: Option<String>,
     /// The number of its first event that is in no batch.
@@ -145,6 +149,7 @@ fn read(
     let (mut candidates, mut early_digests): (&[usize], _) = (&[], Vec::new());
     let (mut probes, mut last, mut header) = (Vec::new(), Chunk::default(), 0);
     let (mut has_time, mut census, mut keyed) = (false, Census::default(), Vec::new());
+    let mut has_multiline_xml = false;
     let (fingerprint, ending) = chunks(
         reader,
         |event, running| {
@@ -152,6 +157,7 @@ fn read(
                 candidates = starting_like(index, &running.marks);
             }
             keyed.push(key.digest(event));
+            has_multiline_xml |= format == Format::Xml && event.contains(&b'\n');
             // The census starts over after the events that an earlier import has read.
             let imported = prefixes.last().map_or(0, |id: &usize| sources[*id].fingerprint.count);
             if running.count - imported <= examined {
@@ -214,6 +220,8 @@ fn read(
         source: None,
         copy_of: None,
         has_tail: ending.has_tail,
+        discarded: ending.discarded,
+        has_multiline_xml,
         renamed_from: None,
         next: 0,
         shared_start: header,

@@ -4,6 +4,7 @@ use super::{census::Census, plan::File, secrets::masked};
 use crate::{
     fields::{table_head, table_row, time_note},
     search::output::printable,
+    source::discard_warning,
 };
 
 /// Files of one format and source share a paragraph, and at most so many are shown.
@@ -91,7 +92,8 @@ pub(super) fn text(files: &[File]) -> String {
     text + &format!("In all: {} files, {events} events, {new} new.\n", files.len())
 }
 
-/// Says how many events are stored again, left out as hidden, or published again.
+/// Says how many events are stored again, left out as hidden, or published again, and which
+/// members are discarded.
 pub(super) fn warnings(files: &[File]) -> impl Iterator<Item = String> {
     let warning = |count: fn(&File) -> u64, fate: &str| {
         let mut affected = files.iter().filter(|file| count(file) > 0);
@@ -109,5 +111,7 @@ pub(super) fn warnings(files: &[File]) -> impl Iterator<Item = String> {
         warning(|file| file.hidden.len() as u64, hidden),
         warning(|file| file.published, "equal hidden ones, and are published again"),
     ];
-    all.into_iter().flatten()
+    let mut discards = files.iter().filter(|file| file.has_candidates());
+    let discard = discards.find_map(|file| discard_warning(&file.input.name, &file.discarded));
+    all.into_iter().chain([discard]).flatten()
 }

@@ -62,14 +62,20 @@ fn read(files: &[File], settings: &Settings, out: &mpsc::Sender<Result<Message>>
     Ok(())
 }
 
-/// Each event becomes one entry: the intake splits only the outer array, and only at line ends.
+/// Each event becomes one entry: the intake splits only the outer array, and only at line ends or
+/// after an event in XML.
 fn body(batch: &Batch, chunk: &Chunk, format: Format) -> Result<Bytes> {
     if let Content::FileEntry(_, entry) = &batch.content {
         return Ok(format!("[{entry}]").into());
     }
-    // After a line end, no line is taken for a byte order mark or a file's signature.
-    let [open, separator, close] =
-        if format == Format::Lines { ["\r\n"; 3] } else { ["[", ",", "]"] };
+    let has_line_break = |number| chunk.event(number).is_some_and(|event| event.contains(&b'\n'));
+    let [open, separator, close] = match format {
+        Format::Xml if batch.numbers().any(has_line_break) => ["\n", "\r\n", "\r\n"],
+        // After a line end, no line is taken for a byte order mark or a file's signature. After
+        // CRLF, none is cut as XML either.
+        Format::Lines | Format::Xml => ["\r\n"; 3],
+        Format::Json | Format::Csv | Format::Multiline => ["[", ",", "]"],
+    };
     let mut body = Vec::new();
     for number in batch.numbers() {
         body.extend_from_slice(if body.is_empty() { open } else { separator }.as_bytes());

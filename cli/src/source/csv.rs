@@ -3,7 +3,7 @@
 mod download;
 mod rows;
 
-use super::{Doubt, Reading, Settings, Sink, Tail};
+use super::{Doubt, Layout, Reading, Settings, Sink, Tail};
 use anyhow::{Result, bail, ensure};
 use download::Download;
 use rows::{Row, Rows};
@@ -187,7 +187,7 @@ pub(super) fn read(
     settings: &Settings,
     reading: Reading,
     sink: Sink<'_>,
-) -> Result<(String, bool)> {
+) -> Result<Layout> {
     let terminated = memchr::memrchr2(b'\n', b'\r', head).map_or(head, |end| &head[..=end]);
     let sample = match reading.tail {
         Tail::Waits => Sample::detect(terminated, settings)?,
@@ -241,5 +241,6 @@ pub(super) fn read(
         sink(&event)?;
     }
     let place = if has_header { format!("header in line {line}") } else { "no header".into() };
-    Ok((format!("CSV separated by {:?}, {place}", char::from(sample.separator)), rows.has_tail))
+    let description = format!("CSV separated by {:?}, {place}", char::from(sample.separator));
+    Ok(Layout::new(description, rows.has_tail))
 }

@@ -1,9 +1,10 @@
 //! Finds files, and removes their compression and character encoding.
 
+use super::Format;
 use anyhow::{Context, Result, bail, ensure};
 use aws_lc_rs::digest;
-use cretoai_intake::Encoding as Compression;
-use encoding_rs::{Encoding, UTF_8};
+use cretoai_intake::{Encoding as Compression, declared_encoding};
+use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
 use encoding_rs_io::DecodeReaderBytesBuilder;
 use flate2::read::MultiGzDecoder;
 use std::{
@@ -164,6 +165,15 @@ fn peek(mut stream: Box<dyn Read>, size: u64) -> io::Result<(Vec<u8>, Box<dyn Re
     Ok((head.clone(), Box::new(io::Cursor::new(head).chain(stream))))
 }
 
+/// The encoding of XML without a byte order mark, which its first bytes show or declare.
+fn xml_encoding(start: &[u8]) -> Option<&'static Encoding> {
+    match start {
+        [b'<', 0, 1..=0xff, 0, ..] => Some(UTF_16LE),
+        [0, b'<', 0, 1..=0xff, ..] => Some(UTF_16BE),
+        _ => declared_encoding(start),
+    }
+}
+
 /// The bytes of a file, without its compression.
 struct Decompressed {
     file: Digested,
@@ -251,11 +261,11 @@ impl Input {
         Ok(digests)
     }
 
-    /// With `may_be_binary`, NUL bytes are no reason to refuse the file.
+    /// If the user has named a `format`, NUL bytes are no reason to refuse the file.
     pub(super) fn open(
         &self,
         encoding: Option<&'static Encoding>,
-        may_be_binary: bool,
+        format: Option<Format>,
     ) -> Result<Opened> {
         let Decompressed { file, mut layers, start, mut stream } = self.decompress()?;
         let can_grow = (layers.is_empty() && self.copy.is_none()) || self.reading.limit.is_some();
@@ -267,7 +277,9 @@ impl Input {
         }
         let (marked, mark_bytes) = Encoding::for_bom(&start).unzip();
         stream.read_exact(&mut [0; 3][..mark_bytes.unwrap_or(0)])?;
-        if let Some(encoding) = marked.or(encoding).filter(|encoding| *encoding != UTF_8) {
+        let of_xml = xml_encoding(&start).filter(|_| matches!(format, None | Some(Format::Xml)));
+        if let Some(encoding) = marked.or(encoding).or(of_xml).filter(|encoding| *encoding != UTF_8)
+        {
             layers.push(encoding.name().to_owned());
             stream =
                 Box::new(DecodeReaderBytesBuilder::new().encoding(Some(encoding)).build(stream));
@@ -277,7 +289,7 @@ impl Input {
             bail!("it is UTF-16 without a BOM, or UTF-32; pass --encoding utf-16le, or convert it");
         }
         ensure!(
-            may_be_binary || !head.contains(&0),
+            format.is_some() || !head.contains(&0),
             "it has NUL bytes; leave it out with --exclude, or pass --format lines if it is text"
         );
         let text = Box::new(BufReader::with_capacity(BUFFER_BYTES, stream));

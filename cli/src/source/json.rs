@@ -2,63 +2,24 @@
 //!
 //! An event keeps its bytes. Arrays are streamed, so only one event has to fit into memory.
 
-use super::{Doubt, MAX_EVENT_BYTES, Reading, Settings, Sink, Tail, not_utf8};
+use super::{
+    Doubt, Layout, MAX_EVENT_BYTES, Reading, Settings, Sink, Tail, not_utf8, window::Window,
+};
 use anyhow::{Result, anyhow, bail, ensure};
 use cretoai_entry::json;
-use cretoai_intake::{dominant_array, profile::Profile};
+use cretoai_intake::{dominant_array, members_beside, profile::Profile};
+use cretoai_types::quoted;
 use serde::de::IgnoredAny;
-use std::io::{BufRead, Read};
+use std::io::BufRead;
 
-const READ_BYTES: usize = 64 << 10;
 /// A wrapper's array must start within so many bytes.
 const WRAPPER_BYTES: usize = 1 << 20;
 /// So many documents of each file are checked for an array that no profile knows.
 const CHECKED_DOCUMENTS: usize = 100;
-const BOM: &[u8] = b"\xef\xbb\xbf";
-
-/// The unread start of a text.
-struct Window<'a> {
-    text: &'a mut dyn BufRead,
-    buffer: Vec<u8>,
-    at: usize,
-    /// The number of the line on which `buffer` starts.
-    first_line: u64,
-    is_cut: bool,
-}
-
-fn line_feeds(bytes: &[u8]) -> u64 {
-    memchr::memchr_iter(b'\n', bytes).count() as u64
-}
+/// The most names of discarded members that a file reports.
+const MAX_DISCARDED: usize = 10;
 
 impl Window<'_> {
-    fn rest(&self) -> &[u8] {
-        &self.buffer[self.at..]
-    }
-
-    fn line(&self) -> u64 {
-        self.first_line + line_feeds(&self.buffer[..self.at])
-    }
-
-    /// Doubles the window. Returns false at the end of the text.
-    fn grow(&mut self) -> Result<bool> {
-        self.first_line = self.line();
-        self.buffer.drain(..std::mem::take(&mut self.at));
-        let more = self.buffer.len().max(READ_BYTES) as u64;
-        Ok((&mut *self.text).take(more).read_to_end(&mut self.buffer)? > 0)
-    }
-
-    /// The next byte after whitespace, and after the BOM of a concatenated file.
-    fn peek(&mut self) -> Result<Option<u8>> {
-        loop {
-            self.at = self.buffer.len() - self.rest().trim_ascii_start().len();
-            if self.rest().starts_with(BOM) {
-                self.at += BOM.len();
-            } else if self.rest().len() >= BOM.len() || !self.grow()? {
-                return Ok(self.rest().first().copied());
-            }
-        }
-    }
-
     fn invalid(&self, lines_on: u64, why: &str) -> anyhow::Error {
         anyhow!(
             "line {} is not valid JSON: {why}; repair the file, or pass --format lines to store \
@@ -75,8 +36,13 @@ impl Window<'_> {
                 Ok(mark)
             }
             Some(_) => Err(self.invalid(0, &format!("expected one of {marks}"))),
-            None => Err(self.invalid(0, "the file ends within a value")),
+            None => Err(self.cut()),
         }
+    }
+
+    fn cut(&mut self) -> anyhow::Error {
+        self.is_cut = true;
+        self.invalid(0, "the file ends within a value")
     }
 
     /// The size of the next value, unless it exceeds `limit`.
@@ -96,10 +62,7 @@ impl Window<'_> {
                     return Err(self.invalid(error.line().saturating_sub(1) as u64, why));
                 }
                 _ if self.rest().len() > limit => return Ok(None),
-                _ if !self.grow()? => {
-                    self.is_cut = true;
-                    return Err(self.invalid(0, "the file ends within a value"));
-                }
+                _ if !self.grow()? => return Err(self.cut()),
                 _ => {}
             }
         }
@@ -108,12 +71,14 @@ impl Window<'_> {
     /// Whether an error lies at the end of the window, where a number such as `1.` is only cut.
     fn ends_at(&self, error: &serde_json::Error) -> bool {
         let mut lines = self.rest().split(|byte| *byte == b'\n').skip(error.line().max(1) - 1);
-        lines.next().is_some_and(|line| error.column() >= line.len()) && lines.next().is_none()
+        matches!(self.rest().last(), Some(b'0'..=b'9' | b'.' | b'e' | b'E' | b'+' | b'-'))
+            && lines.next().is_some_and(|line| error.column() >= line.len())
+            && lines.next().is_none()
     }
 
-    /// Whether the text has ended within a value, and on the line where that starts.
-    fn is_cut_line(&self) -> bool {
-        self.is_cut && !self.rest().contains(&b'\n')
+    /// Whether the text has ended within a value, and that value has swallowed no later event.
+    fn ends_within_one_value(&self) -> bool {
+        self.is_cut && memchr::memmem::find(self.rest(), b"\n{").is_none()
     }
 
     fn size(&mut self) -> Result<usize> {
@@ -151,10 +116,12 @@ impl Window<'_> {
         }
     }
 
-    /// Skips the members of a wrapper that follow its events.
-    fn leave_object(&mut self, may_drop: bool) -> Result<()> {
+    /// Skips the members of a wrapper that follow its events, and passes their names to `skipped`.
+    fn leave_object(&mut self, may_drop: bool, skipped: &mut impl FnMut(&str)) -> Result<()> {
         while self.expect(",}")? == b',' {
-            self.at += self.size()?;
+            let size = self.size()?;
+            skipped(&json::scalar(&self.rest()[..size]).unwrap_or_default());
+            self.at += size;
             self.expect(":")?;
             let size = self.size()?;
             ensure!(may_drop || !is_object_array(&self.rest()[..size]), second_array(self.line()));
@@ -205,16 +172,25 @@ impl Wrapper<'_> {
 
 type Member<'d> = (std::borrow::Cow<'d, str>, &'d [u8]);
 
+/// Returns the JSON Pointer of the events in a document, if that is a batch.
+fn batch_pointer(document: &[u8], settings: &Settings) -> Option<String> {
+    let pointer = dominant_array(document)?;
+    let list =
+        json::tokens(&pointer).try_fold(document, |inner, name| json::member(inner, &name))?;
+    let first = settings.fields(json::elements(list).next()?);
+    settings.fields(document).is_batch_of(&first).then_some(pointer)
+}
+
 fn check_single(document: &[u8], line: u64, settings: &Settings) -> Result<()> {
-    let Some(path) = dominant_array(document) else { return Ok(()) };
-    let fields = settings.fields(document);
-    if fields.actor.is_none() && fields.profile.is_none_or(|name| name == "generic") {
-        bail!(
-            "the document at line {line} seems to wrap several events; pass --events {path:?} to \
-             store each, or --accept whole-documents"
-        );
-    }
-    Ok(())
+    let Some(pointer) = batch_pointer(document, settings) else { return Ok(()) };
+    let names: Vec<_> =
+        members_beside(document, &pointer).iter().map(|name| quoted(name)).collect();
+    let loss = if names.is_empty() { "" } else { " and discard the members " };
+    bail!(
+        "the document at line {line} seems to wrap several events; pass --events {pointer:?} to \
+         store each{loss}{}, or --accept whole-documents",
+        names.join(", ")
+    )
 }
 
 pub(super) fn read(
@@ -222,7 +198,23 @@ pub(super) fn read(
     settings: &Settings,
     reading: Reading,
     sink: Sink<'_>,
-) -> Result<(String, bool)> {
+) -> Result<Layout> {
+    let (mut window, mut layout) = (Window::new(text), Layout::new("JSON objects", false));
+    match read_documents(&mut window, settings, reading, &mut layout, sink) {
+        Err(_) if reading.tail != Tail::Complete && window.ends_within_one_value() => {
+            Ok(Layout { has_tail: true, ..layout })
+        }
+        result => result.map(|()| layout),
+    }
+}
+
+fn read_documents(
+    window: &mut Window<'_>,
+    settings: &Settings,
+    reading: Reading,
+    layout: &mut Layout,
+    sink: Sink<'_>,
+) -> Result<()> {
     let named = settings.flags.events.as_deref();
     let known = settings.all_profiles().filter(|_| named.is_none()).flat_map(|profile| {
         profile.events.iter().map(move |pointer| (pointer.as_str(), Some(profile)))
@@ -239,18 +231,17 @@ pub(super) fn read(
     let names: Vec<_> = names.map(|name| regex::escape(&format!("\"{name}\""))).collect();
     // Most events lack all of these names, and need not be taken apart.
     let names = regex::bytes::Regex::new(&names.join("|"))?;
-    let mut window = Window { text, buffer: Vec::new(), at: 0, first_line: 1, is_cut: false };
-    let (mut layout, mut documents) = ("JSON objects".to_owned(), 0);
+    let (mut documents, mut has_wrapper) = (0, false);
     while let Some(first) = window.peek()? {
         if first == b'[' {
-            "a JSON array".clone_into(&mut layout);
+            "a JSON array".clone_into(&mut layout.description);
             let line = window.line();
             window.array(&mut |element: &[u8]| {
                 documents += 1;
                 let is_checked =
                     documents <= CHECKED_DOCUMENTS && !settings.accepts(Doubt::WholeDocuments);
                 ensure!(
-                    !is_checked || check_single(element, line, settings).is_ok(),
+                    !is_checked || batch_pointer(element, settings).is_none(),
                     "an element of the array at line {line} seems to wrap several events; import \
                      the elements as documents (jq -c '.[]'), or pass --accept whole-documents"
                 );
@@ -259,10 +250,8 @@ pub(super) fn read(
             continue;
         }
         let size = match window.measure(WRAPPER_BYTES) {
-            // Only an earlier event tells a log that grows from a damaged download.
-            Err(_) if reading.tail != Tail::Complete && window.is_cut_line() && documents > 0 => {
-                return Ok((layout, true));
-            }
+            // The whole events of an unclosed wrapper are still read.
+            Err(_) if std::mem::take(&mut window.is_cut) => None,
             size => size?,
         };
         let document = &window.rest()[..size.unwrap_or(window.rest().len())];
@@ -273,13 +262,26 @@ pub(super) fn read(
             let earlier = members.iter().take_while(|(name, _)| *name != wrapper.steps[0]);
             let drops = named.is_none() && earlier.clone().any(|(_, value)| is_object_array(value));
             ensure!(!drops, second_array(window.line()));
-            window.at += array.as_ptr().addr() - document.as_ptr().addr();
+            layout.description = format!("JSON with events at {}", wrapper.pointer);
+            let mut discard = |name: &str| {
+                if named.is_some() && layout.discarded.len() < MAX_DISCARDED {
+                    layout.discarded.insert(name.to_owned());
+                }
+            };
+            let start = array.as_ptr().addr() - document.as_ptr().addr();
+            members_beside(&document[..=start], wrapper.pointer).iter().for_each(|it| discard(it));
+            window.at += start;
             window.array(sink)?;
-            wrapper.steps.iter().try_for_each(|_| window.leave_object(named.is_some()))?;
-            layout = format!("JSON with events at {}", wrapper.pointer);
+            for _ in &wrapper.steps {
+                window.leave_object(named.is_some(), &mut discard)?;
+            }
+            has_wrapper = true;
             continue;
         }
-        let size = size.map_or_else(|| window.size(), Ok)?;
+        let size = size.map_or_else(|| window.size(), Ok);
+        // Only an earlier event or a writer tells a log that grows from a damaged download.
+        window.is_cut &= documents > 0 || has_wrapper || reading.tail == Tail::Waits;
+        let size = size?;
         documents += 1;
         if documents <= CHECKED_DOCUMENTS && !settings.accepts(Doubt::WholeDocuments) {
             if let Some(pointer) = named {
@@ -293,5 +295,5 @@ pub(super) fn read(
         }
         window.emit(size, sink)?;
     }
-    Ok((layout, false))
+    Ok(())
 }

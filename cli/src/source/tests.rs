@@ -15,17 +15,22 @@ struct Command {
 
 /// The events of a file. `arguments` are its name and the flags.
 fn events(arguments: &str, content: impl AsRef<[u8]>) -> Result<Vec<String>> {
+    read(arguments, content, Tail::Complete).map(|(events, _)| events)
+}
+
+fn read(arguments: &str, content: impl AsRef<[u8]>, tail: Tail) -> Result<(Vec<String>, Ending)> {
     let Command { flags, accept } = Command::parse_from(arguments.split(' '));
     let directory = tempfile::tempdir()?;
     std::fs::write(directory.path().join(arguments.split(' ').next().unwrap()), &content)?;
     let (settings, mut found) = (Settings::new(&flags, None, &accept)?, Vec::new());
-    let input = list(&[directory.path().into()], &[])?.remove(0);
+    let mut input = list(&[directory.path().into()], &[])?.remove(0);
+    input.reading.tail = tail;
     let ending = Reader::open(&input, &settings)?.read(&mut |event| {
         found.push(String::from_utf8_lossy(event).into_owned());
         Ok(())
     })?;
     assert_eq!(ending.sha256, Some(cretoai_entry::sha256(content.as_ref())));
-    Ok(found)
+    Ok((found, ending))
 }
 
 fn gzip(text: &str) -> Vec<u8> {
@@ -70,7 +75,11 @@ fn wrapper_is_streamed_across_windows() {
 
 #[test]
 fn event_with_a_list_is_no_wrapper() {
-    for event in [r#"{"actor":"a","items":[{"sku":1},{"sku":2}]}"#, r#"{"id":1,"items":[]}"#] {
+    for event in [
+        r#"{"actor":"a","items":[{"time":1709294400},{"time":1709294400}]}"#,
+        r#"{"id":1,"items":[]}"#,
+        r#"{"id":1,"changes":[{"field":"title"},{"field":"phone"}]}"#,
+    ] {
         assert_eq!(events("log", event).unwrap(), [event]);
     }
 }
@@ -171,8 +180,8 @@ fn stack_trace_belongs_to_the_line_with_the_timestamp() {
 #[test]
 fn doubt_names_the_flag_that_resolves_it() {
     let cases: [(&str, &[u8], &str, usize); 12] = [
-        ("log", br#"{"hits":{"hits":[{"a":1},{"a":2}]}}"#, "--events /hits/hits", 2),
-        ("log", br#"{"lines":[{"a":1},{"a":2}]}"#, "--accept whole-documents", 1),
+        ("log", br#"{"hits":{"hits":[{"user":1},{"user":2}]}}"#, "--events /hits/hits", 2),
+        ("log", br#"{"lines":[{"user":1},{"user":2}]}"#, "--accept whole-documents", 1),
         ("log", b"{\"a\":1}\n{\"a\":\nend\n", "--format lines", 3),
         ("log", b"[[1],[2]]", "--format lines", 1),
         ("log", b"ERROR x\n\tat y\n", "--format multiline", 1),
@@ -206,5 +215,68 @@ fn damaged_file_is_refused() {
         ("a.csv", b"user,user\na,b\n"),
     ] {
         assert!(events(name, content).is_err(), "{}", content.escape_ascii());
+    }
+}
+
+#[test]
+fn members_that_the_flag_for_events_discards_are_named_before_and_afterwards() {
+    let content =
+        r#"{"site":"a","data":{"n":1,"list":[{"user":"ada"},{"user":"bob"}],"z":1},"to":2}"#;
+    let error = events("log", content).unwrap_err().to_string();
+    assert!(error.contains(r#"discard the members "site", "to", "n", "z""#), "{error}");
+    let (_, ending) = read("log --events /data/list", content, Tail::Complete).unwrap();
+    assert!(ending.discarded.iter().eq(["n", "site", "to", "z"]));
+}
+
+fn windows_event(data: &str) -> String {
+    let system = "<System><EventID>4625</EventID></System>";
+    let namespace = "http://schemas.microsoft.com/win/2004/08/events/event";
+    format!("<Event xmlns='{namespace}'>{system}<Data>{data}</Data></Event>")
+}
+
+#[test]
+fn xml_of_windows_gives_its_events_in_any_layout_and_encoding() {
+    let all = ["Köln", "a\r\n\tb", &"x".repeat(200_000)].map(windows_event);
+    let declared = |name| format!("<?xml version='1.0' encoding='{name}'?>\r\n{}", all.concat());
+    for content in [
+        all.concat().into_bytes(),
+        all.join("\r\n").into(),
+        format!("\u{feff}<Events>\n {}\n</Events><Events/>", all.join("\n ")).into(),
+        declared("utf-16").into(),
+        utf16(&declared("utf-16")),
+        utf16(&all.concat())[2..].to_vec(),
+        declared("windows-1252").chars().map(|letter| letter as u8).collect(),
+        gzip(&all.concat()),
+    ] {
+        assert!(events("log", &content).unwrap() == all, "{}", content[..60].escape_ascii());
+    }
+    assert!(events("log", "<?xml version='1.0'?><Events></Events>").unwrap().is_empty());
+    assert!(events("log", "<?xml version='1.0'?><Events><Event>a</Event></Events>").is_err());
+}
+
+#[test]
+fn unfinished_file_is_read_up_to_its_last_whole_event_wherever_it_ends() {
+    let (json, xml) =
+        ("{\"eventSource\":\"s\",\n \"eventName\":\"ö\",\"n\":-1.5}", windows_event("ö"));
+    for (event, start, separator, end) in [
+        (json, "[\n", ",\n", "\n]"),
+        (json, "{\"Records\":[", ",", "]}"),
+        (&xml, "<Events>", "\r\n", "</Events>"),
+    ] {
+        let first_end = start.len() + event.len();
+        let text = format!("{start}{event}{separator}{event}{end}");
+        for size in first_end..text.len() {
+            let content = &text.as_bytes()[..size];
+            let (found, ending) = read("log", content, Tail::WaitsIfCut).unwrap();
+            let whole = if size < text.len() - end.len() { 1 } else { 2 };
+            assert_eq!((found, ending.has_tail), (vec![event.to_owned(); whole], true), "{size}");
+            assert!(events("log", content).is_err(), "{size}");
+        }
+        assert!(!read("log", &text, Tail::WaitsIfCut).unwrap().1.has_tail);
+        assert!(read("log", gzip(&text[..first_end]), Tail::WaitsIfCut).is_err());
+    }
+    assert!(read("log", "[\n", Tail::WaitsIfCut).unwrap().1.has_tail);
+    for damaged in [r#"[{"a":1},]"#, r#"[{"a":1} {"a":2}"#, "{\"a\":1}\n{\"a\":\n{\"a\":2}\n"] {
+        assert!(read("log", damaged, Tail::WaitsIfCut).is_err(), "{damaged}");
     }
 }

@@ -1,6 +1,6 @@
 //! Text, by lines.
 
-use super::{Format, MAX_EVENT_BYTES, Reading, Settings, Sink, Tail, not_utf8};
+use super::{Format, Layout, MAX_EVENT_BYTES, Reading, Settings, Sink, Tail, not_utf8};
 use anyhow::{Result, ensure};
 use regex::bytes::Regex;
 use std::{
@@ -37,7 +37,7 @@ pub(super) fn read(
     settings: &Settings,
     reading: Reading,
     sink: Sink<'_>,
-) -> Result<(String, bool)> {
+) -> Result<Layout> {
     let end = if head.contains(&b'\r') && !head.contains(&b'\n') { b'\r' } else { b'\n' };
     let (format, mut buffer, mut message) = (settings.flags.format, Vec::new(), String::new());
     let is_multiline = format == Some(Format::Multiline);
@@ -71,7 +71,7 @@ pub(super) fn read(
             Tail::Waits => true,
         };
         if is_cut && waits() {
-            return Ok((layout.into(), true));
+            return Ok(Layout::new(layout, true));
         }
         if size > 0 && line.trim_ascii().is_empty() {
             continue;
@@ -106,5 +106,5 @@ pub(super) fn read(
         }
         sink(line)?;
     }
-    Ok((layout.into(), false))
+    Ok(Layout::new(layout, false))
 }

@@ -55,11 +55,22 @@ fn visibly_cut_record_waits() {
         ("logs/a.csv", b"n,word\n1,one\n2,\"tw"),
         ("logs/a.csv", b"n,word\n1,one\n2"),
         ("logs/a.jsonl", b"{\"n\":1}\n{\"n\":"),
+        ("logs/a.log", b"[\n{\"n\":1}\n"),
     ] {
         let lab = Lab::new();
         lab.write_aged(name, content, YEAR);
         assert_eq!(lab.import(""), (1, true), "{}", content.escape_ascii());
     }
+}
+
+#[test]
+fn array_continues_where_it_was_unclosed() {
+    let lab = Lab::new();
+    lab.write_aged("logs/a.log", "[{\"n\":1}", YEAR);
+    assert!(lab.run(&format!("{IMPORT} --finished")).is_err());
+    assert_eq!(lab.import(""), (1, true));
+    lab.write_aged("logs/a.log", "[{\"n\":1},{\"n\":2}]", YEAR);
+    assert_eq!(lab.import(""), (1, false));
 }
 
 #[test]
