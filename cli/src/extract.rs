@@ -220,7 +220,8 @@ fn warn_of_contents(audit: &Audit) {
     }
     if let erased @ 1.. = audit.scan.summary.erased().count {
         eprintln!(
-            "cretoai: warning: erased payloads: {erased}; verifying needs 0.5, and exits with 3"
+            "cretoai: warning: hidden entries: {erased}; `verify` reports their content as missing \
+             and exits with 3, and only a bundle proves that the admins have hidden it"
         );
     }
 }

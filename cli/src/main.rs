@@ -36,6 +36,7 @@ mod settings;
 mod signed_points;
 mod source;
 mod status;
+mod terminal;
 mod verify;
 
 use anyhow::{Context, Result, anyhow, bail};
@@ -200,7 +201,7 @@ enum Verb {
     #[command(after_help = "Examples:
   cretoai notarize contract.pdf")]
     Notarize(notarize::Options),
-    /// Writes one file that proves all payloads of a topic in a period.
+    /// Writes one file that proves all entries of a topic in a period.
     #[command(after_help = "Examples:
   cretoai extract --topic audit --since 24h
   cretoai extract --topic audit --since 2026-03-01 --until 2026-04-01 --file march.extract")]
@@ -270,7 +271,9 @@ async fn main() -> ExitCode {
         // A reader that closed the pipe has read enough.
         Err(error) if is_broken_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
-            let advice = error.downcast_ref().map_or_else(|| verify::advice(&error), advice);
+            let is_check = matches!(arguments.verb, Verb::Verify(_) | Verb::Audit(_));
+            let advice =
+                error.downcast_ref().map_or_else(|| verify::advice(&error, is_check), advice);
             eprintln!("cretoai: {error:#}{advice}");
             ExitCode::from(match error {
                 _ if error.is::<evidence::Incomplete>() => 3,
@@ -516,7 +519,7 @@ fn read(file: &Path, most: u64) -> Result<Vec<u8>> {
 
 fn print(bytes: &[u8]) -> Result<()> {
     let mut out = std::io::stdout().lock();
-    out.write_all(bytes)?;
+    terminal::write(&mut out, bytes)?;
     Ok(out.flush()?)
 }
 

@@ -50,14 +50,29 @@ pub(crate) fn report_conflict(error: &anyhow::Error, json: bool, entries: Option
     }
 }
 
-/// Returns the next step after a failure of which the verified file may be innocent.
-pub(crate) fn advice(error: &anyhow::Error) -> &'static str {
+/// Returns the next step after a file has failed its verification. `is_handed_over` says that
+/// somebody else has made the file.
+pub(crate) fn advice(error: &anyhow::Error, is_handed_over: bool) -> &'static str {
     match error.downcast_ref() {
         Some(FileError::Invalid {
             error: Error::Receipt(ReceiptError::OtherChain { .. }), ..
         }) => {
             "; check that both files are of the same ledger. A restore starts a new chain, so ask \
              the owner whether there was one, and for the genesis of that time"
+        }
+        Some(FileError::Invalid {
+            error:
+                Error::Extract(_)
+                | Error::Receipt(_)
+                | Error::NotAProof(_)
+                | Error::OtherData(_)
+                | Error::Epochs(_)
+                | Error::OutsideEpoch(_)
+                | Error::Time,
+            ..
+        }) if is_handed_over => {
+            "\nnext: do not rely on this file; unless the error names another fix, keep it, and \
+             ask the owner for a new one"
         }
         _ => "",
     }

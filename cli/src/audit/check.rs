@@ -17,7 +17,7 @@ use cretoai_control::clock::unix_ms;
 use cretoai_types::quoted;
 use cretoai_verify::{
     Error, FileError,
-    audit::{Audit, Evidence, OrderCheck, ProvedOrders, TestEvent},
+    audit::{Audit, CONTENT_IS_MISSING, Evidence, OrderCheck, ProvedOrders, TestEvent},
 };
 use serde_json::{Value, json};
 use std::{
@@ -184,6 +184,9 @@ impl Options {
             format!("{}\n", json!({"verdict": verdict, "notes": notes, "topics": topics}))
         } else {
             let mut text = format!("verdict of the audit: {verdict}\n");
+            if audits.iter().any(|audit| audit.unproved_entries() > 0) {
+                text += &format!("meaning: {CONTENT_IS_MISSING}\n");
+            }
             text.extend(notes.iter().map(|note| format!("{note}\n")));
             text.extend(audits.iter().map(|audit| format!("\n{audit}")));
             text
@@ -193,7 +196,7 @@ impl Options {
         if printed.as_ref().err().is_none_or(is_broken_pipe) {
             ensure!(verdict != "unproved", Incomplete("content is missing without a proved order"));
             ensure!(verdict != "withheld", Incomplete("content is withheld"));
-            ensure!(verdict != "erased", Incomplete("content is erased"));
+            ensure!(verdict != "erased", Incomplete("content is missing"));
             ensure!(failure.is_none(), Incomplete("the bundle is not witnessed throughout"));
             let is_complete = audits.iter().all(|audit| audit.is_complete);
             ensure!(is_complete || !self.strict, Incomplete("--strict allows no warning"));

@@ -1,6 +1,6 @@
 //! Output that reaches its destination only when it is committed, and is deleted otherwise.
 
-use crate::files::sync_parent;
+use crate::{files::sync_parent, terminal};
 use anyhow::{Context, Result, ensure};
 use std::{
     fs::{self, File},
@@ -63,11 +63,10 @@ impl Spool {
 
     fn deliver(mut self) -> io::Result<()> {
         if is_stdout(&self.path) {
-            io::copy(&mut self.read()?, &mut io::stdout().lock())?;
-            return io::stdout().flush();
+            return terminal::copy(self.read()?, &mut io::stdout().lock());
         }
         if self.is_stream {
-            return io::copy(&mut self.read()?, &mut File::create(&self.path)?).map(drop);
+            return terminal::copy(self.read()?, &mut File::create(&self.path)?);
         }
         let file = self.file.into_inner().map_err(io::IntoInnerError::into_error)?;
         file.as_file().sync_all()?;

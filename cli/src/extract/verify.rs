@@ -147,7 +147,7 @@ impl Export {
         // A gap counts even if nobody reads the output.
         if printed.as_ref().err().is_none_or(crate::is_broken_pipe) {
             ensure!(audit.gaps.is_empty(), Incomplete("the anchors do not cover the period"));
-            ensure!(audit.scan.summary.erased().count == 0, Incomplete("content is erased"));
+            ensure!(audit.scan.summary.erased().count == 0, Incomplete("content is missing"));
             ensure!(audit.is_complete || !flags.strict, Incomplete("--strict allows no gap"));
         }
         printed

@@ -1,5 +1,6 @@
 //! Entries as lines, for people.
 
+use crate::terminal::is_control;
 use cretoai_entry::{EntryView, is_json};
 use cretoai_intake::otlp::PROTOBUF;
 pub(crate) use cretoai_search::rfc3339 as time;
@@ -16,8 +17,7 @@ fn text(entry: &EntryView) -> Option<String> {
 pub(crate) fn printable(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for c in text.chars() {
-        let is_layout = matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-        if c.is_control() || is_layout {
+        if is_control(c) {
             shown.extend(c.escape_default());
         } else {
             shown.push(c);

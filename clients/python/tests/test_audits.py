@@ -6,6 +6,7 @@ import json
 from pathlib import Path
 
 import pytest
+from cretoai.__main__ import for_terminal
 from cretoai.audit import audit_receipt
 from forger import bundle
 from write_audits import AUDITS, run
@@ -45,6 +46,11 @@ def test_csv_counts_its_changes_and_the_exact_form_has_none(tmp_path: Path) -> N
     assert len(rows) == 9
     for row in rows:
         assert row["digest"] == f"sha256:{hashlib.sha256(row['data'].encode()).hexdigest()}"
+
+
+def test_terminal_gets_escapes_instead_of_control_characters() -> None:
+    shown = for_terminal(b"\x1b[2J\xc2\x9b\x9b\ra\t\r\n")
+    assert shown == rb"\u001b[2J\u009b\x9b\u000da" + b"\t\r\n"
 
 
 def test_conflict_writes_no_entries(tmp_path: Path) -> None:

@@ -69,9 +69,9 @@ def audits() -> None:
     case("after the header", 3, "verdict: erased", hiding(secret, version=1), anchors=anchors)
     case("and shown", 0, "verdict: witnessed", hiding(), anchors=anchors, with_=one)
     case("reasons", 3, f"order {2**64 - 1}, reason 255", all_reasons(), anchors=anchors)
-    case("parts", 3, "(2 erased, 1 incomplete)", hiding(*PARTS), anchors=anchors)
-    case("entry of parts", 3, "9 entries (1 erased)", hiding(LARGE), anchors=anchors)
-    case("entry and parts", 3, "11 entries (3 erased)", hiding(*PARTS, LARGE), anchors=anchors)
+    case("parts", 3, "(2 without content, 1 incomplete)", hiding(*PARTS), anchors=anchors)
+    case("entry of parts", 3, "9 entries (1 without content)", hiding(LARGE), anchors=anchors)
+    case("entry and parts", 3, "11 entries (3 without", hiding(*PARTS, LARGE), anchors=anchors)
     other, own = TRUE.id(("other", b"x", 0)) + b"\0", TRUE.id(("audit", secret, 0))
     for name, phrase, ends in [
         ("and missing", "is missing", {content(SECRETS[1]): b"\0"}),
@@ -83,7 +83,7 @@ def audits() -> None:
         ledger = BASE.add(30)
         ledger.records[-1].payloads = [(topic, secret, 0)]
         file = rewritten(ledger.add(61).file(topic=topic), {content(secret): stub()})
-        case(topic, 1, "cannot be erased", file)
+        case(topic, 1, "cannot be hidden", file)
     given = {"file": "erased-reasons.extract", "genesis": genesis}
     write_audits.run(given, "--entries=erased.csv")
 

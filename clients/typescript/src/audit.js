@@ -268,7 +268,7 @@ export function judge(scan, files, options) {
     else if (status !== "missing") notes.push(message);
   }
   for (const { sequence, time, rows, reason } of orders?.cited() ?? []) {
-    const effect = `hides ${rows} of these payloads; reason ${reason}`;
+    const effect = `hides ${rows} of these entries; reason ${reason}`;
     notes.push(`order ${sequence} of ${time} is proved, and ${effect}`);
   }
   warnings.push(...(orders?.warnings() ?? []));

@@ -17,6 +17,7 @@ import { Conflict } from "./history.js";
 import { OrderCheck, ProvedOrders, TOPIC } from "./order-proofs.js";
 import { Key, Policy, textOf } from "./policy.js";
 import { date, verifiedGenesis } from "./receipt.js";
+import { CONTENT_IS_MISSING, lacksOrders } from "./report.js";
 import { scanExtract } from "./scan.js";
 import { membersOf, readMember } from "./zip.js";
 
@@ -408,7 +409,8 @@ export async function judgeBundle(own, file, notes, { nowMs, onEntry, onRead }) 
   if (!digestTopics && audits.some((audit) => audit.withheldEntries)) notes.push(UNAGREED_DIGESTS);
   const isFound = (/** @type {string} */ kind) => audits.some((audit) => audit.verdict === kind);
   const verdict = VERDICTS.find(isFound) ?? "witnessed";
-  const head = [`verdict of the audit: ${verdict}`, ...notes].join("\n");
+  const meaning = audits.some(lacksOrders) ? [`meaning: ${CONTENT_IS_MISSING}`] : [];
+  const head = [`verdict of the audit: ${verdict}`, ...meaning, ...notes].join("\n");
   const report = [head, ...audits.map((audit) => audit.report)].join("\n\n");
   return { verdict, audits, notes, report };
 }

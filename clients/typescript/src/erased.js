@@ -74,8 +74,10 @@ export class ErasedRows {
 
   *lines() {
     const { count } = this;
-    if (count > 0) yield `erased: the owner hides the content of ${count} of these payloads`;
-    yield* describeRows("erased", count, this.listed);
+    if (count === 0) return;
+    yield `hidden: the content of ${count} of these entries is missing; only a bundle can prove ` +
+      "the orders that they cite";
+    yield* describeRows("hidden", count, this.listed);
   }
 }
 
@@ -88,7 +90,7 @@ export class ErasedRows {
  */
 export function* describeRows(label, count, listed) {
   for (const { id, sequence, index, time, order, reason } of listed.slice(0, MAX_PRINTED)) {
-    yield `${label}: payload ${id} at ${sequence}-${index} of ${time}; claimed order ${order}, ` +
+    yield `${label}: entry ${id} at ${sequence}-${index} of ${time}; claimed order ${order}, ` +
       `reason ${reason}`;
   }
   if (count > MAX_PRINTED) yield `${label}: ${count - MAX_PRINTED} more`;

@@ -311,19 +311,19 @@ async function readRecord(frames, { topic, since, until }, chainId, head, sink) 
     if (leaf.outcome === "executed") frames.executed += 1;
     if (leaf.outcome !== "executed" || leaf.topic !== topic || !isInPeriod) {
       if (!content && !erasure) continue;
-      refuse(`payload ${bytesToHex(leaf.payload)} is outside its topic or period`);
+      refuse(`entry ${bytesToHex(leaf.payload)} is outside its topic or period`);
     }
     const id = bytesToHex(leaf.payload);
     if (erasure) {
       if (PROTECTED_TOPICS.includes(topic)) {
-        refuse(`payload ${id} is missing, and its topic cannot be erased`);
+        refuse(`entry ${id} is missing, and its topic cannot be hidden`);
       }
       await sink(frames.erased.add({ sequence, index: leaf.index, timeMs, id }, erasure));
       continue;
     }
-    if (!content) refuse(`payload ${id} is missing`);
+    if (!content) refuse(`entry ${id} is missing`);
     if (!equal(hashPayload(chainId, content, topic, content.data), leaf.payload)) {
-      refuse(`payload ${id} was changed`);
+      refuse(`entry ${id} was changed`);
     }
     await sink({ sequence, index: leaf.index, timeMs: Number(timeMs), id, data: content.data });
   }
@@ -486,7 +486,8 @@ async function verifyFrames(frames, genesis, options) {
 
   const end = until === undefined ? `through sequence ${last}` : `until before ${date(until)}`;
   const statement =
-    `all payloads of topic ${quoted(topic)} from ${date(since)} ${end}: ${payloads}, ` +
+    `all entries of topic ${quoted(topic)} from ${date(since)} ${end}, ` +
+      `with their parts: ${payloads}, ` +
     `in records ${first.sequence} to ${last} of chain ${receipt.chainId}`;
   const untilMs = until === undefined ? undefined : Number(until);
   const lastTimeMs = Number(head.timeMs);

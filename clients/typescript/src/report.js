@@ -21,7 +21,7 @@ const ADVICE = {
   ],
   erased: [
     "the owner hides some content, but outside observers vouch for this history",
-    "ask the owner to account for each erased entry",
+    "ask the owner to account for each hidden entry",
   ],
   withheld: [
     "some events were stored without content, but outside observers vouch for this history",
@@ -45,15 +45,22 @@ const ADVICE = {
     "the ledger was restored from a backup, so entries may be lost",
     "ask the owner about the incident, and for the senders' own logs of the lost interval",
   ],
-  unproved: [
-    "content is missing, and no proved order of the ledger's admins explains it",
-    "keep this file, and ask the owner for a new one",
-  ],
   missing: [
     "one of your test events was not found",
     "ask the owner where that event went",
   ],
 };
+export const CONTENT_IS_MISSING =
+  "content is missing, and anybody who handled the file could have removed it";
+export const AFTER_FAILURE =
+  "next: do not rely on this file; unless the error names another fix, keep it, and ask the " +
+  "owner for a new one";
+const ASK_FOR_ORDERS =
+  "keep this file, and ask the owner for a bundle that proves the admins' orders";
+const OBSERVED_POSITIONS =
+  "proved: outside observers followed the ledger throughout the period, and the file has the " +
+  "position and id of each entry that they saw";
+const NO_ORDER = "not proved: that the ledger's admins ordered the missing content hidden";
 const OBSERVED =
   "proved: outside observers followed the ledger throughout the period, and nothing that they " +
   "saw was changed or removed";
@@ -63,7 +70,7 @@ const UNOBSERVED =
   "not proved: that this history was never rewritten by those who run the validators";
 const IN_GAPS = "not proved: that nothing was changed or removed in the intervals below";
 const RESTORED = "not proved: that nothing was lost; a restore may have discarded more entries";
-const NO_CONTENT = "not proved: the content of entries that are erased, withheld or incomplete";
+const NO_CONTENT = "not proved: the content of entries that are hidden, withheld or incomplete";
 const NEVER_PROVED =
   "not proved: that every event was sent to this ledger, or that an event is true";
 const REASONS = {
@@ -72,7 +79,7 @@ const REASONS = {
   unwitnessed: "no anchor in this extract was seen in time",
 };
 const INCOMPLETE =
-  "is in parts that precede the period or are erased; ask for an extract that starts an hour " +
+  "is in parts that precede the period or are hidden; ask for an extract that starts an hour " +
   "earlier";
 const IMPORTED =
   "which describe imported files; imported events are dated by their import, and the times that " +
@@ -110,12 +117,41 @@ export function spelled(topic) {
 }
 
 /**
+ * Whether content is missing without a proved order. Removing content needs no key.
+ *
+ * @param {Omit<Audit, "report">} audit
+ */
+export function lacksOrders(audit) {
+  return (audit.unprovedPayloads ?? audit.extract.erasedPayloads) > 0;
+}
+
+/**
+ * Missing content outranks the verdict, which for a single extract cannot say so.
+ *
+ * @param {Omit<Audit, "report">} audit
+ */
+function adviceFor(audit) {
+  const { verdict } = audit;
+  const missing = (/** @type {string} */ rest) => `${CONTENT_IS_MISSING}; ${rest}`;
+  if (verdict === "unproved") {
+    return [missing("no proved order of the ledger's admins explains it"), ASK_FOR_ORDERS];
+  }
+  const [meaning = "", nextStep] = ADVICE[verdict];
+  if (!lacksOrders(audit)) return [meaning, nextStep];
+  if (verdict === "erased") {
+    return [missing("outside observers vouch for the rest of this history"), ASK_FOR_ORDERS];
+  }
+  const rest = verdict === "unanchored" ? "nobody outside vouches for this history" : meaning;
+  return [missing(rest), `${ASK_FOR_ORDERS}; also, ${nextStep}`];
+}
+
+/**
  * @param {Omit<Audit, "report">} audit
  * @param {Sources} sources
  */
 function* describeConclusion(audit, { isAnchored, hasUnsigned }) {
   const { extract, verdict, incompleteEntries: incomplete } = audit;
-  const [meaning, nextStep] = ADVICE[verdict];
+  const [[meaning, nextStep], isUnproved] = [adviceFor(audit), lacksOrders(audit)];
   const isVouchedFor = ["witnessed", "erased", "withheld"].includes(verdict);
   const condition = hasUnsigned ? IF_KEPT : "";
   yield `verdict: ${verdict}`;
@@ -126,16 +162,19 @@ function* describeConclusion(audit, { isAnchored, hasUnsigned }) {
       ? `through record ${extract.lastSequence}, of ${at(extract.lastTimeMs)}`
       : `until before ${at(extract.untilMs)}`;
   yield `period: from ${start} ${end}`;
-  const kinds = Object.entries({ erased: extract.erasedPayloads, incomplete });
+  const absent = isUnproved ? "without content" : "hidden";
+  const kinds = Object.entries({ [absent]: extract.erasedPayloads, incomplete });
   const lacking = kinds.flatMap(([kind, rows]) => (rows ? `${rows} ${kind}` : [])).join(", ");
   const entries = count(audit.entries) + (lacking && ` (${lacking})`);
   yield `proved: ledger ${quoted(audit.chainName)}, as its validators signed it, holds ${entries} ` +
-    `of topic ${spelled(extract.topic)} in this period, and the file omits none`;
+    `of topic ${spelled(extract.topic)} in this period, and the file ` +
+    (isUnproved ? "lists each" : "omits none");
   if (!isAnchored) yield UNOBSERVED;
   else if (audit.gaps.length > 0) yield IN_GAPS;
-  else yield* [OBSERVED + condition, BEFORE_OBSERVED];
+  else yield* [(isUnproved ? OBSERVED_POSITIONS : OBSERVED) + condition, BEFORE_OBSERVED];
   if (audit.restores.length > 0) yield RESTORED;
   if (lacking || audit.withheldEntries) yield NO_CONTENT;
+  if (isUnproved) yield NO_ORDER;
   yield NEVER_PROVED;
   yield `next: ${nextStep}`;
 }
@@ -180,9 +219,10 @@ function* describeContents(audit) {
  */
 export function describe(audit, sources) {
   const { extract, unprovedPayloads = 0 } = audit;
-  const unproved = `unproved: no proved order covers ${unprovedPayloads} of the erased payloads`;
+  const unproved =
+    `unproved: no proved order covers ${unprovedPayloads} of the entries without content`;
   const summary = extract.report.split("\n");
-  const findings = summary.filter((line) => /^(erased|warning): /.test(line));
+  const findings = summary.filter((line) => /^(hidden|warning): /.test(line));
   return [
     ...describeConclusion(audit, sources),
     "",

@@ -342,7 +342,7 @@ try {
     return transfer;
   }, [...vector("epochs.extract").buffer]);
   await page.dispatchEvent("body", "drop", { dataTransfer });
-  await verdict.getByText('all payloads of topic "audit"').waitFor();
+  await verdict.getByText('all entries of topic "audit"').waitFor();
   assert.deepEqual(faults, []);
 
   // Whoever gave a token that is not known, or may not read, can give another one.

@@ -64,6 +64,14 @@ for (const name of CRETO_LARGE ? ALL : SAMPLE) {
   });
 }
 
+test("an extract whose content anybody may have removed has the colour of a failure", async () => {
+  for (const name of ["erased without anchors", "erased row"]) {
+    await verify(cases[name].given);
+    assert.equal(await page.getAttribute("#result", "class"), "bad");
+    assert.match(await page.textContent("#verdict"), /^Content is missing/);
+  }
+});
+
 test("a monitor's record proof", async () => {
   const lines = await verify({ file: "head.record", genesis: "chain.genesis" });
   assert.equal(`${lines}\n`, readFileSync(vector("head.txt"), "utf8"));

@@ -88,13 +88,16 @@ function drawTimeline({ startMs, endMs, witnessedMs, gaps, restores }, counts) {
 
 /**
  * @param {{ report: string, failure?: string, isVouchedFor?: boolean, verdict?: string,
- *   audits?: typeof topics, hasEvidence?: boolean }} result
+ *   isUnproved?: boolean, audits?: typeof topics, hasEvidence?: boolean }} result
  */
-function showResult({ report, failure, isVouchedFor, verdict, audits = [], hasEvidence = false }) {
+function showResult(result) {
+  const { report, failure, isVouchedFor, isUnproved, audits = [], hasEvidence = false } = result;
+  // A single extract has no verdict for content that is missing without a proved order.
+  const verdict = isUnproved ? "unproved" : result.verdict;
   const [sentence = "", ...lines] = report.split("\n").filter(Boolean);
   let senders = 0;
   const items = lines.map((line) => {
-    const [, kind] = /^(missing|unproved|lost|late|unwitnessed|erased|sender)\b/.exec(line) ?? [];
+    const [, kind] = /^(missing|unproved|lost|late|unwitnessed|hidden|sender)\b/.exec(line) ?? [];
     const tone = line.startsWith("warning") ? "qualified" : kind === "sender" ? undefined : kind;
     const item = element("li", line, tone);
     if (/^(meaning|period|proved|not proved|next): /.test(line)) item.classList.add("conclusion");
@@ -105,7 +108,7 @@ function showResult({ report, failure, isVouchedFor, verdict, audits = [], hasEv
   });
   const isGood = isVouchedFor && !lines.some((line) => line.startsWith("warning"));
   const omitted = items.filter((item) => item.matches(".excess")).length;
-  at("result").className = failure ? "bad" : isGood ? "good" : "qualified";
+  at("result").className = failure || isUnproved ? "bad" : isGood ? "good" : "qualified";
   at("verdict").textContent =
     TITLES.get(failure ?? verdict ?? "") ?? (failure ? "Not verified" : "Signed");
   at("sentence").textContent = sentence;

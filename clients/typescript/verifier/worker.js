@@ -12,6 +12,7 @@ import { headOfExtract } from "../src/extract.js";
 import { verifyProof } from "../src/proof.js";
 import { verify } from "../src/receipt.js";
 import { verifyRecord } from "../src/record-proof.js";
+import { AFTER_FAILURE, lacksOrders } from "../src/report.js";
 import { Csv, toRow } from "./csv.js";
 import { useFastHashes } from "./hashes.js";
 import { Store, textIn } from "./store.js";
@@ -88,7 +89,14 @@ async function conclude({ report, verdict }, all) {
     await store.flush();
     audits.push({ audit, counts: histogram.counts });
   }
-  return { report, verdict, isVouchedFor: verdict === "witnessed", audits };
+  const isUnproved = all.some(lacksOrders);
+  return { report, verdict, isVouchedFor: verdict === "witnessed", isUnproved, audits };
+}
+
+/** @param {Error} error */
+function failed({ name, message }) {
+  const report = name === "InvalidReceipt" ? `${message}\n${AFTER_FAILURE}` : message;
+  return { failure: name, report };
 }
 
 /** @param {Inputs} inputs */
@@ -109,7 +117,7 @@ async function checkBundle({ files, directory, pin }) {
     if (!(error instanceof InvalidReceipt)) throw error;
     const verdict = error.name === "Conflict" ? "conflict" : "invalid";
     checked = { ...scope, verdict, audits: [], error: error.message };
-    return { failure: error.name, report: error.message, hasEvidence: true };
+    return { ...failed(error), hasEvidence: true };
   }
 }
 
@@ -219,6 +227,6 @@ async function save({ topic, filter, isExact }) {
 addEventListener("message", ({ data }) => {
   respond(data).then(
     (response) => postMessage(response),
-    (error) => postMessage({ failure: error.name, report: error.message }),
+    (error) => postMessage(failed(error)),
   );
 });

@@ -10,6 +10,7 @@ import { readSteps } from "./epochs.js";
 import { decodeGenesis, decodes } from "./files.js";
 import { verifyProof } from "./proof.js";
 import { InvalidReceipt, verify } from "./receipt.js";
+import { AFTER_FAILURE } from "./report.js";
 
 const at = (id) => document.getElementById(id);
 const LARGEST_GENESIS = 1 << 20;
@@ -46,7 +47,7 @@ function showVerdict(mood, title, text) {
   verdict.querySelector("p").textContent = text;
 }
 
-/** The lines of the result, and whether it leaves anything open. */
+/** The lines of the result, whether it leaves anything open, and whether content is missing. */
 async function check({ evidence, data, epochs }, genesis) {
   const pin = at("offline-pin").value.trim() || undefined;
   const options = { pin, epochs: epochs && (await bytesOf(epochs)) };
@@ -55,8 +56,8 @@ async function check({ evidence, data, epochs }, genesis) {
     const { report, warnings, restores, extract } = audit;
     const unused = data ? `\n${data.name} was not compared with the extract` : "";
     const isOpen = extract.untilMs === undefined || extract.receipt.isEpochClosed;
-    const doubts = warnings.length + restores.length + extract.erasedPayloads;
-    return [report + unused, isOpen || doubts > 0 || Boolean(data)];
+    const doubts = warnings.length + restores.length;
+    return [report + unused, isOpen || doubts > 0 || Boolean(data), extract.erasedPayloads > 0];
   }
   if (evidence.size > LARGEST_RECEIPT) throw new InvalidReceipt("it is larger than any receipt");
   const bytes = await bytesOf(evidence);
@@ -80,13 +81,15 @@ async function update(fetchGenesis) {
   showVerdict("waits", `Verifying ${names}`, "");
   try {
     const trusted = await (genesis ? bytesOf(genesis) : fetchGenesis());
-    const [report, isQualified] = await check({ evidence, data, epochs }, trusted);
+    const [report, isQualified, lacksContent] = await check({ evidence, data, epochs }, trusted);
     const source = genesis ? `the genesis is ${genesis.name}` : "the genesis is this server's";
-    const mood = isQualified ? "waits" : "good";
-    if (mine === newest) showVerdict(mood, `Verified ${names}`, `${report}\n${source}`);
+    const mood = lacksContent ? "bad" : isQualified ? "waits" : "good";
+    const title = lacksContent ? `Content is missing from ${names}` : `Verified ${names}`;
+    if (mine === newest) showVerdict(mood, title, `${report}\n${source}`);
   } catch (error) {
     const title = error instanceof InvalidReceipt ? `${names} proves nothing` : "Not verified";
-    if (mine === newest) showVerdict("bad", title, error.message);
+    const next = error instanceof InvalidReceipt ? `\n${AFTER_FAILURE}` : "";
+    if (mine === newest) showVerdict("bad", title, error.message + next);
   }
 }
 

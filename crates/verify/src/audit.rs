@@ -21,5 +21,7 @@ pub use gap::{Gap, GapKind};
 pub use history::{History, Point};
 pub use orders::{OrderCheck, OrderProof, ProvedOrders};
 pub use report::Audit;
+#[doc(hidden)]
+pub use report::CONTENT_IS_MISSING;
 pub use sightings::CLOCK_SKEW_MS;
 pub use test_events::TestEvent;

@@ -30,6 +30,14 @@ from .rows import FORMATS, Rows
 
 UNITS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000}
 SIGNERS = "chain_id epoch pin signers validators is_epoch_closed"
+AFTER_FAILURE = (
+    "next: do not rely on this file; unless the error names another fix, keep it, and ask the "
+    "owner for a new one"
+)
+# What could control a terminal or reorder its text.
+CONTROL = re.compile(
+    r"\r(?!\n)|[\0-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]"
+)
 Result = tuple[str, dict[str, object], bool]
 """The report as text and as JSON, and whether a gap makes the command fail."""
 
@@ -182,6 +190,12 @@ def entries_format(flags: Namespace) -> str:
     return flags.format or ("csv" if target.suffix.lower() == ".csv" else "jsonl")
 
 
+def for_terminal(line: bytes) -> bytes:
+    """Escapes control characters as JSON does. Tabs and line ends stay."""
+    text = line.decode(errors="backslashreplace")
+    return CONTROL.sub(lambda found: f"\\u{ord(found[0]):04x}", text).encode()
+
+
 def is_witnessed(path: Path) -> bool:
     """A pipe can be read only once, so it is taken to hold the witnessed anchors."""
     if not path.is_file():
@@ -226,7 +240,9 @@ def check_extract(flags: Namespace, source: Path | bytes, shared: dict[str, Any]
             **shared,
         )
         spool.seek(0)
-        if flags.entries == "-":
+        if flags.entries == "-" and sys.stdout.isatty():
+            sys.stdout.buffer.writelines(map(for_terminal, spool))
+        elif flags.entries == "-":
             shutil.copyfileobj(spool, sys.stdout.buffer)
         elif flags.entries:
             with open(flags.entries, "wb") as out:
@@ -280,6 +296,8 @@ def main(arguments: list[str] | None = None) -> int:
         is_invalid = isinstance(error, InvalidReceipt) and not isinstance(error, InvalidDirectory)
         subject = f"{flags.file} proves nothing: " if is_invalid else ""
         print(f"cretoai: {subject}{error}", file=sys.stderr)
+        if is_invalid and not isinstance(error, Conflict):
+            print(AFTER_FAILURE, file=sys.stderr)
         return 4 if isinstance(error, Unwritten) else 1
     print(json.dumps(statement) if is_json else text, file=out)
     return 3 if fails else 0

@@ -19,7 +19,7 @@ ADVICE = {
     ),
     "erased": (
         "the owner hides some content, but outside observers vouch for this history",
-        "ask the owner to account for each erased entry",
+        "ask the owner to account for each hidden entry",
     ),
     "withheld": (
         "some events were stored without content, but outside observers vouch for this history",
@@ -43,15 +43,24 @@ ADVICE = {
         "the ledger was restored from a backup, so entries may be lost",
         "ask the owner about the incident, and for the senders' own logs of the lost interval",
     ),
-    "unproved": (
-        "content is missing, and no proved order of the ledger's admins explains it",
-        "keep this file, and ask the owner for a new one",
-    ),
     "missing": (
         "one of your test events was not found",
         "ask the owner where that event went",
     ),
 }
+CONTENT_IS_MISSING = "content is missing, and anybody who handled the file could have removed it"
+ASK_FOR_ORDERS = "keep this file, and ask the owner for a bundle that proves the admins' orders"
+# The meanings of some verdicts, if content is missing without a proved order.
+WITHOUT_ORDERS = {
+    "unproved": "no proved order of the ledger's admins explains it",
+    "erased": "outside observers vouch for the rest of this history",
+    "unanchored": "nobody outside vouches for this history",
+}
+OBSERVED_POSITIONS = (
+    "proved: outside observers followed the ledger throughout the period, and the file has the "
+    "position and id of each entry that they saw"
+)
+NO_ORDER = "not proved: that the ledger's admins ordered the missing content hidden"
 OBSERVED = (
     "proved: outside observers followed the ledger throughout the period, and nothing that they "
     "saw was changed or removed"
@@ -61,7 +70,7 @@ BEFORE_OBSERVED = "not proved: that nothing was removed before an observer could
 UNOBSERVED = "not proved: that this history was never rewritten by those who run the validators"
 IN_GAPS = "not proved: that nothing was changed or removed in the intervals below"
 RESTORED = "not proved: that nothing was lost; a restore may have discarded more entries"
-NO_CONTENT = "not proved: the content of entries that are erased, withheld or incomplete"
+NO_CONTENT = "not proved: the content of entries that are hidden, withheld or incomplete"
 NEVER_PROVED = "not proved: that every event was sent to this ledger, or that an event is true"
 REASONS = {
     "lost": "a restore discarded whatever was recorded",
@@ -92,8 +101,25 @@ def count(entries: int) -> str:
     return "1 entry" if entries == 1 else f"{entries} entries"
 
 
+def lacks_orders(audit: "Audit") -> bool:
+    """Whether content is missing without a proved order. Removing content needs no key."""
+    if audit.orders is None:
+        return audit.extract.erased_payloads > 0
+    return audit.unproved_payloads > 0
+
+
+def advice(audit: "Audit") -> tuple[str, str]:
+    """Missing content outranks the verdict, which for a single extract cannot say so."""
+    verdict = audit.verdict
+    if not lacks_orders(audit):
+        return ADVICE[verdict]
+    meaning = WITHOUT_ORDERS.get(verdict) or ADVICE[verdict][0]
+    further = "" if verdict in ("unproved", "erased") else f"; also, {ADVICE[verdict][1]}"
+    return f"{CONTENT_IS_MISSING}; {meaning}", ASK_FOR_ORDERS + further
+
+
 def conclusion(audit: "Audit") -> Iterator[str]:
-    extract, (meaning, next_step) = audit.extract, ADVICE[audit.verdict]
+    extract, (meaning, next_step), is_unproved = audit.extract, advice(audit), lacks_orders(audit)
     is_vouched_for = audit.verdict in ("witnessed", "erased", "withheld")
     condition = IF_KEPT if audit.has_unsigned else ""
     yield f"verdict: {audit.verdict}"
@@ -103,24 +129,28 @@ def conclusion(audit: "Audit") -> Iterator[str]:
     if extract.until_ms is not None:
         end = f"until before {date(extract.until_ms)}"
     yield f"period: from {start} {end}"
-    kinds = {"erased": extract.erased_payloads, "incomplete": audit.incomplete_entries}
+    absent = "without content" if is_unproved else "hidden"
+    kinds = {absent: extract.erased_payloads, "incomplete": audit.incomplete_entries}
     lacking = ", ".join(f"{rows} {kind}" for kind, rows in kinds.items() if rows)
     entries = count(audit.entries) + (f" ({lacking})" if lacking else "")
     yield (
         f"proved: ledger {quoted(audit.chain_name)}, as its validators signed it, holds {entries} "
-        f"of topic {spelled(extract.topic)} in this period, and the file omits none"
+        f"of topic {spelled(extract.topic)} in this period, and the file "
+        + ("lists each" if is_unproved else "omits none")
     )
     if not audit.is_anchored:
         yield UNOBSERVED
     elif audit.gaps:
         yield IN_GAPS
     else:
-        yield OBSERVED + condition
+        yield (OBSERVED_POSITIONS if is_unproved else OBSERVED) + condition
         yield BEFORE_OBSERVED
     if extract.restores:
         yield RESTORED
     if lacking or audit.withheld_entries:
         yield NO_CONTENT
+    if is_unproved:
+        yield NO_ORDER
     yield NEVER_PROVED
     yield f"next: {next_step}"
 
@@ -128,7 +158,7 @@ def conclusion(audit: "Audit") -> Iterator[str]:
 def coverage(audit: "Audit") -> list[str]:
     lines = [f"missing: {it.message}" for it in audit.test_events if it.status == "missing"]
     if rows := audit.unproved_payloads:
-        lines.append(f"unproved: no proved order covers {rows} of the erased payloads")
+        lines.append(f"unproved: no proved order covers {rows} of the entries without content")
         lines += describe_rows("unproved", rows, audit.unproved)
     if not audit.is_anchored:
         return lines
@@ -152,7 +182,7 @@ def contents(audit: "Audit") -> Iterator[str]:
     if audit.incomplete_entries:
         yield (
             f"incomplete: the content of {count(audit.incomplete_entries)} is in parts that "
-            "precede the period or are erased; ask for an extract that starts an hour earlier"
+            "precede the period or are hidden; ask for an extract that starts an hour earlier"
         )
     if audit.withheld_entries:
         yield f"withheld: the content of {count(audit.withheld_entries)} is withheld"
@@ -173,7 +203,7 @@ def contents(audit: "Audit") -> Iterator[str]:
 def describe(audit: "Audit") -> str:
     extract = audit.extract
     summary = extract.report.split("\n")
-    findings = [line for line in summary if line.startswith(("erased: ", "warning: "))]
+    findings = [line for line in summary if line.startswith(("hidden: ", "warning: "))]
     lines = [
         *conclusion(audit),
         "",

@@ -281,7 +281,7 @@ def judge(
         elif test.status != "missing":
             notes.append(test.message)
     notes += (
-        "order {sequence} of {time} is proved, and hides {rows} of these payloads; "
+        "order {sequence} of {time} is proved, and hides {rows} of these entries; "
         "reason {reason}".format(**order)
         for order in (orders.cited() if orders else [])
     )

@@ -13,6 +13,7 @@ from typing import BinaryIO, cast
 from zipfile import ZIP_DEFLATED, ZIP_STORED, BadZipFile, ZipFile
 
 from ._order_proofs import TOPIC, OrderCheck, ProvedOrders
+from ._report import CONTENT_IS_MISSING, lacks_orders
 from ._zip import name_of, open_zip
 from .anchors import Anchors, read_ranges
 from .audit import Audit, Expected, judge
@@ -62,7 +63,8 @@ class BundleAudit:
     @property
     def report(self) -> str:
         """All lines that `cretoai audit check` prints."""
-        head = "\n".join([f"verdict of the audit: {self.verdict}", *self.notes])
+        meaning = [f"meaning: {CONTENT_IS_MISSING}"] if any(map(lacks_orders, self.audits)) else []
+        head = "\n".join([f"verdict of the audit: {self.verdict}", *meaning, *self.notes])
         return "\n\n".join([head, *(audit.report for audit in self.audits)])
 
 

@@ -55,14 +55,17 @@ def check_erased(count: int, is_allowed: bool) -> None:
 
 
 def describe_erased(count: int, listed: Sequence[ErasedRow]) -> list[str]:
-    lines = [f"erased: the owner hides the content of {count} of these payloads"] if count else []
-    return lines + describe_rows("erased", count, listed)
+    line = (
+        f"hidden: the content of {count} of these entries is missing; only a bundle can prove the "
+        "orders that they cite"
+    )
+    return [line, *describe_rows("hidden", count, listed)] if count else []
 
 
 def describe_rows(label: str, count: int, listed: Sequence[ErasedRow]) -> list[str]:
     """A line for each of the first rows, and one for the others."""
     lines = [
-        f"{label}: payload {row.id} at {row.sequence}-{row.index} of {date(row.time_ms)}; "
+        f"{label}: entry {row.id} at {row.sequence}-{row.index} of {date(row.time_ms)}; "
         f"claimed order {row.order}, reason {row.reason}"
         for row in listed[:MAX_PRINTED]
     ]

@@ -67,7 +67,8 @@ class Extract:
         last, until = self.last_sequence, self.until_ms
         end = f"through sequence {last}" if until is None else f"until before {date(until)}"
         statement = (
-            f"all payloads of topic {quoted(self.topic)} from {date(self.since_ms)} {end}: "
+            f"all entries of topic {quoted(self.topic)} from {date(self.since_ms)} {end}, "
+            "with their parts: "
             f"{self.payloads}, in records {self.first_sequence} to {last} "
             f"of chain {self.receipt.chain_id}"
         )
@@ -149,15 +150,15 @@ class Frames:
         is_in_period = self.since <= time_ms and (self.until is None or time_ms < self.until)
         if outcome != "executed" or topic != self.topic or not is_in_period:
             if content or erasure:
-                refuse(f"payload {id.hex()} is outside its topic or period")
+                refuse(f"entry {id.hex()} is outside its topic or period")
             return leaf, None
         if erasure:
             if topic in PROTECTED_TOPICS:
-                refuse(f"payload {id.hex()} is missing, and its topic cannot be erased")
+                refuse(f"entry {id.hex()} is missing, and its topic cannot be hidden")
             return leaf, ErasedRow(proposal.sequence, index, time_ms, id.hex(), *erasure)
-        key, valid_until, data = content or refuse(f"payload {id.hex()} is missing")
+        key, valid_until, data = content or refuse(f"entry {id.hex()} is missing")
         if hash_payload(chain_id, key, valid_until, topic, data) != id:
-            refuse(f"payload {id.hex()} was changed")
+            refuse(f"entry {id.hex()} was changed")
         return leaf, Extracted(proposal.sequence, index, time_ms, id.hex(), data)
 
 

@@ -339,7 +339,7 @@ impl OrderCheck {
     pub(super) fn notes(&self) -> impl Iterator<Item = String> {
         self.cited.iter().map(|((sequence, time_ms, reason), rows)| {
             format!(
-                "order {sequence} of {} is proved, and hides {rows} of these payloads; reason \
+                "order {sequence} of {} is proved, and hides {rows} of these entries; reason \
                  {reason}",
                 date(*time_ms)
             )

@@ -2,6 +2,8 @@
 
 mod text;
 
+pub use text::CONTENT_IS_MISSING;
+
 use super::{
     coverage::{find_gaps, gaps_by_origin, is_spanned, share},
     evidence::{Comparison, Evidence, Scan},
@@ -210,6 +212,14 @@ impl Audit {
     #[must_use]
     pub const fn withheld_entries(&self) -> u64 {
         self.scan.tally.withheld
+    }
+
+    /// The number of entries whose content is missing without a proved order. Anybody who handled
+    /// the file could have removed it, because that needs no key.
+    #[must_use]
+    pub fn unproved_entries(&self) -> u64 {
+        let erased = self.scan.summary.erased();
+        self.scan.orders.as_ref().map_or(erased, |orders| &orders.unproved).count
     }
 
     /// The longest time without a payload of any topic, and each sender's longest silence, as the

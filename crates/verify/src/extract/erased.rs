@@ -101,7 +101,7 @@ impl ErasedRows {
             let (time, order, reason) = (date(row.time_ms), erasure.order, erasure.reason_name());
             writeln!(
                 f,
-                "{label}: payload {id} at {sequence}-{index} of {time}; claimed order {order}, \
+                "{label}: entry {id} at {sequence}-{index} of {time}; claimed order {order}, \
                  reason {reason}"
             )?;
         }
@@ -115,8 +115,13 @@ impl ErasedRows {
 impl fmt::Display for ErasedRows {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.count > 0 {
-            writeln!(f, "erased: the owner hides the content of {} of these payloads", self.count)?;
+            writeln!(
+                f,
+                "hidden: the content of {} of these entries is missing; only a bundle can prove \
+                 the orders that they cite",
+                self.count
+            )?;
         }
-        self.write_rows(f, "erased")
+        self.write_rows(f, "hidden")
     }
 }

@@ -125,12 +125,15 @@ impl fmt::Display for Summary {
         let receipt = report.verified.receipt();
         let (last, chain) = (receipt.sequence, receipt.chain_id);
         let (topic, since) = (quoted(scope.topic.as_str()), date(scope.since_ms));
-        write!(f, "all payloads of topic {topic} from {since} ")?;
+        write!(f, "all entries of topic {topic} from {since} ")?;
         match scope.until_ms {
             Some(until) => write!(f, "until before {}", date(until))?,
             None => write!(f, "through sequence {last}")?,
         }
-        writeln!(f, ": {payloads}, in records {first} to {last} of chain {chain}")?;
+        writeln!(
+            f,
+            ", with their parts: {payloads}, in records {first} to {last} of chain {chain}"
+        )?;
         write!(f, "{}", self.erased())?;
         if let Some(warning) = self.open_end_warning() {
             writeln!(f, "warning: {warning}")?;
@@ -233,12 +236,12 @@ impl<R: Read> Frames<'_, R> {
             match (scope.selects(&leaf, time_ms), content) {
                 (false, Body::Absent) => {}
                 (false, _) => {
-                    return Err(self.refuse(format!("payload {id} is outside its topic or period")));
+                    return Err(self.refuse(format!("entry {id} is outside its topic or period")));
                 }
-                (true, Body::Absent) => return Err(self.refuse(format!("payload {id} is missing"))),
+                (true, Body::Absent) => return Err(self.refuse(format!("entry {id} is missing"))),
                 (true, Body::Erased(erasure)) => {
                     self.require(is_erasable(&scope.topic), || {
-                        format!("payload {id} is missing, and its topic cannot be erased")
+                        format!("entry {id} is missing, and its topic cannot be hidden")
                     })?;
                     sink(ExtractRow::Erased(ErasedRow { sequence, index, time_ms, id, erasure }))
                         .map_err(FileError::Write)?;
@@ -246,7 +249,7 @@ impl<R: Read> Frames<'_, R> {
                 (true, Body::Content(Content { key, valid_until_ms, data })) => {
                     let payload = Payload { key, valid_until_ms, topic: leaf.topic, data };
                     let is_intact = payload.id(chain_id) == id;
-                    self.require(is_intact, || format!("payload {id} was changed"))?;
+                    self.require(is_intact, || format!("entry {id} was changed"))?;
                     let extracted = Extracted { sequence, index, time_ms, id, data: payload.data };
                     sink(ExtractRow::Payload(extracted)).map_err(FileError::Write)?;
                 }

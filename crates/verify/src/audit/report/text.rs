@@ -18,6 +18,16 @@ use std::{cmp::Reverse, fmt};
 
 /// The report lists this many gaps of each kind.
 const LISTED_GAPS: usize = 5;
+/// How a report begins its meaning if [`Audit::unproved_entries`] has any.
+#[doc(hidden)]
+pub const CONTENT_IS_MISSING: &str =
+    "content is missing, and anybody who handled the file could have removed it";
+const ASK_FOR_ORDERS: &str =
+    "keep this file, and ask the owner for a bundle that proves the admins' orders";
+const OBSERVED_POSITIONS: &str = "proved: outside observers followed the ledger throughout the \
+                                  period, and the file has the position and id of each entry that \
+                                  they saw";
+const NO_ORDER: &str = "not proved: that the ledger's admins ordered the missing content hidden";
 const OBSERVED: &str = "proved: outside observers followed the ledger throughout the period, and \
                         nothing that they saw was changed or removed";
 const IF_KEPT: &str = ", if you kept the unsigned anchors yourself";
@@ -29,10 +39,10 @@ const IN_GAPS: &str = "not proved: that nothing was changed or removed in the in
 const RESTORED: &str =
     "not proved: that nothing was lost; a restore may have discarded more entries";
 const NO_CONTENT: &str =
-    "not proved: the content of entries that are erased, withheld or incomplete";
+    "not proved: the content of entries that are hidden, withheld or incomplete";
 const NEVER_PROVED: &str =
     "not proved: that every event was sent to this ledger, or that an event is true";
-const INCOMPLETE: &str = "is in parts that precede the period or are erased; ask for an extract \
+const INCOMPLETE: &str = "is in parts that precede the period or are hidden; ask for an extract \
                           that starts an hour earlier";
 const IMPORTED: &str = "which describe imported files; imported events are dated by their import, \
                         and the times that they name are not proved";
@@ -46,7 +56,7 @@ fn advice(verdict: &str) -> (&'static str, &'static str) {
         ),
         "erased" => (
             "the owner hides some content, but outside observers vouch for this history",
-            "ask the owner to account for each erased entry",
+            "ask the owner to account for each hidden entry",
         ),
         "withheld" => (
             "some events were stored without content, but outside observers vouch for this \
@@ -67,10 +77,6 @@ fn advice(verdict: &str) -> (&'static str, &'static str) {
             "ask the owner about the incident, and for the senders' own logs of the lost \
              interval",
         ),
-        "unproved" => (
-            "content is missing, and no proved order of the ledger's admins explains it",
-            "keep this file, and ask the owner for a new one",
-        ),
         "missing" => {
             ("one of your test events was not found", "ask the owner where that event went")
         }
@@ -82,10 +88,30 @@ fn advice(verdict: &str) -> (&'static str, &'static str) {
     }
 }
 
+/// As [`advice`], if content is missing without a proved order. That outranks the verdict, which for
+/// a single extract cannot say so.
+fn advice_without_orders(verdict: &str) -> (String, String) {
+    let (meaning, next_step) = advice(verdict);
+    let (meaning, next_step) = match verdict {
+        "unproved" => ("no proved order of the ledger's admins explains it", None),
+        "erased" => ("outside observers vouch for the rest of this history", None),
+        "unanchored" => ("nobody outside vouches for this history", Some(next_step)),
+        _ => (meaning, Some(next_step)),
+    };
+    let further = next_step.map(|step| format!("; also, {step}")).unwrap_or_default();
+    (format!("{CONTENT_IS_MISSING}; {meaning}"), format!("{ASK_FOR_ORDERS}{further}"))
+}
+
 impl Audit {
     fn write_conclusion(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Scan { summary, tally, history, last, .. } = &self.scan;
-        let (meaning, next_step) = advice(self.verdict);
+        let lacks_orders = self.unproved_entries() > 0;
+        let (meaning, next_step) = if lacks_orders {
+            advice_without_orders(self.verdict)
+        } else {
+            let (meaning, next_step) = advice(self.verdict);
+            (meaning.to_owned(), next_step.to_owned())
+        };
         let is_vouched_for = matches!(self.verdict, "witnessed" | "erased" | "withheld");
         let condition = if self.has_unsigned { IF_KEPT } else { "" };
         writeln!(f, "verdict: {}", self.verdict)?;
@@ -98,7 +124,8 @@ impl Audit {
             Some(until) => writeln!(f, "until before {}", date(until))?,
             None => writeln!(f, "through record {}, of {}", last.sequence, date(last.time_ms))?,
         }
-        let kinds = [(summary.erased().count, "erased"), (tally.incomplete, "incomplete")];
+        let absent = if lacks_orders { "without content" } else { "hidden" };
+        let kinds = [(summary.erased().count, absent), (tally.incomplete, "incomplete")];
         let kinds = kinds.iter().filter(|(rows, _)| *rows > 0);
         let lacking: Vec<_> = kinds.map(|(rows, kind)| format!("{rows} {kind}")).collect();
         let mut count = entries(tally.entries);
@@ -106,15 +133,17 @@ impl Audit {
             count += &format!(" ({})", lacking.join(", "));
         }
         let (name, topic) = (quoted(&self.genesis().chain_name), spelled(&summary.scope.topic));
+        let extent = if lacks_orders { "lists each" } else { "omits none" };
         writeln!(
             f,
             "proved: ledger {name}, as its validators signed it, holds {count} of topic {topic} in \
-             this period, and the file omits none"
+             this period, and the file {extent}"
         )?;
         if self.witnessed.is_none() {
             writeln!(f, "{UNOBSERVED}")?;
         } else if self.gaps.is_empty() {
-            writeln!(f, "{OBSERVED}{condition}\n{BEFORE_OBSERVED}")?;
+            let observed = if lacks_orders { OBSERVED_POSITIONS } else { OBSERVED };
+            writeln!(f, "{observed}{condition}\n{BEFORE_OBSERVED}")?;
         } else {
             writeln!(f, "{IN_GAPS}")?;
         }
@@ -123,6 +152,9 @@ impl Audit {
         }
         if !lacking.is_empty() || tally.withheld > 0 {
             writeln!(f, "{NO_CONTENT}")?;
+        }
+        if lacks_orders {
+            writeln!(f, "{NO_ORDER}")?;
         }
         writeln!(f, "{NEVER_PROVED}\nnext: {next_step}")
     }
@@ -136,7 +168,11 @@ impl Audit {
             writeln!(f, "missing: {result}")?;
         }
         if let Some(rows) = self.unproved() {
-            writeln!(f, "unproved: no proved order covers {} of the erased payloads", rows.count)?;
+            writeln!(
+                f,
+                "unproved: no proved order covers {} of the entries without content",
+                rows.count
+            )?;
             rows.write_rows(f, "unproved")?;
         }
         let Some((witnessed_ms, count)) = self.witnessed else { return Ok(()) };
@@ -198,7 +234,7 @@ impl fmt::Display for Audit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let summary = self.scan.summary.to_string();
         let is_finding =
-            |line: &&str| line.starts_with("erased: ") || line.starts_with("warning: ");
+            |line: &&str| line.starts_with("hidden: ") || line.starts_with("warning: ");
         let (findings, details): (Vec<_>, Vec<_>) = summary.lines().partition(is_finding);
         self.write_conclusion(f)?;
 

@@ -1,0 +1,20 @@
+// Audits the extracts that `clients/python/tests/test_alterations.py` writes into the working
+// directory, and prints each report, or the refusal as the verifier's page shows it.
+
+import { readFileSync } from "node:fs";
+import { InvalidReceipt, auditExtract } from "../src/index.js";
+import { AFTER_FAILURE } from "../src/report.js";
+
+const [names, ...files] = process.argv.slice(2);
+const anchors = Object.fromEntries(JSON.parse(names).map((name) => [name, readFileSync(name)]));
+const reports = [];
+for (const file of files) {
+  try {
+    const options = { anchors, allowErased: true };
+    reports.push((await auditExtract(readFileSync(file), readFileSync("genesis"), options)).report);
+  } catch (error) {
+    if (!(error instanceof InvalidReceipt)) throw error;
+    reports.push(`${error.message}\n${AFTER_FAILURE}`);
+  }
+}
+console.log(JSON.stringify(reports));
