@@ -216,7 +216,7 @@ audit: ## known vulnerabilities, from the RustSec database or a copy in DB=DIREC
 ##@ Benchmarks
 
 bench: ## writes and queries beside PostgreSQL and VictoriaLogs; a fleet of shippers; latency and throughput; up to 16 nodes; distance; allocations (45 min)
-	@scripts/bench/run trail && scripts/bench/run questions && scripts/bench/run fleet && scripts/bench/run && scripts/bench/run scale && scripts/bench/run costs
+	@scripts/bench/run questions && scripts/bench/run fleet && scripts/bench/run && scripts/bench/run scale && scripts/bench/run costs
 
 years: ## lasting bytes per payload, and chains of 1 and 10 million records (20 min, 12 GB of disk)
 	@scripts/bench/run years

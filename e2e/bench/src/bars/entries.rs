@@ -3,10 +3,11 @@
 use super::{
     Bench, Release,
     before::saturating,
-    elapsed_ms, middle,
+    elapsed_ms,
+    events::TOPIC,
+    middle,
     search::fill,
     table::{self, Bar},
-    trail::events::TOPIC,
 };
 use crate::nodes::{COUNT, GENESIS, Nodes, Programs};
 use anyhow::{Context, Result, ensure};

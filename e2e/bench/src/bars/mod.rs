@@ -8,7 +8,9 @@ mod age;
 mod backfill;
 mod backups;
 mod before;
+mod cpu;
 mod entries;
+mod events;
 mod history;
 mod lasting;
 mod receipts;
@@ -16,7 +18,6 @@ mod replacement;
 mod scale;
 mod search;
 pub(super) mod table;
-mod trail;
 mod writes;
 
 use super::{
@@ -39,9 +40,6 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// The table of all benchmarks.
 #[derive(clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// Log lines through a gateway until they are searchable, beside --postgres, --victoria-logs
-    /// and the old binaries.
-    Trail,
     /// Searches among --payloads entries, also against the old binaries.
     Search,
     /// Latency and cost at each of --rates.
@@ -154,12 +152,6 @@ pub struct Options {
     /// The binary of etcd.
     #[arg(long, value_name = "FILE")]
     etcd: Option<PathBuf>,
-    /// The directory with PostgreSQL's binaries.
-    #[arg(long, value_name = "DIRECTORY")]
-    postgres: Option<PathBuf>,
-    /// The binary of VictoriaLogs.
-    #[arg(long, value_name = "FILE")]
-    victoria_logs: Option<PathBuf>,
     /// The script that starts an S3 server.
     #[arg(long, value_name = "FILE", default_value = "scripts/lib/s3-server")]
     s3_server: PathBuf,
@@ -177,7 +169,6 @@ pub async fn run(arguments: &Arguments, directory: &Path) -> Result<()> {
         let began = Instant::now();
         let (scratch, options) = (&bench.directory, &arguments.bars);
         let result = match part {
-            Part::Trail => trail::run(&bench).await,
             Part::Search => search::run(&bench).await,
             Part::Rates => crate::run_rates(arguments, scratch).await,
             Part::Specification => crate::specification::run(arguments, scratch).await,

@@ -1,12 +1,10 @@
 //! Searches in the large ledger of one validator.
 
 use super::{
-    Bench, Release, TIMEOUT, elapsed_ms, middle, p99, server,
+    Bench, Release, TIMEOUT, cpu, elapsed_ms,
+    events::{self, BATCH, TOPIC},
+    middle, p99, server,
     table::{self, Bar},
-    trail::{
-        cpu,
-        events::{self, BATCH, TOPIC},
-    },
 };
 use crate::nodes::{Nodes, Programs};
 use anyhow::{Result, ensure};
