@@ -28,7 +28,7 @@ pub enum StorageError {
         "the store at {path} is damaged: {what}. Leave the volume as it is and never give this key \
          an empty or older one: `cretoai-node db repair` repairs it where that is possible; \
          otherwise put the undamaged files back, or replace this validator by one with a new key \
-         (\"A damaged database\" in docs/operations.md)"
+         (\"Corrupt database\" in docs/how-to/troubleshooting.md)"
     )]
     Damaged {
         /// The database.
