@@ -65,7 +65,8 @@ def test_unread_source_is_named_beside_a_busy_known_one(ledger: Lab) -> None:
         send("audit", "\n".join(BUSY))
     optional = '[[query]]\nname = "quiet"\nq = "result:failure"\noptional_fields = ["result"]\n'
     start_gateway(ledger, optional + '[[query]]\nname = "loud"\nq = "result:failure"\n')
-    for path in ["counts?result=failure", "counts?by=result", "entries?q=result:success&limit=1"]:
+    counts = ["counts?result=failure", "counts?by=result", "counts?groupBy=result"]
+    for path in [*counts, "entries?q=result:success&limit=1"]:
         wait_for(path, lambda path=path: "advice" in read(f"/v1/{path}"))
         page = read(f"/v1/{path}")
         assert page["adviceCodes"] == [UNRECOGNIZED]

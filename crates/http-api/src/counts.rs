@@ -77,7 +77,8 @@ async fn count(
     let started = Instant::now();
     let (may_skip, is_first) = (search.from == 0, search.from == 0 && search.cursor.is_none());
     let held = api.resolve(&mut search, period).await?;
-    let unrecognized = api.unrecognized_advice(&search, &grouping.by, is_first);
+    let counted = [&grouping.by[..], &grouping.group_by[..]].concat();
+    let unrecognized = api.unrecognized_advice(&search, &counted, is_first);
     let lacking = join(api.lacking(&search, is_first), unrecognized);
     let untimed = search.missing_event_time();
     let fetch = |scan| async move {
