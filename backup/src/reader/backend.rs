@@ -225,7 +225,7 @@ impl ReadBackend for BucketBackend {
             let (catalog, epoch, sequence) = (self.catalog()?, end.epoch, end.sequence);
             let headers = if sequence.0 >= catalog.range.first {
                 self.read(move |scan| {
-                    Ok(vec![RecordHeader::of(epoch, &scan.read(sequence.0)?.head().record)])
+                    Ok(vec![RecordHeader::of(epoch, scan.read(sequence.0)?.head().record)])
                 })
                 .await?
             } else {

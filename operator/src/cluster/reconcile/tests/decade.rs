@@ -63,18 +63,18 @@ async fn no_condition_changes_in_ten_years_unless_the_user_has_set_a_period() {
     let mut production = Production::new();
     production.install().await;
     live_until(&mut production, 1).await;
-    assert_eq!(production.setup.condition(condition::BACKUP_HEALTHY)[0], "True");
+    assert_eq!(production.setup.condition(condition::BACKUP)[0], "True");
     assert_eq!(production.setup.condition(condition::DEGRADED)[0], "False");
     let first_day = conditions(&production);
     for day in (2..3650).step_by(STEP_DAYS).chain([3650]) {
         live_until(&mut production, day).await;
         assert_eq!(conditions(&production), first_day, "on day {day}");
     }
-    let [.., message] = production.setup.condition(condition::BACKUP_HEALTHY);
+    let [.., message] = production.setup.condition(condition::BACKUP);
     assert!(message.contains("re-read every 303 days"), "{message}");
 
     production.setup.edit_spec(&json!({ "backup": { "rereadWithinDays": REREAD_DAYS } }));
     live_until(&mut production, 3651).await;
-    let [status, reason, _] = production.setup.condition(condition::BACKUP_HEALTHY);
+    let [status, reason, _] = production.setup.condition(condition::BACKUP);
     assert_eq!([status, reason], ["False", "RereadOverdue"]);
 }
