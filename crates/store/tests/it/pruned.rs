@@ -2,7 +2,7 @@
 //! is old.
 
 use cretoai_consensus::{Message, engine::Role};
-use cretoai_store::{Backfill, PeerLacksRecords, Receipted, Retention, Storage};
+use cretoai_store::{Receipted, Retention, Storage};
 use cretoai_store_harness::{Cluster, WALL, grown, newest, topic, until};
 use cretoai_types::{Change, Epoch, Hash, Height, NodeId, Sequence};
 
@@ -169,7 +169,7 @@ fn retention_needs_the_local_clock_but_no_checkpoint_on_the_interval() {
 }
 
 #[test]
-fn header_that_ends_an_epoch_outlives_its_record_and_reaches_a_new_node() {
+fn header_that_ends_an_epoch_outlives_its_record() {
     let mut cluster = Cluster::new(5);
     cluster.validators[3].down = true;
     cluster.order(Change::Remove { id: NodeId(4) });
@@ -177,7 +177,7 @@ fn header_that_ends_an_epoch_outlives_its_record_and_reaches_a_new_node() {
         c.validators[..3].iter().all(|validator| validator.engine.epoch() == Epoch(1))
     });
     cluster.validators[4].down = true;
-    let mut cluster = grown(cluster, 200, 70);
+    let cluster = grown(cluster, 200, 70);
     let (genesis, storage) = (cluster.genesis.clone(), &cluster.validators[0].storage);
     let end = storage.epoch_certificate(Epoch(0)).unwrap().unwrap().state;
     let header_in = |storage: &Storage| storage.epoch_end_record(genesis.chain_id(), &end).unwrap();
@@ -187,19 +187,4 @@ fn header_that_ends_an_epoch_outlives_its_record_and_reaches_a_new_node() {
         assert!(validator.storage.pruned() > Some(end.sequence));
         assert_eq!(header_in(&validator.storage).as_ref(), Some(&header));
     }
-
-    let target = cluster.validators[0].engine.executed();
-    cluster.validators[3].down = false;
-    cluster.run_until("the fourth is there", |c| c.all_at_least(target));
-    let [peer, joined] = [0, 3].map(|node| &cluster.validators[node].storage);
-    assert_eq!(header_in(joined), None);
-    let mut backfill = Backfill::resume(joined, &genesis).unwrap().unwrap();
-    while !backfill.is_done() {
-        let response = backfill.request().map(|request| peer.serve_history(&request).unwrap());
-        if let Err(error) = backfill.step(joined, &response.unwrap_or_default()) {
-            assert!(error.is::<PeerLacksRecords>(), "{error}");
-            backfill.skip_missing(joined).unwrap();
-        }
-    }
-    assert_eq!(header_in(joined), Some(header));
 }

@@ -147,8 +147,14 @@ fn forged_records_and_withheld_evidence_are_rejected() {
     });
     assert!(backfill.step(own, &forgery).is_err() && own.pruned() == first);
 
-    // Evidence is copied even if every peer has pruned its record.
+    // The ends of epochs and evidence are copied even if every peer has pruned their records.
     backfill.skip_missing(own).unwrap();
+    let end = peer.epoch_certificate(Epoch(0)).unwrap().unwrap().state;
+    let header = |storage: &Storage| storage.epoch_end_record(cluster.genesis.chain_id(), &end);
+    assert!(backfill.step(own, &[]).unwrap_err().is::<PeerLacksRecords>(), "release 0.8");
+    assert_eq!(header(own).unwrap(), None);
+    step(&mut backfill, peer, own);
+    assert_eq!(header(own).unwrap().unwrap(), header(peer).unwrap().unwrap());
     assert!(backfill.step(own, &[]).unwrap_err().is::<PeerLacksRecords>(), "release 0.2");
     assert!(backfill.step(own, &encode(&Some(encode(&Vec::<u8>::new())))).is_err());
     assert!(own.lacks_evidence().unwrap());

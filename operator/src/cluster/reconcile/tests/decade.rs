@@ -62,13 +62,22 @@ fn conditions(production: &Production) -> Vec<Value> {
 async fn no_condition_changes_in_ten_years_unless_the_user_has_set_a_period() {
     let mut production = Production::new();
     production.install().await;
+    let ready = json!({ "replicas": 2, "updatedReplicas": 2, "readyReplicas": 2 });
+    for name in ["api", "history"] {
+        let path = format!("/apis/apps/v1/namespaces/apps/deployments/prod-{name}");
+        if production.setup.get(&path).is_some() {
+            production.setup.edit(&path, &json!({ "status": ready }));
+        }
+    }
     live_until(&mut production, 1).await;
     assert_eq!(production.setup.condition(condition::BACKUP)[0], "True");
-    assert_eq!(production.setup.condition(condition::DEGRADED)[0], "False");
+    let degraded = production.setup.condition(condition::DEGRADED);
+    assert_eq!(degraded[0], "False", "{degraded:?}");
     let first_day = conditions(&production);
     for day in (2..3650).step_by(STEP_DAYS).chain([3650]) {
         live_until(&mut production, day).await;
-        assert_eq!(conditions(&production), first_day, "on day {day}");
+        let all = &production.setup.get(CLUSTER).unwrap()["status"]["conditions"];
+        assert_eq!(conditions(&production), first_day, "on day {day}: {all}");
     }
     let [.., message] = production.setup.condition(condition::BACKUP);
     assert!(message.contains("re-read every 303 days"), "{message}");
