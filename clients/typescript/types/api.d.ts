@@ -829,6 +829,7 @@ export interface components {
              * @description The first sequence of the period.
              */
             from: number;
+            groups?: components["schemas"]["Groups"] | null;
             /** @description The intervals that have matches, oldest first, if the request names an `interval`. */
             histogram: components["schemas"]["Interval"][];
             /** @description The filtered fields that some topics lack. */
@@ -1084,6 +1085,52 @@ export interface components {
          * @enum {string}
          */
         Finality: "final" | "pending";
+        /** @description The matches that have the same value in each field of `groupBy`. */
+        Group: {
+            /**
+             * Format: int64
+             * @description The number of matches.
+             */
+            count: number;
+            /**
+             * Format: int64
+             * @description The earliest time of a match, Unix milliseconds. It is absent if the count goes by event
+             *     time and no match names one.
+             */
+            firstMs?: number | null;
+            /**
+             * Format: int64
+             * @description The latest time of a match, likewise.
+             */
+            lastMs?: number | null;
+            /** @description The value of each field, cut to 512 bytes. It is null if the matches lack that field. */
+            values: (string | null)[];
+        };
+        /** @description The combinations of values that the matches have in several fields. */
+        Groups: {
+            /**
+             * @description True if there were too many groups to count. `distinct` and the counts are then lower bounds,
+             *     a group may have earlier and later matches than it says, and any group may be absent.
+             */
+            approximate: boolean;
+            /**
+             * Format: int64
+             * @description The number of groups. If `rows` has fewer, it is cut.
+             */
+            distinct: number;
+            /** @description The names of the fields. */
+            fields: string[];
+            /**
+             * Format: int64
+             * @description The matches in the groups that `rows` lacks.
+             */
+            other: number;
+            /**
+             * @description The groups, the largest first. An entry with arrays is in a group for each combination of
+             *     their elements.
+             */
+            rows: components["schemas"]["Group"][];
+        };
         /** @description The result of an intake request. All its events are final. */
         IntakeResult: {
             delivery?: components["schemas"]["Delivery"] | null;
@@ -2190,12 +2237,18 @@ export interface operations {
                 to?: number;
                 /** @description Counts the values of this field. Repeat it for up to 8 fields. */
                 by?: string;
+                /** @description Counts the combinations of values in these fields as `groups`. Repeat it for up to 4 fields. */
+                groupBy?: string;
                 /** @description Adds a histogram with intervals of this many milliseconds. */
                 interval?: number;
-                /** @description The histogram's clock: `record`, the default, or `event`. */
+                /** @description The clock of the histogram and of the groups' times: `record`, the default, or `event`. */
                 time?: string;
                 /** @description The most values of each field. The default is 10. */
                 top?: number;
+                /** @description The most groups. The default is `top`. */
+                maxGroups?: number;
+                /** @description With an `interval` of whole days, each starts at midnight in this zone, and one of whole weeks on a Monday. It is a name such as Europe/Berlin, or an offset such as +05:30. */
+                timeZone?: string;
                 /** @description With `desc`, a partial count covers the newest records. */
                 order?: string;
                 /** @description The `X-Creto-Chain` of the response that the position is from. With it, a position that would skip events after a restore is refused. */
@@ -2341,11 +2394,18 @@ export interface operations {
                      * @description The first sequence.
                      */
                     from?: number;
+                    /** @description Counts the combinations of values in these fields as `groups`. Repeat it for up to 4 fields. */
+                    groupBy?: string;
                     /**
                      * Format: int64
                      * @description Adds a histogram with intervals of this many milliseconds.
                      */
                     interval?: number;
+                    /**
+                     * Format: int64
+                     * @description The most groups. The default is `top`.
+                     */
+                    maxGroups?: number;
                     /**
                      * Format: int64
                      * @description The clock for relative times, Unix milliseconds. The default is the server's.
@@ -2401,8 +2461,10 @@ export interface operations {
                     syntax?: string;
                     /** @description Only events that acted on this. */
                     target?: string;
-                    /** @description The histogram's clock: `record`, the default, or `event`. */
+                    /** @description The clock of the histogram and of the groups' times: `record`, the default, or `event`. */
                     time?: string;
+                    /** @description With an `interval` of whole days, each starts at midnight in this zone, and one of whole weeks on a Monday. It is a name such as Europe/Berlin, or an offset such as +05:30. */
+                    timeZone?: string;
                     /**
                      * Format: int64
                      * @description The last sequence.
@@ -5506,9 +5568,11 @@ export interface operations {
                 budget?: number;
                 /** @description Counts the values of this field. Repeat it for up to 8 fields. */
                 by?: string;
+                /** @description Counts the combinations of values in these fields as `groups`. Repeat it for up to 4 fields. */
+                groupBy?: string;
                 /** @description Adds a histogram with intervals of this many milliseconds. */
                 interval?: number;
-                /** @description The histogram's clock: `record`, the default, or `event`. */
+                /** @description The clock of the histogram and of the groups' times: `record`, the default, or `event`. */
                 time?: string;
                 /** @description The `X-Creto-Chain` of the response that the position is from. With it, a position that would skip events after a restore is refused. */
                 chain?: string;

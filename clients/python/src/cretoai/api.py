@@ -313,6 +313,59 @@ Whether a payload executed.
 """
 
 
+class Group(TypedDict):
+    """
+    The matches that have the same value in each field of `groupBy`.
+    """
+
+    count: int
+    """
+    The number of matches.
+    """
+    firstMs: NotRequired[int | None]
+    """
+    The earliest time of a match, Unix milliseconds. It is absent if the count goes by event
+    time and no match names one.
+    """
+    lastMs: NotRequired[int | None]
+    """
+    The latest time of a match, likewise.
+    """
+    values: list[str | None]
+    """
+    The value of each field, cut to 512 bytes. It is null if the matches lack that field.
+    """
+
+
+class Groups(TypedDict):
+    """
+    The combinations of values that the matches have in several fields.
+    """
+
+    approximate: bool
+    """
+    True if there were too many groups to count. `distinct` and the counts are then lower bounds,
+    a group may have earlier and later matches than it says, and any group may be absent.
+    """
+    distinct: int
+    """
+    The number of groups. If `rows` has fewer, it is cut.
+    """
+    fields: list[str]
+    """
+    The names of the fields.
+    """
+    other: int
+    """
+    The matches in the groups that `rows` lacks.
+    """
+    rows: list[Group]
+    """
+    The groups, the largest first. An entry with arrays is in a group for each combination of
+    their elements.
+    """
+
+
 class IntakeResult(TypedDict):
     """
     The result of an intake request. All its events are final.
@@ -1188,6 +1241,7 @@ Counts = TypedDict(
         "complete": bool,
         "fields": list[FieldCounts],
         "from": int,
+        "groups": NotRequired[Groups | None],
         "histogram": list[Interval],
         "lacking": NotRequired[list[Lacking]],
         "missingEventTime": NotRequired[int],
