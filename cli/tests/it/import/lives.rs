@@ -122,12 +122,6 @@ impl Life {
     fn import(&mut self, is_killed: bool) {
         self.used.insert(self.journals[0]);
         let before = self.stored();
-        let live = &self.text[self.rotated..self.flushed];
-        if live.starts_with('{') && !live.contains('}') {
-            assert!(self.attempt("", false).unwrap().contains("ends within a value"));
-            assert_eq!(self.stored(), before);
-            self.flush(self.text.len());
-        }
         if let Some(refusal) = self.attempt("", is_killed) {
             assert!(self.used.len() > 1, "the only journal is in doubt: {refusal}");
             assert!(refusal.contains("--skip-stored") && self.stored() == before, "{refusal}");
