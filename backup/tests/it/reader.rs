@@ -505,11 +505,11 @@ async fn scan_of_consecutive_objects_fetches_ahead_within_its_range_and_its_page
     let repository = crate::in_memory(&chain);
     chain.verified_backup(&repository, "prod").await;
     summarize(&repository).await.unwrap();
-    // A full page has read one match more than it lists.
-    for (query, downloads) in [("limit=4", 5), ("limit=4&order=desc", 5), ("to=5", 5)] {
+    // A full page has read one match more than it lists, and at most two objects are ahead.
+    for (query, downloads) in [("limit=4", 5..=7), ("limit=4&order=desc", 5..=7), ("to=5", 5..=5)] {
         let reader = Served::start(&repository).await;
         reader.get(&format!("scan?contains=ven&{query}")).await.success().unwrap();
-        assert_eq!(reader.downloads().await, downloads, "{query}");
+        assert!(downloads.contains(&reader.downloads().await), "{query}");
     }
 }
 

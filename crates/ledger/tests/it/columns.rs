@@ -154,7 +154,8 @@ fn columns_and_events_give_equal_pages_explored() {
             let expected = pages(&events, scan.clone());
             for index in &indexes {
                 let found = pages(index, scan.clone());
-                assert!(found == expected, "seed {seed}: {:?}", scan.parameters());
+                let first = found.iter().zip(&expected).find(|(found, expected)| found != expected);
+                assert!(found == expected, "seed {seed}: {:?}: {first:?}", scan.parameters());
             }
         }
         assert!(2 * indexes[1].reads.get() < events.reads.get(), "seed {seed}: columns are unused");
