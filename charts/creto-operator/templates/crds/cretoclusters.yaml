@@ -2853,7 +2853,7 @@ spec:
               topologySpreadConstraints:
                 description: |-
                   Constraints on how the pods spread. If omitted, the pods spread over hosts and zones where
-                  there are several.
+                  there are several. Under protocol 4, an even spread over the zones is then required.
                 items:
                   properties:
                     labelSelector:
