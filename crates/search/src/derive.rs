@@ -78,6 +78,8 @@ struct Derived {
     fields: Fields,
     /// The values for those that remain empty. See [`crate::respelled`].
     respelled: Option<Box<Fields>>,
+    /// The same for the message. An index lacks it, so it must not decide which other values exist.
+    respelled_message: Option<String>,
     /// Whether the profile knows no source.
     is_generic: bool,
     /// Whether it is one of the server's own.
@@ -124,6 +126,8 @@ impl Derived {
             (own @ None, inside) => *own = inside,
             _ => {}
         }
+        let inner_message = inner.respelled_message.filter(|_| !names_action);
+        self.respelled_message = self.respelled_message.take().or(inner_message);
         let (actor, actor_ids) = match outer.actor {
             Some(actor) => (Some(actor), outer.actor_ids),
             None => (content.actor, content.actor_ids),
@@ -183,10 +187,11 @@ pub(crate) struct Derivation<'a> {
 
 impl Derivation<'_> {
     pub(crate) fn fields(self, layer: &Layer<'_>) -> Fields {
-        let Derived { mut fields, respelled, .. } = self.derive(layer);
+        let Derived { mut fields, respelled, respelled_message, .. } = self.derive(layer);
         if let Some(respelled) = respelled {
             fields.complete_with(*respelled);
         }
+        fields.message = fields.message.take().or(respelled_message);
         fields
     }
 
@@ -236,6 +241,7 @@ impl Derivation<'_> {
         if let Some(respelled) = &mut derived.respelled {
             respelled.clear_defined_by(profile);
         }
+        derived.respelled_message.take_if(|_| !profile.message.is_empty());
         if is_defined {
             (fields.profile, fields.is_unrecognized) = (own.profile, false);
             (derived.is_generic, derived.is_own) = (false, derived.names_deed());
@@ -265,8 +271,16 @@ impl Derivation<'_> {
         }
         let may_wrap = fields.actor.is_none() || (fields.action.is_none() && !is_generic);
         let yields_to_wrapper = scope.profile.yields_to_wrapper;
-        let respelled = is_generic.then(|| self.respelled(&scope, shape, &fields)).flatten();
-        let outer = Derived { fields, respelled, is_generic, is_own: false, yields_to_wrapper };
+        let (respelled, respelled_message) =
+            if is_generic { self.respelled(&scope, shape, &fields) } else { (None, None) };
+        let outer = Derived {
+            fields,
+            respelled,
+            respelled_message,
+            is_generic,
+            is_own: false,
+            yields_to_wrapper,
+        };
         let inner = may_wrap.then(|| self.unwrapped(&scope)).flatten();
         if let Some(layers) = self.layers {
             // A pass with own profiles must not spend more of their budget than their fields do.
@@ -283,16 +297,17 @@ impl Derivation<'_> {
         }
     }
 
-    /// Reads the generic names in other spellings, if one of them may supply an empty field.
+    /// Reads the generic names in other spellings, if one of them may supply an empty field. Returns
+    /// the indexed fields, and the message.
     fn respelled(
         self,
         scope: &Scope<'_>,
         shape: Option<&Shape>,
         fields: &Fields,
-    ) -> Option<Box<Fields>> {
+    ) -> (Option<Box<Fields>>, Option<String>) {
         let offered = shape.map_or_else(|| FieldSet::offered_by(scope.names()), |own| own.offered);
         if !offered.may_complete(fields, self.is_for_index) {
-            return None;
+            return (None, None);
         }
         let layer = scope.respelled();
         let scope = Scope::assume(respelled_profile(), &layer, self.shipped_budget, None);
@@ -300,7 +315,8 @@ impl Derivation<'_> {
         if fields.outcome.is_none() {
             respelled.result = respelled.result.or_else(|| result_of(respelled.outcome.as_ref()?));
         }
-        Some(Box::new(respelled))
+        let message = respelled.message.take();
+        (offered.may_complete(fields, true).then(|| Box::new(respelled)), message)
     }
 
     /// Records the JSON and the pairs in texts that the fields did not need, because the wrapper
@@ -357,7 +373,7 @@ impl Derivation<'_> {
         }
         let program = scope.value(&scope.profile.program);
         let (inside, mut found) = (Self { depth: self.depth + 1, ..self }, None);
-        let (mut message, mut respelled) = (None, None);
+        let (mut message, mut respelled, mut respelled_message) = (None, None, None);
         scope.unwrap(&mut |content, is_text| {
             self.is_wrapped.set(true);
             let (budget, steps) =
@@ -379,12 +395,13 @@ impl Derivation<'_> {
                 message = inner.fields.message;
             }
             respelled = respelled.take().or(inner.respelled);
+            respelled_message = respelled_message.take().or(inner.respelled_message);
             false
         });
         found.or_else(|| {
-            (message.is_some() || respelled.is_some()).then(|| {
+            (message.is_some() || respelled.is_some() || respelled_message.is_some()).then(|| {
                 let fields = Fields { message, ..Fields::default() };
-                Derived { fields, respelled, ..Derived::default() }
+                Derived { fields, respelled, respelled_message, ..Derived::default() }
             })
         })
     }
