@@ -151,7 +151,10 @@ def python_member(name: str, value: object) -> Iterator[str]:
     if inspect.isfunction(value):
         for position, parameter in enumerate(inspect.signature(value).parameters.values()):
             yield f"{name}({parameter.name})"
-            if parameter.kind != parameter.KEYWORD_ONLY:
+            if parameter.kind == parameter.VAR_KEYWORD:
+                # Released lists name its position, which grows with each new keyword.
+                yield from (f"{name}({parameter.name}) at {nth}" for nth in range(position + 1))
+            elif parameter.kind != parameter.KEYWORD_ONLY:
                 yield f"{name}({parameter.name}) at {position}"
             if parameter.default is not parameter.empty:
                 yield f"{name}({parameter.name}) is optional"
