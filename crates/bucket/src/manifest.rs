@@ -290,12 +290,11 @@ impl Manifest {
         std::iter::once(&self.lineage).chain(&self.snapshot).chain(records)
     }
 
-    /// Whether `name` ends like an id, and starts with a digit as its time does.
+    /// Whether `name` may be an id. A later format may have other lengths, and its backups must
+    /// still keep their objects, so this checks only the characters and that a time comes first.
     pub(crate) fn is_id(name: &str) -> bool {
-        let digits = name.rsplit_once('-').map_or("", |(_, digits)| digits);
         name.starts_with(|first: char| first.is_ascii_digit())
-            && digits.len() == DIGITS
-            && digits.bytes().all(|digit| digit.is_ascii_hexdigit())
+            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
     }
 
     /// Checks that `id` names these bytes, and returns the time in it.
