@@ -241,7 +241,7 @@ fn second_run_takes_only_new_files_and_lines_also_after_a_rotation() {
 #[test]
 fn array_of_wrappers_or_a_file_that_begins_like_another_loses_no_event() {
     let lab = Lab::new();
-    let wrapper = r#"{"Records": [{"eventName": "a"}, {"eventName": "b"}]}"#;
+    let wrapper = r#"{"Records": [{"eventName": "a", "user": "ada"}, {"eventName": "b"}]}"#;
     lab.write("logs/all.json", &format!("[{wrapper}, {wrapper}]"));
     let error = lab.run("import logs/all.json --topic audit").unwrap_err();
     assert!(error.contains("wrap several events"), "{error}");
