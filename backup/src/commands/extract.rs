@@ -1,7 +1,7 @@
 //! `cretoai-backup extract`.
 
 use crate::Place;
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use clap::Args;
 use cretoai_backup::{
     extract::extract_view,
@@ -63,8 +63,10 @@ pub async fn run(arguments: Arguments) -> Result<Value> {
     let timeline = TimelineView::load_across_gaps(&repository, &id, Paging::Eager).await?;
     let extracted = extract_view(&repository, &timeline, (scope, margin_ms), &file).await?;
     let dates = save_dates(&repository, &timeline, &file).await;
-    let dates =
-        dates.with_context(|| format!("{} is complete, but lacks its dates", file.display()))?;
+    // The extract is complete without them.
+    let dates = dates
+        .inspect_err(|error| tracing::warn!("the dates of the epochs were not saved: {error:#}"))
+        .ok();
     Ok(json!({
         "id": timeline.id,
         "file": file,
@@ -81,6 +83,11 @@ async fn save_dates(
     timeline: &TimelineView,
     file: &Path,
 ) -> Result<PathBuf> {
+    let path = TrustFile::timed_path(file);
+    // The file of an earlier extract would not know which keys have been retired since.
+    if path.exists() {
+        std::fs::remove_file(&path)?;
+    }
     let receipt = Header::read(file, BufReader::new(File::open(file)?))?.receipt;
     let epoch = receipt.epoch();
     let trust = timed_trust_file(repository, timeline, receipt.chain_id, epoch).await?;
@@ -91,7 +98,6 @@ async fn save_dates(
              `cretoai epochs` can take it from the nodes, or from an earlier .timed file"
         );
     }
-    let path = TrustFile::timed_path(file);
     std::fs::write(&path, trust.encode_timed())?;
     Ok(path)
 }

@@ -6,8 +6,14 @@
 //! so it may come from anywhere.
 
 use crate::{
-    BackupError, content::Content, cutoff::kept_epoch_ends, inventory::Inventory,
-    repository::Repository, span::Span, timeline::TimelineView,
+    BackupError,
+    content::Content,
+    cutoff::kept_epoch_ends,
+    inventory::Inventory,
+    repository::{Paging, Repository},
+    span::Span,
+    timeline::TimelineView,
+    view::Part,
 };
 use cretoai_archive::Lineage;
 use cretoai_types::{CheckpointState, Epoch, Hash};
@@ -45,7 +51,26 @@ pub async fn read_through(
 ) -> Result<Vec<RecordHeader>, BackupError> {
     let mut ends = timeline.lineage.epoch_ends();
     ends.retain(|(_, end)| end.sequence.0 <= last);
-    read(repository, timeline, &ends).await
+    read(repository, timeline, &ends, Copies::Any).await
+}
+
+/// Returns the headers of the epochs that end before the first record of a restore's timeline.
+pub(crate) async fn read_skipped(
+    repository: &Repository,
+    timeline: &TimelineView,
+) -> Result<Vec<RecordHeader>, BackupError> {
+    let mut ends = timeline.lineage.epoch_ends();
+    ends.retain(|(_, end)| end.sequence.0 < timeline.manifest.first());
+    read(repository, timeline, &ends, Copies::Named).await
+}
+
+/// The objects in which a record is sought if the timeline's backup names an unreadable one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Copies {
+    /// No other is tried.
+    Named,
+    /// Those of all backups are tried, which takes a listing of all objects.
+    Any,
 }
 
 /// Returns the epochs of the chain `chain_id`, with the times at which `epoch` began and ended as
@@ -67,7 +92,7 @@ pub async fn timed_trust_file(
     let mut trust = trust.map_err(|error| BackupError::Archive(error.to_string()))?;
     let mut ends = timeline.lineage.epoch_ends();
     ends.retain(|(id, end)| *id == chain_id && (end.epoch == epoch || end.epoch.next() == epoch));
-    trust.add_times(read(repository, timeline, &ends).await?);
+    trust.add_times(read(repository, timeline, &ends, Copies::Any).await?);
     Ok(trust)
 }
 
@@ -76,13 +101,14 @@ async fn read(
     repository: &Repository,
     timeline: &TimelineView,
     ends: &[(Hash, &CheckpointState)],
+    copies: Copies,
 ) -> Result<Vec<RecordHeader>, BackupError> {
     if ends.is_empty() {
         return Ok(Vec::new());
     }
     let kept = kept(repository, &timeline.lineage).await?;
     let (mut objects, mut headers) =
-        (Objects { repository, timeline, inventory: None, last: None }, Vec::new());
+        (Objects { repository, timeline, copies, inventory: None, last: None }, Vec::new());
     for (chain_id, end) in ends {
         let is_last = |header: &RecordHeader| header.leads_to(*chain_id, end);
         if let Some(header) = kept.iter().find(|header| is_last(header)) {
@@ -103,6 +129,7 @@ async fn read(
 struct Objects<'a> {
     repository: &'a Repository,
     timeline: &'a TimelineView,
+    copies: Copies,
     inventory: Option<Inventory>,
     /// The object that was read last.
     last: Option<Content>,
@@ -119,17 +146,35 @@ impl Objects<'_> {
         Ok(record.map(|record| RecordHeader::of(end.epoch, &record)))
     }
 
+    /// Reads the object that the timeline names, or its backup if a restore has cut the timeline.
+    async fn download_named(&self, sequence: u64) -> Result<Option<Content>, BackupError> {
+        let (repository, timeline) = (self.repository, self.timeline);
+        if sequence >= timeline.manifest.first() {
+            let segment = repository.segment_at(&timeline.manifest, sequence).await?;
+            let Some(part) = segment.map(Part::Object) else { return Ok(None) };
+            let index = timeline.manifest.index_of(sequence);
+            return Ok(Some(timeline.content(repository, index, &part).await?.1));
+        }
+        let backup = repository.view_with(&timeline.id, Paging::Lazy).await?;
+        if sequence < backup.first() {
+            return Ok(None);
+        }
+        let Some(segment) = repository.segment_at(&backup, sequence).await? else {
+            return Ok(None);
+        };
+        Ok(Some(Content::of(&segment, repository.get_unmarked(&segment.object).await?)))
+    }
+
     async fn download(&mut self, sequence: u64) -> Result<Option<Content>, BackupError> {
+        match Box::pin(self.download_named(sequence)).await {
+            Ok(None) => {}
+            Err(error) if error.is_unreadable() && self.copies == Copies::Any => {}
+            named => return named,
+        }
         let inventory = match &mut self.inventory {
             Some(inventory) => inventory,
             empty => empty.insert(Inventory::open_sparse(self.repository).await?),
         };
-        let manifest = &self.timeline.manifest;
-        if sequence > inventory.last() {
-            let index = manifest.index_of(sequence);
-            let Some(part) = manifest.parts.get(index) else { return Ok(None) };
-            return Ok(Some(self.timeline.content(self.repository, index, part).await?.1));
-        }
         let has_it = |span: &&Span| (span.first..=span.last).contains(&sequence);
         let span = inventory.spans.iter().find(has_it).filter(|span| span.fault.is_none());
         let Some(span) = span else { return Ok(None) };

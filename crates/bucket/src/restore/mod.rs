@@ -360,9 +360,8 @@ async fn send_epoch_ends(
     Source { repository, timeline, .. }: &Source,
     nodes: &[Box<dyn RestoreSink>],
 ) -> Result<(), BackupError> {
-    let before = timeline.manifest.first().saturating_sub(1);
     // No record depends on them, so the restore goes on, and a history reader can serve them later.
-    let headers = epoch_ends::read_through(repository, timeline, before).await;
+    let headers = epoch_ends::read_skipped(repository, timeline).await;
     let headers = headers.inspect_err(|error| warn!(%error, "the nodes lack the dates of epochs"));
     for batch in headers.iter().flat_map(|headers| headers.chunks(EPOCH_ENDS_PER_REQUEST)) {
         let batch = Bytes::from(encode(&batch));
