@@ -228,6 +228,7 @@ impl Archiver {
         let (dispute, large_expiry) = (state.expired.dispute(), state.expired.large_expiry());
         let (overdue, is_stuck) = (state.oldest.notice(), state.oldest.is_stuck());
         let (stuck, overdue) = if is_stuck { (overdue, None) } else { (None, overdue) };
+        let blindness = state.max_age_days.and_then(|_| state.oldest.failure());
         let errors = [
             &state.rollback,
             &state.reception.pending,
@@ -239,6 +240,7 @@ impl Archiver {
             &state.error,
             &state.merge_error,
             &state.inventory.error,
+            &blindness,
             &state.lock_warning,
             &prune_warning,
             &state.expiry_warning,
@@ -258,7 +260,7 @@ impl Archiver {
             (status::RECORDS_MISSING, state.inventory.problem.is_some()),
             (status::WATERMARK_REFUSED, state.refusal.is_some()),
             (status::MERGES_FAILING, state.merge_failures >= MERGE_FAILURES),
-            (status::INVENTORY_FAILING, state.inventory.keeps_failing()),
+            (status::INVENTORY_FAILING, state.inventory.keeps_failing() || blindness.is_some()),
             (status::UNNAMED_LAST_COPY, keeps_last_copy),
             (status::CUTOFF_DISPUTED, dispute.is_some()),
             (status::LARGE_EXPIRY, large_expiry.is_some()),

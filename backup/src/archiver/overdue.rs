@@ -15,6 +15,8 @@ use tracing::warn;
 /// A cycle is an attempt to expire records and the sweep after it, and takes a day. The first may
 /// have begun before the record was found, and the second may only start its removal.
 const MAX_CYCLES: u64 = 3;
+/// So many failed surveys in a row are a problem, because overdue records would go unnoticed.
+const MAX_FAILURES: u32 = 3;
 
 /// The oldest record that the bucket still has.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -41,6 +43,8 @@ pub(super) struct Oldest {
     unexplained: BTreeMap<(Keeper, Timestamp), u64>,
     /// The oldest of those that is no longer on its way.
     stuck: Option<Kept>,
+    /// The number of surveys that have failed in a row, and the last error.
+    failures: Option<(u32, String)>,
 }
 
 impl Oldest {
@@ -60,6 +64,12 @@ impl Oldest {
 
     pub(super) const fn is_stuck(&self) -> bool {
         self.stuck.is_some()
+    }
+
+    /// Describes the error if the surveys keep failing.
+    pub(super) fn failure(&self) -> Option<String> {
+        let (_, error) = self.failures.as_ref().filter(|(count, _)| *count >= MAX_FAILURES)?;
+        Some(format!("cannot look for overdue records: {error}"))
     }
 
     /// Describes the overdue records that need a person, or else the oldest overdue ones.
@@ -119,6 +129,8 @@ impl Archiver {
         let kept = Box::pin(watch.survey(&self.repository, self.expiry_settings(), trash)).await;
         let oldest = &mut self.state().oldest;
         oldest.is_current &= kept.is_ok();
+        let failures = oldest.failures.as_ref().map_or(0, |(count, _)| *count).saturating_add(1);
+        oldest.failures = kept.as_ref().err().map(|error| (failures, error.to_string()));
         oldest.kept = kept?;
         oldest.kept.retain(|kept| {
             kept.keeper == Keeper::Age || cretoai_bucket::guard!(StatusNamesOverdue)

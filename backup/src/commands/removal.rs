@@ -100,9 +100,13 @@ pub async fn prune(
         result["trash"]["expired"] = json!({ "first": records.start(), "last": records.end() });
     }
     if empty_trash {
-        let Leftovers { mut remaining, by_design, other_chains, .. } =
+        let Leftovers { mut remaining, by_design, other_chains, may_have_other_chains, .. } =
             Box::pin(leftovers::sweep(&repository)).await?;
         remaining.extend(Box::pin(leftovers::overdue(&repository, expiry)).await?);
+        if may_have_other_chains {
+            tracing::warn!("the prefix may not be listed, so other chains were not checked");
+            result["otherChainsUnchecked"] = json!(true);
+        }
         if !other_chains.is_empty() {
             tracing::warn!("nothing was deleted from the chains that `otherChains` lists");
             result["otherChains"] = json!(other_chains);

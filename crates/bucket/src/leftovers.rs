@@ -69,6 +69,9 @@ pub struct Leftovers {
     /// restore. Nothing is deleted there, and they may have copies of any record.
     #[doc(hidden)]
     pub other_chains: Vec<String>,
+    /// Whether the credentials may not list the prefix, so that such chains were not looked for.
+    #[doc(hidden)]
+    pub may_have_other_chains: bool,
 }
 
 /// The backup that keeps an object.
@@ -116,7 +119,10 @@ pub async fn sweep(repository: &Repository) -> Result<Leftovers, BackupError> {
         search.sweep_summaries(directory, *expired).await?;
     }
     let mut leftovers = Leftovers::default();
-    for chain_id in repository.all_chains().await? {
+    let chains = repository.all_chains().await;
+    leftovers.may_have_other_chains = chains.as_ref().is_err_and(BackupError::is_forbidden);
+    let chains = if leftovers.may_have_other_chains { None } else { Some(chains?) };
+    for chain_id in chains.into_iter().flatten() {
         let (chain_id, directory) = (chain_id.to_string(), repository.of_chain(chain_id));
         if directories.iter().all(|(own, _)| !own.is_of_chain(&chain_id)) {
             search.add_other_chain(&directory).await?;

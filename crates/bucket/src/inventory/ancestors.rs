@@ -54,7 +54,10 @@ impl Inventory {
             let is_ancestor = ancestors.contains(&chain);
             if is_ancestor {
                 if let Some(id) = directory.held().await?.first() {
-                    return refuse(format!("backup {id} of chain {chain} is held"));
+                    return refuse(format!(
+                        "backup {id} of chain {chain} is held; `cretoai-backup release {id} \
+                         --chain-id {chain}` ends that, also for an annotation"
+                    ));
                 }
                 let owners = readable.clone().map(|(_, summary)| owner(&summary.cluster));
                 if owners.collect::<BTreeSet<_>>().len() > 1 {
