@@ -66,8 +66,12 @@ impl Reader {
                 }
             }
             activity.has_request.store(false, Ordering::Relaxed);
-            self.refresh().await;
-            activity.is_idle.send_replace(false);
+            // A large catalog takes long to rebuild, and requests wait only for new orders.
+            let end_idleness = || {
+                activity.is_idle.send_replace(false);
+            };
+            self.refresh_and(end_idleness).await;
+            end_idleness();
             let is_whole = self.catalog().map(|catalog| catalog.problem.is_none()).ok();
             sleep(if is_whole.is_some() { REFRESH_INTERVAL } else { RETRY_INTERVAL }).await;
             if is_whole == Some(true) && !activity.has_request.load(Ordering::Relaxed) {

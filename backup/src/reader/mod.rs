@@ -71,11 +71,20 @@ impl Reader {
     /// Takes the inventory again if the bucket has other backups, or the archive has a hole. Requests
     /// report a failure.
     pub async fn refresh(&self) {
+        self.refresh_and(|| ()).await;
+    }
+
+    /// As [`Self::refresh`]. If the old catalog lacks no order, `on_same_orders` is called before
+    /// the slow part.
+    async fn refresh_and(&self, on_same_orders: impl FnOnce()) {
         let mut known = self.markers.lock().await;
         let refreshed = async {
             let mut markers = self.archive.markers().await?;
             if let Some(relatives) = &mut *self.relatives.lock().await {
-                markers.others.extend(Box::pin(relatives.apply_orders()).await?);
+                markers.orders.extend(Box::pin(relatives.apply_orders()).await?);
+            }
+            if markers.orders == known.orders {
+                on_same_orders();
             }
             let is_current = !self.is_stale.swap(false, Ordering::Relaxed) && markers == *known;
             match self.catalog() {

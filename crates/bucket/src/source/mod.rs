@@ -71,6 +71,8 @@ const OBJECT: u64 = u64::MAX;
 pub struct MarkerListing {
     /// Those of the verified backups.
     pub verified: Vec<String>,
+    /// The erasure orders.
+    pub orders: Vec<String>,
     /// All others.
     pub others: Vec<String>,
 }
@@ -158,11 +160,14 @@ impl Archive {
     /// [`BackupError::Bucket`].
     pub async fn markers(&self) -> Result<MarkerListing, BackupError> {
         let directories = MARKER_DIRECTORIES.into_iter().chain([filter::DIRECTORY]);
-        let directories = directories.chain(crate::guard!(ReaderWatchesOrders).then_some(ERASURES));
+        let watches_orders = crate::guard!(ReaderWatchesOrders);
+        let directories = directories.chain(watches_orders.then_some(ERASURES));
         let listings = try_join_all(directories.map(|name| self.repository.list(name)));
-        let (verified, others) = try_join(self.verified_markers(), listings).await?;
+        let (verified, mut others) = try_join(self.verified_markers(), listings).await?;
+        let orders = if watches_orders { others.pop() } else { None };
         Ok(MarkerListing {
             verified,
+            orders: orders.into_iter().flatten().map(|(name, _)| name).collect(),
             others: others.into_iter().flatten().map(|(name, _)| name).collect(),
         })
     }
