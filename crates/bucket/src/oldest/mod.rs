@@ -162,17 +162,17 @@ impl Survey<'_> {
                 checked => checked.and(Ok(true))?,
             };
         }
-        // A hold of any ancestor keeps the records of all.
-        let mut ancestors_hold = hold;
-        for origin in origins.iter().filter(|_| self.settings.expires_ancestors) {
-            match repository.of_chain(origin.chain_id).held().await {
-                Err(error) if !error.is_forbidden() => return Err(error),
-                Ok(held) if !held.is_empty() => ancestors_hold = Some(Keeper::Hold),
-                _ => {}
+        let mut blocker = if do_expire { hold } else { Some(Keeper::Ancestor) };
+        if self.settings.expires_ancestors && !do_expire {
+            // A hold of any ancestor keeps the records of all.
+            for origin in &origins {
+                match repository.of_chain(origin.chain_id).held().await {
+                    Err(error) if !error.is_forbidden() => return Err(error),
+                    Ok(held) if !held.is_empty() => blocker = Some(Keeper::Hold),
+                    _ => {}
+                }
             }
         }
-        let blocker = ancestors_hold.filter(|_| self.settings.expires_ancestors);
-        let blocker = blocker.or_else(|| (!do_expire).then_some(Keeper::Ancestor));
         directories.extend(origins.into_iter().map(|origin| Directory {
             repository: repository.of_chain(origin.chain_id),
             end: Some(origin.sequence().0),
