@@ -65,8 +65,8 @@ async fn scan_entries<F: Future<Output = Result<Scanned, ApiError>>>(
     fetch: &impl Fn(Scan) -> F,
     search: &Search,
 ) -> Result<Matches, ApiError> {
-    let EventFilter { profiles, selection, .. } = &search.event;
-    let is_indexed = search.is_keyed() && profiles.is_empty() && selection.is_none();
+    let EventFilter { selection, .. } = &search.event;
+    let is_indexed = search.is_keyed() && selection.is_none();
     let budget = if is_indexed && search.cursor.is_none() { KEYED_BUDGET } else { FIRST_BUDGET };
     let mut scan =
         Scan { search: search.clone(), goal: Goal::Entries, budget: scaled(budget, search) };

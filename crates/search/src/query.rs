@@ -192,9 +192,14 @@ impl Search {
         let is_keyed = self.subject.is_some() || self.sha256.is_some();
         let names_field = [actor, action, outcome, result].iter().any(|value| value.is_some())
             || self.event.period().is_some();
+        // A pager reads all entries in the topics of own profiles, and has postings for the others.
+        let has_profile = |topic: &String| profiles.iter().any(|own| own.applies_to(topic));
+        let topics = self.topics.as_ref().filter(|_| self.topic_prefixes.is_empty());
+        let has_only_profiled_topics = profiles.iter().any(|own| own.topics.is_empty())
+            || topics.is_some_and(|topics| topics.iter().all(has_profile));
         let is_unindexed = [target, address, subject_prefix].iter().any(|value| value.is_some())
             || !rules.is_empty()
-            || (names_field && !profiles.is_empty());
+            || (names_field && has_only_profiled_topics);
         query.is_some() || (!is_keyed && (is_unindexed || self.event.reads_content()))
     }
 

@@ -207,10 +207,13 @@ impl Search {
         }
     }
 
-    /// Whether each match has one of some actors, subjects or digests, which postings name.
+    /// Whether each match has one of some actors, subjects or digests, which postings name. They do
+    /// not if an own profile can change the actor.
     #[must_use]
     pub fn is_keyed(&self) -> bool {
-        self.expr().eval(&|test| test.is_key().then_some(false)) == Some(false)
+        let mapping = crate::Mapping { rules: &self.event.rules, profiles: &self.event.profiles };
+        !mapping.profiles.iter().any(|own| mapping.is_changed_by(own, &Field::Actor, false))
+            && self.expr().eval(&|test| test.is_key().then_some(false)) == Some(false)
     }
 
     /// The fields of events that its filters and its query name.
