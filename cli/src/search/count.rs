@@ -142,6 +142,9 @@ pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Resul
              earlier and later matches; count a shorter period or fewer fields"
         );
     }
+    if let Some(untimed @ 1..) = groups.as_ref().map(|groups| groups.untimed) {
+        eprintln!("cretoai: --last-before leaves out the groups without an event time: {untimed}");
+    }
     let text = match groups {
         Some(groups) if json => {
             let mut document = serde_json::to_value(&counts)?;

@@ -33,6 +33,8 @@ pub(super) struct Selected {
     groups: Groups,
     /// With `--distinct`, that field and the number of its values in each row.
     distinct: Option<(String, Vec<u64>)>,
+    /// The groups that `--last-before` has left out because they have no time.
+    pub(super) untimed: usize,
 }
 
 /// Joins the groups that differ only in their last field. Returns each with the number of values that
@@ -82,6 +84,8 @@ impl GroupOptions {
             Some(_) => roll_up(all),
             None => all.into_iter().map(|row| (row, 0)).collect(),
         };
+        let untimed = rows.iter().filter(|(row, _)| row.last_ms.is_none()).count();
+        let untimed = self.last_before.map_or(0, |_| untimed);
         if let Some(end) = self.last_before {
             rows.retain(|(row, _)| row.last_ms.is_some_and(|last_ms| last_ms < end));
             rows.sort_by_key(|(row, _)| row.last_ms);
@@ -95,7 +99,7 @@ impl GroupOptions {
         groups.fields.truncate(self.group_by.len());
         let values;
         (groups.rows, values) = rows.into_iter().unzip();
-        Selected { groups, distinct: self.distinct.clone().map(|field| (field, values)) }
+        Selected { groups, distinct: self.distinct.clone().map(|field| (field, values)), untimed }
     }
 }
 
@@ -206,5 +210,8 @@ mod tests {
         let mut cut = sign_ins();
         cut.other = 1;
         assert!(options.select(cut, 20).is_approximate());
+        let mut without_time = sign_ins();
+        without_time.rows[1].last_ms = None;
+        assert_eq!(options.select(without_time, 20).untimed, 1);
     }
 }
