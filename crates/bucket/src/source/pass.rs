@@ -273,8 +273,8 @@ impl<'a> Scan<'a> {
             if room == 0 || span.fault.is_some() {
                 break;
             }
-            let placeholder = Pending::Lost(ReadError::TimedOut);
-            *pending = std::mem::replace(pending, placeholder).joined();
+            let taken = Pending::Lost(ReadError::TimedOut);
+            *pending = std::mem::replace(pending, taken).joined();
             if pending.needs_object() && self.archive.cached_object(span.id()).is_none() {
                 self.prefetch.start(span);
                 room -= 1;
