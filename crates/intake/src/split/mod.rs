@@ -169,6 +169,9 @@ fn split_xml(
         let own: Vec<_> = lines(&text).take(MAX_EVENTS + 1).collect();
         (own.len() <= MAX_EVENTS).then_some(own)
     })?;
+    if windows::has_other_element(&pieces) {
+        return None;
+    }
     Some(collect_xml(format, &text, &pieces, charset, rule))
 }
 

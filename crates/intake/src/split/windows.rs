@@ -72,14 +72,17 @@ fn is_bare(tag: &[u8]) -> bool {
     words.next().is_some_and(is_name) && words.all(|word| word.starts_with(b"xmlns"))
 }
 
-/// Returns the size of the element `Event` at the start of a text.
-fn event_len(text: &[u8]) -> Result<usize, NoXmlEvent> {
+/// Returns the size of the element `Event` at the start of a text. It adds to `read` the bytes
+/// that it has passed.
+fn event_len(text: &[u8], read: &mut usize) -> Result<usize, NoXmlEvent> {
     let (mut at, mut has_system, mut has_id) = (1, false, false);
     let after = |from: usize, end: &[u8]| {
         memmem::find(&text[from..], end).map(|at| from + at + end.len()).ok_or(NoXmlEvent::Cut)
     };
+    let earlier = *read;
     loop {
         at += memchr::memchr(b'<', &text[at..]).ok_or(NoXmlEvent::Cut)?;
+        *read = earlier + at;
         let rest = &text[at..];
         if has_tag(rest, b"</Event") {
             return if has_id { after(at, b">") } else { Err(NoXmlEvent::Other) };
@@ -103,6 +106,11 @@ fn event_len(text: &[u8]) -> Result<usize, NoXmlEvent> {
 /// # Errors
 /// It starts with none.
 pub fn first_xml_event(text: &[u8]) -> Result<XmlEvent, NoXmlEvent> {
+    find_event(text, &mut 0)
+}
+
+/// As [`first_xml_event`], and it adds to `read` as [`event_len`] does.
+fn find_event(text: &[u8], read: &mut usize) -> Result<XmlEvent, NoXmlEvent> {
     let offset = |rest: &[u8]| text.len() - rest.len();
     let after_end_tag = |rest: &[u8]| {
         let (tag, rest) = split_tag(skip_space(rest)).ok()?;
@@ -127,7 +135,7 @@ pub fn first_xml_event(text: &[u8]) -> Result<XmlEvent, NoXmlEvent> {
             return Err(split_tag(rest).err().unwrap_or(NoXmlEvent::Other));
         }
     }
-    let range = offset(rest)..offset(rest) + event_len(rest)?;
+    let range = offset(rest)..offset(rest) + event_len(rest, read)?;
     let end = after_end_tag(&text[range.end..]).unwrap_or(range.end);
     Ok(XmlEvent { range, end, opens_root })
 }
@@ -158,7 +166,12 @@ pub(super) fn pieces(body: &[u8], limit: usize) -> Option<Vec<&[u8]>> {
     let (mut pieces, mut at, mut is_line_start) = (Vec::new(), 0, true);
     // An unfinished event is read to the end of the body, which must happen only once.
     let (mut is_cut, mut differs_from_lines) = (false, false);
+    let mut read = 0;
     while at < body.len() && pieces.len() <= limit {
+        // Each line `<Event><!--` could have the rest of the body read again.
+        if read > 2 * body.len() {
+            return None;
+        }
         let rest = &body[at..];
         let line = || &rest[..memchr::memchr(b'\n', rest).unwrap_or(rest.len())];
         if let [b'\n', ..] | [b'\r', b'\n', ..] = rest {
@@ -166,8 +179,11 @@ pub(super) fn pieces(body: &[u8], limit: usize) -> Option<Vec<&[u8]>> {
             continue;
         }
         let is_candidate = matches!(skip_space(&rest[..rest.len().min(MAX_TAG_BYTES)]), [b'<', ..]);
-        let found =
-            if is_candidate && !is_cut { first_xml_event(rest) } else { Err(NoXmlEvent::Other) };
+        let found = if is_candidate && !is_cut {
+            find_event(rest, &mut read)
+        } else {
+            Err(NoXmlEvent::Other)
+        };
         is_cut |= found == Err(NoXmlEvent::Cut);
         let length = match found {
             Ok(XmlEvent { range, end, opens_root }) => {
@@ -191,6 +207,21 @@ pub(super) fn pieces(body: &[u8], limit: usize) -> Option<Vec<&[u8]>> {
         (at, is_line_start) = (at + length, false);
     }
     (differs_from_lines && pieces.len() <= limit).then_some(pieces)
+}
+
+/// Whether one of the pieces of a document is another element than an event, such as a signature.
+/// The lines after an unfinished event may be its own, and do not count.
+pub(super) fn has_other_element(pieces: &[&[u8]]) -> bool {
+    for piece in pieces.iter().copied().map(skip_space) {
+        if has_tag(piece, START_TAG) || START_TAG.starts_with(piece) {
+            if !piece.is_empty() && memmem::rfind(piece, b"</Event").is_none() {
+                return false;
+            }
+        } else if matches!(piece, [b'<', letter, ..] if letter.is_ascii_alphabetic()) {
+            return true;
+        }
+    }
+    false
 }
 
 #[cfg(test)]
@@ -266,6 +297,7 @@ mod tests {
             ("application/xml", format!("{DECLARATION}\n{indented}\n")),
             ("application/xml", format!("<Batch host='a'>{one}{one}</Batch>")),
             ("application/xml", format!("<Batch><Host>a</Host>\n{one}{one}</Batch>")),
+            ("application/xml", format!("<Batch>{one}\n  <Signature>a</Signature>\n</Batch>")),
             ("application/xml", "<Events></Events>".into()),
             ("application/octet-stream", one.repeat(2)),
             ("text/plain", format!(" {DECLARATION}{one} ")),
@@ -275,6 +307,16 @@ mod tests {
             assert_eq!(cut(content_type, body.clone()), [body.as_bytes()], "{body}");
         }
         assert_eq!(cut("text/plain", format!("\r\n{one}{one}\r\n")).len(), 1, "an import's line");
+    }
+
+    #[test]
+    fn body_that_would_be_read_again_for_each_line_is_left_to_the_line_ends() {
+        let body = |lines: usize| {
+            let (events, padding) = (event(1, "x").repeat(2), " x".repeat(5_000));
+            format!("{events}\n{}{padding}--></Event>", "<Event><!--\n".repeat(lines))
+        };
+        assert!(super::pieces(body(1).as_bytes(), MAX_EVENTS).is_some());
+        assert!(super::pieces(body(9).as_bytes(), MAX_EVENTS).is_none());
     }
 
     #[test]
