@@ -64,7 +64,9 @@ def test_unread_source_is_named_beside_a_busy_known_one(ledger: Lab) -> None:
     for _ in range(7):
         send("audit", "\n".join(BUSY))
     optional = '[[query]]\nname = "quiet"\nq = "result:failure"\noptional_fields = ["result"]\n'
-    start_gateway(ledger, optional + '[[query]]\nname = "loud"\nq = "result:failure"\n')
+    by = '[[query]]\nname = "by"\nq = "door"\nby = "address"\nthreshold = 5\n'
+    by += 'ignore_advice = ["lacking_field"]\n'
+    start_gateway(ledger, optional + by + '[[query]]\nname = "loud"\nq = "result:failure"\n')
     counts = ["counts?result=failure", "counts?by=result", "counts?groupBy=result"]
     for path in [*counts, "entries?q=result:success&limit=1"]:
         wait_for(path, lambda path=path: "advice" in read(f"/v1/{path}"))
@@ -82,7 +84,8 @@ def test_unread_source_is_named_beside_a_busy_known_one(ledger: Lab) -> None:
         queries = read("/v1/queries", token)["queries"]
         return [(one["name"], note["code"]) for one in queries for note in one.get("advice", [])]
 
-    wait_for("the advice", lambda: advised("root") == [("loud", UNRECOGNIZED)])
+    expected = [("by", UNRECOGNIZED), ("loud", UNRECOGNIZED)]
+    wait_for("the advice", lambda: sorted(advised("root")) == expected)
     assert advised("shop") == []
 
 

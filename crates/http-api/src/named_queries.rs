@@ -136,10 +136,11 @@ pub async fn diagnose(
     query: Arc<Query>,
     by: Option<&Field>,
 ) -> Result<Diagnosis, ApiError> {
-    diagnose_except(backends, query, by, &[]).await
+    diagnose_except(backends, query, by, &[], &[]).await
 }
 
-/// As [`diagnose`], without advice on the unrecognized entries that lack an `optional` field.
+/// As [`diagnose`]. The advice on unrecognized entries also covers the fields by which the matches
+/// are `counted`, and leaves out the `optional` ones.
 ///
 /// # Errors
 /// The ledger cannot be read.
@@ -148,6 +149,7 @@ pub async fn diagnose_except(
     backends: Backends,
     query: Arc<Query>,
     by: Option<&Field>,
+    counted: &[Field],
     optional: &[String],
 ) -> Result<Diagnosis, ApiError> {
     let Backends { reads, writes } = backends;
@@ -165,7 +167,7 @@ pub async fn diagnose_except(
     }
     let is_empty = api.recent_match(&search, None, false).await?.is_none();
     advice.extend(api.probe(&search, is_empty, Instant::now() + PROBE_TIME).await);
-    match api.examine_sources(&search, &[], Instant::now() + PROBE_TIME).await {
+    match api.examine_sources(&search, counted, Instant::now() + PROBE_TIME).await {
         // The other checks still work during an upgrade.
         Err(error) if error.code() == "older_nodes" => {}
         unrecognized => advice.extend(unrecognized?),

@@ -57,6 +57,10 @@ impl Unrecognized {
     }
 }
 
+fn late() -> ApiError {
+    ApiError::overloaded("the newest entries could not be examined in time")
+}
+
 impl Api {
     /// Unlike [`Self::scan`], it does not turn to older nodes, which do not know the selection.
     async fn sample(&self, search: &Search, goal: Goal, budget: u64) -> Result<Scanned, ApiError> {
@@ -75,14 +79,18 @@ impl Api {
     }
 
     /// Looks for the newest match beyond the first sample, where it can afford to read few events.
-    async fn older_match(&self, mut search: Search, field: &Field) -> Option<EntryView> {
+    async fn older_match(
+        &self,
+        mut search: Search,
+        field: &Field,
+    ) -> Result<Option<EntryView>, ApiError> {
         if !search.event.profiles.is_empty() {
-            let busy_senders = self.busy_senders(&search).await.ok()?;
+            let busy_senders = self.busy_senders(&search).await?;
             search.event.selection =
                 Some(Selection::Unrecognized { field: field.clone(), busy_senders });
         }
-        let mut page = self.sample(&search, Goal::Entries, INDEXED_BUDGET).await.ok()?;
-        page.entries.pop().map(EntryView::from)
+        let mut page = self.sample(&search, Goal::Entries, INDEXED_BUDGET).await?;
+        Ok(page.entries.pop().map(EntryView::from))
     }
 
     /// Finds the newest unrecognized entry that lacks a field, and counts backwards from there.
@@ -104,7 +112,7 @@ impl Api {
             // An index that is being rebuilt makes this slow. It may take half of the time, so
             // that each further field still gets its first sample.
             let halfway = Instant::now() + (deadline - Instant::now()) / 2;
-            newest = timeout_at(halfway, older).await.ok().flatten();
+            newest = timeout_at(halfway, older).await.map_err(|_| late())??;
         }
         let Some(newest) = newest else { return Ok(None) };
         search.to = newest.sequence;
@@ -117,7 +125,7 @@ impl Api {
     /// for its optional ones.
     ///
     /// # Errors
-    /// The entries could not be examined by the deadline.
+    /// Some entries could not be examined by the deadline, and the others gave no advice.
     pub(crate) async fn examine_sources(
         &self,
         search: &Search,
@@ -133,16 +141,23 @@ impl Api {
         fields.retain(|field| !search.is_empty() && !search.event.optional_fields.contains(field));
         // The fields that the same entries lack share a sentence.
         let mut groups = Vec::<(Unrecognized, Vec<Field>)>::new();
+        let mut failure = None;
         for field in fields {
             let found = timeout_at(deadline, self.unrecognized(search, &field, deadline)).await;
-            let late = |_| ApiError::overloaded("the newest entries could not be examined in time");
-            let Some(found) = found.map_err(late)?? else { continue };
+            let found = found.unwrap_or_else(|_| Err(late())).unwrap_or_else(|error| {
+                failure = Some(error);
+                None
+            });
+            let Some(found) = found else { continue };
             match groups.iter_mut().find(|(other, _)| *other == found) {
                 Some((_, fields)) => fields.push(field),
                 None => groups.push((found, vec![field])),
             }
         }
-        Ok(groups.iter().map(|(found, fields)| found.notice(fields)).collect())
+        match failure {
+            Some(error) if groups.is_empty() => Err(error),
+            _ => Ok(groups.iter().map(|(found, fields)| found.notice(fields)).collect()),
+        }
     }
 
     /// As [`Self::examine_sources`], for the first response to a search. It returns `None` if the

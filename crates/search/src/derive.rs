@@ -33,6 +33,8 @@ const FORMAT_STEPS: usize = 512;
 const MAX_ACTOR_BYTES: usize = 4 << 10;
 /// The shipped profiles that go by common names, and know no source.
 const GENERIC: [&str; 2] = ["generic", "logfmt"];
+/// The shipped profiles that know only what surrounds a message, and not its source.
+const HEADERS: [&str; 3] = ["syslog", "journald", "cloudwatch"];
 /// What the generic profiles take for no actor. As an outcome, such a word is a value.
 const PLACEHOLDERS: [&str; 4] = ["unknown", "-", "null", "n/a"];
 
@@ -152,6 +154,7 @@ impl Derived {
             time_ms: outer.time_ms.or(content.time_ms),
             unread_time: outer.unread_time.or(content.unread_time),
             message: outer.message.or(content.message),
+            is_unrecognized: outer.is_unrecognized && (names_action || content.is_unrecognized),
             ..outer
         };
         Self { fields, ..self }
@@ -374,6 +377,7 @@ impl Derivation<'_> {
         let program = scope.value(&scope.profile.program);
         let (inside, mut found) = (Self { depth: self.depth + 1, ..self }, None);
         let (mut message, mut respelled, mut respelled_message) = (None, None, None);
+        let mut is_known = false;
         scope.unwrap(&mut |content, is_text| {
             self.is_wrapped.set(true);
             let (budget, steps) =
@@ -391,6 +395,7 @@ impl Derivation<'_> {
                 found = Some(inner);
                 return ends;
             }
+            is_known |= !inner.fields.is_unrecognized;
             if message.is_none() && !inner.is_generic {
                 message = inner.fields.message;
             }
@@ -399,8 +404,10 @@ impl Derivation<'_> {
             false
         });
         found.or_else(|| {
-            (message.is_some() || respelled.is_some() || respelled_message.is_some()).then(|| {
-                let fields = Fields { message, ..Fields::default() };
+            let has_values =
+                message.is_some() || respelled.is_some() || respelled_message.is_some();
+            (is_known || has_values).then(|| {
+                let fields = Fields { message, is_unrecognized: !is_known, ..Fields::default() };
                 Derived { fields, respelled, respelled_message, ..Derived::default() }
             })
         })
@@ -454,7 +461,7 @@ impl Derivation<'_> {
             result,
             time_ms,
             unread_time,
-            is_unrecognized: is_generic,
+            is_unrecognized: is_generic || HEADERS.contains(&profile.name.as_str()),
             ..Fields::default()
         };
         if result == Some("failure") && profile.name == "windows" {

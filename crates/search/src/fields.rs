@@ -82,7 +82,7 @@ pub struct Fields {
     pub profile: Option<String>,
     /// Whether a profile that is not shipped exceeded its budget. All fields are then unknown.
     pub is_unevaluated: bool,
-    /// Whether that profile only goes by common names, and knows no source.
+    /// Whether no profile knows the source. One may have read common names or a header.
     pub(crate) is_unrecognized: bool,
     /// Whether only respelled names were left for the action. An attribute then takes precedence.
     pub(crate) has_respelled_action: bool,

@@ -32,9 +32,10 @@ struct Checked {
 }
 
 async fn advice_for(named: &NamedQuery, backends: &Backends) -> Result<Vec<Notice>, ApiError> {
+    let counted: Vec<Field> = named.by.iter().map(|by| by.field.clone()).collect();
+    let query = Arc::clone(&named.query);
     let Diagnosis { mut advice, absent_fields, .. } =
-        diagnose_except(backends.clone(), Arc::clone(&named.query), None, &named.optional_fields)
-            .await?;
+        diagnose_except(backends.clone(), query, None, &counted, &named.optional_fields).await?;
     for notice in advice.iter_mut().filter(|notice| notice.code == UNRECOGNIZED_ENTRIES) {
         notice.message += ", or list what it lacks in optional_fields";
     }

@@ -155,11 +155,13 @@ pub(super) fn select(
         Expr::Leaf(Test::Unrecognized { word }),
         not(equal_to_any(&Field::Action, std::iter::once(IMPORT_ACTION.into()))),
         lacks(field),
-        could_match(expr, None),
     ];
-    // An entry that matches whatever its value is has not been overlooked.
     if asked_fields(expr).contains(field) {
-        tests.push(not(could_match(expr, Some(field))));
+        // An entry that matches whatever its value is has not been overlooked.
+        tests.extend([could_match(expr, None), not(could_match(expr, Some(field)))]);
+    } else {
+        // The matches are only counted by the field, so no other entry is missing from a group.
+        tests.push(expr.clone());
     }
     Expr::All(tests)
 }

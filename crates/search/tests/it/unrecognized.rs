@@ -31,6 +31,21 @@ fn index_counts_the_unrecognized_entries_that_lack_a_field() {
 }
 
 #[test]
+fn known_header_does_not_make_its_content_recognized() {
+    for (event, expected) in [
+        ("<38>Oct 11 22:14:15 web ftpd[12]: wrong password", 1),
+        (r#"2024-03-01T12:00:00Z stdout F {"who":"ada"}"#, 1),
+        (r#"2024-03-01T12:00:00Z {"who":"ada"}"#, 1),
+        (r#"{"_BOOT_ID":"b1","MESSAGE":"door opened"}"#, 1),
+        ("<38>Oct 11 22:14:15 web sshd[12]: Invalid user eve from 192.0.2.1", 0),
+        (&*format!("2024-03-01T12:00:00Z stdout F {OKTA}"), 0),
+    ] {
+        let ledger = Ledger::new([event]);
+        assert_eq!(count(&ledger, "result:failure", "result", &[]).0, expected, "{event}");
+    }
+}
+
+#[test]
 fn only_entries_that_the_field_could_decide_count() {
     let ledger = Ledger::new(["door opened", r#"{"action":"bad_password","site":"north"}"#]);
     for (query, expected) in [
@@ -44,6 +59,7 @@ fn only_entries_that_the_field_could_decide_count() {
         ("result:failure AND sender:other", 0),
         // A count by the field has this form.
         ("door", 1),
+        ("action:login", 0),
     ] {
         assert_eq!(count(&ledger, query, "result", &[]).0, expected, "{query}");
     }
