@@ -179,11 +179,17 @@ struct Layout {
     description: String,
     has_tail: bool,
     discarded: BTreeSet<String>,
+    unsplit_list: Option<String>,
 }
 
 impl Layout {
     fn new(description: impl Into<String>, has_tail: bool) -> Self {
-        Self { description: description.into(), has_tail, discarded: BTreeSet::new() }
+        Self {
+            description: description.into(),
+            has_tail,
+            discarded: BTreeSet::new(),
+            unsplit_list: None,
+        }
     }
 }
 
@@ -197,6 +203,8 @@ pub(crate) struct Ending {
     pub(crate) has_tail: bool,
     /// The names of some members beside the array that `--events` names. They are in no event.
     pub(crate) discarded: BTreeSet<String>,
+    /// The JSON Pointer of a list that may hold events, in a document that is read as one event.
+    pub(crate) unsplit_list: Option<String>,
 }
 
 /// The warning about the members of a file that `--events` leaves out, if there are any.
@@ -235,7 +243,7 @@ impl<'a> Reader<'a> {
     pub(crate) fn read(self, sink: Sink<'_>) -> Result<Ending> {
         let Self { format, mut opened, settings } = self;
         let (head, text, reading) = (&opened.head, &mut *opened.text, opened.reading);
-        let Layout { description, has_tail, discarded } = match format {
+        let Layout { description, has_tail, discarded, unsplit_list } = match format {
             Format::Json => json::read(text, settings, reading, sink)?,
             Format::Csv => csv::read(text, head, settings, reading, sink)?,
             Format::Xml => xml::read(text, reading, sink)?,
@@ -243,7 +251,13 @@ impl<'a> Reader<'a> {
         };
         let sha256 = opened.sha256()?;
         opened.layers.insert(0, description);
-        Ok(Ending { description: opened.layers.join(", "), sha256, has_tail, discarded })
+        Ok(Ending {
+            description: opened.layers.join(", "),
+            sha256,
+            has_tail,
+            discarded,
+            unsplit_list,
+        })
     }
 }
 

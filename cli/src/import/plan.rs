@@ -59,6 +59,8 @@ pub(super) struct File {
     pub(super) has_tail: bool,
     /// The names of some members that `--events` leaves out.
     pub(super) discarded: BTreeSet<String>,
+    /// The JSON Pointer of a list that may hold events, in a document that becomes one entry.
+    pub(super) unsplit_list: Option<String>,
     /// Whether it has an event in XML that spans several lines.
     pub(super) has_multiline_xml: bool,
     /// The earlier path of its source, if that differs.
@@ -221,6 +223,7 @@ fn read(
         copy_of: None,
         has_tail: ending.has_tail,
         discarded: ending.discarded,
+        unsplit_list: ending.unsplit_list,
         has_multiline_xml,
         renamed_from: None,
         next: 0,

@@ -92,8 +92,8 @@ pub(super) fn text(files: &[File]) -> String {
     text + &format!("In all: {} files, {events} events, {new} new.\n", files.len())
 }
 
-/// Says how many events are stored again, left out as hidden, or published again, and which
-/// members are discarded.
+/// Says how many events are stored again, left out as hidden, or published again, which
+/// members are discarded, and which list is not split.
 pub(super) fn warnings(files: &[File]) -> impl Iterator<Item = String> {
     let warning = |count: fn(&File) -> u64, fate: &str| {
         let mut affected = files.iter().filter(|file| count(file) > 0);
@@ -113,5 +113,12 @@ pub(super) fn warnings(files: &[File]) -> impl Iterator<Item = String> {
     ];
     let mut discards = files.iter().filter(|file| file.has_candidates());
     let discard = discards.find_map(|file| discard_warning(&file.input.name, &file.discarded));
-    all.into_iter().chain([discard]).flatten()
+    let unsplit = files.iter().filter(|file| file.has_candidates()).find_map(|file| {
+        let (name, pointer) = (printable(&file.input.name), file.unsplit_list.as_ref()?);
+        Some(format!(
+            "each document of {name} becomes one entry with its list at {pointer:?}; if that \
+             list holds events, pass it to --events"
+        ))
+    });
+    all.into_iter().chain([discard, unsplit]).flatten()
 }

@@ -8,6 +8,7 @@ use super::{
 use anyhow::{Result, anyhow, bail, ensure};
 use cretoai_entry::json;
 use cretoai_intake::{dominant_array, members_beside, profile::Profile};
+use cretoai_search::Fields;
 use cretoai_types::quoted;
 use serde::de::IgnoredAny;
 use std::io::BufRead;
@@ -172,13 +173,28 @@ impl Wrapper<'_> {
 
 type Member<'d> = (std::borrow::Cow<'d, str>, &'d [u8]);
 
-/// Returns the JSON Pointer of the events in a document, if that is a batch.
-fn batch_pointer(document: &[u8], settings: &Settings) -> Option<String> {
+/// Returns the JSON Pointer of the list that dominates a document, the fields of the document, and
+/// those of the list's first element.
+fn dominant_list(document: &[u8], settings: &Settings) -> Option<(String, Fields, Fields)> {
     let pointer = dominant_array(document)?;
     let list =
         json::tokens(&pointer).try_fold(document, |inner, name| json::member(inner, &name))?;
     let first = settings.fields(json::elements(list).next()?);
-    settings.fields(document).is_batch_of(&first).then_some(pointer)
+    Some((pointer, settings.fields(document), first))
+}
+
+/// Returns the JSON Pointer of the events in a document, if that is a batch.
+fn batch_pointer(document: &[u8], settings: &Settings) -> Option<String> {
+    let (pointer, own, first) = dominant_list(document, settings)?;
+    own.is_batch_of(&first).then_some(pointer)
+}
+
+/// Returns the JSON Pointer of a list that may hold events although its document is no batch. The
+/// events of an unknown source may name their time and actor in a way that nothing reads.
+fn doubtful_pointer(document: &[u8], settings: &Settings) -> Option<String> {
+    let (pointer, own, first) = dominant_list(document, settings)?;
+    let may_be_events = own.actor.is_none() || first.actor.is_some() || first.time_ms.is_some();
+    (may_be_events && own.profile.as_deref() == Some("generic")).then_some(pointer)
 }
 
 fn check_single(document: &[u8], line: u64, settings: &Settings) -> Result<()> {
@@ -292,6 +308,9 @@ fn read_documents(
                 );
             }
             check_single(&window.rest()[..size], window.line(), settings)?;
+            if layout.unsplit_list.is_none() {
+                layout.unsplit_list = doubtful_pointer(&window.rest()[..size], settings);
+            }
         }
         window.emit(size, sink)?;
     }

@@ -228,6 +228,17 @@ fn members_that_the_flag_for_events_discards_are_named_before_and_afterwards() {
     assert!(ending.discarded.iter().eq(["n", "site", "to", "z"]));
 }
 
+#[test]
+fn list_that_may_hold_unread_events_is_named() {
+    for (content, expected) in [
+        (r#"{"entries":[{"who":"ada"},{"who":"bob"}]}"#, Some("/entries")),
+        (r#"{"user":"ada","changes":[{"field":"title"},{"field":"phone"}]}"#, None),
+    ] {
+        let (found, ending) = read("log", content, Tail::Complete).unwrap();
+        assert_eq!((found.len(), ending.unsplit_list.as_deref()), (1, expected));
+    }
+}
+
 fn windows_event(data: &str) -> String {
     let system = "<System><EventID>4625</EventID></System>";
     let namespace = "http://schemas.microsoft.com/win/2004/08/events/event";
