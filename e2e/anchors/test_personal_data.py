@@ -91,6 +91,12 @@ def test_masked_fields_and_digests_leave_no_canary(lab: Lab, monkeypatch) -> Non
     assert person == {"password": password, "email": email}
     handler.flush()
     assert handler.failed == 0
+    for template, arguments, expected in [
+        ("%s", (json.dumps(person),), sha256(f"{MASK_KEY}{email}".encode()).hexdigest()),
+        ("%(user)s set %(password)s", {"user": "ada", "password": password}, "ada set ***"),
+    ]:
+        record = logging.makeLogRecord({"msg": template, "args": arguments})
+        assert handler.filter(record) and expected in record.getMessage()
     monkeypatch.setenv("MASK_KEY", "")
     keyless = logging.makeLogRecord({"email": email})
     assert handler.filter(keyless)
