@@ -171,8 +171,12 @@ pub async fn check_lookups(repository: &Repository, objects: u64) {
         assert_eq!(reader.downloads().await, usize::from(!is_encrypted));
     }
     let reader = Served::start(repository).await;
-    let counts: Counts = reader.get("counts?q=NOT+actor:ada&by=sender&to=40").await.json().unwrap();
+    let counts: Counts = reader.get("counts?q=NOT+actor:*&by=sender&to=40").await.json().unwrap();
     assert_eq!((counts.total, reader.downloads().await), (objects.min(40), 0));
+    // The advice on these unrecognized events reads an example, however many objects there are.
+    let counts: Counts = reader.get("counts?q=NOT+actor:ada&by=sender&to=40").await.json().unwrap();
+    assert_eq!(counts.total, objects.min(40));
+    assert!(reader.downloads().await <= 2 * usize::from(!is_encrypted));
     assert_eq!(reader.search("q=3").await, found);
     assert!(reader.downloads().await <= 10);
 }
