@@ -147,12 +147,21 @@ class Decade:
             found.append(f"the cutoff is before record {old[-1].sequence}")
         return found
 
+    def blames_a_node(self):
+        """A node looks slow to a merge during which the clock has taken a step."""
+        return "slow node" in (self.ledger.status("archiver").get("error") or "")
+
     def await_health(self):
         self.ledger.await_ready(*self.ledger.nodes, *self.ledger.services)
         for _ in range(3):
             with suppress(TimeoutError):
-                return self.hurry_until("health", lambda: not self.complaints())
-            if self.ledger.status("archiver").get("problems"):
+                self.hurry_until("health", lambda: self.blames_a_node() or not self.complaints())
+            if not self.complaints():
+                return
+            if self.blames_a_node():
+                # Only the next merge clears that, and it needs a new record.
+                self.ledger.ship([{"filler": self.clock.now()}])
+            elif self.ledger.status("archiver").get("problems"):
                 break
             # A step of the clock times out the requests in flight, and a failed attempt to expire
             # records is repeated only after hours.

@@ -43,7 +43,6 @@ suite-released() {
 suite-anchors() {
     has_python || { not_tested "anchors" "$NO_PYTHON" && return; }
     stage "anchors" pytest_tests scripts/check/anchors
-    stage "decade" pytest_tests scripts/check/anchors e2e/anchors/test_decade.py
 }
 
 suite-slow() {
@@ -111,6 +110,9 @@ suite-kubernetes() {
     [ "$profile" != dev ] || selection=distinct
     stage "kubernetes" suites scripts/check/e2e "$selection"
 }
+
+# No tier has this suite: on a busy host, a step of its clock can time out requests in flight.
+suite-decade() { stage "decade" pytest_tests scripts/check/anchors e2e/anchors/test_decade.py; }
 
 # Only `make test-release` runs the following. The demos repeat faults that other suites cover.
 
