@@ -23,7 +23,9 @@ class Manifest:
         spec, small = self.resource["spec"], {"requests": {"cpu": "50m", "memory": "64Mi"}}
         if "ZONES" not in os.environ:
             spec["replicas"] = 4
-        spec["storage"] |= {"size": "512Mi", "autoExpand": {"maxSize": "2Gi"}}
+        # A replaced validator copies older records only if twice its reserve is free.
+        size = "1Gi" if "ZONES" in os.environ else "512Mi"
+        spec["storage"] |= {"size": size, "autoExpand": {"maxSize": "2Gi"}}
         spec["tuning"] = {"cacheSizeMb": 16, "writeBufferMb": 8}
         spec["api"]["intake"]["topics"][0]["lingerMs"] = 50
         spec["backup"]["destination"]["s3"]["endpoint"] = f"http://{S3_HOST}:{S3_PORTS[0]}"
