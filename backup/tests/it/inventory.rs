@@ -435,7 +435,7 @@ async fn merge_reads_only_its_own_manifest() {
     // Verification and pruning each compare the certificates of the six further backups.
     // A few bytes vary between runs, such as the digits of a time.
     let limit = 2 * 6 * certificates + 100;
-    assert!(bytes[1] - bytes[0] <= limit, "{bytes:?}, limit {limit}, each manifest {manifest}");
+    assert!(bytes[1] <= bytes[0] + limit, "{bytes:?}, limit {limit}, each manifest {manifest}");
 }
 
 #[tokio::test]
