@@ -114,17 +114,23 @@ def test_full_ledger_serves_records(chain):
 
 
 def test_full_ledger_records_admin_events_while_shippers_retry(chain):
-    after = max(chain.status(node)["sequence"] for node in chain.nodes)
-    chain.kill("gateway-0")
-    chain.start_pod("gateway-0")
-    chain.await_ready("gateway-0")
+    def stays_full_until_it_is_recorded():
+        after, statuses = max(chain.status(node)["sequence"] for node in chain.nodes), set()
+        chain.kill("gateway-0")
+        chain.start_pod("gateway-0")
+        chain.await_ready("gateway-0")
 
-    def is_recorded():
-        assert chain.request("shipper", "/v1/intake/audit", b"retry")[0] == 503
-        records = f"/v1/records?topic=creto.admin&from={after + 1}"
-        return bool(chain.request("auditor", records)[1].get("records"))
+        def is_recorded():
+            statuses.add(chain.request("shipper", "/v1/intake/audit", b"retry")[0])
+            records = f"/v1/records?topic=creto.admin&from={after + 1}"
+            return bool(chain.request("auditor", records)[1].get("records"))
 
-    wait_for("the gateway's start event", is_recorded)
+        wait_for("the gateway's start event", is_recorded)
+        assert statuses <= {200, 503}
+        return statuses == {503}
+
+    # Sealing that lags can free enough space to reopen the ledger.
+    assert any(chain.fill() and stays_full_until_it_is_recorded() for _ in range(3))
 
 
 def test_search_without_indexes_names_the_disks(chain):

@@ -9,6 +9,9 @@ from pathlib import Path
 from conftest import GATEWAY, HOST
 from harness import ROOT, preloadable, wait_for
 
+# The positions of two fields in a line of the monitor's file.
+TIME, SEQUENCE = 1, 3
+
 
 def shipped_arguments() -> list[str]:
     """Returns the arguments of the sample unit, with this test's files and without TLS."""
@@ -19,9 +22,9 @@ def shipped_arguments() -> list[str]:
     return [word for word in shlex.split(command)[1:] if not word.startswith("--ca=")]
 
 
-def anchor_times() -> list[int]:
+def anchor_field(position: int) -> list[int]:
     lines = Path("prod.anchors").read_text().splitlines()[1:]
-    return [int(line.split()[1]) for line in lines]
+    return [int(line.split()[position]) for line in lines]
 
 
 def test_monitor_that_starts_an_hour_late_witnesses_only_the_later_period(lab, monkeypatch):
@@ -37,10 +40,12 @@ def test_monitor_that_starts_an_hour_late_witnesses_only_the_later_period(lab, m
 
     Path("token").write_text("monitor")
     lab.spawn("monitor", "cretoai", *shipped_arguments(), "--interval=1s", CRETO_SERVER=GATEWAY)
-    wait_for("the first anchor", lambda: Path("prod.anchors").exists() and bool(anchor_times()))
-    lab.log("login")
+    wait_for("the first anchor", lambda: Path("prod.anchors").exists() and bool(anchor_field(TIME)))
+    login = lab.log("login")
     until = time.time_ns() // 10**6 + 1
-    wait_for("an anchor after the period", lambda: anchor_times()[-1] > until)
+    # A poll that ends after the period may have fetched its record before the login.
+    wait_for("an anchor of the login", lambda: anchor_field(SEQUENCE)[-1] >= login)
+    wait_for("an anchor after the period", lambda: anchor_field(TIME)[-1] > until)
 
     def audit(since: int) -> tuple[int, str]:
         flags = f"--server={GATEWAY}", "--token=extract", f"--since={since}", f"--until={until}"
@@ -50,5 +55,5 @@ def test_monitor_that_starts_an_hour_late_witnesses_only_the_later_period(lab, m
         result = lab.attempt("cretoai", "verify", "audit.extract", *files, "--strict", "-ojson")
         return result.returncode, json.loads(result.stdout)["verdict"]
 
-    assert audit(anchor_times()[0]) == (0, "witnessed")
+    assert audit(anchor_field(TIME)[0]) == (0, "witnessed")
     assert audit(0) == (3, "unwitnessed")

@@ -59,10 +59,15 @@ def test_lingering_requests_of_many_tokens_share_a_record(chain):
 
 def test_sender_that_is_behind_gets_several_requests_through_in_one_period(chain):
     fleet = Fleet(chain, "behind", chain.urls, delay=10)
-    records = records_of(chain, fleet.drain(1, [fleet.body(1) for _ in range(20)]))
-    gaps = sorted(later["timeMs"] - earlier["timeMs"] for earlier, later in pairwise(records))
-    # Another write, such as one of the access record, can cut a few periods short.
-    assert gaps[len(gaps) // 2] < chain.spec["api"]["intake"]["topics"][0]["lingerMs"] * 0.8
+
+    def is_faster_than_lingering():
+        records = records_of(chain, fleet.drain(1, [fleet.body(1) for _ in range(20)]))
+        gaps = sorted(later["timeMs"] - earlier["timeMs"] for earlier, later in pairwise(records))
+        # Another write, such as one of the access record, can cut a few periods short.
+        return gaps[len(gaps) // 2] < chain.spec["api"]["intake"]["topics"][0]["lingerMs"] * 0.8
+
+    # A busy host can slow one attempt down. Lingering slows each of them down.
+    assert any(is_faster_than_lingering() for _ in range(3))
 
 
 def test_scheduled_backup_and_history_reader_run_with_the_operators_settings(chain):

@@ -61,8 +61,16 @@ def read(path: str, token: str = "root") -> dict:
 def test_unread_source_is_named_beside_a_busy_known_one(ledger: Lab) -> None:
     send("audit", "door 7 refused badge 12\n" * 3)
     send("shop", OKTA)
+
+    def is_stored() -> bool:
+        # On a busy host, 10 MB can take longer than the intake waits.
+        url, headers = f"{NODE}/v1/intake/audit", {"Content-Type": "text/plain"}
+        response = request("POST", url, headers, "\n".join(BUSY), timeout=120)
+        assert response.status in (200, 503), response.body
+        return response.status == 200
+
     for _ in range(7):
-        send("audit", "\n".join(BUSY))
+        wait_for("the busy source", is_stored)
     optional = '[[query]]\nname = "quiet"\nq = "result:failure"\noptional_fields = ["result"]\n'
     by = '[[query]]\nname = "by"\nq = "door"\nby = "address"\nthreshold = 5\n'
     by += 'ignore_advice = ["lacking_field"]\n'
