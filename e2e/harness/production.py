@@ -72,8 +72,11 @@ class Production(ProcessGroup):
         binaries: Path,
         scale: Mapping[str, object] | None = None,
         shippers: Mapping[str, Sequence[str]] | None = None,
+        renderer: Path | None = None,
     ) -> None:
+        """`renderer` is the directory of `cretoai-e2e`, if `binaries` are of an earlier release."""
         super().__init__(directory.resolve())
+        self.renderer = (renderer or binaries).resolve() / "cretoai-e2e"
         self.network, self.binaries = network, binaries.resolve()
         self.chain, self.ca = self.directory / "chain", self.directory / "ca.crt"
         self.resource = resource = manifest(scale or {}, shippers or {})
@@ -101,7 +104,7 @@ class Production(ProcessGroup):
     def render(self) -> None:
         """Has the operator's code build the objects of the chain in `self.chain`."""
         flags = [f"--genesis={self.chain}/genesis", f"--gateway-key={self.directory}/gateway.key"]
-        rendered = self.run("cretoai-e2e", "render", *flags, input=json.dumps(self.resource))
+        rendered = self.run(self.renderer, "render", *flags, input=json.dumps(self.resource))
         self.objects = {(it["kind"], it["metadata"]["name"]): it for it in json.loads(rendered)}
         self.gateways = self.replicas("gateway", "api")
         self.readers = self.replicas("history", "history")
@@ -123,7 +126,7 @@ class Production(ProcessGroup):
     def token(self, client: str) -> str:
         return self.files[f"{self.name}-client-{client}"]["token"].decode()
 
-    def run(self, program: str, *arguments: object, input: str = "") -> str:
+    def run(self, program: str | Path, *arguments: object, input: str = "") -> str:
         command = [str(self.binaries / program), *map(str, arguments)]
         return subprocess.run(
             command, input=input, stdout=subprocess.PIPE, text=True, check=True, timeout=300

@@ -41,6 +41,8 @@ CPU_BARS = [
     ("count by members", "old", "count", 1.0),
     ("first screen", "old", "first screen", 0.5),
     ("first screen, with a rule", "Creto", "first screen", 1.5),
+    ("rare actor", "VictoriaLogs", "rare actor", 3.0),
+    ("actor by query", "Creto", "all without fields", 0.5),
     ("rare actor, with a rule", "Creto", "rare actor", 1.5),
     ("rare actor by flag, with a rule", "Creto", "rare actor by flag", 1.5),
     ("substring", "old", "substring", 1.1),
@@ -124,10 +126,10 @@ def compare(stores: list[Store], workload: Workload, questions: list[str]) -> No
         if "PostgreSQL" in seconds and question in POSTGRES_BARS:
             ratio = seconds["Creto"] / seconds["PostgreSQL"]
             print(f"  against PostgreSQL: {verdict(ratio, POSTGRES_BARS[question])}")
-        for measured, name, baseline, bar in CPU_BARS:
-            if measured == question and (name, baseline) in cpu_seconds:
-                ratio = cpu_seconds["Creto", question] / cpu_seconds[name, baseline]
-                print(f"  CPU against {name}'s {baseline}: {verdict(ratio, bar)}")
+    for question, name, baseline, bar in CPU_BARS:
+        if {("Creto", question), (name, baseline)} <= cpu_seconds.keys():
+            ratio = cpu_seconds["Creto", question] / cpu_seconds[name, baseline]
+            print(f"{question}, CPU against {name}'s {baseline}: {verdict(ratio, bar)}")
 
 
 def compare_with_a_tenth(creto: Creto, workload: Workload) -> None:

@@ -54,9 +54,11 @@ class FleetChain(Production):
         binaries: Path,
         scale: Mapping[str, object] | None = None,
         shippers: Mapping[str, Sequence[str]] | None = None,
+        renderer: Path | None = None,
     ) -> None:
         shippers = shippers or {name: ["audit"] for name in CLIENTS}
-        super().__init__(directory, network, binaries, {"replicas": 4, **(scale or {})}, shippers)
+        scale = {"replicas": 4, **(scale or {})}
+        super().__init__(directory, network, binaries, scale, shippers, renderer)
         self.tls = ssl.create_default_context(cafile=self.ca)
         self.urls = [f"https://{self.address(pod)}:8080" for pod in self.gateways]
 
@@ -82,14 +84,19 @@ class FleetChain(Production):
     def stored(self, subject: str) -> int:
         """The number of entries, once a later write has passed all that may still execute."""
         self.write_marker()
-        pages = []
+        pages: list[Any] = []
 
         def is_counted() -> bool:
-            pages.append(self.call("auditor", f"/v1/counts?topic=audit&subject={subject}"))
-            return pages[-1] is not None
+            # On a busy host, a count ends with a cursor after a few seconds.
+            rest = f"&cursor={pages[-1]['next']}&to={pages[0]['to']}" if pages else ""
+            page = self.call("auditor", f"/v1/counts?topic=audit&subject={subject}{rest}")
+            if page is None or not page["complete"]:
+                return False
+            pages.append(page)
+            return not page.get("next")
 
         eventually("a count", is_counted)
-        return int(pages[-1]["total"])
+        return sum(int(page["total"]) for page in pages)
 
     def cpu(self) -> float:
         """The CPU time of the nodes and the gateways."""

@@ -1,7 +1,8 @@
 """An auditor's questions over records that only the bucket has, beside an earlier release.
 
-The ledgers run on the production manifest's settings, with one replica of each program and nodes
-that keep a megabyte. Each question is asked once, of a history reader that has just started.
+The ledgers run on the production manifest's settings, with one replica of each program, no
+lingering, and nodes that keep a megabyte. Each question is asked once, of a history reader that has
+just started.
 """
 
 import argparse
@@ -35,6 +36,8 @@ SCALE = {
     "api.replicas": 1,
     "backup.continuous.history.replicas": 1,
     "storage.records.maxSizeMb": 1,
+    # Release 0.8 lets even late events linger, so loading it would take hours.
+    "api.intake.topics.0.lingerMs": 0,
 }
 PROFILE = "[{name: office, topics: [cloudtrail], zone: Europe/Berlin}]"
 ABSENT = {
@@ -96,9 +99,12 @@ class Answer:
 class Archive(FleetChain):
     """A ledger whose history reader reaches the bucket through a slow proxy."""
 
-    def __init__(self, directory: Path, network: str, binaries: Path) -> None:
+    def __init__(self, directory: Path, network: str, binaries: Path, renderer: Path) -> None:
         directory.mkdir()
-        super().__init__(directory, network, binaries, SCALE, {"trail": [*TOPICS, "filler"]})
+        shippers = {"trail": [*TOPICS, "filler"]}
+        super().__init__(directory, network, binaries, SCALE, shippers, renderer)
+        # Release 0.8 lacks protocol 4, which changes nothing for a single validator.
+        self.protocol = "3"
         host = self.address("bucket")
         self.bucket = SlowBucket(host, SLOW_PORT, int(S3_PORTS[0]))
         slow = {f"{host}:{S3_PORTS[0]}": f"{host}:{SLOW_PORT}"}
@@ -125,9 +131,7 @@ class Archive(FleetChain):
         last = self.status(self.nodes[0])["sequence"]
         # A node keeps its newest megabyte, and prunes 256 records at a time.
         for _ in range(600):
-            # A late event does not linger.
-            event = {"time": "2020-01-01T00:00:00Z", "noise": secrets.token_hex(2_500)}
-            self.send("filler", json.dumps(event).encode())
+            self.send("filler", json.dumps({"noise": secrets.token_hex(2_500)}).encode())
         self.back_up(timeout=300 + events / 2_000)
         self.start_pod("archiver")
 
@@ -247,7 +251,7 @@ def report(answers: list[dict[str, Answer]], stored: list[list[tuple[str, int]]]
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binaries", type=Path, help="the directory of cretoai and its servers")
-    parser.add_argument("--old", type=Path, help="the same of an earlier release, with cretoai-e2e")
+    parser.add_argument("--old", type=Path, help="the same of an earlier release")
     parser.add_argument("--objects", type=float, default=90, help="about so many full objects")
     parser.add_argument("--odd", action="store_true", help="add a few very long events and errors")
     parser.add_argument("--only", action="append", choices=QUESTIONS, help="one of the questions")
@@ -259,7 +263,8 @@ def main() -> None:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(dir="/var/tmp")))
         ledgers = []
         for number, (name, binaries) in enumerate(releases.items()):
-            ledger = Archive(directory / name, f"127.{14 + number}.{os.getpid() % 256}", binaries)
+            network = f"127.{14 + number}.{os.getpid() % 256}"
+            ledger = Archive(directory / name, network, binaries, options.binaries)
             stack.callback(ledger.stop)
             ledger.start(has_history=False)
             ledgers.append(ledger)
