@@ -13,7 +13,7 @@ use cretoai_verify::{
     extract::{Cursor, Page, Scope},
     verify_genesis,
 };
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 pub(crate) fn page_path(scope: &Scope, cursor: Cursor) -> String {
     let (topic, since) = (encoded(scope.topic.as_str()), scope.since_ms);
@@ -68,20 +68,40 @@ impl QuorumBackend {
         chain_id: Hash,
         end: CheckpointState,
     ) -> Result<Option<RecordHeader>, ApiError> {
-        let (nodes, path, end) = (self.nodes(), &epoch_end_path(chain_id, &end), &end);
-        let is_absent = &AtomicBool::new(false);
+        let (path, end) = (epoch_end_path(chain_id, &end), &end);
+        let claim = |response: Answer| async move {
+            if matches!(response.status.as_u16(), 404 | 410) {
+                return Some(None);
+            }
+            parse_epoch_end(response, chain_id, end).map(Some)
+        };
+        // A node that has joined late lacks the header, although the others have it.
+        let denials = self.chain.members().validators.quorum().proves_absence();
+        self.find_at_any_node(&path, denials, claim).await
+    }
+
+    /// Asks nodes in turn for a value that proves itself. `claim` returns `Some(None)` if a node
+    /// denies having it, and `None` for any other response without it. The value is absent if no
+    /// node has it, and at least `denials` of them say so.
+    async fn find_at_any_node<T: PartialEq, F: Future<Output = Option<Option<T>>>>(
+        &self,
+        path: &str,
+        denials: usize,
+        claim: impl Fn(Answer) -> F,
+    ) -> Result<Option<T>, ApiError> {
+        let (nodes, denied, claim) = (self.nodes(), &AtomicUsize::new(0), &claim);
         let ask = |nth: usize| {
             let node = nodes.get(nth);
             async move {
-                let response = node?.server.get(path, READ).await.ok()?;
-                is_absent
-                    .fetch_or(matches!(response.status.as_u16(), 404 | 410), Ordering::Relaxed);
-                parse_epoch_end(response, chain_id, end)
+                let value = claim(node?.server.get(path, READ).await.ok()?).await?;
+                denied.fetch_add(usize::from(value.is_none()), Ordering::Relaxed);
+                value
             }
         };
         match agree(1, nodes.len(), NEXT, ask).await {
-            Ok(header) => Ok(Some(header)),
-            Err(_) if is_absent.load(Ordering::Relaxed) => Ok(None),
+            Ok(value) => Ok(Some(value)),
+            Err(_) if denied.load(Ordering::Relaxed) >= denials => Ok(None),
+            // The nodes are down or busy, which does not mean that the value is absent.
             Err(_) => Err(disagree()),
         }
     }
@@ -103,28 +123,19 @@ impl QuorumBackend {
         if self.chain.genesis.origin.is_none() {
             return Ok(None);
         }
-        let is_unknown = &AtomicBool::new(false);
-        let (nodes, path) = (self.nodes(), &format!("/v1/genesis?chain={chain_id}"));
-        let ask = |nth: usize| {
-            let node = nodes.get(nth);
-            async move {
-                let response = node?.server.get(path, READ).await.ok()?;
-                if response.problem().is_some_and(|problem| problem.code == "unknown_chain") {
-                    is_unknown.store(true, Ordering::Relaxed);
-                }
-                let body = response.octets().ok()?;
-                let signed = tokio::task::spawn_blocking(move || verify_genesis(&body)).await;
-                let signed = signed.ok()?.ok()?;
-                // A node of 0.1 ignores the parameter, and returns the only genesis that it serves.
-                is_unknown.fetch_or(signed.genesis == self.chain.genesis, Ordering::Relaxed);
-                (signed.genesis.chain_id() == chain_id).then_some(signed)
+        let claim = |response: Answer| async move {
+            if response.problem().is_some_and(|problem| problem.code == "unknown_chain") {
+                return Some(None);
             }
+            let body = response.octets().ok()?;
+            let signed = tokio::task::spawn_blocking(move || verify_genesis(&body)).await;
+            let signed = signed.ok()?.ok()?;
+            if signed.genesis.chain_id() == chain_id {
+                return Some(Some(signed));
+            }
+            // A node of 0.1 ignores the parameter, and returns the only genesis that it serves.
+            (signed.genesis == self.chain.genesis).then_some(None)
         };
-        match agree(1, nodes.len(), NEXT, ask).await {
-            Ok(signed) => Ok(Some(signed)),
-            Err(_) if is_unknown.load(Ordering::Relaxed) => Ok(None),
-            // The nodes are down or busy, which does not mean that the chain is unknown.
-            Err(_) => Err(disagree()),
-        }
+        self.find_at_any_node(&format!("/v1/genesis?chain={chain_id}"), 1, claim).await
     }
 }

@@ -73,6 +73,20 @@ async fn chain_is_unknown_only_if_a_node_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_node_does_not_prove_that_the_end_of_an_epoch_is_gone() {
+    for (others, status) in [(Manner::Honest, 410), (Manner::Full, 503)] {
+        let world = World::new([Manner::Honest, others, others, others]).await;
+        world.decide(0);
+        world.pass_epochs(1);
+        world.decide(1);
+        let (_, gateway) = gateway(&world, &[]).await;
+        let path = format!("/v1/chains/{}/epochs/0/end", world.genesis.genesis.chain_id());
+        let response = server(gateway.clients).get(&path, Duration::from_secs(60)).await.unwrap();
+        assert_eq!(response.status, status, "{others:?}: {}", response.message());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn short_receipt_after_48_epochs_is_small_and_expands_to_the_long_one() {
     let world = World::new([Manner::Honest; 4]).await;
     world.decide(0);

@@ -730,6 +730,13 @@ impl World {
                     })
                     .boxed()
                 }
+                _ if request.uri().path().ends_with("/end") => {
+                    let refusal = match manner {
+                        Manner::Full => ApiError::full("no", 1_000),
+                        _ => ApiError::new(StatusCode::GONE, "pruned", "no"),
+                    };
+                    std::future::ready(refusal.into_response()).boxed()
+                }
                 _ => node.answer(request).boxed(),
             };
             let api = Router::new().fallback(answer).layer(dated);
