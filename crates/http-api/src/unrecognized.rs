@@ -78,8 +78,8 @@ impl Api {
         Ok(busy.map(|sender| sender.value).collect())
     }
 
-    /// Looks for the newest match beyond the first sample, where it can afford to read few events.
-    async fn older_match(
+    /// Looks for the newest match among many entries, of which it can afford to read few.
+    async fn indexed_match(
         &self,
         mut search: Search,
         field: &Field,
@@ -104,13 +104,19 @@ impl Api {
         let selection = Selection::Unrecognized { field: field.clone(), busy_senders: Vec::new() };
         (search.listing, search.event.selection) = (Listing::Plain, Some(selection));
         let budget = scaled(SAMPLE_BUDGET, &search);
-        let mut page = self.sample(&search, Goal::Entries, budget).await?;
-        let mut newest = page.entries.pop().map(EntryView::from);
-        // The index has no messages.
-        if newest.is_none() && page.next.is_some() && *field != Field::Message {
-            let older = self.older_match(Search { cursor: page.next, ..search.clone() }, field);
+        // The index has no messages, and does not know what an own profile recognizes. For all
+        // else the scan of the index suffices, because it ends at the newest match.
+        let is_indexed = *field != Field::Message;
+        let (mut newest, mut rest) = (None, Some(search.clone()));
+        if !is_indexed || !search.event.profiles.is_empty() {
+            let mut page = self.sample(&search, Goal::Entries, budget).await?;
+            newest = page.entries.pop().map(EntryView::from);
+            rest = page.next.map(|next| Search { cursor: Some(next), ..search.clone() });
+        }
+        if let Some(rest) = rest.filter(|_| newest.is_none() && is_indexed) {
+            let older = self.indexed_match(rest, field);
             // An index that is being rebuilt makes this slow. It may take half of the time, so
-            // that each further field still gets its first sample.
+            // that each further field still gets some.
             let halfway = Instant::now() + (deadline - Instant::now()) / 2;
             newest = timeout_at(halfway, older).await.map_err(|_| late())??;
         }
