@@ -41,7 +41,7 @@ struct ChainEpochsQuery {
     from: Option<String>,
 }
 
-fn chain_id(text: &str) -> Result<Hash, ApiError> {
+pub(crate) fn chain_id(text: &str) -> Result<Hash, ApiError> {
     text.parse().map_err(|_| bad("chain", text, "a chain id"))
 }
 
@@ -53,7 +53,7 @@ async fn steps_of(api: &Api, chain_id: Hash, from: Epoch) -> Result<Vec<EpochSte
     steps.ok_or_else(|| unknown_chain("the epochs", chain_id))
 }
 
-fn octets(
+pub(crate) fn octets(
     api: &Api,
     caller: Option<Extension<Caller>>,
     body: Vec<u8>,

@@ -4,8 +4,9 @@
 use crate::{
     ApiError,
     caching::tagged,
+    chains::{chain_id, octets},
     openapi::{Binary, Refusal},
-    parameters::{LARGEST, bad, bad_query, number},
+    parameters::{LARGEST, bad_query, number},
     request::{Api, Shared, WriteApi},
     spelling::{PAGED, check_spelling},
 };
@@ -84,17 +85,14 @@ async fn genesis(
     caller: Option<Extension<Caller>>,
 ) -> Result<Response, ApiError> {
     let Query(query) = query.map_err(bad_query)?;
-    let parse = |text: String| text.parse().map_err(|_| bad("chain", &text, "a chain id"));
-    let chain: Option<Hash> = query.chain.map(parse).transpose()?;
-    let genesis = match chain {
+    let genesis = match query.chain.as_deref().map(chain_id).transpose()? {
         Some(chain) if chain != own_genesis(&api)?.chain_id() => {
             let older = api.ledger.older_genesis(chain).await?;
             older.map(|older| older.encode()).ok_or_else(|| unknown_chain("the genesis", chain))?
         }
         _ => api.ledger.genesis()?,
     };
-    let kind = [(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"))];
-    Ok((kind, tagged(&genesis), api.held(caller, genesis)?).into_response())
+    octets(&api, caller, genesis)
 }
 
 /// Lists the epoch-change certificates, in order.
