@@ -105,6 +105,11 @@ fn outage_costs_a_reader_nothing_more_if_a_page_has_lost_both_copies() {
 }
 
 #[test]
+fn damaged_entry_of_the_trash_is_not_overdue_without_a_cause() {
+    run(105).assert_no_violation("seed 105");
+}
+
+#[test]
 fn a_seed_gives_the_same_run_twice() {
     // The last has two archivers, which expire records.
     for seed in [0, 1, 2, 243] {

@@ -23,6 +23,8 @@ pub enum Keeper {
     Trash,
     /// The bucket's retention policy refuses to delete it.
     RetentionPolicy,
+    /// Its entry in the trash cannot be read. The trash keeps such an entry, and names it.
+    UnreadableEntry,
     /// No rule keeps it, but the cutoff has not passed it.
     NotExpired,
     /// No rule keeps it, but it was not removed.
@@ -80,6 +82,11 @@ impl Keeper {
             Self::RetentionPolicy => {
                 ("retentionPolicy", "the bucket's retention policy refuses to delete them")
             }
+            Self::UnreadableEntry => (
+                "unreadableEntry",
+                "their entry in the trash cannot be read or decrypted, so only `cretoai-backup \
+                 discard` deletes it",
+            ),
             Self::NotExpired => {
                 ("notExpired", "the archiver has not moved the cutoff past them; see its status")
             }

@@ -408,7 +408,14 @@ impl Survey<'_> {
                     let keeper = if is_long { Keeper::LongObject } else { keeper };
                     self.add(*times.start(), keeper, &path);
                 }
-                (_, Some(Held::Unknown)) => self.add(written_ms, keeper, &path),
+                (_, Some(Held::Unknown)) => {
+                    let is_kept = keeper == Keeper::NotRemoved;
+                    self.add(
+                        written_ms,
+                        if is_kept { Keeper::UnreadableEntry } else { keeper },
+                        &path,
+                    );
+                }
                 (TAILS, _) => {
                     let tail = TailName::parse(entry.name.trim_start_matches(COPY));
                     tail.iter().for_each(|tail| self.add(tail.time_ms, keeper, &path));
