@@ -1,7 +1,8 @@
 //! Keeps the reader's catalog current, with few listings while nobody reads.
 //!
 //! A refresh lists eight directories, and object stores bill each listing. So a reader without
-//! requests goes idle, and only watches the markers of verified backups.
+//! requests goes idle, and only watches what changes its range: verified backups and withdrawals.
+//! A gateway sends it no request for records outside that range, so none would wake it.
 //!
 //! Invariant: a request that reads never gets a catalog whose refresh ended more than
 //! [`REFRESH_INTERVAL`] before the next one began. An idle reader refreshes before it responds, so
@@ -23,6 +24,8 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(15);
 const RETRY_INTERVAL: Duration = Duration::from_secs(3);
 /// The interval at which an idle reader looks for other backups, which change its range.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(30);
+/// Once records have expired, every so many of those polls also look for a withdrawn cutoff.
+const POLLS_PER_WITHDRAWAL_CHECK: u32 = 4;
 /// The interval at which an idle reader refreshes all the same, so that its status shows new holes.
 const IDLE_REFRESH_INTERVAL: Duration = Duration::from_hours(1);
 /// The interval between two reads of the damaged objects that the reader could not mark.
@@ -78,18 +81,29 @@ impl Reader {
                 activity.is_idle.send_replace(true);
                 tokio::select! {
                     () = activity.wake.notified() => {}
-                    _ = timeout(IDLE_REFRESH_INTERVAL, self.await_other_backups()) => {}
+                    _ = timeout(IDLE_REFRESH_INTERVAL, self.await_other_range()) => {}
                 }
             }
         }
     }
 
-    /// Returns once the verified backups differ from those of the catalog, or cannot be listed.
-    async fn await_other_backups(&self) {
+    /// Returns once the bucket may have another range than the catalog, or cannot be listed.
+    async fn await_other_range(&self) {
+        let mut polls = 0;
         while let Ok(verified) = self.archive.verified_markers().await
             && verified == self.markers.lock().await.verified
         {
+            polls += 1;
+            if polls % POLLS_PER_WITHDRAWAL_CHECK == 0 && self.may_have_withdrawal().await {
+                return;
+            }
             sleep(IDLE_POLL_INTERVAL).await;
         }
+    }
+
+    async fn may_have_withdrawal(&self) -> bool {
+        let known = self.markers.lock().await;
+        self.catalog().is_ok_and(|catalog| catalog.range.expired)
+            && !matches!(self.archive.has_new_withdrawal(&known).await, Ok(false))
     }
 }

@@ -18,7 +18,7 @@ use cretoai_backup::{
     inventory::Inventory,
     key::BackupKey,
     prune::{Tracked, prune, prune_at},
-    reader::summarize,
+    reader::{Reader, summarize},
     repository::Repository,
     timeline::Timeline,
     verify::verify,
@@ -27,6 +27,7 @@ use cretoai_control::{
     archiver::{CUTOFF_TOPIC, Cutoff, PruningStatus, SetWatermark, Watermark},
     client::ControlError,
 };
+use cretoai_http_api::ReadBackend;
 use cretoai_verify::extract::Scope;
 use jiff::Timestamp;
 use object_store::memory::InMemory;
@@ -179,6 +180,21 @@ async fn running_archiver_without_the_age_is_degraded_before_anything_reaches_th
         tokio::time::timeout(LAG, archiver.run()).await.unwrap_err();
         assert_eq!(archiver.status_and_problems().1, problems);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_reader_notices_a_withdrawn_cutoff_within_minutes() {
+    let world = World::of(crate::in_memory(&Chain::new()), ()).await;
+    world.scheduled_backup().await;
+    world.expire().await.unwrap();
+    let reader = Reader::new(world.repository.clone(), 0);
+    let backend = reader.backend();
+    tokio::spawn(async move { reader.follow().await });
+    tokio::time::sleep(Duration::from_mins(10)).await;
+    assert_eq!(backend.first().unwrap().0, 7);
+    world.repository.withdraw_cutoff("prod").await.unwrap();
+    tokio::time::sleep(Duration::from_mins(3)).await;
+    assert_eq!(backend.first().unwrap().0, 1);
 }
 
 #[tokio::test]

@@ -205,10 +205,10 @@ impl Repository {
     /// Lists at least the names that sort after `offset`, without subdirectories and foreign files.
     pub(crate) async fn list_after(
         &self,
-        folder: &str,
+        directory: &str,
         offset: Option<String>,
     ) -> Result<Vec<(String, ObjectMeta)>, BackupError> {
-        let path = self.root.clone().join(folder);
+        let path = self.root.clone().join(directory);
         let listed = match offset {
             Some(offset) => self.store.list_with_offset(Some(&path), &path.clone().join(offset)),
             None => self.store.list(Some(&path)),
@@ -218,7 +218,7 @@ impl Repository {
         let depth = path.parts().count() + 1;
         let named = |meta: ObjectMeta| {
             let name = meta.location.filename()?.to_owned();
-            let is_ours = meta.location.parts().count() == depth && !is_foreign(folder, &name);
+            let is_ours = meta.location.parts().count() == depth && !is_foreign(directory, &name);
             is_ours.then_some((name, meta))
         };
         Ok(listed.into_iter().filter_map(named).collect())

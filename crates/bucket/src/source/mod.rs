@@ -33,8 +33,8 @@ pub use summarize::{Summarizer, summarize};
 use crate::{
     BackupError,
     cache::Cache,
-    inventory::MARKER_DIRECTORIES,
-    repository::{ERASURES, Repository},
+    inventory::{MARKER_DIRECTORIES, MARKERS},
+    repository::{ERASURES, Repository, WITHDRAWN},
 };
 use bytes::Bytes;
 use cretoai_types::Hash;
@@ -178,5 +178,16 @@ impl Archive {
     /// [`BackupError::Bucket`].
     pub async fn verified_markers(&self) -> Result<Vec<String>, BackupError> {
         Ok(self.repository.list("verified").await?.into_iter().map(|(name, _)| name).collect())
+    }
+
+    /// Whether a cutoff has been withdrawn since `known` was listed.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn has_new_withdrawal(&self, known: &MarkerListing) -> Result<bool, BackupError> {
+        let markers = self.repository.list(MARKERS).await?;
+        Ok(markers
+            .iter()
+            .any(|(name, _)| name.starts_with(WITHDRAWN) && !known.others.contains(name)))
     }
 }

@@ -21,6 +21,7 @@ pub use overlay::with_later_removals;
 pub(crate) use store::ChainStore;
 pub use watch::{ExpiryReport, OnlyInTrash, TrashWatch};
 pub(crate) use watch::{Held, refuses_deletes_by_policy};
+pub(crate) use withdrawal::WITHDRAWN;
 pub use withdrawal::Withdrawn;
 
 use super::Repository;

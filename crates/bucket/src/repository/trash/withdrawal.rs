@@ -20,6 +20,9 @@ use cretoai_types::Proposal;
 use serde::Serialize;
 use std::collections::BTreeSet;
 
+/// The prefix of a withdrawal's marker.
+pub(crate) const WITHDRAWN: &str = "withdrawn-";
+
 /// The records that are no longer expired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
@@ -46,7 +49,7 @@ const fn computed_ms(cutoff: &Cutoff) -> u64 {
 }
 
 fn voids(marker: &str, cutoff: &Cutoff) -> Option<bool> {
-    let mut parts = marker.strip_prefix("withdrawn-")?.split('-');
+    let mut parts = marker.strip_prefix(WITHDRAWN)?.split('-');
     let (sequence, time_ms): (u64, u64) =
         (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
     let is_own = parts.next()? == owner_tag(&cutoff.cluster);
@@ -169,7 +172,7 @@ impl Repository {
             self.put_document("cutoffs", earlier.sequence, &document).await?;
         }
         let (sequence, tag) = (earlier.sequence, owner_tag(&old.cluster));
-        self.mark_twice(MARKERS, &format!("withdrawn-{sequence}-{}-{tag}", computed_ms(old)))
+        self.mark_twice(MARKERS, &format!("{WITHDRAWN}{sequence}-{}-{tag}", computed_ms(old)))
             .await?;
         // Release 0.6 knows no withdrawals, and would obey the old document.
         for (name, object) in self.document_names("cutoffs").await? {
