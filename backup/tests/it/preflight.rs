@@ -75,15 +75,18 @@ async fn omitted_backup_stands_in_if_the_longest_ones_are_lost() {
     assert_eq!(restore(&mock, &chain, Some(Point::Sequence(15))).await.0, 15);
 }
 
+fn incompressible(seed: u64) -> Vec<u8> {
+    let mut data = vec![0; 60_000];
+    blake3::Hasher::new().update(&seed.to_le_bytes()).finalize_xof().fill(&mut data);
+    data
+}
+
 /// Returns a ledger with one object for each record.
 async fn ledger_of_objects(records: u8) -> (Mock, Chain) {
     let (mock, mut chain) = (Mock::start("access-key").await, Chain::raised());
     let repository = bucket("chains", &mock.url).repository(chain.id).unwrap();
     for record in 0..records {
-        // Random bytes do not compress.
-        let mut data = vec![0; 60_000];
-        blake3::Hasher::new().update(&[record]).finalize_xof().fill(&mut data);
-        chain.append(1, &data).verified_backup(&repository, "prod").await;
+        chain.append(1, &incompressible(record.into())).verified_backup(&repository, "prod").await;
     }
     (mock, chain)
 }
@@ -108,6 +111,30 @@ async fn whole_check_of_a_recovery_downloads_each_wanted_object_once() {
         mock.state().read_paths.iter().filter(|path| path.ends_with(&name)).count()
     });
     assert_eq!(Vec::from_iter(reads), [0, 1, 1, 1]);
+}
+
+#[tokio::test]
+async fn whole_check_of_a_recovery_reads_little_more_than_the_records_of_the_volumes() {
+    const ON_VOLUMES: u64 = 24;
+    for records in [ON_VOLUMES, 10 * ON_VOLUMES] {
+        let (mock, mut chain) = (Mock::start("access-key").await, Chain::raised());
+        let repository = bucket("chains", &mock.url).repository(chain.id).unwrap();
+        for record in 1..=records {
+            chain.append(1, &incompressible(record));
+            // A manifest grows by 300 bytes for each object, and a real object has megabytes.
+            if record % 12 != 0 {
+                chain.drop_certificate();
+            }
+        }
+        chain.verified_backup(&repository, "prod").await;
+        mock.state().read_bytes = 0;
+        let found = latest(&mock, &chain).await;
+        found.timeline.end_time(&repository).await.unwrap();
+        found.prove(records - ON_VOLUMES + 1, |_| ()).await.unwrap();
+        let ratio = mock.state().read_bytes as f64 / (ON_VOLUMES * 60_000) as f64;
+        println!("a ledger with {records} records: {ratio:.3}");
+        assert!((1.0..=1.2).contains(&ratio), "{ratio} for a ledger with {records} records");
+    }
 }
 
 #[tokio::test]

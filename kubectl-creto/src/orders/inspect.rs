@@ -88,8 +88,7 @@ pub(super) async fn inspect(
         Err(error) if is_strict => return Err(error),
         found => found,
     };
-    let (bytes, mut has_tail) =
-        (measure(reader, chain, &request, found.as_ref().ok()).await?, false);
+    let bytes = measure(reader, chain, &request, found.as_ref().ok()).await?;
     match &found {
         Ok(found) => {
             let (first, last) = (*found.records.start(), found.records.end());
@@ -98,7 +97,6 @@ pub(super) async fn inspect(
             warnings
                 .extend(request.only_copy_warning(first).map(|it| Warning::new("only_copy", it)));
             warnings.extend(found.tail_warnings(resubmit));
-            has_tail = found.tail.as_ref().is_some_and(|tail| tail.encoded.is_some());
         }
         Err(error) => eprintln!("warning: the restore's Job may fail: {error}"),
     }
@@ -120,6 +118,7 @@ pub(super) async fn inspect(
         }
     }
     let contents = found.ok().map(Box::new);
+    let has_tail = contents.as_ref().is_some_and(|found| found.has_tail());
     Ok(Inspection { bytes, questions, has_later_chain, has_tail, contents })
 }
 

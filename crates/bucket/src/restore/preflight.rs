@@ -288,6 +288,13 @@ impl Preflight {
         Ok(Delivered { restored, warning, late_start })
     }
 
+    /// Whether the bucket has final records after the restored ones, which can be resubmitted.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_tail(&self) -> bool {
+        self.tail.as_ref().is_some_and(|tail| tail.encoded.is_some())
+    }
+
     /// Names the final records after the restored ones. `command` is the one that resubmits them.
     #[must_use]
     pub fn tail_warnings(&self, command: &str) -> Vec<Warning> {

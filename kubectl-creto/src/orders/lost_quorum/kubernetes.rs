@@ -118,8 +118,7 @@ impl<'a, R> Kubernetes<'a, R> {
             }
         };
         let (checkpoint, questions) = (*found.records.end(), inspection.questions);
-        let has_tail = found.tail.as_ref().is_some_and(|tail| tail.encoded.is_some());
-        let withheld_from = (has_tail && found.may_hide_tail).then_some(checkpoint + 1);
+        let withheld_from = (found.has_tail() && found.may_hide_tail).then_some(checkpoint + 1);
         let shown = Cell::new(Instant::now());
         let show_progress = |sequence: u64| {
             if shown.get().elapsed() >= PROGRESS_INTERVAL {

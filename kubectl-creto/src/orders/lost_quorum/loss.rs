@@ -48,6 +48,11 @@ impl Losses {
         let lines = self.0.iter().map(|(chain, loss)| format!("Chain {chain}: {loss}"));
         lines.reduce(|all, line| format!("{all} {line}"))
     }
+
+    /// Prints that line. A run calls it before a step that removes or replaces the annotation.
+    pub(super) fn print(&self) {
+        self.line().iter().for_each(|line| eprintln!("{line}"));
+    }
 }
 
 /// The lost records.

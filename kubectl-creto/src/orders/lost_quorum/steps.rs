@@ -81,7 +81,7 @@ impl<E: Environment> Run<'_, E> {
             eprintln!("the replacement of chain {} is obsolete: another one runs", begun.chain_id);
             self.patch_unchanged(&begun, |_| Ok(annotation_patch(None))).await?;
         } else if self.stays_without_quorum(&begun).await? {
-            Losses::recorded(&seen.cluster)?.line().iter().for_each(|loss| eprintln!("{loss}"));
+            Losses::recorded(&seen.cluster)?.print();
             eprintln!("the chain that continues chain {} has lost its quorum too", begun.chain_id);
         } else {
             return self.finish(&begun).await;
@@ -178,7 +178,7 @@ impl<E: Environment> Run<'_, E> {
                          resume chain {chain}:\n  kubectl annotate creto {name} {ANNOTATION}-{flags}"
                     );
                 } else {
-                    Losses::recorded(&seen.cluster)?.line().iter().for_each(|it| eprintln!("{it}"));
+                    Losses::recorded(&seen.cluster)?.print();
                     // The annotation must not stay for an operator that is down or too old, because
                     // a later one would fence a chain that has recovered meanwhile.
                     self.patch_unchanged(fenced, |_| Ok(annotation_patch(None))).await?;
@@ -202,9 +202,9 @@ impl<E: Environment> Run<'_, E> {
         eprintln!(
             "a quorum of chain {chain} responds, and no volume is deleted; lifting the fence"
         );
-        let loss = Losses::recorded(&self.cluster(begun).await?)?.with(chain, None).line();
+        let losses = Losses::recorded(&self.cluster(begun).await?)?.with(chain, None);
         // The annotation goes now, and the wait below may fail.
-        loss.iter().for_each(|loss| eprintln!("{loss}"));
+        losses.print();
         self.patch_unchanged(begun, |_| Ok(annotation_patch(None))).await?;
         let deadline = environment.elapsed() + STARTUP;
         while !self.wanted.trial.dry_run
@@ -219,7 +219,7 @@ impl<E: Environment> Run<'_, E> {
             }
             environment.sleep(POLL_INTERVAL).await;
         }
-        Ok(Outcome::Kept { loss })
+        Ok(Outcome::Kept { loss: losses.line() })
     }
 
     /// Takes the steps after the verification. `has_chain` is false once an earlier run has deleted
