@@ -45,8 +45,12 @@ async fn any_zone(nodes: &Api<Node>, selector: &str) -> Result<Option<String>, k
     let mut parameters = ListParams::default().labels(selector).limit(1);
     loop {
         let page = match nodes.list_metadata(&parameters).await {
-            // An invalid node selector is reported when the StatefulSet is applied.
-            Err(kube::Error::Api(status)) if status.is_forbidden() || status.code == 400 => {
+            Err(kube::Error::Api(status)) if status.is_forbidden() => return Ok(None),
+            // On the first page, only the selector can be invalid. That is reported when the
+            // StatefulSet is applied.
+            Err(kube::Error::Api(status))
+                if status.code == 400 && parameters.continue_token.is_none() =>
+            {
                 return Ok(None);
             }
             page => page?,

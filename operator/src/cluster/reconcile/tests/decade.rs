@@ -31,8 +31,8 @@ async fn live_until(production: &mut Production, day: i64) {
             "rereadOverdueBytes": (unread > 0).then_some(unread),
         },
     });
-    let folder = BACKUP.trim_end_matches("nightly");
-    setup.server.lock().unwrap().objects.retain(|path, _| !path.starts_with(folder));
+    let directory = BACKUP.trim_end_matches("nightly");
+    setup.server.lock().unwrap().objects.retain(|path, _| !path.starts_with(directory));
     setup.put(BACKUP, backup);
     let names = crate::names::Names::new("apps", "prod");
     let labels = crate::resources::backup::deployments::selector(&names, "archiver");
