@@ -4,7 +4,7 @@ use super::{
     Selection, UNTIL_HINT, advise, duration, explain,
     groups::GroupOptions,
     has_expired,
-    output::{printable, time},
+    output::{counted_value, printable, time},
     progress::Progress,
     warn_of_lacking, warn_of_unevaluated,
 };
@@ -71,7 +71,7 @@ fn table(counts: &Counts, time: impl Fn(u64) -> String) -> Result<String> {
         rows.try_for_each(|(count, label)| writeln!(text, "{count:>width$}  {label}"))
     };
     for field in &counts.fields {
-        let values = field.values.iter().map(|one| (one.count, printable(&one.value)));
+        let values = field.values.iter().map(|one| (one.count, counted_value(&one.value)));
         let rest = [(field.other, "(other values)".into()), (field.missing, "(none)".into())];
         section(&field.field, values.chain(rest).collect())?;
     }

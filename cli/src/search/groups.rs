@@ -3,7 +3,10 @@
 //! A server counts a long period in several responses, so only the client knows a group's last time
 //! and its distinct values. It therefore fetches all groups, and selects among them here.
 
-use super::{output::printable, parse_time};
+use super::{
+    output::{counted_value, printable},
+    parse_time,
+};
 use anyhow::{Result, ensure};
 use clap::{Args, builder::NonEmptyStringValueParser};
 use cretoai_client::{Group, Groups, Query};
@@ -132,7 +135,7 @@ impl Selected {
             cells
                 .extend([row.first_ms, row.last_ms].map(|ms| ms.map_or_else(|| "-".into(), &time)));
             let value =
-                |value: &Option<String>| value.as_deref().map_or("(none)".into(), printable);
+                |value: &Option<String>| value.as_deref().map_or("(none)".into(), counted_value);
             cells.extend(row.values.iter().map(value));
             cells
         };

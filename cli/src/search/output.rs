@@ -26,6 +26,12 @@ pub(crate) fn printable(text: &str) -> String {
     shown
 }
 
+/// Returns a counted value for a table. One in parentheses is quoted, so that a sender cannot imitate
+/// a label such as `(none)`.
+pub(super) fn counted_value(text: &str) -> String {
+    if text.trim_start().starts_with('(') { quoted(text) } else { printable(text) }
+}
+
 pub(super) fn human_line(entry: &EntryView) -> String {
     let event = (entry.topic == cretoai_erasure::TOPIC).then(|| entry.event()).flatten();
     let order = event.and_then(|event| order_text(entry, &event));
@@ -101,6 +107,11 @@ mod tests {
             data: Some(encode_base64(event.as_bytes())),
             ..EntryView::default()
         }
+    }
+
+    #[test]
+    fn counted_value_differs_from_the_label_of_a_missing_one() {
+        assert_eq!(["(none)", "ada"].map(counted_value), ["\"(none)\"", "ada"]);
     }
 
     #[test]
