@@ -9,6 +9,7 @@ import os
 import re
 import socket
 from base64 import b64encode
+from collections import deque, namedtuple
 from contextlib import suppress
 from hashlib import sha256
 from pathlib import Path
@@ -87,6 +88,9 @@ def test_masked_fields_and_digests_leave_no_canary(lab: Lab, monkeypatch) -> Non
     for message in (person, {"users": [person]}, json.dumps(person), f"password={password} %d"):
         audit.info(message)
     audit.info("%s, %s", person, 1, extra={"user": person})
+    pair = namedtuple("Pair", ["password", "email"])(password, email)
+    for value in (ValueError(f"password={password}"), f"password={password}".encode(), pair):
+        audit.info({"cause": value}, extra={"cause": value, "users": deque([person])})
     audit.info("refund %d", "x")
     assert person == {"password": password, "email": email}
     handler.flush()
