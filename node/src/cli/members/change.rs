@@ -208,6 +208,12 @@ impl Driver<'_> {
             node.report.status.name == name && own != key && survey.epoch.used.contains(&own)
         });
         if self.next_key == Some(key) || (has_old_key && survey.node(key).is_none()) {
+            // A node chooses its key when it starts, by the newest epoch in its own store. If it
+            // restarted before it has that epoch, it would come back with the old key.
+            let mut statuses = survey.nodes.iter().map(|node| &node.report.status);
+            if statuses.any(|own| own.name == name && own.epoch < survey.epoch.validators.epoch.0) {
+                return Ok(Progress::Waiting(format!("{name} lacks the epoch of its new key")));
+            }
             return Ok(Progress::Done(format!(
                 "{name} has the new key {key}; restart it now, because it does not vote until then"
             )));
