@@ -153,9 +153,13 @@ class Decade:
 
     def await_health(self):
         self.ledger.await_ready(*self.ledger.nodes, *self.ledger.services)
-        for _ in range(3):
+        for attempt in range(3):
+            # The blame stays until the next merge ends, and a further step would fail that too.
+            def is_decided(is_first=attempt == 0):
+                return not self.complaints() or (is_first and self.blames_a_node())
+
             with suppress(TimeoutError):
-                self.hurry_until("health", lambda: self.blames_a_node() or not self.complaints())
+                self.hurry_until("health", is_decided)
             if not self.complaints():
                 return
             if self.blames_a_node():
