@@ -110,6 +110,16 @@ fn damaged_entry_of_the_trash_is_not_overdue_without_a_cause() {
 }
 
 #[test]
+fn lost_permission_to_delete_does_not_pass_for_a_retention_policy() {
+    run_until(70_104_083, &[Fault::Deadline], Until::End).assert_no_violation("seed 70104083");
+}
+
+#[test]
+fn unreadable_object_of_an_ancestor_does_not_fail_the_survey() {
+    run(70_104_391).assert_no_violation("seed 70104391");
+}
+
+#[test]
 fn a_seed_gives_the_same_run_twice() {
     // The last has two archivers, which expire records.
     for seed in [0, 1, 2, 243] {

@@ -158,7 +158,8 @@ impl Survey<'_> {
         if do_expire && !origins.is_empty() {
             do_expire = match inventory.check_ancestors_unused().await {
                 Err(BackupError::Settings(_)) => false,
-                Err(error) if error.is_forbidden() => false,
+                // Expiry names such an error itself, and it must not hide the other records.
+                Err(error) if error.is_forbidden() || error.is_unreadable() => false,
                 checked => checked.and(Ok(true))?,
             };
         }

@@ -192,6 +192,8 @@ pub(crate) struct Caches {
     lacks_conditions: AtomicBool,
     /// Whether a retention policy has refused a delete.
     has_retention_policy: AtomicBool,
+    /// Whether the last delete has failed for lack of a permission.
+    is_delete_denied: AtomicBool,
     /// The probes whose delete has succeeded since the last delete that failed.
     passed_probes: Mutex<BTreeSet<Path>>,
     started: Instant,
@@ -283,6 +285,7 @@ impl Repository {
                 removed_starts: Cache::new(REMOVED_CACHE_BYTES),
                 lacks_conditions: AtomicBool::new(false),
                 has_retention_policy: AtomicBool::new(false),
+                is_delete_denied: AtomicBool::new(false),
                 passed_probes: Mutex::default(),
                 started: Instant::now(),
             }),

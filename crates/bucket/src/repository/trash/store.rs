@@ -124,11 +124,14 @@ impl Store for ChainStore {
         match repository.store.delete(&path).await {
             Ok(()) | Err(Error::NotFound { .. }) => {
                 passed().extend(key.starts_with("probes/refused-").then_some(path));
+                repository.caches.is_delete_denied.store(false, Ordering::Relaxed);
                 Ok(())
             }
             Err(error) => {
                 passed().clear();
                 let error = repository.failed("removing", &path, &error);
+                let is_denied = error.is_forbidden() && !is_immutable(&error);
+                repository.caches.is_delete_denied.store(is_denied, Ordering::Relaxed);
                 Err(if is_immutable(&error) {
                     repository.caches.has_retention_policy.store(true, Ordering::Relaxed);
                     BackupError::retained(repository.shown(&path))

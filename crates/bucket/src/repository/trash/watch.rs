@@ -246,10 +246,14 @@ async fn backed_up(directory: &Repository) -> Result<Vec<Records>, BackupError> 
 }
 
 /// Whether a retention policy has refused a delete. A process that has tried none yet goes by what
-/// the refused deletes of other programs have left in the bucket.
+/// the refused deletes of other programs have left in the bucket. A lost permission leaves the same
+/// object, and must not pass for a policy, because records that a policy keeps raise no alert.
 pub(crate) async fn refuses_deletes_by_policy(
     repository: &Repository,
 ) -> Result<bool, BackupError> {
+    if repository.caches.is_delete_denied.load(Ordering::Relaxed) {
+        return Ok(false);
+    }
     Ok(repository.caches.has_retention_policy.load(Ordering::Relaxed)
         || repository.list("probes").await?.iter().any(|(name, _)| name.starts_with("refused-")))
 }
