@@ -5,10 +5,9 @@
 
 use crate::{
     ApiError,
-    caching::tagged,
-    epochs::{own_genesis, unknown_chain},
+    epochs::{chain_id, octets, own_genesis, unknown_chain},
     openapi::{Binary, Refusal},
-    parameters::{LARGEST, bad, bad_query, number},
+    parameters::{LARGEST, bad_query, number},
     request::{Api, Shared},
     spelling::{PAGED, check_spelling},
 };
@@ -18,8 +17,8 @@ use axum::{
         Path, Query,
         rejection::{PathRejection, QueryRejection},
     },
-    http::{StatusCode, Uri, header},
-    response::{IntoResponse, Response},
+    http::{StatusCode, Uri},
+    response::Response,
 };
 use cretoai_serve::Caller;
 use cretoai_types::{Epoch, EpochStep, Hash, encode};
@@ -41,25 +40,12 @@ struct ChainEpochsQuery {
     from: Option<String>,
 }
 
-pub(crate) fn chain_id(text: &str) -> Result<Hash, ApiError> {
-    text.parse().map_err(|_| bad("chain", text, "a chain id"))
-}
-
 async fn steps_of(api: &Api, chain_id: Hash, from: Epoch) -> Result<Vec<EpochStep>, ApiError> {
     if chain_id == own_genesis(api)?.chain_id() {
         return api.ledger.epochs(from).await;
     }
     let steps = api.ledger.older_epochs(chain_id, from).await?;
     steps.ok_or_else(|| unknown_chain("the epochs", chain_id))
-}
-
-pub(crate) fn octets(
-    api: &Api,
-    caller: Option<Extension<Caller>>,
-    body: Vec<u8>,
-) -> Result<Response, ApiError> {
-    let kind = [(header::CONTENT_TYPE, "application/octet-stream")];
-    Ok((kind, tagged(&body), api.held(caller, body)?).into_response())
 }
 
 /// Lists the epoch-change certificates of this chain, or of one that it continues.

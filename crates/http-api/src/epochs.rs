@@ -4,9 +4,8 @@
 use crate::{
     ApiError,
     caching::tagged,
-    chains::{chain_id, octets},
     openapi::{Binary, Refusal},
-    parameters::{LARGEST, bad_query, number},
+    parameters::{LARGEST, bad, bad_query, number},
     request::{Api, Shared, WriteApi},
     spelling::{PAGED, check_spelling},
 };
@@ -60,6 +59,19 @@ pub(crate) fn unknown_chain(what: &str, chain: Hash) -> ApiError {
     ApiError::new(StatusCode::NOT_FOUND, "unknown_chain", detail)
         .field("chain")
         .fix(format!("check the id, or get {what} from the chain's operators"))
+}
+
+pub(crate) fn chain_id(text: &str) -> Result<Hash, ApiError> {
+    text.parse().map_err(|_| bad("chain", text, "a chain id"))
+}
+
+pub(crate) fn octets(
+    api: &Api,
+    caller: Option<Extension<Caller>>,
+    body: Vec<u8>,
+) -> Result<Response, ApiError> {
+    let kind = [(header::CONTENT_TYPE, "application/octet-stream")];
+    Ok((kind, tagged(&body), api.held(caller, body)?).into_response())
 }
 
 /// The genesis file of the chain, with which receipts are verified.
