@@ -86,7 +86,7 @@ class AgingLedger(Production):
             super().start_pod(pod)
 
     def attempt(
-        self, program: str, *arguments: object, env: Mapping[str, str], input: str = ""
+        self, program: str | Path, *arguments: object, env: Mapping[str, str], input: str = ""
     ) -> subprocess.CompletedProcess[str]:
         return subprocess.run(
             [str(self.binaries / program), *map(str, arguments)],
@@ -99,7 +99,7 @@ class AgingLedger(Production):
         )
 
     def run(
-        self, program: str, *arguments: object, input: str = "", env: Mapping[str, str] = {}
+        self, program: str | Path, *arguments: object, input: str = "", env: Mapping[str, str] = {}
     ) -> str:
         result = self.attempt(program, *arguments, env=env, input=input)
         if result.returncode:
