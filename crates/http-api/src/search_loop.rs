@@ -37,7 +37,7 @@ fn blocks_of(entries: &[ListedEntry]) -> usize {
 }
 
 /// Whether the next record of a search is before `boundary`, and so comes from a bucket.
-fn is_archived(search: &Search, boundary: u64) -> bool {
+pub(crate) fn is_archived(search: &Search, boundary: u64) -> bool {
     let (first, last) = Pager::new(search).records().into_inner();
     (if search.descending { last } else { first }) < boundary
 }

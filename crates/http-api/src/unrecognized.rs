@@ -4,7 +4,7 @@
 //! Each scan here has a fixed budget, so the cost does not grow with the period. Each keeps the
 //! topics of the caller's search, so the advice tells nothing about others.
 
-use crate::{ApiError, page_budget::scaled, request::Api};
+use crate::{ApiError, page_budget::scaled, request::Api, search_loop::is_archived};
 use cretoai_entry::EntryView;
 use cretoai_search::{
     EventFilter, Field, Goal, Grouping, Listing, Notice, Scan, Scanned, Search, Selection,
@@ -90,6 +90,14 @@ impl Api {
                 Some(Selection::Unrecognized { field: field.clone(), busy_senders });
         }
         let mut page = self.sample(&search, Goal::Entries, INDEXED_BUDGET).await?;
+        // A scan ends at the nodes' first record. Without a second one, a source that only the
+        // bucket has would go unnoticed, however few entries the nodes hold.
+        let boundary = self.ledger.archived_before();
+        let is_at_boundary = page.next.is_some_and(|next| next.sequence <= boundary);
+        if page.entries.is_empty() && is_at_boundary && !is_archived(&search, boundary) {
+            search.cursor = page.next;
+            page = self.sample(&search, Goal::Entries, INDEXED_BUDGET).await?;
+        }
         Ok(page.entries.pop().map(EntryView::from))
     }
 
@@ -98,7 +106,7 @@ impl Api {
         &self,
         search: &Search,
         field: &Field,
-        deadline: Instant,
+        index_deadline: Instant,
     ) -> Result<Option<Unrecognized>, ApiError> {
         let mut search = Search { descending: true, skip_parts: false, limit: 1, ..search.clone() };
         let selection = Selection::Unrecognized { field: field.clone(), busy_senders: Vec::new() };
@@ -115,10 +123,7 @@ impl Api {
         }
         if let Some(rest) = rest.filter(|_| newest.is_none() && is_indexed) {
             let older = self.indexed_match(rest, field);
-            // An index that is being rebuilt makes this slow. It may take half of the time, so
-            // that each further field still gets some.
-            let halfway = Instant::now() + (deadline - Instant::now()) / 2;
-            newest = timeout_at(halfway, older).await.map_err(|_| late())??;
+            newest = timeout_at(index_deadline, older).await.map_err(|_| late())??;
         }
         let Some(newest) = newest else { return Ok(None) };
         search.to = newest.sequence;
@@ -148,8 +153,14 @@ impl Api {
         // The fields that the same entries lack share a sentence.
         let mut groups = Vec::<(Unrecognized, Vec<Field>)>::new();
         let mut failure = None;
+        let last = fields.last().cloned();
         for field in fields {
-            let found = timeout_at(deadline, self.unrecognized(search, &field, deadline)).await;
+            // An index that is being rebuilt makes its scan slow. That scan may take half of the
+            // time, so that each further field still gets some.
+            let halfway = Instant::now() + (deadline - Instant::now()) / 2;
+            let index_deadline = if last.as_ref() == Some(&field) { deadline } else { halfway };
+            let found = self.unrecognized(search, &field, index_deadline);
+            let found = timeout_at(deadline, found).await;
             let found = found.unwrap_or_else(|_| Err(late())).unwrap_or_else(|error| {
                 failure = Some(error);
                 None
