@@ -84,8 +84,8 @@ impl Keeper {
             }
             Self::UnreadableEntry => (
                 "unreadableEntry",
-                "their entry in the trash cannot be read or decrypted, so only `cretoai-backup \
-                 discard` deletes it",
+                "their entry in the trash cannot be read or decrypted; `cretoai-backup prune` \
+                 says why, and what to do",
             ),
             Self::NotExpired => {
                 ("notExpired", "the archiver has not moved the cutoff past them; see its status")

@@ -260,6 +260,9 @@ pub(crate) async fn refuses_deletes_by_policy(
 
 /// As [`refuses_deletes_by_policy`], and also takes a backup that could not be removed as a sign.
 async fn has_retention_policy(repository: &Repository) -> Result<bool, BackupError> {
+    if repository.caches.is_delete_denied.load(Ordering::Relaxed) {
+        return Ok(false);
+    }
     Ok(refuses_deletes_by_policy(repository).await?
         || !repository.list(superseded::DIRECTORY).await?.is_empty())
 }
