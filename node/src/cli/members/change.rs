@@ -210,12 +210,22 @@ impl Driver<'_> {
         if self.next_key == Some(key) || (has_old_key && survey.node(key).is_none()) {
             // A node chooses its key when it starts, by the newest epoch in its own store. If it
             // restarted before it has that epoch, it would come back with the old key.
-            let mut statuses = survey.nodes.iter().map(|node| &node.report.status);
-            if statuses.any(|own| own.name == name && own.epoch < survey.epoch.validators.epoch.0) {
-                return Ok(Progress::Waiting(format!("{name} lacks the epoch of its new key")));
-            }
+            // An observer may have the same name, but no key of this chain.
+            let epoch = survey.epoch.validators.epoch.0;
+            let own = survey.nodes.iter().find(|node| {
+                let own = node.key.fingerprint();
+                node.report.status.name == name && (own == key || survey.epoch.used.contains(&own))
+            });
+            let when = match own.map(|node| node.report.status.epoch) {
+                Some(known) if known < epoch => {
+                    return Ok(Progress::Waiting(format!("{name} lacks the epoch of its new key")));
+                }
+                Some(_) => "now".to_owned(),
+                None => format!("once it has epoch {epoch}"),
+            };
             return Ok(Progress::Done(format!(
-                "{name} has the new key {key}; restart it now, because it does not vote until then"
+                "{name} has the new key {key}; restart it {when}, because it does not vote until \
+                 then"
             )));
         }
         let roll = survey.roll_call(name);
