@@ -89,7 +89,8 @@ def test_masked_fields_and_digests_leave_no_canary(lab: Lab, monkeypatch) -> Non
         audit.info(message)
     audit.info("%s, %s", person, 1, extra={"user": person})
     pair = namedtuple("Pair", ["password", "email"])(password, email)
-    for value in (ValueError(f"password={password}"), f"password={password}".encode(), pair):
+    errors = (ValueError(f"password={password}"), ValueError(json.dumps(person)))
+    for value in (*errors, f"password={password}".encode(), pair):
         audit.info({"cause": value}, extra={"cause": value, "users": deque([person])})
     audit.info("refund %d", "x")
     assert person == {"password": password, "email": email}
