@@ -75,6 +75,22 @@ fn journal_of(plan: &Plan, given: &Path) -> Result<PathBuf> {
     Ok(if is_taken || own.try_exists()? { own } else { given.to_owned() })
 }
 
+/// Refuses a journal that cannot continue this plan. That must happen before the run claims the
+/// tail, because the next run would take the claim for a sign that events were written.
+fn check_journal(plan: &Plan, path: &Path, chain_id: Hash) -> Result<()> {
+    let Some((_, first)) = next_batch(plan, &[]).into_iter().next() else { return Ok(()) };
+    let advice = if plan.is_started {
+        "an earlier run may have resubmitted a part, and only a journal of this chain can continue \
+         it. Without one, as after a further restore, pass --restart and a new --journal, which \
+         stores that part twice"
+    } else {
+        "name a new file with --journal"
+    };
+    let is_foreign = Journal::is_foreign(path, first, chain_id)?;
+    ensure!(!is_foreign, "{} is the journal of another chain; {advice}", path.display());
+    Ok(())
+}
+
 fn print(text: impl Display) -> Result<()> {
     Ok(writeln!(std::io::stdout(), "{text}")?)
 }
@@ -176,6 +192,7 @@ async fn resubmit_one(
         Some(given) => journal_of(plan, given)?,
         None => stem.with_extension("imported"),
     };
+    check_journal(plan, &path, chain_id)?;
     for order in &plan.orders {
         print(format_args!("the tail has an erasure order to repeat: {order}"))?;
     }
@@ -369,21 +386,38 @@ mod tests {
     use super::*;
     use crate::api::Records;
 
-    /// Journals a tail of one payload, as a new run would. Returns its journal and its new ID.
-    async fn run(given: &Path, first: u64) -> (PathBuf, Vec<Hash>) {
+    fn plan_of(first: u64) -> Plan {
         let old = Origin { id: first.to_string(), sequence: first, index: 0, time_ms: 0 };
         let payload = Payload { key: [0; 16], valid_until_ms: 0, topic: None, data: vec![1] };
-        let plan = Plan {
+        Plan {
             records: Records { chain_id: Hash::ZERO, first, last: first },
             is_started: false,
             orders: Vec::new(),
             payloads: vec![(old, payload)],
             skipped: Vec::new(),
-        };
+        }
+    }
+
+    /// Journals a tail of one payload, as a new run would. Returns its journal and its new ID.
+    async fn run(given: &Path, first: u64) -> (PathBuf, Vec<Hash>) {
+        let plan = plan_of(first);
         let path = journal_of(&plan, given).unwrap();
         let mut journal = Journal::open(&path, Hash::ZERO).unwrap();
         let submit = async |payloads: &[Payload]| anyhow::Ok(payloads.len());
         (path, journal.import(next_batch(&plan, &[]), submit).await.unwrap())
+    }
+
+    #[tokio::test]
+    async fn journal_of_another_chain_is_refused_with_advice_that_leads_on() {
+        let directory = tempfile::tempdir().unwrap();
+        let (path, _) = run(&directory.path().join("ids.json"), 11).await;
+        for is_started in [false, true] {
+            let (plan, other) = (Plan { is_started, ..plan_of(11) }, Hash([1; 32]));
+            check_journal(&plan, &path, Hash::ZERO).unwrap();
+            check_journal(&plan, &path.with_extension("new"), other).unwrap();
+            let refusal = check_journal(&plan, &path, other).unwrap_err().to_string();
+            assert_eq!(refusal.contains("--restart"), is_started, "{refusal}");
+        }
     }
 
     #[tokio::test]

@@ -43,6 +43,15 @@ struct Entry {
     valid_until: u64,
 }
 
+impl Entry {
+    /// Gives a payload this entry's key and validity, and returns whether it then has its ID.
+    fn names(&self, payload: &mut Payload, chain_id: Hash) -> Result<bool> {
+        payload.valid_until_ms = self.valid_until;
+        hex::decode_to_slice(&self.idempotency_key, &mut payload.key)?;
+        Ok(self.id == payload.id(chain_id).to_string())
+    }
+}
+
 /// A locked journal. It is read from its start, and then appended to.
 pub struct Journal {
     path: PathBuf,
@@ -71,9 +80,18 @@ impl Journal {
     /// Returns the origin in the first line of a file, if that is an entry. [`Self::import`] deals
     /// with any other line.
     pub(crate) fn first_origin(path: &Path) -> Result<Option<Origin>> {
+        Ok(Self::first_entry(path)?.map(|entry| entry.old))
+    }
+
+    /// Whether a file has an entry that an import of `first` into `chain_id` has not written.
+    pub(crate) fn is_foreign(path: &Path, mut first: Payload, chain_id: Hash) -> Result<bool> {
+        Self::first_entry(path)?.map_or(Ok(false), |entry| Ok(!entry.names(&mut first, chain_id)?))
+    }
+
+    fn first_entry(path: &Path) -> Result<Option<Entry>> {
         let mut line = String::new();
         match File::open(path).and_then(|file| BufReader::new(file).read_line(&mut line)) {
-            Ok(_) => Ok(serde_json::from_str::<Entry>(&line).ok().map(|entry| entry.old)),
+            Ok(_) => Ok(serde_json::from_str::<Entry>(&line).ok()),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             Err(error) => Err(error).with_context(|| format!("reading {}", path.display())),
         }
@@ -96,10 +114,8 @@ impl Journal {
         for (old, payload) in origins.iter().zip(&mut payloads) {
             let offset = self.offset;
             let Some(entry) = self.read_entry()? else { break };
-            payload.valid_until_ms = entry.valid_until;
-            hex::decode_to_slice(&entry.idempotency_key, &mut payload.key)?;
             ensure!(
-                entry.old == *old && entry.id == payload.id(self.chain_id).to_string(),
+                entry.old == *old && entry.names(payload, self.chain_id)?,
                 "{} belongs to another export or another chain; name a new file with --journal",
                 self.path.display()
             );
