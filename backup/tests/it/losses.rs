@@ -5,6 +5,7 @@ use crate::{
     reader::chain_of, retention::command,
 };
 use cretoai_backup::{
+    jobs::audit,
     point::Point,
     repository::Repository,
     restore::{Preflight, Request, run_preflight},
@@ -131,14 +132,37 @@ async fn restore_names_a_tail_that_has_not_arrived_and_waits_for_it() {
             let (found, _) = check(&open(&mock, &chain), &request).await;
             assert_eq!(codes(&found).last(), Some(&"tail_missing"), "{}", request.id);
         }
+        let warning =
+            async || audit(&open(&mock, &chain), false, None).await.unwrap().report.warning;
+        if shorter.is_none() {
+            assert!(warning().await.unwrap().contains("records 3 to 5"));
+        }
         let deliver = |_: &str| mock.state().objects.clone_from(&complete);
         let patient = Request { wait: Duration::from_secs(60), ..latest() };
         let outcome = run_preflight(async || Ok(open(&mock, &chain)), &patient, deliver).await;
         let (_, found) = outcome.unwrap().approved().unwrap();
         assert_eq!(codes(&found), ["tail_pending"]);
         assert_eq!(found.tail.unwrap().records.last, 5);
+        assert_eq!(warning().await, None);
     });
     futures::future::join_all(restores).await;
+}
+
+#[tokio::test]
+async fn restore_names_a_successor_that_has_only_an_unverified_backup() {
+    let (mock, mut old) = (Mock::start("access-key").await, Chain::raised());
+    let directory = open(&mock, &old);
+    old.grow(2, 0).verified_backup(&directory, "prod").await;
+    let mut stranger = Chain::bootstrap(7);
+    let directory = open(&mock, &stranger);
+    stranger.grow(2, 0).backup(&directory, "prod").await.unwrap();
+    assert_eq!(check(&open(&mock, &old), &latest()).await.1, [""; 0]);
+
+    let mut new = old.restored();
+    let directory = open(&mock, &new);
+    new.grow(2, 0).backup(&directory, "prod").await.unwrap();
+    assert_eq!(check(&open(&mock, &old), &latest()).await.1, ["unverified_successor"]);
+    assert_eq!(check(&directory, &latest()).await.1, [""; 0]);
 }
 
 #[tokio::test]

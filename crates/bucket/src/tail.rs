@@ -32,7 +32,7 @@ impl ManifestView {
     }
 
     /// Returns the last record of the tail that was stored with this backup. Nothing proves that
-    /// number, so it may only make a restore wait or warn.
+    /// number, so it may only cause a warning, or make a restore wait.
     pub(crate) fn announced_tail(&self) -> Option<u64> {
         self.node.rsplit_once(ANNOUNCEMENT)?.1.strip_suffix(')')?.parse().ok()
     }
@@ -122,7 +122,7 @@ impl TailName {
     }
 }
 
-fn checkpoint_of(chain: &ChainProof) -> u64 {
+pub(crate) fn checkpoint_of(chain: &ChainProof) -> u64 {
     chain.checkpoint.as_ref().map_or(chain.genesis.genesis.opening(), |it| it.state.sequence).0
 }
 

@@ -1,7 +1,10 @@
 //! Checks and re-encrypts the [tails](crate::tail) of a ledger's chains.
 
 use super::{Chain, Inventory, NeededKey};
-use crate::{BackupError, tail::TailRecords};
+use crate::{
+    BackupError,
+    tail::{TailRecords, checkpoint_of},
+};
 use cretoai_archive::Lineage;
 use tracing::warn;
 
@@ -13,8 +16,8 @@ pub struct CheckedTails {
     pub newest: Option<TailRecords>,
     /// Names the records of that tail that can no longer be read.
     pub problem: Option<String>,
-    /// Names the records without a proof, and the damaged tails of ancestors. The latter are no
-    /// problem, because they may have been resubmitted.
+    /// Names the records without a proof, those of a tail that is missing, and the damaged tails of
+    /// ancestors. The last are no problem, because they may have been resubmitted.
     pub warnings: Vec<String>,
 }
 
@@ -40,7 +43,20 @@ impl Inventory {
         let proofs = latest.unwrap_or(&self.lineage).0.iter().rev();
         for (depth, (proof, chain)) in proofs.zip(&self.chains).enumerate() {
             let found = if_allowed(chain.directory.find_tail(proof, false).await, depth)?;
-            let Some(tail) = found.flatten() else { continue };
+            let found = found.flatten();
+            // Without `latest`, increments may have taken the place of the tail.
+            if depth == 0 && latest.is_some() {
+                let stored = found.as_ref().map_or(checkpoint_of(proof), |tail| tail.stored);
+                let announced = self.head.announced_tail().filter(|end| *end > stored);
+                checked.warnings.extend(announced.map(|end| {
+                    format!(
+                        "a backup has stored the final records {} to {end} in a tail that the \
+                         bucket lacks; back up a node that has them",
+                        stored + 1
+                    )
+                }));
+            }
+            let Some(tail) = found else { continue };
             let (records, damage) = (tail.records, tail.damage(proof.genesis.genesis.chain_id()));
             if depth == 0 {
                 (checked.newest, checked.problem) = (Some(records), damage);

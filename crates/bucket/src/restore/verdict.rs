@@ -55,6 +55,8 @@ pub(super) struct Findings {
     chains: Chains<Hash>,
     fork: Option<Fork>,
     abandoned: Vec<Abandoned>,
+    /// The chains that continue this one, but have no verified backup.
+    unverified_successors: Vec<Hash>,
     /// The reason why a chain could not be read.
     chains_error: String,
     orders_error: Option<BackupError>,
@@ -76,6 +78,11 @@ impl Findings {
                 Err(error) => found.note_unchecked(&error),
             }
         }
+        match Box::pin(relatives.unverified_successors()).await {
+            Ok(chains) => found.unverified_successors = chains,
+            Err(error) => found.note_unchecked(&error),
+        }
+        found.unverified_successors.retain(|chain_id| !request.waived.contains(chain_id));
         let family = relatives.family();
         found.chains.others = family.relations(chain_id);
         found.chains.others.retain(|other| !request.waived.contains(&other.id));
@@ -151,7 +158,14 @@ impl Findings {
             };
             Warning { code: concern.code(), message, needs_confirmation }
         });
-        let warnings = warnings.collect();
+        let unverified = self.unverified_successors.iter().map(|id| {
+            let message = format!(
+                "chain {id} continues this chain, but none of its backups is verified; its records \
+                 are left out, so restore that chain instead to keep them"
+            );
+            Warning::new("unverified_successor", message)
+        });
+        let warnings = warnings.chain(unverified).collect();
         let rolled_back = self.chains.others.iter().filter(|other| match other.relation {
             Relation::Ancestor | Relation::Abandoned => false,
             // Leaving out a chain that started empty is no rollback, if that was requested.

@@ -122,7 +122,7 @@ pub(super) struct Origins {
 }
 
 impl Origins {
-    async fn read(
+    pub(super) async fn read(
         chain_id: Hash,
         repository: &Repository,
         id: &str,

@@ -94,6 +94,8 @@ pub struct Relatives {
     orders: BTreeMap<Hash, (Vec<String>, Orders)>,
     /// The chains that a person has named, for credentials that cannot list the prefix.
     related: Vec<Hash>,
+    /// The chains in which the last scan has found no backup that counts.
+    unverified: Vec<Hash>,
 }
 
 impl Relatives {
@@ -107,6 +109,7 @@ impl Relatives {
             unrelated: unrelated.to_vec(),
             orders: BTreeMap::new(),
             related: Vec::new(),
+            unverified: Vec::new(),
         }
     }
 
@@ -170,6 +173,7 @@ impl Relatives {
         };
         listed.retain(|chain_id| !self.unrelated.contains(chain_id));
         self.family.chains.retain(|chain_id, _| listed.contains(chain_id));
+        self.unverified.clear();
         if !needs_own && listed.iter().all(|chain_id| *chain_id == self.chain_id) {
             return Ok(Vec::new());
         }
@@ -184,12 +188,35 @@ impl Relatives {
                 continue;
             }
             match BackedUp::read(chain_id, &self.repository.of_chain(chain_id)).await {
-                Ok(read) => self.family.chains.extend(read.map(|chain| (chain_id, chain))),
+                Ok(Some(chain)) => drop(self.family.chains.insert(chain_id, chain)),
+                Ok(None) => self.unverified.push(chain_id),
                 Err(error) => failed.push((chain_id, error)),
             }
         }
         failed.retain(|(chain_id, _)| !self.is_ancestor(*chain_id));
         Ok(failed)
+    }
+
+    /// Returns the chains of the last scan that say that they continue this one, but have only
+    /// unverified backups. Nothing has proved that claim, so it may only cause a warning.
+    pub(crate) async fn unverified_successors(&self) -> Result<Vec<Hash>, BackupError> {
+        let mut successors = Vec::new();
+        for &chain_id in self.unverified.iter().filter(|other| **other != self.chain_id) {
+            if self.is_ancestor(chain_id) || self.family.abandoned.contains(&chain_id) {
+                continue;
+            }
+            let directory = self.repository.of_chain(chain_id).narrowed();
+            let backups = directory.backups_with(Paging::Lazy).await?;
+            let Some(backup) = backups.iter().rfind(|backup| backup.manifest.is_ok()) else {
+                continue;
+            };
+            let origins = Box::pin(Origins::read(chain_id, &directory, &backup.id)).await?;
+            let restores = origins.map(|origins| origins.restores).unwrap_or_default();
+            if restores.iter().any(|restore| restore.parent == self.chain_id) {
+                successors.push(chain_id);
+            }
+        }
+        Ok(successors)
     }
 
     /// Returns the chains of `cluster` that continue this one, or may do so. Without a cluster
