@@ -204,6 +204,13 @@ impl Client {
             assert_eq!(found.len(), count, "{text}");
             seen.push((text.into(), found.into()));
         }
+        // Once the nodes have pruned this entry, only the bucket has an unrecognized match.
+        let unread = format!("/v1/entries?{digest}&q=actor:ada&order=desc");
+        until("the advice", async || {
+            let codes = self.json(&unread).await["adviceCodes"].clone();
+            codes.as_array()?.contains(&json!("unrecognized_entries")).then_some(())
+        })
+        .await;
         // The parts of this event are pruned before its entry.
         for (query, count) in [("needle+hay", 1), ("needle+-hay", 0), ("topic:(rare+OR+files)", 45)]
         {
