@@ -80,6 +80,14 @@ class Decade:
         """The events whose request was sent again. Delivery is at least once."""
 
     def skip(self, seconds):
+        """Lets the work in progress end first, because a step times out its requests."""
+        counts = []
+
+        def is_quiet():
+            counts.append(self.ledger.bucket.requests.total())
+            return len(counts) > 2 and counts[-1] == counts[-3]
+
+        wait_for("a quiet bucket", is_quiet)
         self.skipped += seconds
         self.clock.advance(seconds)
 
@@ -162,14 +170,12 @@ class Decade:
                 self.hurry_until("health", is_decided)
             if not self.complaints():
                 return
-            if self.blames_a_node():
-                # Only the next merge clears that, and it needs a new record.
-                self.ledger.ship([{"filler": self.clock.now()}])
-            elif self.ledger.status("archiver").get("problems"):
+            if self.ledger.status("archiver").get("problems") and not self.blames_a_node():
                 break
-            # A step of the clock times out the requests in flight, and a failed attempt to expire
-            # records is repeated only after hours.
-            self.skip(EXPIRY_INTERVAL)
+            # A step of the clock may still have timed out a request. Only the next day's merge
+            # clears the warning about that, and it needs a new record.
+            self.skip(DAY + HOUR)
+            self.ledger.ship([{"filler": self.clock.now()}])
         assert not self.complaints(), f"on day {(self.clock.now() - self.began) / DAY:.0f}"
 
     def hide_an_entry(self):
