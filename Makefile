@@ -68,7 +68,7 @@ docker-demo-down: ## remove it, with its volumes
 
 ##@ Parts of make test-all
 
-suite: ## one suite of either tier; NAME=rust, clients, quickstart, released, anchors, slow, exhaustive, doctests, lint, simulator, browser, robustness, packages, kubernetes, docker or demos
+suite: ## one suite of either tier; NAME=rust, clients, quickstart, released, anchors, slow, exhaustive, doctests, lint, simulator, browser, robustness, packages, decade, kubernetes, docker or demos
 	@$(TESTS) $(NAME)
 
 lint: ## all static checks: Rust, Python, shell, licences, charts, alerts, docs

@@ -111,7 +111,6 @@ suite-kubernetes() {
     stage "kubernetes" suites scripts/check/e2e "$selection"
 }
 
-# No tier has this suite: on a busy host, a step of its clock can time out requests in flight.
 suite-decade() { stage "decade" pytest_tests scripts/check/anchors e2e/anchors/test_decade.py; }
 
 # Only `make test-release` runs the following. The demos repeat faults that other suites cover.
