@@ -155,3 +155,35 @@ async fn backups_of_one_history_do_not_conflict_across_epochs() {
     assert_eq!(resolve(&repository, "latest").await.unwrap(), longest);
     assert_eq!(ids(&repository).await, [longest, newest]);
 }
+
+/// Returns a restored chain without a record of its own, and the bucket with its first backup. The
+/// old records fill an object of their own, which no later backup rewrites.
+async fn idle_after_a_restore() -> (Chain, Repository, String) {
+    let chain = Chain::raised().grow(2, 0).restored();
+    let repository = in_memory(&chain);
+    let id = chain.verified_backup(&repository, "prod").await;
+    (chain, repository, id)
+}
+
+#[tokio::test]
+async fn backup_at_the_start_of_a_restored_chain_is_no_fork_of_later_ones() {
+    let (mut chain, repository, first) = idle_after_a_restore().await;
+    let later = chain.grow(2, 1).backup(&repository, "prod").await.unwrap().id;
+    let first = repository.manifest(&first).await.unwrap();
+    assert_eq!(repository.manifest(&later).await.unwrap().segments[0], first.segments[0]);
+
+    verify(&repository, &later, None).await.unwrap();
+    let pruned = prune(&repository, KEEP_ONE, Some(&later), &[]).await;
+    assert_eq!(pruned.failure, None);
+    assert_eq!(ids(&repository).await, [later.as_str()]);
+    restore(&repository, &later, None, None, Vec::new()).await.unwrap();
+}
+
+#[tokio::test]
+async fn backup_of_an_idle_restored_chain_keeps_the_records_that_its_node_has_pruned() {
+    let (mut chain, repository, first) = idle_after_a_restore().await;
+    chain.first = repository.manifest(&first).await.unwrap().sequence + 1;
+    let second = chain.backup(&repository, "prod").await.unwrap();
+    assert_eq!(second.first, 1);
+    verify(&repository, &second.id, None).await.unwrap();
+}

@@ -99,6 +99,8 @@ pub enum Fault {
     LostBackup,
     /// The oldest record is found damaged just before a restore. A search can ask for that.
     MarkedAncestor,
+    /// A restored chain gets a backup before its first record. A search can ask for that.
+    IdleRestore,
     /// An entry of the trash, or a marker of what was read, is damaged.
     TrashDamage,
     /// Commands run side by side, freeze or send late requests, and key changes are reverted. Such a
@@ -189,6 +191,7 @@ impl Fault {
             FailedVerification,
             LostBackup,
             MarkedAncestor,
+            IdleRestore,
             Races,
             Saboteur,
             Expiry,
@@ -214,6 +217,7 @@ impl Fault {
         match self {
             Self::Damage | Self::FailedRound | Self::WatchedLoss => 4,
             Self::Races | Self::MarkedAncestor | Self::Expiry | Self::AgeChange => 6,
+            Self::IdleRestore => 6,
             Self::Saboteur => 10,
             Self::PutBack | Self::Unmount | Self::Node | Self::PagedDamage => 2,
             Self::Disrupt
@@ -275,7 +279,7 @@ impl World {
     }
 
     /// Replaces all nodes by ones that were restored with `records`.
-    fn continue_from(&mut self, records: &RangeInclusive<u64>) {
+    pub fn continue_from(&mut self, records: &RangeInclusive<u64>) {
         let (end, now_ms) = (*records.end(), self.now_ms());
         self.ledger.restore(end, now_ms);
         self.nodes.fill_with(|| Node::new(*records.start()));
@@ -372,6 +376,7 @@ impl Simulation {
             Fault::Damage => self.damage_an_object(),
             Fault::PagedDamage => self.damage_a_page_or_its_object(),
             Fault::MarkedAncestor => self.restore_after_a_mark().await,
+            Fault::IdleRestore => self.restore_and_stay_idle().await,
             Fault::Races => self.race(launch).await,
             Fault::Saboteur => self.sabotage(launch),
             Fault::Expiry => self.let_records_expire().await,

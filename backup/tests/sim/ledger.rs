@@ -241,7 +241,8 @@ impl Ledger {
 
     /// The certificates of the running chain up to the checkpoint `end`.
     pub fn proof(&self, end: u64) -> ChainProof {
-        let checkpoint = self.get(end).unwrap().certificate.clone();
+        let checkpoint =
+            self.get(end).unwrap().certificate.clone().filter(|_| end > self.opening());
         let ended = self.epochs.iter().filter(|step| step.certificate.state.sequence.0 < end);
         ChainProof { genesis: self.genesis.clone(), epochs: ended.cloned().collect(), checkpoint }
     }

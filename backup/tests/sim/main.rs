@@ -14,6 +14,7 @@ mod ending;
 mod erasure;
 mod expiry;
 mod faults;
+mod idle_restore;
 mod ledger;
 mod lost_quorum;
 mod mutants;
@@ -85,6 +86,14 @@ fn changes_of_the_age_lose_no_record_explored() {
 fn no_record_outlives_its_deadline_unnoticed_explored() {
     for seed in seeds(1, 10) {
         let run = run_until(seed, &[Fault::Deadline], Until::End);
+        run.assert_no_violation(&format!("seed {seed}"));
+    }
+}
+
+#[test]
+fn backup_before_the_first_record_of_a_restored_chain_harms_nothing_explored() {
+    for seed in seeds(1, 4) {
+        let run = run_until(seed, &[Fault::IdleRestore, Fault::Brief], Until::End);
         run.assert_no_violation(&format!("seed {seed}"));
     }
 }

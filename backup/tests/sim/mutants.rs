@@ -6,9 +6,9 @@ use crate::{
     faults::Fault::{
         self, AgeChange, ArchiverOnly, BadSector, Brief, Damage, Deadline, Disaster,
         EarlyIncrement, EmptyTrash, Expiry, FailedRound, FailedVerification, FinalCopy, Hold,
-        LastIncrement, LateStart, Leak, LongPause, LostBackup, MarkedAncestor, MissingKey, Move,
-        PagedDamage, PutBack, Races, Relapse, RepairCommand, Saboteur, Truncation, Unmount,
-        WatchedLoss, WithOperator,
+        IdleRestore, LastIncrement, LateStart, Leak, LongPause, LostBackup, MarkedAncestor,
+        MissingKey, Move, PagedDamage, PutBack, Races, Relapse, RepairCommand, Saboteur,
+        Truncation, Unmount, WatchedLoss, WithOperator,
     },
     scenario::{Until, run_until},
 };
@@ -31,7 +31,7 @@ const MUTANTS: &[(Guard, &[Fault], u64)] = &[
     (Guard::ReceiveChecksTarget, &[Move, Move], 0),
     (Guard::CheckReportsFailedReads, &[], 20),
     (Guard::CheckReadsIncrements, &[EarlyIncrement, Brief], 1),
-    (Guard::InventoryNamesMissing, &[Damage, Damage, Brief], 10),
+    (Guard::InventoryNamesMissing, &[Damage, Damage, Brief], 15),
     (Guard::InventoryOwesFromStart, &[], 10),
     (Guard::HoleNeedsAcceptance, &[], 0),
     (Guard::StatusNamesHoles, &[], 20),
@@ -101,13 +101,14 @@ const MUTANTS: &[(Guard, &[Fault], u64)] = &[
     (Guard::StatusNamesOverdue, &[Deadline], 1),
     (Guard::StatusNamesLargeExpiry, &[Deadline], 4),
     (Guard::CutoffKeepsEpochEnds, &[Deadline], 0),
+    (Guard::OpeningIsNoFork, &[IdleRestore, Brief], 0),
 ];
 
 /// Returns each guard with the number of seeds in which its condition has held, the rarest first.
 pub fn reach(seeds: &[BTreeMap<Guard, u64>]) -> Vec<(usize, Guard)> {
     let count = |guard| seeds.iter().filter(|decisions| decisions.contains_key(guard)).count();
     // Only a run that asks for one of these has it.
-    let special = [Saboteur, EmptyTrash, Deadline];
+    let special = [Saboteur, EmptyTrash, Deadline, IdleRestore];
     let ordinary =
         MUTANTS.iter().filter(|(_, focus, _)| !special.iter().any(|fault| focus.contains(fault)));
     let mut reach = Vec::from_iter(ordinary.map(|(guard, ..)| (count(guard), *guard)));

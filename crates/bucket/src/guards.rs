@@ -182,6 +182,8 @@ pub enum Guard {
     StatusNamesLargeExpiry,
     /// A cutoff keeps the records that end the epochs before it.
     CutoffKeepsEpochEnds,
+    /// A backup from before a restored chain's first record is no fork of the later ones.
+    OpeningIsNoFork,
 }
 
 thread_local! {

@@ -209,7 +209,9 @@ impl Upload<'_> {
             replay = position.resume(replay);
             info!(sequence = position.sequence, "resuming after the existing segments");
         }
-        if replay.sequence() == end && replay.chain_hash() != chain_hash {
+        // A restored chain without a record of its own ends with its ID, and not with a record's hash.
+        let has_own_record = chain_hash != manifest.chain_id;
+        if has_own_record && replay.sequence() == end && replay.chain_hash() != chain_hash {
             return Err(wrong(format!("the newest backup has another record {end}")));
         }
         let (mut uploads, mut index, mut orders) =

@@ -324,11 +324,18 @@ impl<'a> Records<'a> {
             let made_ms = theirs.made_at.as_millisecond().unsigned_abs();
             return Ok(made_ms < self.expired_before_ms && theirs.sequence < expired);
         };
-        if ours != theirs.chain_hash && certified(self.repository, other).await?.is_some() {
-            let why = format!("their chain hashes differ at sequence {}", theirs.sequence);
-            return Err(conflict(id, other, why));
+        if ours != theirs.chain_hash {
+            if certified(self.repository, other).await?.is_none() {
+                return Ok(false);
+            }
+            // The sequence at which a chain was restored has two chain hashes. An object that ends
+            // there has the old chain's, and a backup that ends there has the new chain's ID. They
+            // cannot disagree, because the genesis names the old hash.
+            if !crate::guard!(OpeningIsNoFork, theirs.chain_hash == self.manifest.chain_id) {
+                let why = format!("their chain hashes differ at sequence {}", theirs.sequence);
+                return Err(conflict(id, other, why));
+            }
         }
-        let needed = theirs.first().max(expired.saturating_add(1));
-        Ok(ours == theirs.chain_hash && self.manifest.first() <= needed)
+        Ok(self.manifest.first() <= theirs.first().max(expired.saturating_add(1)))
     }
 }
