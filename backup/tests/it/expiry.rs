@@ -30,7 +30,7 @@ use cretoai_control::{
 use cretoai_http_api::ReadBackend;
 use cretoai_verify::extract::Scope;
 use jiff::Timestamp;
-use object_store::memory::InMemory;
+use object_store::{ObjectStoreExt, memory::InMemory};
 use std::{sync::Arc, time::Duration};
 use tokio::sync::Mutex;
 
@@ -360,6 +360,23 @@ async fn ancestors_objects_expire_only_on_request_and_discarded_records_go_last(
     world.archiver().merge().await.unwrap();
     assert_eq!(expire(false).await, (14, true, vec![8, 10, 12]));
     assert_eq!(expire(true).await.2, [0; 0]);
+}
+
+/// The ancestor's archiver stopped after an object was pruned, and before it removed the summary.
+#[tokio::test]
+async fn summary_that_has_outlived_an_ancestors_object_expires_too() {
+    let (world, ancestor, old) = restored_world().await;
+    let archiver = world.archiver().with_ancestor_expiry(true);
+    let before_ms = archiver.expire(MAX_AGE, Timestamp::MAX).await.unwrap().unwrap().before_ms;
+    let kept = crate::reader::summaries(&world.mock, &ancestor).await;
+    let pruned = old.manifest(&crate::ids(&old).await[0]).await.unwrap().segments[0].object;
+    let orphan = format!("{}/summaries/span-{}", ancestor.id, pruned.name());
+    world.mock.put(&orphan.into(), "the words of its events".into()).await.unwrap();
+    assert_eq!(crate::reader::summaries(&world.mock, &ancestor).await.len(), kept.len() + 1);
+
+    let inventory = Inventory::open(&world.repository).await.unwrap();
+    inventory.remove_expired_ancestors(before_ms).await.unwrap();
+    assert_eq!(crate::reader::summaries(&world.mock, &ancestor).await, kept);
 }
 
 #[tokio::test]

@@ -107,7 +107,8 @@ impl Inventory {
 }
 
 impl Chain {
-    /// Lists the expired objects and increments that are not `used`, after their summaries.
+    /// Lists the expired objects and increments that are not `used`, after the summaries that
+    /// belong to no remaining object.
     async fn expired_paths(
         &self,
         expired: Expired,
@@ -122,8 +123,9 @@ impl Chain {
             }
         };
         directory.look_through(look).await?;
-        let mut due = BTreeMap::new();
+        let (mut due, mut remaining) = (BTreeMap::new(), BTreeSet::new());
         for name in directory.objects().await?.into_keys() {
+            remaining.insert(name.clone());
             let object = Object::parse_name(&name).filter(|object| directory.decrypts(object.key));
             let Some(object) = object else { continue };
             let is_expired = match is_due.get(&name) {
@@ -139,6 +141,7 @@ impl Chain {
             }
         }
         for name in directory.readable_increments().await? {
+            remaining.insert(name.object.name());
             let is_expired = name.last <= expired.sequence
                 || (expired.discarded_before_ms.is_some()
                     && match directory.increment(&name).await {
@@ -150,15 +153,19 @@ impl Chain {
             }
         }
         due.retain(|path, _| !used.contains(path));
-        let names: BTreeSet<&str> = due.values().map(String::as_str).collect();
-        let summaries = directory.list("summaries").await?.into_iter().filter(|(name, _)| {
-            name.rsplit_once('-').is_some_and(|(_, object)| names.contains(object))
+        for name in due.values() {
+            remaining.remove(name);
+        }
+        // Nothing else removes a summary here, and it has the words of its events. For example, the
+        // chain may have ended just after an object was pruned, or summarized its own ancestor's.
+        let mut derived = directory.list("summaries").await?;
+        derived.retain(|(name, _)| {
+            name.rsplit_once('-').is_some_and(|(_, object)| !remaining.contains(object))
         });
         // Only the newest chain's filters are read, and these have the terms of expired records.
-        let filters =
-            if due.is_empty() { Vec::new() } else { directory.list(filter::DIRECTORY).await? };
-        let summaries: Vec<Path> =
-            summaries.chain(filters).map(|(_, found)| found.location).collect();
-        Ok(summaries.into_iter().chain(due.into_keys()).collect())
+        if !due.is_empty() || !derived.is_empty() {
+            derived.extend(directory.list(filter::DIRECTORY).await?);
+        }
+        Ok(derived.into_iter().map(|(_, found)| found.location).chain(due.into_keys()).collect())
     }
 }
