@@ -143,7 +143,14 @@ impl Bucket {
         let name = path.replace('/', ".");
         let marks =
             self.objects.iter().filter(|(path, mark)| path.ends_with(&name) && mark.is_listed());
-        marks.map(|(path, _)| split(path).0).collect()
+        // In a bucket that refuses deletes, a later marker cancels the mark.
+        let is_cancelled = |path: &str, mark: &Object| {
+            self.objects.get(&format!("{path}.repaired")).is_some_and(|marker| {
+                marker.is_listed() && marker.meta.last_modified >= mark.meta.last_modified
+            })
+        };
+        let valid = marks.filter(|(path, mark)| !is_cancelled(path, mark));
+        valid.map(|(path, _)| split(path).0).collect()
     }
 
     /// Whether an intact increment has the record, or an intact object of a verified backup.

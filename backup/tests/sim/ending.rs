@@ -11,8 +11,8 @@ use crate::{
     violation::{Actor, Cause, Invariant},
     world::{Armed, DAY},
 };
-use cretoai_archive_rules::status::{LARGE_EXPIRY, UNNAMED_LAST_COPY};
-use cretoai_backup::verify::Reread;
+use cretoai_archive_rules::status::{EXPIRY_OVERDUE, LARGE_EXPIRY, UNNAMED_LAST_COPY};
+use cretoai_backup::{repair::DecisionCode, verify::Reread};
 use jiff::SignedDuration;
 use std::{collections::BTreeSet, ops::RangeInclusive};
 
@@ -81,7 +81,7 @@ impl Simulation {
             if self.config.uses_repair {
                 let repair = self.run_repair();
                 let result = self.finish(repair).await;
-                self.shared.lock().judge_repair(result);
+                self.shared.lock().judge_repair(result.map(drop));
             }
             self.shared.lock().buckets[index] = healthy.clone();
         }
@@ -151,6 +151,7 @@ impl Simulation {
                     self.finish(delete).await.unwrap();
                 }
             }
+            self.free_overdue_records().await;
             self.repair().await;
             let awaited =
                 self.shared.with(|it| it.earlier.is_none().then(|| it.awaited_archives.clone()));
@@ -160,6 +161,21 @@ impl Simulation {
             }
         }
         false
+    }
+
+    /// An old backup that cannot be read is no problem for `check`, but it keeps records beyond
+    /// their deadline. The archiver's status then leads to `repair`, which advises to delete it.
+    async fn free_overdue_records(&mut self) {
+        let mut problems = self.archivers.iter().flat_map(|it| it.archiver.status_and_problems().1);
+        if !problems.any(|problem| problem == EXPIRY_OVERDUE) {
+            return;
+        }
+        let repair = self.run_repair();
+        let Ok(decisions) = self.finish(repair).await else { return };
+        for decision in decisions.iter().filter(|it| it.code == DecisionCode::DeleteBackup) {
+            let delete = self.delete(decision.command.rsplit(' ').next().unwrap().to_owned());
+            self.finish(delete).await.unwrap();
+        }
     }
 
     /// The manual allows this for a destination that cannot be repaired.

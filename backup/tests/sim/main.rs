@@ -129,6 +129,17 @@ fn unreadable_object_of_an_ancestor_does_not_fail_the_survey() {
 }
 
 #[test]
+fn advice_of_repair_frees_the_overdue_records_of_an_unreadable_backup() {
+    run(81_050_040).assert_no_violation("seed 81050040");
+    run(81_050_104).assert_no_violation("seed 81050104");
+}
+
+#[test]
+fn cancelled_mark_does_not_oblige_a_quick_check_to_find_later_damage() {
+    run(81_050_143).assert_no_violation("seed 81050143");
+}
+
+#[test]
 fn a_seed_gives_the_same_run_twice() {
     // The last has two archivers, which expire records.
     for seed in [0, 1, 2, 243] {

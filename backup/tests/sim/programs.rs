@@ -22,7 +22,7 @@ use cretoai_backup::{
     point::Point,
     prune::{self, Retention, Tracked},
     reader::Reader,
-    repair::{Options, repair},
+    repair::{Decision, Options, repair},
     repository::{ExpirySettings, Repository},
     restore::{Request, run_preflight},
     timeline::Retained,
@@ -242,7 +242,7 @@ impl Simulation {
         })
     }
 
-    pub fn run_repair(&mut self) -> Outcome<()> {
+    pub fn run_repair(&mut self) -> Outcome<Vec<Decision>> {
         self.job((Actor::Repair, "repair"), &self.normal(), async |process, repository| {
             let chain_id = process.shared.lock().ledger.chain_id;
             let repaired =
@@ -257,7 +257,7 @@ impl Simulation {
                 let kind = (Invariant::Heals, Actor::Repair, Cause::NoDecision);
                 world.violate(kind, &repaired.problems[0]);
             }
-            Ok(())
+            Ok(repaired.decisions)
         })
     }
 

@@ -409,8 +409,13 @@ impl Simulation {
         if self.finish(check).await.is_ok_and(|report| report.problems.is_empty()) {
             return;
         }
-        let repair = if self.config.uses_repair { self.run_repair() } else { self.rebuild() };
-        drop(self.finish(repair).await);
+        if self.config.uses_repair {
+            let repair = self.run_repair();
+            drop(self.finish(repair).await);
+        } else {
+            let rebuild = self.rebuild();
+            drop(self.finish(rebuild).await);
+        }
         if self.shared.lock().is_hostile {
             return;
         }
