@@ -629,7 +629,7 @@ impl Archiver {
         time: Timestamp,
     ) -> Result<bool, BackupError> {
         loop {
-            let (after, epoch) = (timeline.manifest.sequence, timeline.lineage.next_epoch().0);
+            let (after, epoch) = (timeline.manifest.sequence, first_epoch_to_fetch(timeline));
             let Some(increment) = fetch_certified(name, node, after, epoch, MAX_TIMEOUT).await?
             else {
                 return Ok(false);
@@ -652,6 +652,18 @@ impl Archiver {
             }
         }
     }
+}
+
+/// Returns the first epoch whose end the next increment carries. Only that end names the next
+/// validators, so each goes into two increments. The loss of one would otherwise cost all later
+/// increments too, because nothing could verify them.
+fn first_epoch_to_fetch(timeline: &TimelineView) -> u64 {
+    let last = timeline.increments.last().filter(|_| cretoai_bucket::guard!(EpochEndIsStoredTwice));
+    let repeated = timeline.lineage.0.last().zip(last).and_then(|(chain, last)| {
+        let mut ends = chain.epochs.iter().map(|step| &step.certificate.state);
+        ends.find(|end| end.sequence.0 + 1 >= last.first)
+    });
+    repeated.map_or_else(|| timeline.lineage.next_epoch(), |end| end.epoch).0
 }
 
 fn needs_merge(timeline: &TimelineView) -> bool {

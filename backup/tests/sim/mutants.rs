@@ -102,6 +102,7 @@ const MUTANTS: &[(Guard, &[Fault], u64)] = &[
     (Guard::StatusNamesLargeExpiry, &[Deadline], 4),
     (Guard::CutoffKeepsEpochEnds, &[Deadline], 0),
     (Guard::OpeningIsNoFork, &[IdleRestore, Brief], 0),
+    (Guard::EpochEndIsStoredTwice, &[], 81_050_361),
 ];
 
 /// Returns each guard with the number of seeds in which its condition has held, the rarest first.

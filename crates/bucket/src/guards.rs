@@ -184,6 +184,8 @@ pub enum Guard {
     CutoffKeepsEpochEnds,
     /// A backup from before a restored chain's first record is no fork of the later ones.
     OpeningIsNoFork,
+    /// An increment repeats the ends of epochs that the one before it has brought.
+    EpochEndIsStoredTwice,
 }
 
 thread_local! {
