@@ -319,6 +319,14 @@ impl Simulation {
         newest_run.retain(|sequence| *sequence > withheld);
         let restored = self.restore_newest().await;
         let is_restored = |sequence: &u64| restored.as_ref().is_ok_and(|it| it.contains(sequence));
+        // Another backup may have some of the lost records. If a hole precedes them, they are the
+        // newest run.
+        if let Ok(records) = &restored
+            && is_lost(records.start())
+            && !self.shared.lock().buckets[bucket].is_backed_up("", records.start() - 1)
+        {
+            newest_run.retain(|sequence| sequence >= records.start());
+        }
         let opening = self.shared.lock().ledger.opening();
         // A restored chain continues a checkpoint of its own.
         if let Some(sequence) =

@@ -140,6 +140,11 @@ fn cancelled_mark_does_not_oblige_a_quick_check_to_find_later_damage() {
 }
 
 #[test]
+fn restore_starts_at_a_second_copy_of_a_lost_record_if_a_hole_precedes_it() {
+    run(83_050_149).assert_no_violation("seed 83050149");
+}
+
+#[test]
 fn a_seed_gives_the_same_run_twice() {
     // The last has two archivers, which expire records.
     for seed in [0, 1, 2, 243] {
