@@ -1,7 +1,6 @@
 """The CretoCluster `prod` as a platform team and its clients use it."""
 
 import json
-import os
 import ssl
 import subprocess
 import time
@@ -73,11 +72,12 @@ def until(what: str, is_done: Callable[[], object], seconds: float = 300) -> Non
 
 def is_healthy() -> bool:
     """Whether all validators participate, and everything around them works."""
-    now = status()
+    cluster = get("creto", "prod")
+    now, replicas = cluster.get("status", {}), cluster["spec"]["replicas"]
     conditions = {one["type"]: one["status"] for one in now.get("conditions", [])}
     wanted = ["Ready", "ContinuousArchiving", "HistoryAvailable", "CredentialsApplied"]
     return (
-        now.get("summary", {}).get("nodes") == ("6/6" if "ZONES" in os.environ else "4/4")
+        now.get("summary", {}).get("nodes") == f"{replicas}/{replicas}"
         and all(conditions.get(kind) == "True" for kind in wanted)
         and conditions.get("Degraded") == "False"
         and "HostsAvailable" not in conditions
