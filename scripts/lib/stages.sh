@@ -38,6 +38,8 @@ stage() { # NAME COUNT-FUNCTION COMMAND...
     local name=$1 count=$2 log=$logs/${1// /-}.log TIMEFORMAT='%0R %1U %1S'
     local code pulse host elapsed user system good bad result=ok
     local -x CRETO_JUNIT=${log%.log} PYTEST_ADDOPTS="${PYTEST_ADDOPTS-} --junitxml='${log%.log}.pytest.xml'"
+    # RocksDB preallocates about 70 MB for each node, so the directories of passed tests would fill 20 GB.
+    PYTEST_ADDOPTS+=" -o tmp_path_retention_policy=failed"
     shift 2
     heading "$name (after $(as_duration $SECONDS))"
     : >"$log"
