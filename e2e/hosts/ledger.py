@@ -1,6 +1,7 @@
 """The CretoCluster `prod` as a platform team and its clients use it."""
 
 import json
+import os
 import ssl
 import subprocess
 import time
@@ -72,8 +73,8 @@ def until(what: str, is_done: Callable[[], object], seconds: float = 300) -> Non
 
 def is_healthy() -> bool:
     """Whether all validators participate, and everything around them works."""
-    cluster = get("creto", "prod")
-    now, replicas = cluster.get("status", {}), cluster["spec"]["replicas"]
+    now = status()
+    replicas = os.environ.get("VALIDATORS", "6" if "ZONES" in os.environ else "4")
     conditions = {one["type"]: one["status"] for one in now.get("conditions", [])}
     wanted = ["Ready", "ContinuousArchiving", "HistoryAvailable", "CredentialsApplied"]
     return (
