@@ -216,8 +216,11 @@ impl Fault {
     pub const fn weight(self) -> usize {
         match self {
             Self::Damage | Self::FailedRound | Self::WatchedLoss => 4,
-            Self::Races | Self::MarkedAncestor | Self::Expiry | Self::AgeChange => 6,
-            Self::IdleRestore => 6,
+            Self::Races
+            | Self::MarkedAncestor
+            | Self::IdleRestore
+            | Self::Expiry
+            | Self::AgeChange => 6,
             Self::Saboteur => 10,
             Self::PutBack | Self::Unmount | Self::Node | Self::PagedDamage => 2,
             Self::Disrupt

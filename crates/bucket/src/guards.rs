@@ -184,6 +184,14 @@ pub enum Guard {
     CutoffKeepsEpochEnds,
     /// A backup from before a restored chain's first record is no fork of the later ones.
     OpeningIsNoFork,
+    /// The preflight seeks gaps in the backup that a restore reads, which may be an older one.
+    PreflightFindsSelectedGaps,
+    /// A restore takes a copy from an ancestor's object whose mark is stale.
+    CopySearchIgnoresStaleMarks,
+    /// A standby allows for lag if a pruned backup has arrived before the live ones.
+    StandbyAllowsLagOfTrash,
+    /// Without the key, it allows for lag if a new backup has taken over an ancestor's records.
+    StandbyAllowsLagOfOlderRecords,
     /// An increment repeats the ends of epochs that the one before it has brought.
     EpochEndIsStoredTwice,
 }

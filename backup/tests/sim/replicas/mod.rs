@@ -3,6 +3,7 @@
 //! 1. If it has the key and reports no problem, a restore has every record up to its sequence.
 //! 2. A complete replica that has settled gets no warning, with or without the key.
 //! 3. Objects that are merely on their way raise no alarm, while an earlier state can be restored.
+//!    An erasure order that is on its way can prevent that.
 //! 4. Once a replica has settled, the standby warns whenever a restore of `latest` does.
 //! 5. A standby writes nothing.
 
@@ -16,6 +17,7 @@ use crate::{
 };
 use anyhow::{Context, Result, ensure};
 use cretoai_backup::{
+    BackupError,
     point::Point,
     repository::Repository,
     restore::{Request, run_preflight},
@@ -65,6 +67,29 @@ impl Case<'_> {
         !rule.copies_deletes && first.time_ms + rule.max_delay_ms < self.snapshot.now_ms
     }
 
+    /// Whether an erasure order that is on its way makes a restore refuse an earlier state, which
+    /// would serve the entry that the order hides.
+    async fn is_blocked_by_an_order(&self) -> Result<bool> {
+        let (history, rule) = (self.history, &self.rule);
+        let is_on_its_way = |time_ms: u64| time_ms + rule.max_delay_ms >= self.snapshot.now_ms;
+        let end = history.moments[rule.end];
+        let mut changes = history.changes[..end.changes].iter();
+        if !changes.any(|it| it.path.contains("/erasures/") && is_on_its_way(it.time_ms)) {
+            return Ok(false);
+        }
+        let arrived = history.moments[..rule.end].iter().rfind(|it| !is_on_its_way(it.time_ms));
+        for sequence in arrived.map_or(1, |it| it.archived)..end.archived {
+            let request = Request { point: Some(Point::Sequence(sequence)), ..short_restore() };
+            let open = async || Ok(self.open(end.chain_id, &history.keys));
+            let contents = run_preflight(open, &request, |_| ()).await?.contents;
+            // The second error says that the order hides an entry of the last restored record.
+            if matches!(contents, Err(BackupError::OrderLost(_) | BackupError::Settings(_))) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Returns what the standby with the key has said.
     async fn judge(&self) -> Result<&'static str> {
         let (rule, end) = (&self.rule, self.history.moments[self.rule.end]);
@@ -73,6 +98,10 @@ impl Case<'_> {
         let is_fine = |report: &&Report| report.problems().next().is_none();
         if rule.is_complete() && (rule.is_settled || self.has_earlier_state()) {
             for report in [&report, &keyless] {
+                let is_refused = report.as_ref().is_some_and(|it| !it.lacks_key && !is_fine(&it));
+                if is_refused && self.is_blocked_by_an_order().await? {
+                    continue;
+                }
                 let fine = report.as_ref().filter(is_fine);
                 let fine = fine.with_context(|| format!("a false alarm: {report:?}"))?;
                 let is_current = (fine.chain_id, fine.sequence) == (end.chain_id, end.archived);
@@ -90,7 +119,7 @@ impl Case<'_> {
         ensure!(lacking.is_none(), "no object has record {lacking:?}");
         let stops_early = report.is_lagging && !self.rule.is_settled;
         let point = stops_early.then_some(Point::Sequence(report.sequence));
-        let request = Request { point, newest: Some(u64::MAX), ..latest() };
+        let request = Request { point, ..short_restore() };
         let open = async || Ok(self.open(report.chain_id, &self.history.keys));
         let (approval, found) = run_preflight(open, &request, |_| ()).await?.approved()?;
         // A start after records that were given up, or a backup on its way, is no false assurance.
@@ -107,6 +136,11 @@ impl Case<'_> {
         ensure!(restored.chain_hash == expected, "it ends elsewhere: {restored:?}");
         Ok(())
     }
+}
+
+/// Returns the request of a failover whose nodes have room for all records.
+fn short_restore() -> Request {
+    Request { newest: Some(u64::MAX), ..latest() }
 }
 
 /// Judges the replicas of one seed, without the guard `mutant`.
@@ -149,5 +183,19 @@ fn each_planted_breakage_is_caught_beside_replicas() {
     {
         // The exploration runs these seeds with all guards.
         assert!((0..20).any(|seed| run(seed, Some(guard)).iter().any(Result::is_err)), "{guard:?}");
+    }
+}
+
+#[test]
+fn each_rare_breakage_is_caught_beside_the_replicas_of_its_seed() {
+    for (guard, seed) in [
+        (Guard::PreflightFindsSelectedGaps, 83_050_129),
+        (Guard::CopySearchIgnoresStaleMarks, 83_050_172),
+        (Guard::CopySearchIgnoresStaleMarks, 83_050_279),
+        (Guard::StandbyAllowsLagOfTrash, 83_050_357),
+        (Guard::StandbyAllowsLagOfOlderRecords, 84_061_267),
+    ] {
+        assert_eq!(run(seed, None).into_iter().find_map(Result::err), None);
+        assert!(run(seed, Some(guard)).iter().any(Result::is_err), "{guard:?}");
     }
 }

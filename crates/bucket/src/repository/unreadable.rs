@@ -173,14 +173,16 @@ impl Repository {
     }
 
     /// Reads the marked objects, and ignores the marks of the intact ones from now on. A replica
-    /// may keep a mark long after the first bucket has removed it. This writes nothing.
-    pub(crate) async fn ignore_stale_marks(&self) -> Result<(), BackupError> {
+    /// may keep a mark long after the first bucket has removed it. This writes nothing. Returns
+    /// whether it found any.
+    pub(crate) async fn ignore_stale_marks(&self) -> Result<bool, BackupError> {
+        let mut has_found = false;
         for (_, path, _) in self.marks().await? {
             if crate::guard!(RestoreReadsMarkedObjects, self.recheck(&path).await?.is_none()) {
-                self.caches.damage().repaired.insert(path);
+                has_found |= self.caches.damage().repaired.insert(path);
             }
         }
-        Ok(())
+        Ok(has_found)
     }
 
     /// Reads the marked objects of this chain and its ancestors, and ignores the marks of the

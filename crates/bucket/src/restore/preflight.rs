@@ -92,11 +92,16 @@ impl Preflight {
         Box::pin(ignore_stale_marks(&repository)).await;
         let (timeline, mut selection, mut unverified) = select(&mut repository, request).await?;
         let (is_newly_verified, head) = (unverified.taken.is_some(), unverified.taken.take());
-        let selected = &selection.source.timeline;
-        for ancestor in selected.lineage.0.iter().rev().skip(1) {
+        let mut has_stale_marks = false;
+        for ancestor in selection.source.timeline.lineage.0.iter().rev().skip(1) {
             let directory = repository.of_chain(ancestor.genesis.genesis.chain_id());
-            Box::pin(ignore_stale_marks(&directory)).await;
+            has_stale_marks |= Box::pin(ignore_stale_marks(&directory)).await;
         }
+        // An inventory that the selection has taken still avoids the objects with those marks.
+        if crate::guard!(CopySearchIgnoresStaleMarks, has_stale_marks) {
+            selection.source.forget_inventory();
+        }
+        let selected = &selection.source.timeline;
         let (first, last) = (selection.first, selection.checkpoint.state.sequence.0);
         let chain_id = selected.manifest.chain_id;
         if let Some(end) = request.end.filter(|end| end.chain_id == chain_id && end.sequence > last)
@@ -116,7 +121,9 @@ impl Preflight {
             orders.check(needed)?;
         }
         let hidden = last_hidden(&orders, first, last)?;
-        let holes = match Box::pin(holes(&repository, &timeline, head)).await {
+        // After a lost page, the selection is an older backup, whose increments may have gaps.
+        let read = if crate::guard!(PreflightFindsSelectedGaps) { selected } else { &timeline };
+        let holes = match Box::pin(holes(&repository, read, head)).await {
             // Credentials for a restore may allow reading alone.
             Err(error) if !request.needs_whole_history() => {
                 warn!(%error, "cannot list the history, so only the restore can find a hole");
@@ -341,11 +348,13 @@ impl Preflight {
     }
 }
 
-/// A mark that cannot be checked stands. Credentials for a restore may not allow the listing.
-async fn ignore_stale_marks(directory: &Repository) {
-    if let Err(error) = directory.ignore_stale_marks().await {
+/// Returns whether it found any. A mark that cannot be checked stands, because credentials for a
+/// restore may not allow the listing.
+async fn ignore_stale_marks(directory: &Repository) -> bool {
+    directory.ignore_stale_marks().await.unwrap_or_else(|error| {
         tracing::debug!(%error, "cannot read the marked objects");
-    }
+        false
+    })
 }
 
 /// Opens the requested backup, and selects its records. A narrowed `repository` is widened unless
@@ -398,7 +407,7 @@ async fn last_record_at(
 }
 
 /// Lists the ledger's holes up to the timeline's end, each with whether its loss was accepted.
-/// `head` is the timeline's backup, if that has no marker and so no inventory would find it.
+/// `head` is the requested backup, if that has no marker and so no inventory would find it.
 async fn holes(
     repository: &Repository,
     timeline: &TimelineView,

@@ -8,6 +8,7 @@ use crate::{
     repository::{IDENTITY, INCREMENTS, Listing, Paging, REPLICAS, Repository},
 };
 use cretoai_archive_rules::{map::tail::reach, ranges::Records};
+use cretoai_trash::TRASH;
 use cretoai_types::Hash;
 use jiff::Timestamp;
 use object_store::ObjectMeta;
@@ -28,7 +29,7 @@ pub struct Ledger {
 
 /// The records whose objects the bucket lists.
 pub(super) struct ListedRecords {
-    /// The first record of the longest backup.
+    /// The first record that was checked.
     pub(super) first: u64,
     /// The last record up to which none is missing from there on.
     pub(super) complete_to: u64,
@@ -127,8 +128,26 @@ impl Ledger {
         match times.into_iter().min() {
             Some(oldest) => Ok(self.is_recent(oldest)),
             // Only a marker or an erasure order has arrived so far.
-            None => self.has_recent(&["backups", "catalog", "verified", "erasures"]).await,
+            None if self.has_recent(&["backups", "catalog", "verified", "erasures"]).await? => {
+                Ok(true)
+            }
+            None => self.has_only_recent_trash_after(sequence).await,
         }
+    }
+
+    /// Whether the trash has only recently learned of the records after `sequence`. A pruned backup
+    /// can arrive there before any live one does, and a restore reads it.
+    async fn has_only_recent_trash_after(&self, sequence: u64) -> Result<bool, BackupError> {
+        let entries = self.directory.list(TRASH).await?;
+        let offset = format!("catalog.{:020}", sequence.saturating_add(1));
+        let later =
+            entries.iter().filter(|(name, _)| name.starts_with("catalog.") && *name > offset);
+        let oldest = later.map(|(_, found)| modified_at(found)).min();
+        // A manifest's name does not tell its sequence, so it counts only without a catalog entry.
+        let manifests = entries.iter().filter(|(name, _)| name.starts_with("backups."));
+        let newest_manifest = manifests.map(|(_, found)| modified_at(found)).max();
+        let is_recent = oldest.or(newest_manifest).is_some_and(|time| self.is_recent(time));
+        Ok(crate::guard!(StandbyAllowsLagOfTrash, is_recent))
     }
 
     /// Returns the time of the oldest object that follows a missing one after `sequence`. Unlike
@@ -186,13 +205,39 @@ impl Ledger {
         Ok((sequence, self.archived_at(sequence).await?))
     }
 
+    /// Returns the start of the earlier backups, if only recent ones have the record after
+    /// `sequence`. For example, a restored chain's first backup starts at record 30, and the next
+    /// one takes 1 to 29 over from the ancestor. Those objects may still be on their way.
+    pub(super) async fn start_of_earlier_backups(
+        &self,
+        sequence: u64,
+    ) -> Result<Option<u64>, BackupError> {
+        let (later, reaching): (Vec<_>, Vec<_>) =
+            self.backups.iter().partition(|(_, it)| it.first > sequence.saturating_add(1));
+        let Some(start) = later.iter().map(|(_, it)| it.first).min() else { return Ok(None) };
+        let mut recent = self.directory.list("backups").await?;
+        recent.retain(|(_, found)| self.is_recent(modified_at(found)));
+        let is_recent = |id: &str| recent.iter().any(|(name, _)| name.starts_with(id));
+        let is_lag = reaching.iter().all(|(id, _)| is_recent(id));
+        Ok(crate::guard!(StandbyAllowsLagOfOlderRecords, is_lag).then_some(start))
+    }
+
+    /// Checks the records from the start of the longest backup on.
     pub(super) async fn listed_records(&self) -> Result<ListedRecords, BackupError> {
+        let first = self.backups.first().map_or(1, |(_, longest)| longest.first);
+        self.listed_records_from(first).await
+    }
+
+    pub(super) async fn listed_records_from(
+        &self,
+        first: u64,
+    ) -> Result<ListedRecords, BackupError> {
         let Some((_, longest)) = self.backups.first() else {
-            return Ok(ListedRecords { first: 1, complete_to: 0, last: 0 });
+            return Ok(ListedRecords { first, complete_to: 0, last: 0 });
         };
         let complete_to = |present: &mut Vec<Records>| {
             present.sort_unstable_by_key(|records| *records.start());
-            reach(longest.first - 1, present.iter().cloned())
+            reach(first - 1, present.iter().cloned())
         };
         let (listing, mut present) = (self.directory.listing().await?, Vec::new());
         for (id, _) in &self.backups {
@@ -208,7 +253,7 @@ impl Ledger {
         let ends = increments.iter().map(|(records, _)| *records.end());
         let last = ends.fold(longest.sequence, u64::max);
         present.extend(increments.into_iter().map(|(records, _)| records));
-        Ok(ListedRecords { first: longest.first, complete_to: complete_to(&mut present), last })
+        Ok(ListedRecords { first, complete_to: complete_to(&mut present), last })
     }
 
     /// Returns the records of a backup whose objects are listed, or none without its certificates.

@@ -203,7 +203,12 @@ impl Replica {
 
 /// Applies rule 4.
 async fn check_names(ledger: &Ledger, report: &mut Report) -> Result<(), BackupError> {
-    let listed = ledger.listed_records().await?;
+    let mut listed = ledger.listed_records().await?;
+    if listed.complete_to < listed.last
+        && let Some(first) = ledger.start_of_earlier_backups(listed.complete_to).await?
+    {
+        (listed, report.is_lagging) = (ledger.listed_records_from(first).await?, true);
+    }
     let older = match listed.first {
         1 => String::new(),
         first => format!("the records before {first}, "),
