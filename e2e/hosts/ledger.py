@@ -74,7 +74,7 @@ def until(what: str, is_done: Callable[[], object], seconds: float = 300) -> Non
 def is_healthy() -> bool:
     """Whether all validators participate, and everything around them works."""
     now = status()
-    replicas = os.environ.get("VALIDATORS", "6" if "ZONES" in os.environ else "4")
+    replicas = os.environ.get("EXPECTED_VALIDATORS", "6" if "ZONES" in os.environ else "4")
     conditions = {one["type"]: one["status"] for one in now.get("conditions", [])}
     wanted = ["Ready", "ContinuousArchiving", "HistoryAvailable", "CredentialsApplied"]
     return (
