@@ -39,6 +39,7 @@ stage() { # NAME COUNT-FUNCTION COMMAND...
     local code pulse host elapsed user system good bad result=ok
     local -x CRETO_JUNIT=${log%.log} PYTEST_ADDOPTS="${PYTEST_ADDOPTS-} --junitxml='${log%.log}.pytest.xml'"
     # RocksDB preallocates about 70 MB for each node, so the directories of passed tests would fill 20 GB.
+    # pytest then keeps one only if the test's body fails; run a suite's own script to debug a fixture.
     PYTEST_ADDOPTS+=" -o tmp_path_retention_policy=failed"
     shift 2
     heading "$name (after $(as_duration $SECONDS))"
