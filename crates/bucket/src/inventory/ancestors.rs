@@ -156,11 +156,13 @@ impl Chain {
         for name in due.values() {
             remaining.remove(name);
         }
-        // Nothing else removes a summary here, and it has the words of its events. For example, the
+        // No archiver removes a summary here, and it has the words of its events. For example, the
         // chain may have ended just after an object was pruned, or summarized its own ancestor's.
         let mut derived = directory.list("summaries").await?;
         derived.retain(|(name, _)| {
-            name.rsplit_once('-').is_some_and(|(_, object)| !remaining.contains(object))
+            // A cluster with another key may share the directory, and keeps its summaries.
+            let object = name.rsplit('-').next().filter(|object| !remaining.contains(*object));
+            object.and_then(Object::parse_name).is_some_and(|it| directory.decrypts(it.key))
         });
         // Only the newest chain's filters are read, and these have the terms of expired records.
         if !due.is_empty() || !derived.is_empty() {
