@@ -186,8 +186,8 @@ pub enum Guard {
     OpeningIsNoFork,
     /// The preflight seeks gaps in the backup that a restore reads, which may be an older one.
     PreflightFindsSelectedGaps,
-    /// A restore takes a copy from an ancestor's object whose mark is stale.
-    CopySearchIgnoresStaleMarks,
+    /// Its inventory reaches the end of that backup.
+    InventoryReachesSelection,
     /// A standby allows for lag if a pruned backup has arrived before the live ones.
     StandbyAllowsLagOfTrash,
     /// Without the key, it allows for lag if a new backup has taken over an ancestor's records.

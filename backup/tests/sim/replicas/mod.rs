@@ -190,12 +190,21 @@ fn each_planted_breakage_is_caught_beside_replicas() {
 fn each_rare_breakage_is_caught_beside_the_replicas_of_its_seed() {
     for (guard, seed) in [
         (Guard::PreflightFindsSelectedGaps, 83_050_129),
-        (Guard::CopySearchIgnoresStaleMarks, 83_050_172),
-        (Guard::CopySearchIgnoresStaleMarks, 83_050_279),
+        (Guard::PreflightFindsSelectedGaps, 85_070_369),
+        (Guard::InventoryReachesSelection, 87_090_458),
         (Guard::StandbyAllowsLagOfTrash, 83_050_357),
         (Guard::StandbyAllowsLagOfOlderRecords, 84_061_267),
+        (Guard::StandbyAllowsLagOfOlderRecords, 86_080_365),
     ] {
         assert_eq!(run(seed, None).into_iter().find_map(Result::err), None);
         assert!(run(seed, Some(guard)).iter().any(Result::is_err), "{guard:?}");
+    }
+}
+
+/// The newest object and an old one are on their way, and the latter's copy has a stale mark.
+#[test]
+fn restore_takes_the_ancestors_copy_on_which_the_standby_has_counted() {
+    for seed in [83_050_172, 83_050_279] {
+        assert_eq!(run(seed, None).into_iter().find_map(Result::err), None);
     }
 }

@@ -173,16 +173,14 @@ impl Repository {
     }
 
     /// Reads the marked objects, and ignores the marks of the intact ones from now on. A replica
-    /// may keep a mark long after the first bucket has removed it. This writes nothing. Returns
-    /// whether it found any.
-    pub(crate) async fn ignore_stale_marks(&self) -> Result<bool, BackupError> {
-        let mut has_found = false;
+    /// may keep a mark long after the first bucket has removed it. This writes nothing.
+    pub(crate) async fn ignore_stale_marks(&self) -> Result<(), BackupError> {
         for (_, path, _) in self.marks().await? {
             if crate::guard!(RestoreReadsMarkedObjects, self.recheck(&path).await?.is_none()) {
-                has_found |= self.caches.damage().repaired.insert(path);
+                self.caches.damage().repaired.insert(path);
             }
         }
-        Ok(has_found)
+        Ok(())
     }
 
     /// Reads the marked objects of this chain and its ancestors, and ignores the marks of the

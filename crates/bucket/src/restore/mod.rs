@@ -8,6 +8,7 @@
 //! [`cretoai_archive_rules::restore`] and [`cretoai_archive_rules::preflight`] have the rules.
 
 mod earlier;
+mod holes;
 mod preflight;
 mod proof;
 mod released;

@@ -5,7 +5,9 @@
 //! standby and the simulator all call it, so that they announce and refuse the same things.
 
 use super::{
-    Approval, Request, RestoreSink, Selection, Warning, execute, joined, last_hidden, open_view,
+    Approval, Request, RestoreSink, Selection, Warning, execute,
+    holes::holes,
+    joined, last_hidden, open_view,
     proof::{Proved, prove},
     sinks,
     start::Trimmed,
@@ -16,16 +18,14 @@ use super::{
 use crate::{
     BackupError,
     history::LATEST,
-    inventory::{Inventory, timeline_orders},
+    inventory::timeline_orders,
     point::Point,
     repository::{Paging, Repository},
     rollback::Relatives,
     tail::FoundTail,
     timeline::TimelineView,
     verify::Verified,
-    view::ManifestView,
 };
-use cretoai_archive::Lineage;
 use cretoai_archive_rules::{
     preflight::LateStart,
     restore::{Observation, Plan, plan},
@@ -92,15 +92,6 @@ impl Preflight {
         Box::pin(ignore_stale_marks(&repository)).await;
         let (timeline, mut selection, mut unverified) = select(&mut repository, request).await?;
         let (is_newly_verified, head) = (unverified.taken.is_some(), unverified.taken.take());
-        let mut has_stale_marks = false;
-        for ancestor in selection.source.timeline.lineage.0.iter().rev().skip(1) {
-            let directory = repository.of_chain(ancestor.genesis.genesis.chain_id());
-            has_stale_marks |= Box::pin(ignore_stale_marks(&directory)).await;
-        }
-        // An inventory that the selection has taken still avoids the objects with those marks.
-        if crate::guard!(CopySearchIgnoresStaleMarks, has_stale_marks) {
-            selection.source.forget_inventory();
-        }
         let selected = &selection.source.timeline;
         let (first, last) = (selection.first, selection.checkpoint.state.sequence.0);
         let chain_id = selected.manifest.chain_id;
@@ -123,6 +114,7 @@ impl Preflight {
         let hidden = last_hidden(&orders, first, last)?;
         // After a lost page, the selection is an older backup, whose increments may have gaps.
         let read = if crate::guard!(PreflightFindsSelectedGaps) { selected } else { &timeline };
+        let head = head.filter(|_| read.id == timeline.id);
         let holes = match Box::pin(holes(&repository, read, head)).await {
             // Credentials for a restore may allow reading alone.
             Err(error) if !request.needs_whole_history() => {
@@ -348,13 +340,11 @@ impl Preflight {
     }
 }
 
-/// Returns whether it found any. A mark that cannot be checked stands, because credentials for a
-/// restore may not allow the listing.
-async fn ignore_stale_marks(directory: &Repository) -> bool {
-    directory.ignore_stale_marks().await.unwrap_or_else(|error| {
+/// A mark that cannot be checked stands. Credentials for a restore may not allow the listing.
+async fn ignore_stale_marks(directory: &Repository) {
+    if let Err(error) = directory.ignore_stale_marks().await {
         tracing::debug!(%error, "cannot read the marked objects");
-        false
-    })
+    }
 }
 
 /// Opens the requested backup, and selects its records. A narrowed `repository` is widened unless
@@ -370,6 +360,11 @@ async fn select(
             timeline = Box::pin(unverified.prefer_longer(repository, timeline, expected)).await;
         }
         let mut timeline = timeline.map_err(Failure::of_search)?;
+        // The selection already seeks copies of lost objects, which an ancestor may have.
+        for ancestor in timeline.lineage.0.iter().rev().skip(1) {
+            let directory = repository.of_chain(ancestor.genesis.genesis.chain_id());
+            Box::pin(ignore_stale_marks(&directory)).await;
+        }
         timeline.newest_object = request.keeps_newest_object.then(Default::default);
         let selection =
             Selection::select(repository, timeline.clone(), request.point, request.limits());
@@ -404,23 +399,6 @@ async fn last_record_at(
     };
     let last = source.last_until(checkpoint.state.sequence.0, time_ms).await?;
     Ok(tail.and_then(|tail| tail.last_until(time_ms)).map_or(last, |in_tail| in_tail.max(last)))
-}
-
-/// Lists the ledger's holes up to the timeline's end, each with whether its loss was accepted.
-/// `head` is the requested backup, if that has no marker and so no inventory would find it.
-async fn holes(
-    repository: &Repository,
-    timeline: &TimelineView,
-    head: Option<(ManifestView, Lineage)>,
-) -> Result<Vec<(RangeInclusive<u64>, bool)>, BackupError> {
-    let inventory = match head {
-        Some((head, lineage)) => {
-            Inventory::up_to(repository, head, lineage, Paging::Sparse).await?
-        }
-        None => Inventory::open_sparse(repository).await?,
-    };
-    let holes = inventory.holes().into_iter().chain(inventory.gaps_of(timeline));
-    Ok(holes.map(|hole| (hole.first..=hole.last, hole.accepted)).collect())
 }
 
 /// Why one attempt has failed.

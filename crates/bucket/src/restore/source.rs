@@ -45,11 +45,6 @@ impl Source {
         Self { repository, timeline, inventory: Mutex::default(), clipped: BTreeMap::new() }
     }
 
-    /// Makes the next search for a copy take a new inventory.
-    pub(super) fn forget_inventory(&mut self) {
-        self.inventory.get_mut().take();
-    }
-
     /// Returns the index of the segment that holds `sequence`.
     pub(super) fn index_of(&self, sequence: u64) -> usize {
         self.timeline.manifest.index_of(sequence)

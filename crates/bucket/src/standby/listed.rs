@@ -124,7 +124,7 @@ impl Ledger {
         let entries = self.directory.list_after("catalog", Some(offset.clone())).await?;
         let later = entries.iter().filter(|(name, _)| *name > offset);
         times.extend(later.map(|(_, found)| modified_at(found)));
-        times.extend(self.overtaken_at(sequence).await?);
+        times.extend(self.overtaken_at(sequence, u64::MAX).await?);
         match times.into_iter().min() {
             Some(oldest) => Ok(self.is_recent(oldest)),
             // Only a marker or an erasure order has arrived so far.
@@ -138,21 +138,27 @@ impl Ledger {
     /// Whether the trash has only recently learned of the records after `sequence`. A pruned backup
     /// can arrive there before any live one does, and a restore reads it.
     async fn has_only_recent_trash_after(&self, sequence: u64) -> Result<bool, BackupError> {
-        let entries = self.directory.list(TRASH).await?;
-        let offset = format!("catalog.{:020}", sequence.saturating_add(1));
-        let later =
-            entries.iter().filter(|(name, _)| name.starts_with("catalog.") && *name > offset);
-        let oldest = later.map(|(_, found)| modified_at(found)).min();
-        // A manifest's name does not tell its sequence, so it counts only without a catalog entry.
-        let manifests = entries.iter().filter(|(name, _)| name.starts_with("backups."));
-        let newest_manifest = manifests.map(|(_, found)| modified_at(found)).max();
-        let is_recent = oldest.or(newest_manifest).is_some_and(|time| self.is_recent(time));
-        Ok(crate::guard!(StandbyAllowsLagOfTrash, is_recent))
+        let view = self.directory.with_trash().await?;
+        if !crate::guard!(StandbyAllowsLagOfTrash, view.shows_trash()) {
+            return Ok(false);
+        }
+        let mut later = view.backups_with(Paging::Lazy).await?;
+        later.retain(|backup| backup.manifest.as_ref().is_ok_and(|it| it.sequence > sequence));
+        // The names of a manifest and of its catalog entry contain the backup's ID.
+        let mut entries = self.directory.list(TRASH).await?;
+        entries.retain(|(name, _)| later.iter().any(|backup| name.contains(&backup.id)));
+        let oldest = entries.iter().map(|(_, found)| modified_at(found)).min();
+        Ok(oldest.is_some_and(|time| self.is_recent(time)))
     }
 
-    /// Returns the time of the oldest object that follows a missing one after `sequence`. Unlike
-    /// catalog entries and increments, it outlives the pruning of its first backup.
-    async fn overtaken_at(&self, sequence: u64) -> Result<Option<Timestamp>, BackupError> {
+    /// Returns the time of the oldest object that follows a missing one after `sequence`, and ends
+    /// before `end`. Unlike catalog entries and increments, it outlives the pruning of its first
+    /// backup.
+    async fn overtaken_at(
+        &self,
+        sequence: u64,
+        end: u64,
+    ) -> Result<Option<Timestamp>, BackupError> {
         let Some((id, _)) = self.backups.first().filter(|(_, it)| it.sequence > sequence) else {
             return Ok(None);
         };
@@ -167,7 +173,7 @@ impl Ledger {
             manifest => manifest?,
         };
         let listing = self.directory.listing().await?;
-        let later = manifest.segments().filter(|segment| segment.last > sequence);
+        let later = manifest.segments().filter(|it| sequence < it.last && it.last < end);
         let listed = later.map(|segment| listing.listed(&segment.object));
         let oldest =
             listed.skip_while(Option::is_some).flatten().map(|stored| stored.modified).min();
@@ -205,20 +211,21 @@ impl Ledger {
         Ok((sequence, self.archived_at(sequence).await?))
     }
 
-    /// Returns the start of the earlier backups, if only recent ones have the record after
-    /// `sequence`. For example, a restored chain's first backup starts at record 30, and the next
-    /// one takes 1 to 29 over from the ancestor. Those objects may still be on their way.
-    pub(super) async fn start_of_earlier_backups(
-        &self,
-        sequence: u64,
-    ) -> Result<Option<u64>, BackupError> {
-        let (later, reaching): (Vec<_>, Vec<_>) =
+    /// Returns the record with which the backups started before the record after `sequence` was
+    /// added to them, if that was recent. For example, a restored chain's first backup starts at
+    /// record 30, and the next one takes 1 to 29 over from the ancestor. Those objects may still be
+    /// on their way.
+    pub(super) async fn previous_start(&self, sequence: u64) -> Result<Option<u64>, BackupError> {
+        let (without, with): (Vec<_>, Vec<_>) =
             self.backups.iter().partition(|(_, it)| it.first > sequence.saturating_add(1));
-        let Some(start) = later.iter().map(|(_, it)| it.first).min() else { return Ok(None) };
-        let mut recent = self.directory.list("backups").await?;
-        recent.retain(|(_, found)| self.is_recent(modified_at(found)));
-        let is_recent = |id: &str| recent.iter().any(|(name, _)| name.starts_with(id));
-        let is_lag = reaching.iter().all(|(id, _)| is_recent(id));
+        let Some(start) = without.iter().map(|(_, it)| it.first).min() else { return Ok(None) };
+        // A backup is known from its manifest or its catalog entry, whichever has arrived.
+        let mut old = self.directory.list("backups").await?;
+        old.extend(self.directory.list("catalog").await?);
+        old.retain(|(_, found)| !self.is_recent(modified_at(found)));
+        let is_old = |id: &str| old.iter().any(|(name, _)| name.contains(id));
+        let is_lag = !with.iter().any(|(id, _)| is_old(id))
+            && self.overtaken_at(sequence, start).await?.is_none_or(|time| self.is_recent(time));
         Ok(crate::guard!(StandbyAllowsLagOfOlderRecords, is_lag).then_some(start))
     }
 

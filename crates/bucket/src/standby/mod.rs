@@ -6,7 +6,8 @@
 //!    restore to the reported sequence works, and the replica has known of them for less than
 //!    [`MAX_LAG`].
 //! 4. Without the backup key, the names in the manifests and of the increments take the place of
-//!    the preflight, and the report says so.
+//!    the preflight, and the report says so. Old records that a backup has just taken over from an
+//!    ancestor then count as being on their way too.
 //! 5. The trash of a replica may grow for ever. If it is long, or if the key is missing, it is
 //!    consulted only after a check without it has found a problem.
 //!
@@ -50,7 +51,7 @@ pub struct Report {
     pub sequence: u64,
     /// The time at which that record was archived, if the replica tells.
     pub archived_at: Option<Timestamp>,
-    /// Whether later records are on their way.
+    /// Whether records are on their way.
     pub is_lagging: bool,
     /// Whether the key ring lacks the key of the backups.
     pub lacks_key: bool,
@@ -205,7 +206,7 @@ impl Replica {
 async fn check_names(ledger: &Ledger, report: &mut Report) -> Result<(), BackupError> {
     let mut listed = ledger.listed_records().await?;
     if listed.complete_to < listed.last
-        && let Some(first) = ledger.start_of_earlier_backups(listed.complete_to).await?
+        && let Some(first) = ledger.previous_start(listed.complete_to).await?
     {
         (listed, report.is_lagging) = (ledger.listed_records_from(first).await?, true);
     }
