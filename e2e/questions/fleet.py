@@ -1,6 +1,7 @@
 """Measures what a fleet of shippers stores and costs. A missed bar is a result, not an error.
 
-All parts run with the settings of production.yaml, and all but `zone` with four nodes.
+All parts run with the settings of production.yaml, and all but `zone` with four nodes. --nodes sets
+their number for `ordinary` and `traffic`.
 
 senders   one event at a time, the rate limit and equal events, behind nginx and two gateways
 outages   copies after a lost quorum, at one gateway and with retries that alternate between two
@@ -224,14 +225,15 @@ def lasting_bytes(chain: FleetChain) -> tuple[int, int]:
 
 
 def ordinary(options: argparse.Namespace) -> None:
-    with running(options.binaries) as chain:
+    nodes = {"replicas": options.nodes}
+    with running(options.binaries, nodes) as chain:
         empty = lasting_bytes(chain)
 
     def for_each_event(fleet: Fleet) -> list[float]:
         sizes = zip(lasting_bytes(fleet.chain), empty, strict=True)
         return [(size - base) / fleet.acknowledged for size, base in sizes]
 
-    with running(options.binaries) as chain:
+    with running(options.binaries, nodes) as chain:
         fleet = Fleet(chain, "audit", chain.urls)
         asyncio.run(fleet.drain(1, [fleet.body(500) for _ in range(options.seconds // 5)]))
         batched = for_each_event(fleet)[0]
@@ -240,7 +242,7 @@ def ordinary(options: argparse.Namespace) -> None:
     for shippers, events in (10, 1), (50, 2), (50, 20):
         costs, disks = [], []
         for scale in NO_LINGER, {}:
-            with running(options.binaries, scale) as chain:
+            with running(options.binaries, nodes | scale) as chain:
                 fleet = Fleet(chain, "audit", chain.urls)
                 cost = cost_of(fleet, shippers, events, options.seconds)
                 disk, bucket = for_each_event(fleet)
@@ -261,7 +263,7 @@ def ordinary(options: argparse.Namespace) -> None:
 
 
 def traffic(options: argparse.Namespace) -> None:
-    with running(options.binaries) as chain:
+    with running(options.binaries, {"replicas": options.nodes}) as chain:
         urls = [chain.start_proxy()]
         for shippers, events in (10, 1), (50, 2), (50, 20):
             print(f"{shippers} shippers, {shippers * events} events a second: TB a month")
@@ -346,6 +348,7 @@ def main() -> None:
     parser.add_argument("--outages", type=int, nargs="+", default=[3, 7, 10, 60], help="seconds")
     parser.add_argument("--cpus", type=float, default=0.12, help="of each node under the backlog")
     parser.add_argument("--seconds", type=int, default=60, help="of each ordinary load")
+    parser.add_argument("--nodes", type=int, default=4, help="the bars are for four")
     options = parser.parse_args()
     for name in options.only or parts:
         if name == "peak" and not options.old:
