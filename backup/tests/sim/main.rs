@@ -119,6 +119,16 @@ fn damaged_entry_of_the_trash_is_not_overdue_without_a_cause() {
 }
 
 #[test]
+fn damaged_orphan_is_not_overdue_without_a_cause() {
+    run(88_100_029).assert_no_violation("seed 88100029");
+}
+
+#[test]
+fn increment_before_an_accepted_loss_is_not_overdue_without_a_cause() {
+    run(88_100_090).assert_no_violation("seed 88100090");
+}
+
+#[test]
 fn lost_permission_to_delete_does_not_pass_for_a_retention_policy() {
     run_until(70_104_083, &[Fault::Deadline], Until::End).assert_no_violation("seed 70104083");
 }

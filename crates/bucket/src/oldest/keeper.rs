@@ -25,6 +25,8 @@ pub enum Keeper {
     RetentionPolicy,
     /// Its entry in the trash cannot be read. The trash keeps such an entry, and names it.
     UnreadableEntry,
+    /// No backup names its object, which cannot be read. Pruning keeps such an object, and names it.
+    UnreadableObject,
     /// No rule keeps it, but the cutoff has not passed it.
     NotExpired,
     /// No rule keeps it, but it was not removed.
@@ -86,6 +88,11 @@ impl Keeper {
                 "unreadableEntry",
                 "their entry in the trash cannot be read or decrypted; `cretoai-backup prune` \
                  says why, and what to do",
+            ),
+            Self::UnreadableObject => (
+                "unreadableObject",
+                "their object cannot be read, so nothing shows that it has expired; no backup \
+                 names it, so delete it from the bucket once `cretoai-backup check` finds no hole",
             ),
             Self::NotExpired => {
                 ("notExpired", "the archiver has not moved the cutoff past them; see its status")

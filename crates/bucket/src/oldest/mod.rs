@@ -280,11 +280,16 @@ impl Survey<'_> {
         {
             self.add_backup(repository, id, keeper).await?;
         }
+        let marks =
+            if unnamed.is_empty() { BTreeMap::new() } else { repository.unreadable().await? };
         // Superseded backups are not read, and name the objects that would seem to have no name.
         for object in unnamed.iter().filter(|_| superseded.is_empty()) {
-            if let Some(times) = self.times_of(repository, object).await? {
-                self.add(*times.start(), unpruned, &repository.object(&object.name()));
-            }
+            let Some(times) = self.times_of(repository, object).await? else { continue };
+            // The times may be from before the damage. Pruning cannot tell them, and keeps it.
+            let path = repository.object(&object.name());
+            let keeper =
+                if marks.contains_key(&path) { Keeper::UnreadableObject } else { unpruned };
+            self.add(*times.start(), keeper, &path);
         }
         Ok(())
     }
@@ -352,6 +357,8 @@ impl Survey<'_> {
         let Some(name) = readable.min_by_key(|name| name.first) else { return Ok(()) };
         let keeper = match directory.end {
             Some(_) if !self.has_expired(directory, name.last) => Keeper::Ancestor,
+            // The ledger has these records too, and what keeps them there keeps them here.
+            None if name.first > self.cutoff => return Ok(()),
             _ => directory.keeper_of_expired(),
         };
         self.add_increment(repository, &name, keeper, &repository.increment_path(&name.to_string()))
