@@ -129,6 +129,11 @@ fn increment_before_an_accepted_loss_is_not_overdue_without_a_cause() {
 }
 
 #[test]
+fn unencrypted_object_that_returns_from_the_trash_is_no_new_plaintext() {
+    run(88_100_471).assert_no_violation("seed 88100471");
+}
+
+#[test]
 fn lost_permission_to_delete_does_not_pass_for_a_retention_policy() {
     run_until(70_104_083, &[Fault::Deadline], Until::End).assert_no_violation("seed 70104083");
 }

@@ -198,8 +198,12 @@ impl World {
     }
 
     /// Whether the bucket had records before the job that wrote `new` began, and only encrypted
-    /// ones.
+    /// ones. That is not so if its trash has `new`, from where a job may take it back.
     fn was_encrypted(&self, program: usize, bucket: usize, new: &str) -> bool {
+        let entry = format!("{}.", new.replacen("/objects/", "/trash/objects.", 1));
+        if self.buckets[bucket].listed(&entry).any(|(path, _)| path.split('.').count() == 3) {
+            return false;
+        }
         let is_other = |(path, object): &(&String, &Object)| {
             *path != new && matches!(object.contents, Contents::Records(_))
         };
