@@ -189,7 +189,10 @@ impl World {
         match self.buckets[bucket].objects[path].contents {
             Contents::Verified { .. } => self.judge_marker(program, bucket, path),
             Contents::Records(_) | Contents::Increment(_)
-                if !path.contains('.') && self.was_encrypted(program, bucket, path) =>
+                // Running `copy` is the consent to the source's unencrypted objects.
+                if !path.contains('.')
+                    && self.programs[program].actor != Actor::Copy
+                    && self.was_encrypted(program, bucket, path) =>
             {
                 self.violate((Invariant::Encrypted, Actor::Backup, Cause::Plaintext), path);
             }
