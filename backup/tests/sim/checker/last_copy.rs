@@ -204,6 +204,7 @@ impl World {
     /// ones. That is not so if its trash has `new`, from where a job may take it back.
     fn was_encrypted(&self, program: usize, bucket: usize, new: &str) -> bool {
         let entry = format!("{}.", new.replacen("/objects/", "/trash/objects.", 1));
+        // The entry of an encrypted object has one more part, which is the key's ID.
         if self.buckets[bucket].listed(&entry).any(|(path, _)| path.split('.').count() == 3) {
             return false;
         }

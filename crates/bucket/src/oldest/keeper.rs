@@ -25,7 +25,7 @@ pub enum Keeper {
     RetentionPolicy,
     /// Its entry in the trash cannot be read. The trash keeps such an entry, and names it.
     UnreadableEntry,
-    /// No backup names its object, which cannot be read. Pruning keeps such an object, and names it.
+    /// Its object cannot be read, and no readable manifest names it. Pruning keeps such an object.
     UnreadableObject,
     /// No rule keeps it, but the cutoff has not passed it.
     NotExpired,
@@ -91,8 +91,8 @@ impl Keeper {
             ),
             Self::UnreadableObject => (
                 "unreadableObject",
-                "their object cannot be read, so nothing shows that it has expired; no backup \
-                 names it, so delete it from the bucket once `cretoai-backup check` finds no hole",
+                "their object cannot be read, so pruning cannot tell that it has expired; \
+                 `cretoai-backup discard` gives it up",
             ),
             Self::NotExpired => {
                 ("notExpired", "the archiver has not moved the cutoff past them; see its status")

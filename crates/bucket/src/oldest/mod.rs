@@ -280,16 +280,36 @@ impl Survey<'_> {
         {
             self.add_backup(repository, id, keeper).await?;
         }
-        let marks =
-            if unnamed.is_empty() { BTreeMap::new() } else { repository.unreadable().await? };
         // Superseded backups are not read, and name the objects that would seem to have no name.
-        for object in unnamed.iter().filter(|_| superseded.is_empty()) {
-            let Some(times) = self.times_of(repository, object).await? else { continue };
-            // The times may be from before the damage. Pruning cannot tell them, and keeps it.
+        if superseded.is_empty() && !unnamed.is_empty() {
+            self.add_orphans(repository, &unnamed, unpruned).await?;
+        }
+        Ok(())
+    }
+
+    /// Adds the objects that no readable manifest names. `keeper` is for those that can be read.
+    async fn add_orphans(
+        &mut self,
+        repository: &Repository,
+        orphans: &[Object],
+        keeper: Keeper,
+    ) -> Result<(), BackupError> {
+        let mut starts = Vec::new();
+        for object in orphans {
+            starts.push(self.times_of(repository, object).await?.map(|times| *times.start()));
+        }
+        // A read that has just failed has left a mark. Known times may be from before the damage.
+        let listing = repository.listing().await?;
+        for (object, start_ms) in orphans.iter().zip(starts) {
             let path = repository.object(&object.name());
-            let keeper =
-                if marks.contains_key(&path) { Keeper::UnreadableObject } else { unpruned };
-            self.add(*times.start(), keeper, &path);
+            if listing.unreadable.contains_key(&path) {
+                let written = listing.listed(object).map(|it| it.modified.max(0).unsigned_abs());
+                if let Some(time_ms) = start_ms.or(written.map(|it| it.saturating_mul(1000))) {
+                    self.add(time_ms, Keeper::UnreadableObject, &path);
+                }
+            } else if let Some(time_ms) = start_ms {
+                self.add(time_ms, keeper, &path);
+            }
         }
         Ok(())
     }
@@ -357,8 +377,8 @@ impl Survey<'_> {
         let Some(name) = readable.min_by_key(|name| name.first) else { return Ok(()) };
         let keeper = match directory.end {
             Some(_) if !self.has_expired(directory, name.last) => Keeper::Ancestor,
-            // The ledger has these records too, and what keeps them there keeps them here.
-            None if name.first > self.cutoff => return Ok(()),
+            // It belongs to the ledger, or repeats records of it.
+            None if !self.has_expired(directory, name.last) => Keeper::LastOldObject,
             _ => directory.keeper_of_expired(),
         };
         self.add_increment(repository, &name, keeper, &repository.increment_path(&name.to_string()))

@@ -9,6 +9,7 @@ use crate::{
 };
 use cretoai_archive::Lineage;
 use std::ops::RangeInclusive;
+use tracing::warn;
 
 /// Lists the ledger's holes up to the timeline's end, each with whether its loss was accepted.
 /// `head` is the timeline's backup, if that has no marker and so no inventory would find it.
@@ -51,7 +52,11 @@ async fn inventory_for(
         Inventory::up_to(repository, manifest, lineage, Paging::Sparse).await.map(Some)
     };
     match longer.await {
-        Err(error) if error.is_unreadable() => Ok(inventory),
+        // A short restore does not need the lost page, and must remain possible.
+        Err(error) if error.is_unreadable() => {
+            warn!(%error, last = inventory.last(), "cannot seek holes in the later records");
+            Ok(inventory)
+        }
         longer => Ok(longer?.unwrap_or(inventory)),
     }
 }
