@@ -119,8 +119,9 @@ fn damaged_entry_of_the_trash_is_not_overdue_without_a_cause() {
 }
 
 #[test]
-fn damaged_orphan_is_not_overdue_without_a_cause() {
+fn unreadable_object_is_not_overdue_without_a_cause() {
     run(88_100_029).assert_no_violation("seed 88100029");
+    run(90_120_493).assert_no_violation("seed 90120493");
 }
 
 #[test]
@@ -131,6 +132,11 @@ fn increment_before_an_accepted_loss_is_not_overdue_without_a_cause() {
 #[test]
 fn unencrypted_object_that_returns_from_the_trash_is_no_new_plaintext() {
     run(88_100_471).assert_no_violation("seed 88100471");
+}
+
+#[test]
+fn rebuilt_backup_of_old_records_is_not_overdue_without_a_cause() {
+    run(90_120_019).assert_no_violation("seed 90120019");
 }
 
 #[test]

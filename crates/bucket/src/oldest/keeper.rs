@@ -25,7 +25,7 @@ pub enum Keeper {
     RetentionPolicy,
     /// Its entry in the trash cannot be read. The trash keeps such an entry, and names it.
     UnreadableEntry,
-    /// Its object cannot be read, and no readable manifest names it. Pruning keeps such an object.
+    /// Its object cannot be read, so it can neither be judged nor moved to the trash.
     UnreadableObject,
     /// No rule keeps it, but the cutoff has not passed it.
     NotExpired,
@@ -91,7 +91,7 @@ impl Keeper {
             ),
             Self::UnreadableObject => (
                 "unreadableObject",
-                "their object cannot be read, so pruning cannot tell that it has expired; \
+                "their object cannot be read, so it cannot move to the trash; \
                  `cretoai-backup discard` gives it up",
             ),
             Self::NotExpired => {

@@ -84,6 +84,8 @@ struct Survey<'a> {
     overdue_ms: u64,
     /// The last sequence that has expired.
     cutoff: u64,
+    /// The time before which those records lie, in Unix milliseconds.
+    cutoff_ms: u64,
     known: BTreeMap<Path, Option<Times>>,
     needed: BTreeSet<Path>,
     found: BTreeMap<Keeper, (u64, String)>,
@@ -112,7 +114,8 @@ impl OldestWatch {
             overdue_ms: settings
                 .max_age_days
                 .map_or(0, |days| overdue_before(now_ms, days, delay_ms)),
-            cutoff: cutoff.map_or(0, |cutoff| cutoff.sequence),
+            cutoff: cutoff.as_ref().map_or(0, |cutoff| cutoff.sequence),
+            cutoff_ms: cutoff.map_or(0, |cutoff| cutoff.before_ms),
             known: std::mem::take(&mut self.times),
             needed: BTreeSet::new(),
             found: BTreeMap::new(),
@@ -262,10 +265,14 @@ impl Survey<'_> {
         let mut oldest = BTreeMap::new();
         for Listed { id, manifest, .. } in &backups {
             let Ok(summary) = manifest else { continue };
+            // A backup that ends before the cutoff may be of a fork, so pruning waits until it is
+            // as old as the records. For example, `repair` makes a new backup of old records.
+            let is_too_young = summary.sequence < self.cutoff
+                && summary.made_at.as_millisecond().unsigned_abs() >= self.cutoff_ms;
             let keeper = match () {
                 () if held.contains(id) => Keeper::Hold,
                 () if owner(&summary.cluster) != cluster => Keeper::OtherCluster,
-                () if is_merged(&summary.cluster) => unpruned,
+                () if is_merged(&summary.cluster) && !is_too_young => unpruned,
                 () => Keeper::Backup,
             };
             let is_ours = keeper != Keeper::OtherCluster || repository.decrypts(summary.key);
@@ -358,9 +365,25 @@ impl Survey<'_> {
             None => Keeper::LastOldObject,
         };
         if let Some(times) = self.times_of(repository, &object).await? {
-            self.add(*times.start(), keeper, &repository.object(&object.name()));
+            let path = repository.object(&object.name());
+            let keeper = self.unless_unreadable(keeper, repository, &path).await?;
+            self.add(*times.start(), keeper, &path);
         }
         Ok(())
+    }
+
+    /// Returns `keeper`, unless the object at `path` was not removed because it cannot be read. A
+    /// move to the trash copies it. Its times may be known from before the damage.
+    async fn unless_unreadable(
+        &self,
+        keeper: Keeper,
+        directory: &Repository,
+        path: &Path,
+    ) -> Result<Keeper, BackupError> {
+        let is_unreadable = keeper == Keeper::NotRemoved
+            && (self.repository.unreadable().await?.contains_key(path)
+                || directory.unreadable().await?.contains_key(path));
+        Ok(if is_unreadable { Keeper::UnreadableObject } else { keeper })
     }
 
     /// Whether the records up to `last` in a directory have expired.
@@ -381,8 +404,9 @@ impl Survey<'_> {
             None if !self.has_expired(directory, name.last) => Keeper::LastOldObject,
             _ => directory.keeper_of_expired(),
         };
-        self.add_increment(repository, &name, keeper, &repository.increment_path(&name.to_string()))
-            .await
+        let path = repository.increment_path(&name.to_string());
+        let keeper = self.unless_unreadable(keeper, repository, &path).await?;
+        self.add_increment(repository, &name, keeper, &path).await
     }
 
     /// Adds an increment that is at `path`, which may be in the trash.
