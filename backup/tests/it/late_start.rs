@@ -2,9 +2,10 @@
 
 use crate::{bucket, chain::Chain, continuous::restored, in_memory, mock::Mock, reader::chain_of};
 use cretoai_backup::{
-    BackupError, inventory::Inventory, point::Point, repository::Repository, restore::restore,
-    verify::verify,
+    BackupError, archiver::LiveSource, inventory::Inventory, point::Point, repository::Repository,
+    restore::restore, verify::verify,
 };
+use cretoai_types::decode;
 use jiff::Timestamp;
 
 /// A backup that has lost records 5 to 8 of 10, and a node that has them from `first` on.
@@ -49,6 +50,40 @@ async fn point_before_the_newest_backup_is_looked_for_in_an_older_one() {
     }
     let refused = to(Point::Sequence(8)).await;
     assert!(matches!(refused, Err(BackupError::Unreadable { sequence: 4, .. })), "{refused:?}");
+}
+
+/// Returns where a restore to `point` ends. One backup has the first two records of `chain`, an
+/// increment has the further ones of `continued`, and the newest backup starts at record 8.
+async fn end_before_hole(mut chain: Chain, continued: &Chain, point: Point) -> Option<u64> {
+    let repository = in_memory(&chain);
+    Chain::raised().grow(2, 0).verified_backup(&repository, "prod").await;
+    chain.grow(5, 0).first = 8;
+    chain.verified_backup(&repository, "prod").await;
+    let increment = decode(&LiveSource::increment(continued, 2, 0).await.unwrap()).unwrap();
+    repository.put_increment((3, 5), Timestamp::now(), &increment).await.unwrap();
+    match restore(&repository, "latest", None, Some(point), Vec::new()).await {
+        Err(BackupError::Outside { .. }) => None,
+        restored => Some(restored.unwrap().sequence),
+    }
+}
+
+#[tokio::test]
+async fn point_in_a_hole_is_reached_by_the_increments_of_the_backup_before_it() {
+    let mut chain = Chain::raised();
+    chain.grow(2, 0).grow(3, 0);
+    let time = Point::Time(Timestamp::from_millisecond(1_006).unwrap());
+    for (point, end) in [(Point::Sequence(5), Some(5)), (time, Some(5)), (Point::Sequence(7), None)]
+    {
+        assert_eq!(end_before_hole(chain.clone(), &chain, point).await, end, "{point:?}");
+    }
+}
+
+#[tokio::test]
+async fn increment_that_retired_keys_have_signed_does_not_lead_into_a_hole() {
+    let mut chain = Chain::raised();
+    let mut forged = chain.grow(2, 0).clone();
+    chain.rotate(2);
+    assert_eq!(end_before_hole(chain, forged.grow(3, 7), Point::Sequence(5)).await, None);
 }
 
 #[tokio::test]

@@ -10,8 +10,9 @@ use crate::{
     readahead::read_ahead,
     repository::{Paging, Repository},
     timeline::TimelineView,
-    verify::Check,
+    verify::{Check, history::LATEST},
 };
+use cretoai_archive::Lineage;
 use cretoai_archive_rules::restore::closer_ends;
 use cretoai_types::CheckpointCertificate;
 use futures::{Stream, StreamExt};
@@ -160,6 +161,7 @@ impl Source {
     /// becomes the timeline.
     pub(super) async fn locate_across_holes(&mut self, point: Point) -> Result<Mark, BackupError> {
         let found = self.locate(point).await;
+        let latest = self.timeline.lineage.clone();
         while matches!(found, Err(BackupError::Outside { .. }))
             && let TimelineView {
                 id, manifest, lineage, is_latest: true, is_confirmed: false, ..
@@ -168,12 +170,52 @@ impl Source {
             && let Some(earlier) = Box::pin(open_earlier(&self.repository, &self.timeline)).await?
         {
             *self = Self::new(&self.repository, earlier);
-            match Box::pin(self.locate(point)).await {
-                Err(BackupError::Outside { .. }) => {}
-                located => return located,
+            let (end, made_at) = (self.timeline.manifest.sequence, self.timeline.manifest.made_at);
+            let located = Box::pin(self.locate(point)).await;
+            let may_lie_after_end = match (point, &located) {
+                (Point::Time(_), Ok(mark)) => mark.checkpoint.state.sequence.0 == end,
+                (Point::Time(time), Err(BackupError::Outside { .. })) => time > made_at,
+                (Point::Sequence(wanted), Err(BackupError::Outside { .. })) => wanted > end,
+                _ => false,
+            };
+            if may_lie_after_end {
+                match Box::pin(self.locate_in_increments(point, &latest)).await {
+                    Ok(mark) => return Ok(mark),
+                    Err(error) if error.is_outage() => return Err(error),
+                    Err(BackupError::Outside { .. }) => {}
+                    Err(error) => warn!(%error, "not using the increments before the hole"),
+                }
+            }
+            if !matches!(located, Err(BackupError::Outside { .. })) {
+                return located;
             }
         }
         found
+    }
+
+    /// Continues a backup from before a hole with its increments, if `point` is found that way. For
+    /// example, the backup ends at record 21, an increment has 22 and 23, and 24 to 31 are lost.
+    ///
+    /// Retired keys can sign increments, so those must agree with the certificates in `latest`.
+    async fn locate_in_increments(
+        &mut self,
+        point: Point,
+        latest: &Lineage,
+    ) -> Result<Mark, BackupError> {
+        let (mut continued, _) = self.end_of(&self.timeline.id, Some(u64::MAX)).await?;
+        let chains = latest.0.last().zip(continued.timeline.lineage.0.last());
+        if let Some(epoch) = chains.and_then(|(latest, continued)| latest.conflict(continued)) {
+            let (one, other) = (LATEST.to_owned(), format!("an increment of {}", self.timeline.id));
+            let why = format!("their certificates disagree in epoch {epoch}");
+            return Err(BackupError::Conflict { one, other, why });
+        }
+        let mark = continued.find(point).await?;
+        let state = &mark.checkpoint.state;
+        if state.sequence.0 > self.timeline.manifest.sequence && state.epoch < latest.next_epoch() {
+            warn!("a hole follows the restore point, so a later epoch may not prove it");
+        }
+        *self = continued;
+        Ok(mark)
     }
 
     /// Finds the last checkpoint up to `point`. Few objects hold one, so after a loss the end of an
