@@ -207,6 +207,9 @@ pub(super) struct Frozen<'a> {
     lineage: Lineage,
     snapshot: Option<Bytes>,
     pub(super) first: u64,
+    /// Whether the nodes prune only archived records. A directory without a backup then owes all
+    /// records, also if its disk was unmounted between a round and the merge.
+    requires_archived: bool,
 }
 
 impl<'a> Frozen<'a> {
@@ -214,6 +217,7 @@ impl<'a> Frozen<'a> {
         name: &str,
         node: &'a dyn LiveSource,
         limit: Duration,
+        requires_archived: bool,
     ) -> Result<Self, BackupError> {
         // Before the lineage, so that it is not newer than the archive's end.
         let snapshot = timeout(limit, admitted(|| node.live_snapshot())).await;
@@ -222,7 +226,7 @@ impl<'a> Frozen<'a> {
         let lineage: Lineage = decode(&response.map_err(|why| invalid(name, why))??)
             .map_err(|why| invalid(name, why))?;
         let first = fetch(name, node, NO_RECORDS, lineage.next_epoch().0, limit).await?.first.0;
-        Ok(Self { node, lineage, snapshot, first })
+        Ok(Self { node, lineage, snapshot, first, requires_archived })
     }
 
     pub(super) fn end(&self) -> u64 {
@@ -239,13 +243,11 @@ impl ArchiveSource for Frozen<'_> {
     }
 
     async fn info(&self) -> Result<Option<ArchiveInfo>, ControlError> {
-        // The archiver learns that from the responses to its watermark.
-        let requires_archived = false;
         Ok(Some(ArchiveInfo {
             blocks: true,
             first: self.first,
             end: self.end(),
-            requires_archived,
+            requires_archived: self.requires_archived,
         }))
     }
 

@@ -57,9 +57,9 @@ impl Archiver {
         let epoch = self.state().timeline.as_ref().map_or(0, |it| it.lineage.next_epoch().0);
         let (target, repair) = (self.merge_target(), self.state().inventory.repair);
         let (heads, count, mut error) = self.heads(epoch).await;
-        let mut sources = Vec::new();
+        let (mut sources, requires_archived) = (Vec::new(), self.state().requires_archived);
         let opened = heads.iter().map(|(name, node, ..)| async move {
-            (name, Frozen::open(name, &**node, self.timeout()).await)
+            (name, Frozen::open(name, &**node, self.timeout(), requires_archived).await)
         });
         for (name, source) in join_all(opened).await {
             match source {

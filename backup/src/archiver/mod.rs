@@ -114,6 +114,8 @@ struct State {
     prune_warning: Option<PruneWarning>,
     /// Names the old entries that have to stay in the trash.
     trash_warning: Option<String>,
+    /// Whether the nodes prune only archived records, as of their last responses to a watermark.
+    requires_archived: bool,
     /// The age from which records expire, as a person has set it.
     max_age_days: Option<u64>,
     expired: trash::Expired,
@@ -354,11 +356,16 @@ impl Archiver {
         let nodes = watermark::send(&*self.nodes, source, permit.as_ref(), identity).await;
         let is_blocked = 3 * nodes.values().flatten().filter(|it| it.blocked).count() > nodes.len();
         let required = nodes.values().flatten().filter(|node| node.required).count();
-        if base.is_none() && result.is_ok() && 3 * required > nodes.len() {
+        let requires_archived = 3 * required > nodes.len();
+        if base.is_none() && result.is_ok() && requires_archived {
             result = self.repository.require_whole_ledger().await.and(result);
         }
         let mut state = self.state();
         state.refusal = PruningStatus::refusal(nodes.values().flatten());
+        // A node that has not responded counts as it did before.
+        let silent = nodes.len() - nodes.values().flatten().count();
+        let may_require = nodes.is_empty() || 3 * (required + silent) > nodes.len();
+        state.requires_archived = requires_archived || (state.requires_archived && may_require);
         state.error = result.as_ref().err().map(ToString::to_string);
         match &result {
             Err(error @ BackupError::Diverged(_)) => state.rollback = Some(error.to_string()),
