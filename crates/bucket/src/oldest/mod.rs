@@ -5,24 +5,25 @@
 //!
 //! Reading a record's time takes a download, so it reads only the first object of each place: the
 //! ledger, the oldest backup of each kind, the increments and the tails. Objects that no manifest
-//! names and entries of the trash tell nothing by their names, and are each read once.
+//! names and entries of the trash tell nothing by their names, so each of them is read.
 
+mod backups;
 mod keeper;
 mod ledger;
+mod stored;
 
 pub use keeper::Keeper;
 
+use self::stored::Candidate;
 use crate::{
     BackupError,
     clock::timestamp,
     content::Content,
-    gc::unnamed_objects,
     increment::IncrementName,
     inventory::Inventory,
-    manifest::{Object, is_merged, owner},
+    manifest::Object,
     repository::{
-        COPY, ExpirySettings, Held, INCREMENTS, Listed, Paging, Repository, TrashWatch,
-        refuses_deletes_by_policy,
+        COPY, ExpirySettings, Held, INCREMENTS, Repository, TrashWatch, refuses_deletes_by_policy,
     },
     tail::{TAILS, TailName},
     view::ManifestView,
@@ -35,6 +36,9 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     ops::RangeInclusive,
 };
+
+/// The number of an ancestor's oldest objects among which one that can be read is sought.
+const ANCESTOR_CANDIDATES: usize = 16;
 
 /// The times of an object's first and last record, in Unix milliseconds.
 type Times = RangeInclusive<u64>;
@@ -50,7 +54,7 @@ pub struct Kept {
     pub path: String,
 }
 
-/// Looks for the oldest records repeatedly, and reads each object only once.
+/// Looks for the oldest records repeatedly, and remembers the times of the objects.
 #[derive(Debug, Default)]
 pub struct OldestWatch {
     /// The objects that the last survey has needed. One without records has no times.
@@ -73,6 +77,11 @@ impl Directory {
         let policy = self.has_retention_policy.then_some(Keeper::RetentionPolicy);
         self.blocker.or(policy).unwrap_or(Keeper::NotRemoved)
     }
+}
+
+/// Parses the name of an increment, unless that needs a key which the key ring lacks.
+fn readable_increment(directory: &Repository, name: &str) -> Option<IncrementName> {
+    IncrementName::parse(name, 0).filter(|name| directory.decrypts(name.object.key))
 }
 
 /// One look at a bucket.
@@ -247,116 +256,10 @@ impl Survey<'_> {
         self.times(directory.object(&object.name()), read).await
     }
 
-    /// Adds the backups that start before the ledger, and the objects that no backup names.
-    async fn add_backups(
-        &mut self,
-        directory: &Directory,
-        inventory: &Inventory,
-    ) -> Result<(), BackupError> {
-        let (repository, cluster) = (&directory.repository, owner(&inventory.head.cluster));
-        let (unnamed, backups) = unnamed_objects(repository).await?;
-        let (held, superseded) = (repository.held().await?, repository.hidden().await?);
-        // The hold of another backup keeps none that pruning has tried to remove.
-        let unpruned = if directory.has_retention_policy {
-            Keeper::RetentionPolicy
-        } else {
-            Keeper::NotRemoved
-        };
-        let mut oldest = BTreeMap::new();
-        for Listed { id, manifest, .. } in &backups {
-            let Ok(summary) = manifest else { continue };
-            // A backup that ends before the cutoff may be of a fork, so pruning waits until it is
-            // as old as the records. For example, `repair` makes a new backup of old records.
-            let is_too_young = summary.sequence < self.cutoff
-                && summary.made_at.as_millisecond().unsigned_abs() >= self.cutoff_ms;
-            let keeper = match () {
-                () if held.contains(id) => Keeper::Hold,
-                () if owner(&summary.cluster) != cluster => Keeper::OtherCluster,
-                () if is_merged(&summary.cluster) && !is_too_young => unpruned,
-                () => Keeper::Backup,
-            };
-            let is_ours = keeper != Keeper::OtherCluster || repository.decrypts(summary.key);
-            if is_ours && summary.first < inventory.first() {
-                let own = (summary.first, id);
-                oldest.entry(keeper).and_modify(|other| *other = own.min(*other)).or_insert(own);
-            }
-        }
-        let oldest = oldest.into_iter().map(|(keeper, (_, id))| (keeper, id));
-        for (keeper, id) in
-            Vec::from_iter(oldest.chain(superseded.first().map(|id| (unpruned, id))))
-        {
-            self.add_backup(repository, id, keeper).await?;
-        }
-        // Superseded backups are not read, and name the objects that would seem to have no name.
-        if superseded.is_empty() && !unnamed.is_empty() {
-            self.add_orphans(repository, &unnamed, unpruned).await?;
-        }
-        Ok(())
-    }
-
-    /// Adds the objects that no readable manifest names. `keeper` is for those that can be read.
-    async fn add_orphans(
-        &mut self,
-        repository: &Repository,
-        orphans: &[Object],
-        keeper: Keeper,
-    ) -> Result<(), BackupError> {
-        let mut starts = Vec::new();
-        for object in orphans {
-            starts.push(self.times_of(repository, object).await?.map(|times| *times.start()));
-        }
-        // A read that has just failed has left a mark. Known times may be from before the damage.
-        let listing = repository.listing().await?;
-        for (object, start_ms) in orphans.iter().zip(starts) {
-            let path = repository.object(&object.name());
-            if listing.unreadable.contains_key(&path) {
-                let written = listing.listed(object).map(|it| it.modified.max(0).unsigned_abs());
-                if let Some(time_ms) = start_ms.or(written.map(|it| it.saturating_mul(1000))) {
-                    self.add(time_ms, Keeper::UnreadableObject, &path);
-                }
-            } else if let Some(time_ms) = start_ms {
-                self.add(time_ms, keeper, &path);
-            }
-        }
-        Ok(())
-    }
-
-    async fn add_backup(
-        &mut self,
-        directory: &Repository,
-        id: &str,
-        keeper: Keeper,
-    ) -> Result<(), BackupError> {
-        let first = async {
-            let manifest = directory.view_with(id, Paging::Lazy).await?;
-            let segment = directory.segment_at(&manifest, manifest.first()).await?;
-            Ok::<_, BackupError>(segment.map(|segment| (segment.object, manifest.made_at)))
-        };
-        let (object, made_at) = match first.await {
-            Ok(Some(first)) => first,
-            Err(error) if !error.is_unreadable() => return Err(error),
-            _ => return Ok(()),
-        };
-        let times = self.times_of(directory, &object).await?;
-        let time_ms = times.map_or(made_at.as_millisecond().unsigned_abs(), |times| *times.start());
-        self.add(time_ms, keeper, &directory.manifest_path(id));
-        Ok(())
-    }
-
     /// Adds the oldest object of an ancestor. Its manifests also name those that have expired.
     async fn add_ancestor(&mut self, directory: &Directory) -> Result<(), BackupError> {
         let (repository, end) = (&directory.repository, directory.end.unwrap_or_default());
-        let (listing, mut oldest) = (repository.listing().await?, None::<(u64, Object)>);
-        let look = |manifest: ManifestView, _| {
-            let mut segments = manifest.segments().filter(|it| repository.decrypts(it.object.key));
-            let first = segments.find(|segment| listing.listed(&segment.object).is_some());
-            let candidates = first.map(|it| (it.last, it.object)).into_iter().chain(oldest);
-            oldest = candidates.min_by_key(|(last, _)| *last);
-        };
-        // A replica may have the manifests of many years, of which the oldest is enough.
-        repository.with_superseded().narrowed().look_through(look).await?;
-        let Some((last, object)) = oldest else { return Ok(()) };
-        let keeper = match directory.blocker {
+        let keeper_of = |last| match directory.blocker {
             Some(blocker) => blocker,
             // The records that a restore has discarded go after all others.
             None if last > end => Keeper::Ancestor,
@@ -364,80 +267,52 @@ impl Survey<'_> {
             // It belongs to the ledger, or repeats records of it.
             None => Keeper::LastOldObject,
         };
-        if let Some(times) = self.times_of(repository, &object).await? {
-            let path = repository.object(&object.name());
-            let keeper = self.unless_unreadable(keeper, repository, &path).await?;
-            self.add(*times.start(), keeper, &path);
-        }
-        Ok(())
-    }
-
-    /// Returns `keeper`, unless the object at `path` was not removed because it cannot be read. A
-    /// move to the trash copies it. Its times may be known from before the damage.
-    async fn unless_unreadable(
-        &self,
-        keeper: Keeper,
-        directory: &Repository,
-        path: &Path,
-    ) -> Result<Keeper, BackupError> {
-        let is_unreadable = keeper == Keeper::NotRemoved
-            && (self.repository.unreadable().await?.contains_key(path)
-                || directory.unreadable().await?.contains_key(path));
-        Ok(if is_unreadable { Keeper::UnreadableObject } else { keeper })
-    }
-
-    /// Whether the records up to `last` in a directory have expired.
-    fn has_expired(&self, directory: &Directory, last: u64) -> bool {
-        last <= self.cutoff.min(directory.end.unwrap_or(u64::MAX))
+        let (listing, mut oldest) = (repository.listing().await?, BTreeMap::new());
+        let look = |manifest: ManifestView, _| {
+            let segments = manifest.segments().filter(|it| repository.decrypts(it.object.key));
+            let listed = segments.filter_map(|it| {
+                let found =
+                    Candidate::of_object(repository, &listing, &it.object, keeper_of(it.last))?;
+                Some(((it.last, it.object.hash), found))
+            });
+            oldest.extend(listed.take(ANCESTOR_CANDIDATES));
+        };
+        // A replica may have the manifests of many years, of which the oldest is enough.
+        repository.with_superseded().narrowed().look_through(look).await?;
+        let oldest = oldest.into_iter().map(|((last, _), candidate)| (last, candidate));
+        self.add_first(repository, oldest.take(ANCESTOR_CANDIDATES).collect()).await
     }
 
     async fn add_increments(&mut self, directory: &Directory) -> Result<(), BackupError> {
-        let repository = &directory.repository;
-        let listed = repository.list(INCREMENTS).await?;
-        let names =
-            listed.iter().filter_map(|(name, found)| IncrementName::parse(name, found.size));
-        let readable = names.filter(|name| repository.decrypts(name.object.key));
-        let Some(name) = readable.min_by_key(|name| name.first) else { return Ok(()) };
-        let keeper = match directory.end {
-            Some(_) if !self.has_expired(directory, name.last) => Keeper::Ancestor,
-            // It belongs to the ledger, or repeats records of it.
-            None if !self.has_expired(directory, name.last) => Keeper::LastOldObject,
-            _ => directory.keeper_of_expired(),
-        };
-        let path = repository.increment_path(&name.to_string());
-        let keeper = self.unless_unreadable(keeper, repository, &path).await?;
-        self.add_increment(repository, &name, keeper, &path).await
-    }
-
-    /// Adds an increment that is at `path`, which may be in the trash.
-    async fn add_increment(
-        &mut self,
-        view: &Repository,
-        name: &IncrementName,
-        keeper: Keeper,
-        path: &Path,
-    ) -> Result<(), BackupError> {
-        let read =
-            async { Ok(Some(Content::of_blocks(view.increment(name).await?.1.blocks.into()))) };
-        if let Some(times) = self.times(path.clone(), read).await? {
-            self.add(*times.start(), keeper, path);
+        let (repository, mut increments) = (&directory.repository, Vec::new());
+        for (name, found) in repository.list(INCREMENTS).await? {
+            let Some(name) = readable_increment(repository, &name) else { continue };
+            let keeper = self.keeper_outside_backups(directory, name.last);
+            increments.push((name.first, Candidate::listed(found, keeper)));
         }
-        Ok(())
+        self.add_first(repository, increments).await
     }
 
     async fn add_tails(&mut self, directory: &Directory) -> Result<(), BackupError> {
         for (name, found) in directory.repository.list(TAILS).await? {
             let Some(tail) = TailName::parse(name.trim_start_matches(COPY)) else { continue };
-            let keeper = match directory.end {
-                _ if self.has_expired(directory, tail.records.last.max(tail.records.first)) => {
-                    directory.keeper_of_expired()
-                }
-                Some(_) => Keeper::Ancestor,
-                None => Keeper::LastOldObject,
-            };
-            self.add(tail.time_ms, keeper, &found.location);
+            let keeper =
+                self.keeper_outside_backups(directory, tail.records.last.max(tail.records.first));
+            self.add_known(&directory.repository, &found.location, tail.time_ms, keeper).await?;
         }
         Ok(())
+    }
+
+    /// Returns what keeps an increment or a tail whose records end with `last`.
+    fn keeper_outside_backups(&self, directory: &Directory, last: u64) -> Keeper {
+        match directory.end {
+            end if last <= self.cutoff.min(end.unwrap_or(u64::MAX)) => {
+                directory.keeper_of_expired()
+            }
+            Some(_) => Keeper::Ancestor,
+            // It belongs to the ledger, or repeats records of it.
+            None => Keeper::LastOldObject,
+        }
     }
 
     async fn add_trash(
@@ -445,7 +320,7 @@ impl Survey<'_> {
         directory: &Directory,
         watch: &TrashWatch,
     ) -> Result<(), BackupError> {
-        let (repository, mut increments) = (&directory.repository, BTreeMap::new());
+        let (repository, mut increments) = (&directory.repository, BTreeMap::<_, Vec<_>>::new());
         for entry in repository.trash().await? {
             let path = entry.found.location;
             let written_ms = entry.found.last_modified.timestamp_millis().max(0).unsigned_abs();
@@ -458,35 +333,25 @@ impl Survey<'_> {
                     let objection = self.settings.objection(*times.end(), false, self.now_ms);
                     let is_long = is_due && objection == Some(Reason::WithinAge);
                     let keeper = if is_long { Keeper::LongObject } else { keeper };
-                    self.add(*times.start(), keeper, &path);
+                    self.add_known(repository, &path, *times.start(), keeper).await?;
                 }
-                (_, Some(Held::Unknown)) => {
-                    let is_kept = keeper == Keeper::NotRemoved;
-                    self.add(
-                        written_ms,
-                        if is_kept { Keeper::UnreadableEntry } else { keeper },
-                        &path,
-                    );
-                }
+                (_, Some(Held::Unknown)) => self.add_unreadable(written_ms, keeper, &path),
                 (TAILS, _) => {
-                    let tail = TailName::parse(entry.name.trim_start_matches(COPY));
-                    tail.iter().for_each(|tail| self.add(tail.time_ms, keeper, &path));
+                    if let Some(tail) = TailName::parse(entry.name.trim_start_matches(COPY)) {
+                        self.add_known(repository, &path, tail.time_ms, keeper).await?;
+                    }
                 }
                 (INCREMENTS, _) => {
-                    let Some(name) = IncrementName::parse(&entry.name, entry.found.size) else {
-                        continue;
-                    };
-                    let oldest = increments.entry(keeper).or_insert_with(|| (name, path.clone()));
-                    if name.first < oldest.0.first {
-                        *oldest = (name, path);
+                    if let Some(name) = readable_increment(repository, &entry.name) {
+                        let candidate = Candidate { path, written_ms, keeper };
+                        increments.entry(keeper).or_default().push((name.first, candidate));
                     }
                 }
                 _ => {}
             }
         }
-        for (keeper, (name, path)) in increments {
-            let view = repository.with_trashed_objects().await?;
-            self.add_increment(&view, &name, keeper, &path).await?;
+        for increments in increments.into_values() {
+            self.add_first(repository, increments).await?;
         }
         Ok(())
     }

@@ -80,8 +80,8 @@ pub(crate) use replicas::{COPY, DOCUMENTS};
 #[doc(hidden)]
 pub use trash::with_later_removals;
 pub(crate) use trash::{
-    ANCESTORS_EXPIRE, ChainStore, Held, WITHDRAWN, empty_trash, refuses_deletes_by_policy,
-    trash_delay,
+    ANCESTORS_EXPIRE, ChainStore, Held, WITHDRAWN, empty_trash, read_held,
+    refuses_deletes_by_policy, trash_delay,
 };
 pub use trash::{Emptied, ExpiryReport, KeptEntry, OnlyInTrash, TrashWatch, Withdrawn, discard};
 pub(crate) use unfinished::note_of;

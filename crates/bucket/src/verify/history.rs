@@ -101,6 +101,17 @@ pub(crate) async fn select(
     )))
 }
 
+/// Whether a backup that ends at `last` may go without a comparison of its records. It may be of a
+/// fork, so its own age has to count. For example, `repair` makes a new backup of old records.
+pub(crate) const fn has_backup_expired(
+    last: u64,
+    made_ms: u64,
+    cutoff: u64,
+    before_ms: u64,
+) -> bool {
+    last < cutoff && made_ms < before_ms
+}
+
 fn readable(backups: &[Listed]) -> impl Iterator<Item = (&Listed, &Summary)> {
     backups.iter().filter_map(|backup| Some((backup, backup.manifest.as_ref().ok()?)))
 }
@@ -320,9 +331,13 @@ impl<'a> Records<'a> {
         };
         let expired = self.expired;
         let Some(ours) = self.chain_hash(theirs.sequence).await? else {
-            // It may be a fork, so its own age has to count.
             let made_ms = theirs.made_at.as_millisecond().unsigned_abs();
-            return Ok(made_ms < self.expired_before_ms && theirs.sequence < expired);
+            return Ok(has_backup_expired(
+                theirs.sequence,
+                made_ms,
+                expired,
+                self.expired_before_ms,
+            ));
         };
         if ours != theirs.chain_hash {
             if certified(self.repository, other).await?.is_none() {

@@ -3,6 +3,7 @@
 mod decoder;
 mod discard;
 mod empty;
+mod held;
 mod kept;
 mod overlay;
 #[cfg(feature = "mutants")]
@@ -15,12 +16,13 @@ mod withdrawal;
 pub use discard::discard;
 pub use empty::Emptied;
 pub(crate) use empty::{ANCESTORS_EXPIRE, empty_trash};
+pub(crate) use held::{Held, read_held};
 pub use kept::KeptEntry;
 #[doc(hidden)]
 pub use overlay::with_later_removals;
 pub(crate) use store::ChainStore;
+pub(crate) use watch::refuses_deletes_by_policy;
 pub use watch::{ExpiryReport, OnlyInTrash, TrashWatch};
-pub(crate) use watch::{Held, refuses_deletes_by_policy};
 pub(crate) use withdrawal::WITHDRAWN;
 pub use withdrawal::Withdrawn;
 

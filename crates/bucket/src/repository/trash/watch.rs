@@ -5,11 +5,10 @@
 //! is raised from 30 to 365 days is at odds with the cutoff for months, but it is reported only
 //! until the cutoff has moved back to the oldest record in the trash.
 
-use super::{ChainStore, Entry};
+use super::{ChainStore, Entry, Held, read_held};
 use crate::{
     BackupError,
     clock::timestamp,
-    content::Content,
     manifest::Object,
     repository::{Paging, Repository, superseded},
 };
@@ -17,7 +16,7 @@ use cretoai_archive_rules::{
     deadline::is_large,
     ranges::{count, covers},
 };
-use cretoai_trash::{Decoder, Read, Reason, Records, Settings, Store, delay_of};
+use cretoai_trash::{Decoder, Reason, Records, Settings, Store, delay_of};
 use jiff::Timestamp;
 use object_store::path::Path;
 use serde::Serialize;
@@ -65,17 +64,6 @@ pub struct ExpiryReport {
     /// that the age may be mistyped.
     #[doc(hidden)]
     pub large_period: Option<[Timestamp; 2]>,
-}
-
-/// What an entry of the trash holds.
-#[derive(Clone, Debug)]
-pub(crate) enum Held {
-    /// These records, of these times in Unix milliseconds.
-    Records(Records, RangeInclusive<u64>),
-    /// Certificates, or the same as an object outside the trash.
-    Nothing,
-    /// It cannot be read or decrypted.
-    Unknown,
 }
 
 /// An entry with expired records.
@@ -183,27 +171,12 @@ impl TrashWatch {
         for entry in new {
             let (path, mut held) = (&entry.found.location, Held::Nothing);
             if hash_of(&entry.name).is_some_and(|hash| !live.contains(&hash)) {
-                held = read_entry(store, entry).await?;
+                held = read_held(&store.repository, path).await?;
             }
             self.contents.insert(path.clone(), held);
         }
         Ok(())
     }
-}
-
-async fn read_entry(store: &ChainStore, entry: &Entry) -> Result<Held, BackupError> {
-    let bytes = match store.read(&store.repository.locate(&entry.found.location).1).await? {
-        Read::Found(bytes) => bytes,
-        Read::Missing => return Ok(Held::Nothing),
-        Read::Unreadable(_) => return Ok(Held::Unknown),
-    };
-    let Ok(bytes) = store.open(&format!("objects/{}", entry.name), &bytes).await else {
-        return Ok(Held::Unknown);
-    };
-    let records = Content::detect(&bytes).and_then(|(content, first, last)| {
-        Some(Held::Records(first.sequence.0..=last, content.times()?))
-    });
-    Ok(records.unwrap_or(Held::Nothing))
 }
 
 /// Returns the period of the `remnants` that the settings give up, if it makes a large expiry.
