@@ -116,6 +116,7 @@ fn outage_costs_a_reader_nothing_more_if_a_page_has_lost_both_copies() {
 #[test]
 fn damaged_entry_of_the_trash_is_not_overdue_without_a_cause() {
     run(105).assert_no_violation("seed 105");
+    run(91_130_197).assert_no_violation("seed 91130197");
 }
 
 #[test]
@@ -137,6 +138,31 @@ fn unencrypted_object_that_returns_from_the_trash_is_no_new_plaintext() {
 #[test]
 fn rebuilt_backup_of_old_records_is_not_overdue_without_a_cause() {
     run(90_120_019).assert_no_violation("seed 90120019");
+}
+
+#[test]
+fn superseded_backup_of_a_schedule_is_not_overdue_without_a_cause() {
+    run(92_000_172).assert_no_violation("seed 92000172");
+}
+
+#[test]
+fn restore_may_leave_out_a_record_that_a_kept_order_hides_only_in_part() {
+    run(91_130_303).assert_no_violation("seed 91130303");
+}
+
+#[test]
+fn merge_may_rely_on_reads_at_the_earlier_destination_while_that_is_kept() {
+    run(91_130_422).assert_no_violation("seed 91130422");
+}
+
+#[test]
+fn check_fails_on_an_empty_mount_point_that_a_repeated_merge_has_filled() {
+    run(92_000_398).assert_no_violation("seed 92000398");
+}
+
+#[test]
+fn copy_succeeds_once_a_failing_object_of_a_held_backup_is_given_up() {
+    run(92_000_602).assert_no_violation("seed 92000602");
 }
 
 #[test]

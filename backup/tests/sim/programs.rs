@@ -302,8 +302,8 @@ impl Simulation {
     pub fn copy(&mut self, earlier: usize, launch: &Launch) -> Outcome<()> {
         let keys = launch.keys.clone();
         self.job((Actor::Copy, "copy"), launch, async move |process, to| {
-            let from = repository(process, earlier, &keys);
-            while let Err(error) = jobs::copy(&from, &to).await {
+            // Each attempt is a new run of the command, which has no listing of the source yet.
+            while let Err(error) = jobs::copy(&repository(process, earlier, &keys), &to).await {
                 // Without nodes, the administrator gives up an unreadable object that a copy names.
                 let (text, has_nodes) =
                     (error.to_string(), !process.shared.lock().nodes.is_empty());

@@ -116,11 +116,24 @@ impl World {
         newest.is_some_and(|order| order.hides)
     }
 
+    /// Whether only an order that the nodes lack hides the positions after the event in a record.
+    /// Orders do not tell that those are unused. For example, one for records 1 to 3 covers all of
+    /// record 2, and one for record 2 covers only its first event.
+    fn may_hide_rest(&self, sequence: u64, end: u64) -> bool {
+        let orders = self.orders_for(sequence).filter(|order| sequence < *order.records.end());
+        let is_kept = |order: &&IssuedOrder| !order.is_discarded && order.sequence <= end;
+        let is_shown = |order: &&IssuedOrder| !order.hides && self.is_in_force(order);
+        !orders.clone().find(is_kept).is_some_and(|order| order.hides)
+            && orders.take_while(|it| !is_shown(it)).any(|it| it.hides && !is_kept(&it))
+    }
+
     /// Returns the last record that a restore up to `end` may have to leave out, or 0.
     pub fn last_withheld(&self, end: u64) -> u64 {
-        (1..=end)
-            .rfind(|sequence| self.may_hide(*sequence) && !self.is_hidden_by_nodes(*sequence, end))
-            .unwrap_or(0)
+        let is_withheld = |sequence: &u64| {
+            self.may_hide(*sequence)
+                && (!self.is_hidden_by_nodes(*sequence, end) || self.may_hide_rest(*sequence, end))
+        };
+        (1..=end).rfind(is_withheld).unwrap_or(0)
     }
 
     /// The product may ask to give an archived order up only after two faults.

@@ -217,6 +217,15 @@ impl World {
             && others.iter().any(|(_, object)| object.is_listed() && is_older(object))
     }
 
+    /// Whether the earlier destination has an intact object that was read there. A tool's copy with
+    /// the same time of writing passes for read, until the move ends with a read of all objects.
+    fn awaits_read_by_copy(&self, path: &str, copy: &Object) -> bool {
+        let original = self.earlier.and_then(|earlier| self.buckets[earlier].objects.get(path));
+        original.is_some_and(|original| {
+            original.is_intact() && original.was_read && original.written() == copy.written()
+        })
+    }
+
     /// The marker of a verified backup says that all its objects are intact. A copied one says so
     /// of those that are intact in the source.
     fn judge_marker(&mut self, program: usize, index: usize, marker: &str) {
@@ -249,6 +258,11 @@ impl World {
                     Some(_) => Some((path, Cause::DeletedCopy)),
                     None => Some((path, absent(path))),
                 };
+            };
+            let object = &Object {
+                was_read: object.was_read
+                    || (source.is_none() && self.awaits_read_by_copy(path, object)),
+                ..object.clone()
             };
             let damage = object.damage.filter(|_| !checked.exempts(path, object))?;
             let cause = match damage.harm {
