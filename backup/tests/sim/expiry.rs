@@ -4,6 +4,7 @@
 //! judged. After a withdrawal and a repair, every record within the present age must be readable.
 
 use crate::{
+    contents::split,
     programs::CLUSTER,
     scenario::{ROUND, Simulation},
     violation::Actor,
@@ -27,6 +28,22 @@ impl World {
         self.given_up.extend(gone);
         self.max_age = max_age;
         self.log(format_args!("  records expire after {max_age:?}"));
+    }
+
+    /// Returns the records that an ancestor's directory still has, before one that was rightly
+    /// deleted. A withdrawal leaves them expired, because the deleted ones would become a hole.
+    pub fn kept_by_ancestors_before_gap(&self) -> Vec<u64> {
+        let (own, bucket) = (self.ledger.chain_id.to_string(), &self.buckets[self.destination]);
+        let is_kept = |sequence: &u64| {
+            bucket.listed("").any(|(path, object)| {
+                let (chain, directory, _) = split(path);
+                chain != own
+                    && directory == "objects"
+                    && object.is_intact()
+                    && object.holds(*sequence)
+            })
+        };
+        Vec::from_iter((1..self.given_up.last().copied().unwrap_or(0)).filter(is_kept))
     }
 
     fn log_saved_record(&mut self) {

@@ -166,6 +166,11 @@ fn copy_succeeds_once_a_failing_object_of_a_held_backup_is_given_up() {
 }
 
 #[test]
+fn withdrawal_may_leave_an_ancestors_records_before_deleted_ones_expired() {
+    run_until(95_000_310, &[Fault::AgeChange], Until::End).assert_no_violation("seed 95000310");
+}
+
+#[test]
 fn lost_permission_to_delete_does_not_pass_for_a_retention_policy() {
     run_until(70_104_083, &[Fault::Deadline], Until::End).assert_no_violation("seed 70104083");
 }
