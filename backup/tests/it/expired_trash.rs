@@ -6,7 +6,11 @@ use crate::{
     trash::{DAY, Disk},
 };
 use cretoai_archive_rules::status::CUTOFF_DISPUTED;
-use cretoai_backup::objections::{note_annotated_holds, note_dispute};
+use cretoai_backup::{
+    objections::{note_annotated_holds, note_dispute},
+    repository::{ExpirySettings, TrashWatch},
+};
+use cretoai_bucket::oldest::{Keeper, OldestWatch};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, fs};
@@ -97,6 +101,27 @@ async fn damaged_entry_comes_with_the_command_that_gives_it_up() {
     assert_eq!(codes(&kept), ["damaged"].into());
     disk.run(kept[0]["command"].as_str().unwrap().trim_start_matches("cretoai-backup ")).await;
     assert!(!entry.exists());
+}
+
+#[tokio::test]
+async fn superseded_scheduled_backup_is_a_cause_for_overdue_records() {
+    let mut chain = Chain::raised();
+    chain.start_ms = (Timestamp::now() - 30 * DAY).as_millisecond().unsigned_abs();
+    let disk = Disk::new(&chain);
+    let old = disk.back_up(chain.grow(1, 0).grow(1, 0).grow(1, 0).grow(1, 0)).await;
+    let saved = Vec::from_iter(disk.files("").into_iter().map(|it| (fs::read(&it).unwrap(), it)));
+    disk.expire(chain.grow(1, 0), 3).await;
+    // This leaves the bucket as if it had refused to delete the old backup.
+    saved.iter().for_each(|(bytes, path)| fs::write(path, bytes).unwrap());
+    let marks = disk.files("backups")[0].parent().unwrap().with_file_name("superseded");
+    fs::create_dir_all(&marks).unwrap();
+    fs::write(marks.join(&old), "").unwrap();
+
+    let repository = disk.open().without_superseded();
+    let settings = ExpirySettings { max_age_days: Some(1), ..ExpirySettings::default() };
+    let kept = OldestWatch::default().survey(&repository, settings, &TrashWatch::default()).await;
+    let backup = kept.unwrap().into_iter().find(|kept| kept.path.contains(&old));
+    assert_eq!(backup.map(|kept| kept.keeper), Some(Keeper::Backup));
 }
 
 #[tokio::test]
