@@ -6,11 +6,13 @@ import shlex
 import time
 from pathlib import Path
 
+import pytest
 from conftest import GATEWAY, HOST
 from harness import ROOT, preloadable, wait_for
 
 # The positions of two fields in a line of the monitor's file.
 TIME, SEQUENCE = 1, 3
+ANCHORS, PROOF = Path("chain.anchors"), Path("chain.anchors.record")
 
 
 def shipped_arguments() -> list[str]:
@@ -57,3 +59,53 @@ def test_monitor_that_starts_an_hour_late_witnesses_only_the_later_period(lab, m
 
     assert audit(anchor_field(TIME)[0]) == (0, "witnessed")
     assert audit(0) == (3, "unwitnessed")
+
+
+def take_anchor(lab, code=0):
+    """Returns the monitor's warnings and errors."""
+    result = lab.attempt("cretoai", "monitor", "--once", f"--server={GATEWAY}", "--token=monitor")
+    assert result.returncode == code, result.stderr
+    return result.stderr
+
+
+def test_damaged_proof_is_replaced_while_the_ledger_is_idle(lab):
+    lab.init()
+    lab.start()
+    lab.log("login")
+    assert [take_anchor(lab), take_anchor(lab)] == ["", ""]
+    intact = PROOF.read_bytes()
+    wrong_signature = intact[:-100] + bytes([intact[-100] ^ 1]) + intact[-99:]
+    for damaged in (b"", intact[:100], wrong_signature):
+        PROOF.write_bytes(damaged)
+        take_anchor(lab)
+        lab.run("cretoai", "verify", "--genesis=chain/genesis", str(PROOF))
+
+
+def test_conflict_says_that_the_anchored_proof_is_damaged(lab):
+    lab.init()
+    lab.start()
+    lab.log("login")
+    lab.copy_volumes("chain", "copy")
+    anchored = lab.log("export")
+    take_anchor(lab)
+    lab.copy_volumes("copy", "chain")
+    lab.log("logout")
+    lab.log("login")
+    PROOF.write_bytes(b"")
+    assert f"record {anchored} has no proof" in take_anchor(lab, code=1)
+
+
+@pytest.mark.parametrize("kept_lines", [0, 2])
+def test_proof_outlives_the_loss_of_its_anchor(lab, kept_lines):
+    lab.init()
+    lab.start()
+    for event in ("login", "export"):
+        lab.log(event)
+        take_anchor(lab)
+    proof = PROOF.read_bytes()
+    ANCHORS.write_text("".join(ANCHORS.read_text().splitlines(keepends=True)[:kept_lines]))
+    lab.log("logout")
+    warning = take_anchor(lab)
+    [kept] = Path().glob("chain.anchors.*.record")
+    assert kept.read_bytes() == proof and kept.name in warning
+    assert take_anchor(lab) == ""

@@ -2,10 +2,11 @@
 
 use crate::files;
 use anyhow::{Context, Result, ensure};
+use cretoai_control::clock::unix_ms;
 use cretoai_verify::anchor::{Anchor, Anchors, MONITOR_HEADER, Observation, RecordProof};
 use std::{
     fs::{self, File},
-    io::{Read, Seek, SeekFrom, Write},
+    io::{ErrorKind, Read, Seek, SeekFrom, Write},
     path::{Path, PathBuf},
 };
 
@@ -55,6 +56,7 @@ impl AnchorFile {
             file.seek(SeekFrom::End(0))?;
             writeln!(file, "{}", if end == 0 { MONITOR_HEADER } else { "" })?;
         }
+        keep_unlisted_proof(path, text.lines().rev().filter_map(parse))?;
         let first = text.lines().find_map(parse);
         Ok(Self {
             path: path.to_owned(),
@@ -71,8 +73,13 @@ impl AnchorFile {
         seen_ms: u64,
         proof: Option<&RecordProof>,
     ) -> Result<Observation> {
-        if let Some(proof) = proof.filter(|_| self.last.is_none_or(|last| last.anchor != anchor)) {
-            files::write(&self.path.with_added_extension("record"), &proof.encode())?;
+        // The bytes are compared, and not the anchors, so that a damaged proof is also replaced
+        // while the ledger is idle.
+        let proof_path = self.path.with_added_extension("record");
+        if let Some(proof) = proof.map(RecordProof::encode)
+            && !fs::read(&proof_path).is_ok_and(|stored| stored == proof)
+        {
+            files::write(&proof_path, &proof)?;
         }
         let line = Observation::new(self.last.map_or(0, |it| it.index + 1), seen_ms, anchor);
         let written = self.file.write_all(format!("{line}\n").as_bytes());
@@ -90,20 +97,69 @@ impl AnchorFile {
         served: Option<&RecordProof>,
     ) -> Result<PathBuf> {
         let directory = self.path.with_added_extension("conflict");
-        ensure!(self.last.is_some(), "nothing was anchored yet; check --genesis and --server");
+        let last = self.last.context("nothing was anchored yet; check --genesis and --server")?;
         // An auditor may copy only this file.
         for anchor in seen {
             self.append(*anchor, seen_ms, None)?;
         }
         fs::create_dir_all(&directory)?;
-        if let Ok(anchored) = fs::read(self.path.with_added_extension("record")) {
-            files::write(&directory.join("anchored.record"), &anchored)?;
+        let proof_path = self.path.with_added_extension("record");
+        let anchored = fs::read(&proof_path).ok();
+        if let Some(anchored) = &anchored {
+            files::write(&directory.join("anchored.record"), anchored)?;
+        }
+        let proof = anchored.and_then(|bytes| RecordProof::decode(&bytes).ok());
+        if !last.anchor.is_genesis() && proof.is_none_or(|it| !is_proof_of(&it, last.anchor)) {
+            eprintln!(
+                "cretoai: warning: {} is missing or damaged, so anchored record {} has no proof",
+                proof_path.display(),
+                last.anchor.sequence
+            );
         }
         if let Some(served) = served {
             files::write(&directory.join("served.record"), &served.encode())?;
         }
         Ok(directory)
     }
+}
+
+/// Returns whether the proof is about the anchor's record. It checks no signature.
+fn is_proof_of(proof: &RecordProof, anchor: Anchor) -> bool {
+    proof.header.proposal.sequence == anchor.sequence
+        && proof.header.anchor(anchor.chain_id) == anchor
+}
+
+/// Renames the stored proof if no line has its record, because the next anchor would overwrite it.
+/// For example, the anchors were restored from an old copy, and the proof is the only evidence of a
+/// later record.
+fn keep_unlisted_proof(path: &Path, mut lines: impl Iterator<Item = Observation>) -> Result<()> {
+    let proof_path = path.with_added_extension("record");
+    let proof: Result<RecordProof> = match fs::read(&proof_path) {
+        Ok(bytes) => RecordProof::decode(&bytes).map_err(Into::into),
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        Err(error) => Err(error.into()),
+    };
+    let proof = match proof {
+        Ok(proof) => proof,
+        // A monitor that stopped here would miss anchors, which cannot be made afterwards.
+        Err(error) => {
+            eprintln!("cretoai: warning: {} will be replaced: {error}", proof_path.display());
+            return Ok(());
+        }
+    };
+    if lines.any(|line| is_proof_of(&proof, line.anchor)) {
+        return Ok(());
+    }
+    let kept = path.with_added_extension(format!("{}.record", unix_ms()));
+    fs::rename(&proof_path, &kept).with_context(|| format!("renaming {}", proof_path.display()))?;
+    eprintln!(
+        "cretoai: warning: {} lacks the anchor of record {}, so it may have lost lines; \
+         that record's proof is kept as {}",
+        path.display(),
+        proof.header.proposal.sequence,
+        kept.display()
+    );
+    Ok(())
 }
 
 #[cfg(test)]
