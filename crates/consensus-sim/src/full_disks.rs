@@ -46,6 +46,14 @@ fn load(world: &mut World, nodes: &[usize], bytes: usize, time: u64) -> Result<(
     Ok(())
 }
 
+/// Drops the reports of full disks to node 0, which then goes on accepting payloads.
+fn hide_full_disks_from_node_0(world: &mut World) {
+    world.script = Some(Box::new(|(_, to), message| {
+        let is_report = matches!(message, Message::Acknowledge { epoch: Epoch(u64::MAX), .. });
+        (to != 0 || !is_report).then_some((0, message))
+    }));
+}
+
 /// Requires a decision without payloads, which this node asks for.
 fn time_advances(world: &mut World, node: usize) -> Result<(), Broken> {
     let before = world.length();
@@ -150,10 +158,7 @@ fn accepts_some_orders(world: &mut World) -> Result<(), Broken> {
 /// The rule that is broken.
 pub fn leader_floods(seed: u64, protocol: u32) -> Result<(), Broken> {
     let mut world = started(seed, protocol)?;
-    world.script = Some(Box::new(|(_, to), message| {
-        let is_report = matches!(message, Message::Acknowledge { epoch: Epoch(u64::MAX), .. });
-        (to != 0 || !is_report).then_some((0, message))
-    }));
+    hide_full_disks_from_node_0(&mut world);
     (1..4).for_each(|node| world.set_space(node, Space::Low));
     world.run_until(world.now + T0)?;
     for _ in 0..200 {
@@ -167,6 +172,53 @@ pub fn leader_floods(seed: u64, protocol: u32) -> Result<(), Broken> {
     let is_bounded = (1..4).all(|node| written(&world, node).payload_bytes <= most);
     require(is_bounded, "a flood fills the reserve")?;
     time_advances(&mut world, 1)?;
+    world.script = None;
+    reopens(&mut world)
+}
+
+/// Node 3 fills, and misses about so many bytes of each of these lanes. Nodes 1 and 2 then fill
+/// too, and node 0 uses up their allowances.
+fn fill_in_turn(world: &mut World, lanes: &[usize], missed_bytes: usize) -> Result<(), Broken> {
+    hide_full_disks_from_node_0(world);
+    world.set_space(3, Space::Low);
+    load(world, lanes, missed_bytes / 50, SECOND / 2)?;
+    world.run_until(world.now + T0)?;
+    (1..3).for_each(|node| world.set_space(node, Space::Low));
+    load(world, &[0], 50_000, SECOND)?;
+    // Node 3 fetches a lane again only after its backoff.
+    world.run_until(world.now + 30 * SECOND)
+}
+
+fn is_behind(world: &World, node: usize) -> bool {
+    world.machines[node].engine.as_ref().is_none_or(|engine| engine.executed() < world.length())
+}
+
+/// One disk fills a little earlier than the others. That node still executes what the full ledger
+/// decides, because it could not prune while its chain time stood still.
+///
+/// # Errors
+/// The rule that is broken.
+pub fn one_fills_earlier(seed: u64, protocol: u32) -> Result<(), Broken> {
+    let mut world = started(seed, protocol)?;
+    fill_in_turn(&mut world, &[0], LIMITS.drain_bytes / 4)?;
+    time_advances(&mut world, 1)?;
+    require(!is_behind(&world, 3), "a full ledger leaves a full node behind")?;
+    require(written(&world, 3).payload_bytes > LIMITS.drain_bytes, "the scene is wrong")?;
+    world.script = None;
+    reopens(&mut world)
+}
+
+/// One disk fills long before the others. That node stores the allowances of three lanes and the
+/// shared one, and then stays behind.
+///
+/// # Errors
+/// The rule that is broken.
+pub fn one_fills_much_earlier(seed: u64, protocol: u32) -> Result<(), Broken> {
+    let mut world = started(seed, protocol)?;
+    fill_in_turn(&mut world, &[0, 1, 2], 3 * LIMITS.drain_bytes)?;
+    let stored = written(&world, 3).payload_bytes;
+    require(stored <= 4 * (LIMITS.drain_bytes + MAX_BODY), "catching up fills the reserve")?;
+    require(stored > 3 * LIMITS.drain_bytes && is_behind(&world, 3), "the scene is wrong")?;
     world.script = None;
     reopens(&mut world)
 }

@@ -115,7 +115,7 @@ impl Breakage {
     fn run(self, seed: u64, broken: bool) -> Result<(), Broken> {
         let mut driver = None;
         match self {
-            Self::Engine(mutant) => set_mutant(Some(mutant).filter(|_| broken)),
+            Self::Engine(mutant) => set_mutant(broken.then_some(mutant)),
             Self::Driver(kind, _) => driver = Some(kind),
         }
         let result = std::panic::catch_unwind(|| self.scene(seed, driver.filter(|_| broken)));
@@ -157,6 +157,9 @@ impl Breakage {
             ) => return full_disks::leader_floods(seed, PROTOCOL_2),
             Self::Engine(Mutant::ChoiceRefusedWhenFull) => {
                 return full_disks::quorum_fills_before_commit(seed, PROTOCOL_2);
+            }
+            Self::Engine(Mutant::DecidedRefusedWhenFull) => {
+                return full_disks::one_fills_earlier(seed, PROTOCOL_2);
             }
             Self::Engine(Mutant::LaggardHasSpace) => {
                 return full_disks::laggard_gets_space_first(seed, PROTOCOL_2);

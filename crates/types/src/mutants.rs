@@ -206,6 +206,7 @@ mod switch {
         FullLeaderStays: "a leader without space hands over to one that has it",
         DrainOff: "a full ledger decides the payloads that were sealed before it was full",
         DrainUnbounded: "a full ledger stores a bounded part of each lane",
+        DecidedRefusedWhenFull: "a node whose disk filled a little earlier follows the full ledger",
         EmptyVerticesUnlimited: "below the reserve, vertices without payloads have a rate limit",
         ChoiceRefusedWhenFull: "below its reserve a node completes the choice of a NEW-VIEW",
         DebtIgnored: "COMMIT waits only while that saves more time than it loses",

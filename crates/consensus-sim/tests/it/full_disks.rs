@@ -30,6 +30,16 @@ fn flooding_leader_does_not_fill_the_reserve() {
 }
 
 #[test]
+fn node_that_fills_a_little_earlier_follows_the_full_ledger() {
+    holds(full_disks::one_fills_earlier);
+}
+
+#[test]
+fn node_that_fills_much_earlier_keeps_its_reserve() {
+    holds(full_disks::one_fills_much_earlier);
+}
+
+#[test]
 fn cut_that_was_prepared_before_the_disks_filled_blocks_no_reconfiguration() {
     holds(full_disks::quorum_fills_before_commit);
 }

@@ -82,6 +82,7 @@ pub struct Limits {
     pub lane_bytes: u64,
     /// Bytes, by weight, that a node below its reserve still stores of one lane while the ledger
     /// is full. The default is all that an author can have sealed before it learns of that.
+    /// The decided vertices of all lanes together may take as much again.
     pub drain_bytes: usize,
     /// The most records that a node replays where a snapshot would spare it them. It then goes on
     /// from the snapshot and holds no older record. Without this limit a node replays everything

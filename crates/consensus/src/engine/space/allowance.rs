@@ -10,6 +10,10 @@
 //! The last row exists because an author cannot withdraw a sealed vertex. If all disks fill under
 //! load, each lane ends in payloads that were sealed before the reports arrived. Without a quorum
 //! for those, no lane could carry a reconfiguration or advance the chain's time again.
+//!
+//! Decided payloads have one more such allowance, which all lanes share. Disks do not fill at the
+//! same vertex: a node that fills one vertex before its peers also ends its allowance one vertex
+//! earlier. If they decide that vertex, its chain time would stop, and it might never prune.
 
 use super::SpaceState;
 use crate::engine::{Engine, Now, token_bucket::TokenBucket};
@@ -72,6 +76,22 @@ impl Allowance {
 }
 
 impl SpaceState {
+    /// Charges a vertex with payloads to its lane, or else to the allowance for decided ones.
+    fn charge(&mut self, vertex: &CheckedVertex, is_decided: bool, drain_bytes: usize) -> bool {
+        if !self.is_ledger_full {
+            return false;
+        }
+        if self.allowances.entry(vertex.header().author).or_default().charge(vertex, drain_bytes) {
+            return true;
+        }
+        let is_charged =
+            is_decided && self.decided_bytes < drain_bytes && !mutant!(DecidedRefusedWhenFull);
+        if is_charged {
+            self.decided_bytes += vertex.weight();
+        }
+        is_charged
+    }
+
     /// Ends every backoff, because the reasons for the refusals have changed.
     pub(super) fn resume_fetching(&mut self) {
         self.refused_record = None;
@@ -125,14 +145,15 @@ impl Engine {
             .named_tips()
             .filter_map(|(cut, is_decided)| cut.get(position).filter(|_| is_decided))
             .any(|tip| header.height <= tip.height);
-        let (is_ledger_full, drain_bytes) = (self.is_ledger_full(), self.config.limits.drain_bytes);
-        let allowance = self.process.space.allowances.entry(header.author).or_default();
-        if !vertex.vertex().payloads.is_empty() {
-            let is_charged = is_ledger_full && allowance.charge(vertex, drain_bytes);
-            if !is_charged {
-                allowance.fetch_from = now.at + FETCH_BACKOFF;
-            }
-            return is_charged;
+        let space = &mut self.process.space;
+        let has_payloads = !vertex.vertex().payloads.is_empty();
+        if has_payloads && space.charge(vertex, is_decided, self.config.limits.drain_bytes) {
+            return true;
+        }
+        let allowance = space.allowances.entry(header.author).or_default();
+        if has_payloads {
+            allowance.fetch_from = now.at + FETCH_BACKOFF;
+            return false;
         }
         let next = allowance.empty.next(EMPTY_INTERVAL).max(allowance.items_paid);
         if is_decided || rule!(EmptyVerticesUnlimited, next <= now.at) {
@@ -156,14 +177,12 @@ impl Engine {
         if self.lacks_space_for_next_record() {
             return false;
         }
-        let (is_ledger_full, drain_bytes) = (self.is_ledger_full(), self.config.limits.drain_bytes);
         for vertex in vertices.iter().filter(|vertex| !vertex.vertex().payloads.is_empty()) {
             let author = vertex.header().author;
             if self.lane_of(author).is_some_and(|(_, lane)| lane.holds(vertex.tip())) {
                 continue;
             }
-            let allowance = self.process.space.allowances.entry(author).or_default();
-            if !(is_ledger_full && allowance.charge(vertex, drain_bytes)) {
+            if !self.process.space.charge(vertex, true, self.config.limits.drain_bytes) {
                 self.process.space.refused_record = Some(self.chain.state.sequence.next());
                 return false;
             }

@@ -67,6 +67,8 @@ pub(super) struct SpaceState {
     epoch: Option<(Epoch, Duration)>,
     /// What each lane has stored here since the disk became full.
     allowances: BTreeMap<NodeId, Allowance>,
+    /// What decided payloads have stored here beyond the allowances of their lanes.
+    decided_bytes: usize,
     /// The cost of the priority payloads that this node has accepted since the ledger became full.
     priority_bytes: usize,
     /// The certified record that this node had no space for.
@@ -90,6 +92,7 @@ impl Engine {
         }
         if space == Space::Enough {
             state.allowances.clear();
+            state.decided_bytes = 0;
         }
         state.resume_fetching();
         self.process.status_due = true;
