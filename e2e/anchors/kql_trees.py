@@ -48,7 +48,7 @@ class Tree:
     text: str
     kibana: Dsl
     precedence: int = 3
-    operands: tuple["Tree", ...] = ()
+    operands: tuple[Tree, ...] = ()
 
 
 def event(rng: Random, number: int) -> str:

@@ -108,7 +108,7 @@ class Region:
         wait_for("the archive", lambda: (self.status(8002, "/status").get("sequence") or 0) >= end)
         return end
 
-    def replicate_to(self, other: "Region") -> None:
+    def replicate_to(self, other: Region) -> None:
         # A file that is still being written has a "#" in its name.
         pending = shutil.ignore_patterns("*#*")
         shutil.copytree(self.bucket, other.bucket, ignore=pending, dirs_exist_ok=True)

@@ -22,7 +22,7 @@ class Records(NamedTuple):
     first: int = 0
     last: float = math.inf
 
-    def overlaps(self, other: "Records") -> bool:
+    def overlaps(self, other: Records) -> bool:
         return max(self.first, other.first) <= min(self.last, other.last)
 
 

@@ -40,7 +40,7 @@ class RunningLedger:
     def get(self, path: str) -> Response:
         return request("GET", GATEWAY + path, {}, timeout=PATIENCE)
 
-    def stream(self, path: str) -> Generator[bytes, None, None]:
+    def stream(self, path: str) -> Generator[bytes]:
         deadline = time.monotonic() + PATIENCE
         with closing(HTTPConnection(*address(GATEWAY), timeout=PATIENCE)) as connection:
             connection.request("GET", path)

@@ -30,7 +30,7 @@ class Ledger(Protocol):
 
     def get(self, path: str) -> Response: ...
 
-    def stream(self, path: str) -> Generator[bytes, None, None]:
+    def stream(self, path: str) -> Generator[bytes]:
         """Yields the lines of a stream, for some seconds."""
 
     def extract(self, topic: str, since_ms: int) -> list[Any]:

@@ -150,7 +150,7 @@ class Chain:
         by: str = "checkpoint",
         time_ms: int = TIME_MS,
         short: bool = False,
-    ) -> "Signed":
+    ) -> Signed:
         """`by` is `commit`, `checkpoint`, or `last` for the checkpoint that ends the epoch."""
         epoch, previous = len(ends), digest("test previous")
         filed = option(None if topic is None else blob(topic.encode()))

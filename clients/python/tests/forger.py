@@ -24,10 +24,10 @@ def at(minute: float) -> int:
 class Fork(Ledger):
     """A history of one validator. Each method returns a new one."""
 
-    def __init__(self, chain: Chain, older: "Fork | None" = None) -> None:
+    def __init__(self, chain: Chain, older: Fork | None = None) -> None:
         self.chain, self.older, self.records, self.steps = chain, older, [], [vector([])]
 
-    def add(self, minute: float, *events: bytes, skip: int = 0) -> "Fork":
+    def add(self, minute: float, *events: bytes, skip: int = 0) -> Fork:
         before = self.records or (self.older.records if self.older else [])
         sequence = (before[-1].sequence if before else 0) + 1 + skip
         previous = self.chain_hash(self.records[-1]) if self.records else self.chain.id
@@ -37,13 +37,13 @@ class Fork(Ledger):
         fork.records = [*self.records, record]
         return fork
 
-    def idle(self, minute: float) -> "Fork":
+    def idle(self, minute: float) -> Fork:
         """Adds a record without payloads, which no observer anchors."""
         fork = self.add(minute)
         fork.records[-1].payloads = []
         return fork
 
-    def without_last(self) -> "Fork":
+    def without_last(self) -> Fork:
         fork = copy(self)
         fork.records = self.records[:-1]
         return fork
@@ -55,13 +55,13 @@ class Fork(Ledger):
                 return self.chain.id, record.sequence, self.chain_hash(record), record.time_ms
         return self.chain.id, self.older.records[-1].sequence if self.older else 0, self.chain.id, 0
 
-    def rotate(self, like: "Fork | None" = None) -> "Fork":
+    def rotate(self, like: Fork | None = None) -> Fork:
         fork, last = copy(self), self.records[-1]
         end = End(last.sequence, [0], [0, 1], self.chain_hash(last))
         fork.steps = like.steps if like else [vector([]), self.chain.epochs([end])]
         return fork
 
-    def restore(self, minute: float) -> "Fork":
+    def restore(self, minute: float) -> Fork:
         last = self.records[-1]
         end = self.chain.checkpoint(0, last.sequence, self.chain_hash(last), [])
         origin = self.chain.id + end + number(last.time_ms)

@@ -19,7 +19,7 @@ from cretoai import AsyncClient, Client, Refused, _coalescing
 
 class Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
-    server: "Ledger"
+    server: Ledger
 
     def do_POST(self) -> None:
         body, url = self.rfile.read(int(self.headers["Content-Length"])), urlsplit(self.path)

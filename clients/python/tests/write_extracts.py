@@ -68,7 +68,7 @@ class Record:
 
 class Ledger:
     def __init__(
-        self, chain: Chain, older: "Ledger | None" = None, first: Sequence[bytes] = ()
+        self, chain: Chain, older: Ledger | None = None, first: Sequence[bytes] = ()
     ) -> None:
         """A ledger that continues `older` after its fourth record, or starts with `first`."""
         self.chain, self.older, self.records = chain, older, []
@@ -95,7 +95,7 @@ class Ledger:
         ]
         self.receipts = {nth: self.receipt(self.records[nth - 1]) for nth in (4, 7)}
 
-    def restored(self) -> "Ledger":
+    def restored(self) -> Ledger:
         last = self.records[3]
         end = self.chain.checkpoint(0, last.sequence, self.chain_hash(last), [])
         origin = self.chain.id + end + number(last.time_ms + 500)

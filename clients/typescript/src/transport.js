@@ -242,9 +242,7 @@ export async function exchange(send, url, request) {
   let target = response.headers.get("location");
   if (!isHidden && !(target && response.status >= 300 && response.status < 400)) return response;
   if (isHidden || request.method !== "POST" || response.status >= 307) {
-    // Node.js 20 cannot send a Uint8Array a second time.
-    const body = request.body && new Blob([/** @type {BlobPart} */ (request.body)]);
-    const followed = await send(url, { ...request, body }).catch(() => undefined);
+    const followed = await send(url, request).catch(() => undefined);
     if (followed && ![404, 405].includes(followed.status)) return followed;
     if (followed?.status === 404 && mediaType(followed).endsWith("problem+json")) return followed;
     target ??= followed?.url ?? null;

@@ -185,7 +185,7 @@ export function merkleRoot(leaf: Uint8Array, index: number, leaves: number, sibl
 /** @import { Reader } from "./encoding.js" */
 /** @typedef {ReturnType<typeof readReceipt>} RawReceipt */
 /** @typedef {ReturnType<typeof readProof>} RawProof */
-export const PROOF_MAGIC: Uint8Array<ArrayBufferLike> & Uint8Array<ArrayBuffer>;
+export const PROOF_MAGIC: Uint8Array<ArrayBuffer>;
 export type RawReceipt = ReturnType<typeof readReceipt>;
 export type RawProof = ReturnType<typeof readProof>;
 import type { Reader } from "./encoding.js";

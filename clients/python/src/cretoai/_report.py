@@ -101,14 +101,14 @@ def count(entries: int) -> str:
     return "1 entry" if entries == 1 else f"{entries} entries"
 
 
-def lacks_orders(audit: "Audit") -> bool:
+def lacks_orders(audit: Audit) -> bool:
     """Whether content is missing without a proved order. Removing content needs no key."""
     if audit.orders is None:
         return audit.extract.erased_payloads > 0
     return audit.unproved_payloads > 0
 
 
-def advice(audit: "Audit") -> tuple[str, str]:
+def advice(audit: Audit) -> tuple[str, str]:
     """Missing content outranks the verdict, which for a single extract cannot say so."""
     verdict = audit.verdict
     if not lacks_orders(audit):
@@ -118,7 +118,7 @@ def advice(audit: "Audit") -> tuple[str, str]:
     return f"{CONTENT_IS_MISSING}; {meaning}", ASK_FOR_ORDERS + further
 
 
-def conclusion(audit: "Audit") -> Iterator[str]:
+def conclusion(audit: Audit) -> Iterator[str]:
     extract, (meaning, next_step), is_unproved = audit.extract, advice(audit), lacks_orders(audit)
     is_vouched_for = audit.verdict in ("witnessed", "erased", "withheld")
     condition = IF_KEPT if audit.has_unsigned else ""
@@ -155,7 +155,7 @@ def conclusion(audit: "Audit") -> Iterator[str]:
     yield f"next: {next_step}"
 
 
-def coverage(audit: "Audit") -> list[str]:
+def coverage(audit: Audit) -> list[str]:
     lines = [f"missing: {it.message}" for it in audit.test_events if it.status == "missing"]
     if rows := audit.unproved_payloads:
         lines.append(f"unproved: no proved order covers {rows} of the entries without content")
@@ -178,7 +178,7 @@ def coverage(audit: "Audit") -> list[str]:
     return lines
 
 
-def contents(audit: "Audit") -> Iterator[str]:
+def contents(audit: Audit) -> Iterator[str]:
     if audit.incomplete_entries:
         yield (
             f"incomplete: the content of {count(audit.incomplete_entries)} is in parts that "
@@ -200,7 +200,7 @@ def contents(audit: "Audit") -> Iterator[str]:
     yield f"longest time without a write to any topic: {duration(end - start)}, from {date(start)}"
 
 
-def describe(audit: "Audit") -> str:
+def describe(audit: Audit) -> str:
     extract = audit.extract
     summary = extract.report.split("\n")
     findings = [line for line in summary if line.startswith(("hidden: ", "warning: "))]

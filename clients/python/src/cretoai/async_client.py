@@ -107,13 +107,13 @@ class AsyncClient(EventCalls):
 
     async def search(
         self, *, newest_first: bool = False, **filters: Unpack[Filters]
-    ) -> AsyncGenerator[LogEntry, None]:
+    ) -> AsyncGenerator[LogEntry]:
         """As `Client.search`."""
         pages = Pages(filters, newest_first=newest_first)
         while entry := await self._run(self._next_entry(pages)):
             yield entry
 
-    async def follow(self, **filters: Unpack[Filters]) -> AsyncGenerator[LogEntry, None]:
+    async def follow(self, **filters: Unpack[Filters]) -> AsyncGenerator[LogEntry]:
         """As `Client.follow`, from the start of the iteration on."""
         pages = Pages(filters, follows=True)
         await self._run(self._start(pages))
@@ -150,7 +150,7 @@ class AsyncClient(EventCalls):
         columns: str | Sequence[str] = (),
         newest_first: bool = False,
         **filters: Unpack[Filters],
-    ) -> AsyncGenerator[bytes, None]:
+    ) -> AsyncGenerator[bytes]:
         """As `Client.export`."""
         response = await self._run(self._export(filters, format, columns, newest_first))
         async with aclosing(response):
@@ -251,7 +251,7 @@ class AsyncClient(EventCalls):
 
     async def stream(
         self, start: int | None = None, topic: str | None = None, *, chain: str | None = None
-    ) -> AsyncGenerator[RecordView, None]:
+    ) -> AsyncGenerator[RecordView]:
         """As `Client.stream`."""
         if start is None:
             start, chain = (await self.status())["sequence"] + 1, None

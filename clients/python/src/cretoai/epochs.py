@@ -107,7 +107,7 @@ class EpochChain:
             self.ends[epoch], self.newest = end, epoch + 1
             self.openings[epoch + 1], self.validators[epoch + 1] = end.sequence, successors
 
-    def merged(self, other: "EpochChain") -> "EpochChain":
+    def merged(self, other: EpochChain) -> EpochChain:
         """This chain, which starts at the genesis, with the later epochs of one that agrees."""
         if other.oldest > self.newest:
             return self

@@ -4,14 +4,11 @@ import base64
 import binascii
 import re
 from collections.abc import Callable
-from typing import TypeVar
 
 from .encoding import VERSION, InvalidReceipt, Reader, quoted, refuse
 from .epochs import read_steps
 from .genesis import Genesis, read_signed_genesis
 from .receipt_format import PROOF_MAGIC, read_proof, read_receipt
-
-T = TypeVar("T")
 
 SAVE_BYTES = "save the bytes unchanged, for example with `curl -o FILE`"
 UTF16_MARKS = (b"\xff\xfe", b"\xfe\xff")
@@ -34,7 +31,7 @@ def decodes(data: bytes, read: Callable[[Reader], object]) -> bool:
     return reader.at == len(data)
 
 
-def decode_file(data: bytes, read: Callable[[Reader], T], failure: str) -> T:
+def decode_file[T](data: bytes, read: Callable[[Reader], T], failure: str) -> T:
     """Reads a whole file. The error starts with `failure` and says what the file is instead."""
     reader = Reader(data)
     try:

@@ -41,7 +41,7 @@ class Key:
     public: bytes
 
     @staticmethod
-    def parse(text: str) -> "Key":
+    def parse(text: str) -> Key:
         found = re.fullmatch(r"([^\0- +]+)\+([0-9a-f]{8})\+(.+)", text)
         if found and (data := decoded(found[3])) and KEY_BYTES.get(data[0]) == len(data) - 1:
             key = Key(found[1], data[0], data[1:])
@@ -108,7 +108,7 @@ class Policy:
         self.window = 0, FOREVER
         """The time for which `log` vouches, in Unix milliseconds."""
 
-    def with_origins(self, later: Iterable[tuple[Key, int]]) -> list["Policy"]:
+    def with_origins(self, later: Iterable[tuple[Key, int]]) -> list[Policy]:
         """One policy for each origin: this one, and each later log from its time on."""
         policies = [copy(self)]
         for log, since_ms in later:
