@@ -11,7 +11,8 @@ fn main() {
     let module = aws_lc.join("aws-lc/crypto/fipsmodule");
     cc::Build::new()
         .file("src/mldsa87.c")
-        .std("gnu11")
+        // This is C23, by the name that Debian's cross compilers also accept.
+        .std("gnu2x")
         .include("src")
         .include(module.join("ml_dsa"))
         .include(module.join("ml_dsa/mldsa"))

@@ -55,7 +55,6 @@ enum Command {
 }
 
 /// Runs the command line.
-#[must_use]
 pub fn main() -> ExitCode {
     exit_with(Builder::new_multi_thread(), run(Arguments::parse().command))
 }

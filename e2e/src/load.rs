@@ -12,7 +12,7 @@ use bytes::Bytes;
 use calls::Caller;
 use clap::{Args, ValueEnum};
 use cretoai_client::api::{BatchAnswer, Problem};
-use rand::{Rng, RngCore, SeedableRng, rngs::SmallRng};
+use rand::{Rng, RngExt, rngs::SmallRng};
 use requests::Target;
 use serde::{Deserialize, Serialize};
 use std::{
@@ -160,7 +160,11 @@ struct Source {
 
 impl Source {
     fn new(shape: Shape, size: usize, first_line: u64) -> Self {
-        Self { random: (!shape.lines).then(SmallRng::from_os_rng), size, next_line: first_line }
+        Self {
+            random: (!shape.lines).then(rand::make_rng::<SmallRng>),
+            size,
+            next_line: first_line,
+        }
     }
 
     fn payload(&mut self) -> Bytes {
@@ -396,7 +400,7 @@ impl Tally {
 
 /// Random bytes of a random length.
 pub fn random_payload(longest: usize) -> Bytes {
-    let mut random = SmallRng::from_os_rng();
+    let mut random = rand::make_rng::<SmallRng>();
     let mut data = vec![0; random.random_range(1..=longest)];
     random.fill_bytes(&mut data);
     data.into()

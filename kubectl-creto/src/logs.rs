@@ -5,8 +5,8 @@ use crate::{
     error::{Error, told},
     merge::{Line, Window, lines, merge},
     seen::CLUSTER,
+    times::age,
 };
-use cretoai_args::duration::age;
 use futures::{AsyncBufReadExt, TryStreamExt, future::join_all};
 use k8s_openapi::{
     api::core::v1::Pod,

@@ -18,6 +18,7 @@ mod report;
 mod seen;
 mod status;
 mod survivors;
+mod times;
 mod verify;
 
 use access::{Access, Scope};

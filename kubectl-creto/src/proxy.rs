@@ -38,7 +38,7 @@ pub fn select(
         entry.strip_prefix("*.").unwrap_or(entry)
     });
     let entries: Vec<&str> = entries.chain(["localhost", "127.0.0.0/8", "::1"]).collect();
-    let matcher = Matcher::builder().all("http://proxy").no(entries.join(",")).build();
+    let matcher = Matcher::builder().all("http://proxy").no(entries.join(",")).build_lossy();
     (!entries.contains(&"*") && matcher.intercept(server).is_some()).then_some(proxy)
 }
 

@@ -41,7 +41,9 @@ pub fn interval(text: &str) -> Option<SignedDuration> {
 #[must_use]
 pub fn next(text: &str, after: Timestamp) -> Option<Timestamp> {
     let after = MakeTimestamp::from_millisecond(after.as_millisecond()).ok()?;
-    Some(parse(text).ok()?.find_next(after).ok()?.timestamp())
+    // cronexpr and k8s-openapi depend on different major versions of jiff.
+    let next = parse(text).ok()?.find_next(after).ok()?.timestamp();
+    Timestamp::from_millisecond(next.as_millisecond()).ok()
 }
 
 /// What is wrong with the schedule `text` of the spec's `field`, with the fix.

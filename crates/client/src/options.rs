@@ -81,7 +81,7 @@ impl Options {
 
 /// The `Authorization` header for a token.
 pub(crate) fn bearer(token: &str) -> Result<HeaderValue, Error> {
-    let value = HeaderValue::try_from(format!("Bearer {}", token.trim()));
+    let value = HeaderValue::try_from(format!("Bearer {}", token.trim()).into_bytes());
     let mut value = value.map_err(|_| Error::Token)?;
     value.set_sensitive(true);
     Ok(value)

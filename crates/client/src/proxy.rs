@@ -38,7 +38,7 @@ impl Proxies {
             .http(http.unwrap_or_default())
             .https(variable("HTTPS_PROXY").unwrap_or_default())
             .no(bypassed.join(","))
-            .build();
+            .build_lossy();
         Self { matcher: Some(Arc::new(matcher)), bypassed }
     }
 

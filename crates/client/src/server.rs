@@ -651,7 +651,8 @@ pub(crate) fn request(
 ) -> Result<Request<Bytes>, Error> {
     let mut request = Request::builder().method(method).uri(path);
     for (name, value) in headers {
-        request = request.header(name, *value);
+        // As a string, a value would have to be ASCII.
+        request = request.header(name, value.as_bytes());
     }
     request.body(body).map_err(|error| Error::Request(error.to_string()))
 }

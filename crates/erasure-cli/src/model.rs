@@ -21,7 +21,7 @@ use cretoai_erasure::{
 };
 use cretoai_types::Hash;
 use futures::FutureExt;
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::{ControlFlow, Range},
@@ -303,7 +303,7 @@ impl World {
 
     fn plan_undo(&self, rng: &mut StdRng) -> Option<PlanFile> {
         let (standing, count) = (Vec::from_iter(self.meant.keys()), rng.random_range(1..3));
-        let chosen = standing.choose_multiple(rng, count).map(|it| self.order(**it).sequence);
+        let chosen = standing.sample(rng, count).map(|it| self.order(**it).sequence);
         let sequences: Vec<u64> = chosen.collect();
         // A sequence names the newest standing order that has it and is not named yet.
         let mut named = Vec::new();

@@ -6,7 +6,7 @@ use cretoai_types::{
     AdminPolicy, Epoch, FaultModel, Hash, MAX_ADMINS, MAX_PAYLOAD_DATA, NodeId, ORDER_VALID_MS,
     Parameters, Signer, TooFewAdmins, Validators,
 };
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::SliceRandom};
 
 const NOW_MS: u64 = 1_800_000_000_000;
 

@@ -54,7 +54,7 @@ impl Calendar {
         let time = Timestamp::from_millisecond(time_ms.try_into().ok()?).ok()?;
         let day = i64::from(self.zone.to_datetime(time).date().since(ORIGIN).ok()?.get_days());
         let first = ORIGIN.checked_add(Span::new().try_days(day - day % self.days).ok()?).ok()?;
-        let start = first.to_zoned(self.zone.clone()).ok()?.start_of_day().ok()?;
+        let start = first.to_zoned_datetime(self.zone.clone()).ok()?.start_of_day().ok()?;
         Some(start.timestamp().as_millisecond().max(0).cast_unsigned())
     }
 

@@ -50,7 +50,7 @@ impl Capacity {
             let mut charge = budget.charge(caller);
             charge.grow(bytes).then_some(charge)
         };
-        let reserve = Some(&self.reserve).filter(|_| bytes <= SMALL_CHARGE);
+        let reserve = (bytes <= SMALL_CHARGE).then_some(&self.reserve);
         charge(&self.budget).or_else(|| charge(reserve?)).ok_or_else(out_of_memory)
     }
 }

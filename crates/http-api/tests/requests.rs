@@ -230,7 +230,9 @@ impl Api {
     }
 
     async fn post(&self, path: &str, headers: &[(&str, &str)], body: impl Into<Body>) -> Reply {
-        let request = headers.iter().fold(Request::post(path), |all, one| all.header(one.0, one.1));
+        let request = headers
+            .iter()
+            .fold(Request::post(path), |all, one| all.header(one.0, one.1.as_bytes()));
         self.send(request.body(body.into()).unwrap()).await
     }
 

@@ -64,7 +64,6 @@ impl<'a> Encoded<'a> {
     }
 
     /// The messages in a repeated field.
-    #[must_use]
     pub fn repeated(self, number: u32, name: &str) -> Box<dyn Iterator<Item = Self> + 'a> {
         match self {
             Self::Protobuf(bytes) => {

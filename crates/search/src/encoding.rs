@@ -14,12 +14,14 @@ pub(crate) fn damaged() -> io::Error {
 }
 
 pub(crate) fn compress(content: &[u8]) -> Vec<u8> {
-    lz4_flex::compress_prepend_size(content)
+    lz4_flex::block::compress_prepend_size(content)
 }
 
 pub(crate) fn decompress(block: &[u8]) -> io::Result<Vec<u8>> {
     let fits = block.first_chunk().is_some_and(|size| u32::from_le_bytes(*size) <= MAX_BLOCK_BYTES);
-    fits.then(|| lz4_flex::decompress_size_prepended(block).ok()).flatten().ok_or_else(damaged)
+    fits.then(|| lz4_flex::block::decompress_size_prepended(block).ok())
+        .flatten()
+        .ok_or_else(damaged)
 }
 
 #[inline]

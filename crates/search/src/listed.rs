@@ -281,7 +281,7 @@ mod tests {
     use super::*;
     use cretoai_entry::{ExecutedPayload, Metadata};
     use cretoai_types::{Hash, Payload};
-    use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+    use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
     fn random_payload(rng: &mut StdRng) -> Payload {
         let mut pick =

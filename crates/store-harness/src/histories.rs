@@ -4,7 +4,7 @@ use crate::cluster::{Cluster, WALL, admin, genesis, key_of, payload, put_genesis
 use cretoai_entry::Metadata;
 use cretoai_store::{Sealing, Storage};
 use cretoai_types::{Change, Genesis, Hash, Parameters, Payload, SignedGenesis, Topic};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::time::Duration;
 
 pub fn topic() -> Topic {

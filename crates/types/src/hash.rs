@@ -50,10 +50,8 @@ impl FromStr for Hash {
         }
         let digit = |c: u8| char::from(c).to_digit(16).ok_or(NotAHash);
         let mut bytes = [0; 32];
-        for (byte, pair) in bytes.iter_mut().zip(text.chunks_exact(2)) {
-            if let [high, low] = *pair {
-                *byte = (digit(high)? * 16 + digit(low)?) as u8;
-            }
+        for (byte, &[high, low]) in bytes.iter_mut().zip(text.as_chunks().0) {
+            *byte = (digit(high)? * 16 + digit(low)?) as u8;
         }
         Ok(Self(bytes))
     }

@@ -1,6 +1,6 @@
 //! The grammar of the times that people type.
 
-use jiff::{Span, Timestamp, Zoned, civil::DateTime, tz::TimeZone};
+use jiff::{Span, Timestamp, ZonedDateTime, civil::DateTime, tz::TimeZone};
 
 const FORMS: &str = "use a date such as 2026-03-01, a time such as 2026-03-01 08:00 (UTC) or \
     2026-03-01T08:00:00+01:00, an age such as 15m, 1h or 7d, now, today, yesterday, or Unix \
@@ -23,7 +23,7 @@ fn split_zone(text: &str) -> Result<(&str, Option<TimeZone>), String> {
     Ok((if zone.is_some() { time.trim_end() } else { text }, zone))
 }
 
-fn relative(text: &str, now: &Zoned) -> Result<Zoned, jiff::Error> {
+fn relative(text: &str, now: &ZonedDateTime) -> Result<ZonedDateTime, jiff::Error> {
     // `1M` is a month to some and a minute to others, so units keep their case.
     match text.to_ascii_lowercase().as_str() {
         "now" => Ok(now.clone()),
@@ -54,12 +54,13 @@ pub fn parse_at(text: &str, now_ms: u64) -> Result<u64, String> {
         let zone = zone.unwrap_or(TimeZone::UTC);
         let zoned = match text.parse::<DateTime>() {
             Ok(_) if text.contains('[') => text.parse(),
-            Ok(civil) => civil.to_zoned(zone),
+            Ok(civil) => civil.to_zoned_datetime(zone),
             // A time of day would pass for an age.
             Err(error) if text.contains(':') => Err(error),
-            Err(_) => {
-                relative(text, &Timestamp::from_millisecond(now_ms.cast_signed())?.to_zoned(zone))
-            }
+            Err(_) => relative(
+                text,
+                &Timestamp::from_millisecond(now_ms.cast_signed())?.to_zoned_datetime(zone),
+            ),
         };
         zoned.map(|zoned| zoned.timestamp())
     });

@@ -27,7 +27,7 @@ use cretoai_e2e::{
 use cretoai_types::{Hash, Origin, decode};
 use futures::{StreamExt, TryStreamExt, stream};
 use object_store::{ObjectStore, ObjectStoreExt, PutPayload, path::Path as Place};
-use rand::{RngCore, SeedableRng, rngs::SmallRng};
+use rand::{Rng, rngs::SmallRng};
 use std::{
     cell::Cell,
     fs,
@@ -253,7 +253,7 @@ async fn fill(node: SocketAddr, wanted: u64) -> Result<()> {
 /// Puts objects into the bucket without a backup. Returns the time that they took.
 async fn put(store: &dyn ObjectStore) -> Result<Duration> {
     let mut content = vec![0; SEGMENT];
-    SmallRng::from_os_rng().fill_bytes(&mut content);
+    rand::make_rng::<SmallRng>().fill_bytes(&mut content);
     let content = PutPayload::from(content);
     let places: Vec<Place> =
         (0..OBJECTS).map(|number| Place::from(format!("own/{number}"))).collect();

@@ -21,7 +21,7 @@ use cretoai_types::{
     Signer, Tip, View, encode, outcome_leaves, outcomes_root,
 };
 use futures::future::try_join_all;
-use rand::{Rng, SeedableRng, rngs::SmallRng};
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use tokio::{sync::mpsc, task::spawn_blocking};
 
 const NAME: &str = "history";

@@ -20,7 +20,7 @@ use cretoai_e2e::{
     progress::Progress,
 };
 use hyper::Method;
-use rand::{Rng, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
+use rand::{RngExt, rngs::SmallRng, seq::IndexedRandom};
 use std::{
     fs,
     net::SocketAddr,
@@ -195,7 +195,7 @@ async fn fill(arguments: &Arguments, node: SocketAddr) -> Result<(u64, Vec<Submi
 /// Submits batch after batch until the store has enough payloads, or the time is over.
 async fn submit(node: SocketAddr, filling: Arc<Filling>) -> Result<Vec<Submitted>> {
     let mut client = Client::new(node);
-    let mut random = SmallRng::from_os_rng();
+    let mut random = rand::make_rng::<SmallRng>();
     let mut sample = Vec::new();
     while filling.stored.load(Ordering::Relaxed) < filling.wanted && Instant::now() < filling.end {
         let number = random.random_range(0..TOPICS);
@@ -257,7 +257,7 @@ async fn repeat(
     newest: u64,
     path: fn(&Submitted, u64) -> String,
 ) -> Result<Vec<f64>> {
-    let mut random = SmallRng::from_os_rng();
+    let mut random = rand::make_rng::<SmallRng>();
     let mut times = Vec::new();
     let warm = Instant::now() + Duration::from_secs(arguments.warmup.into());
     let end = warm + Duration::from_secs(arguments.seconds.into());

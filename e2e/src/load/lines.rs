@@ -1,7 +1,7 @@
 //! Synthetic JSON access logs. A line is a function of its number, so a benchmark can compute the
 //! subject and digest of any stored line.
 
-use rand::{Rng, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
 
 const METHODS: [&str; 6] = ["GET", "GET", "GET", "POST", "PUT", "DELETE"];
 const RESOURCES: [&str; 5] = ["items", "payments", "address", "invoice", "status"];

@@ -34,7 +34,7 @@ use cretoai_client::{
 use cretoai_control::api::encode_base64;
 use cretoai_types::Hash;
 use hyper::{Request, header::CONTENT_TYPE};
-use rand::{RngCore, SeedableRng, rngs::SmallRng};
+use rand::{Rng, rngs::SmallRng};
 use serde_json::json;
 use std::{
     collections::HashSet,
@@ -206,7 +206,7 @@ type Queue = Arc<tokio::sync::Mutex<mpsc::UnboundedReceiver<Due>>>;
 
 /// Makes the requests that are due, one after the other.
 async fn write_on(service: String, queue: Queue, seen: Arc<Mutex<Seen>>) {
-    let mut random = SmallRng::from_os_rng();
+    let mut random = rand::make_rng::<SmallRng>();
     let mut server = None;
     for count in 0_usize.. {
         let next = queue.lock().await.recv().await;

@@ -4,8 +4,8 @@ use super::{Trial, tell_pause};
 use crate::{
     access::{Scope, limited},
     error::Error,
+    times::age,
 };
-use cretoai_args::duration::age;
 use cretoai_crds::{CretoBackup, CretoBackupSpec};
 use k8s_openapi::jiff::SignedDuration;
 use std::time::{Duration, Instant};

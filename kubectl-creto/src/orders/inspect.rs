@@ -1,6 +1,7 @@
 //! Checks a restore against the bucket before anything is created, as its Job will again.
 
 use super::bucket::Reader;
+use crate::times::from_kubernetes;
 use cretoai_bucket::{
     BackupError,
     history::LATEST,
@@ -11,7 +12,7 @@ use cretoai_bucket::{
 };
 use cretoai_crds::{CretoClusterSpec, Recovery};
 use cretoai_types::Hash;
-use k8s_openapi::jiff::SignedDuration;
+use jiff::SignedDuration;
 
 /// What the bucket has for a restore.
 pub(super) struct Inspection {
@@ -43,6 +44,7 @@ fn request(
     let max_age =
         kept.and_then(|it| it.max_age_hours).map(|it| SignedDuration::from_hours(it.into()));
     let sequence = recovery.sequence.map(|sequence| Point::Sequence(sequence.unsigned_abs()));
+    let time = recovery.time.as_ref().map(|time| from_kubernetes(time.0)).transpose()?;
     let end = recovery.end.as_deref().map(str::parse).transpose();
     let variables = spec.backup.iter().flat_map(|backup| &backup.env);
     let lists = variables.filter(|it| it.name == "CRETO_UNRELATED_CHAINS").flat_map(|it| &it.value);
@@ -51,7 +53,7 @@ fn request(
     Ok(Request {
         id: recovery.id.clone().unwrap_or_else(|| LATEST.into()),
         chain_hash: hash(recovery.chain_hash.as_ref()),
-        point: sequence.or(recovery.time.as_ref().map(|time| Point::Time(time.0))),
+        point: sequence.or(time.map(Point::Time)),
         retained: Retained { max_age, max_size: kept.and_then(|it| it.max_size_mb).map(bytes) },
         newest: recovery.newest_mb.map(bytes),
         end: end.map_err(|why: &str| BackupError::Settings(why.into()))?,

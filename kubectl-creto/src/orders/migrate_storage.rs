@@ -9,8 +9,8 @@ use crate::{
     error::Error,
     seen::{self, Seen},
     status::{account, condition},
+    times::age,
 };
-use cretoai_args::duration::age;
 use cretoai_crds::{CretoCluster, LostVolume, MemberStatus, conditions::kind};
 use k8s_openapi::{
     api::{

@@ -14,14 +14,13 @@ use super::{
 use crate::{
     access::{Scope, limited},
     error::Error,
+    times::{age, parse_timestamp},
 };
 use clap::ArgGroup;
-use cretoai_args::duration::age;
 use cretoai_bucket::{
     BackupError,
     history::LATEST,
     key::VARIABLE as KEY,
-    point::parse_timestamp,
     restore::{End, Form, Intent, Request},
 };
 use cretoai_crds::{

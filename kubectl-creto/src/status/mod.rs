@@ -235,7 +235,7 @@ fn heard(seen: &Seen, status: &CretoClusterStatus) -> Heard {
     let answers = seen.answers.iter().filter_map(|(pod, answer)| {
         let answer = answer.as_ref().ok()?;
         let ours = status.chain_id.is_none() || answer.chain_id == status.chain_id;
-        Some((id(pod)?, answer)).filter(|_| ours)
+        ours.then_some((id(pod)?, answer))
     });
     let answers: BTreeMap<NodeId, &NodeStatus> = answers.collect();
     let size = status.quorum.as_ref().map_or(0, |quorum| quorum.size);

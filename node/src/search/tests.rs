@@ -7,7 +7,7 @@ use cretoai_entry::{Cursor, EntryView, sha256};
 use cretoai_erasure::{Masks, Order, Reason, RecordedOrder, Span, Target, Verb};
 use cretoai_search::{EventFilter, Pager};
 use cretoai_types::{Hash, Payload};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, num::NonZeroU64};
 

@@ -14,7 +14,7 @@ use cretoai_control::{peer_address::PeerAddress, tls};
 use cretoai_types::NodeId;
 use futures::FutureExt;
 use quinn::{Connection, SendStream, WriteError};
-use rand::Rng;
+use rand::RngExt;
 use rustls::pki_types::CertificateDer;
 use std::{
     net::SocketAddr,

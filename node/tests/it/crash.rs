@@ -14,7 +14,7 @@ use cretoai_node::{
     run::{Options, run_until},
     runtime::{NodeRuntime, POINTS},
 };
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{
     fs::File,
     net::SocketAddr,

@@ -7,7 +7,7 @@ use crate::{
 use cretoai_control::client::ControlClient;
 use cretoai_types::{Hash, PublicKey, SignedGenesis};
 use futures::future::join_all;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use serde_json::Value;
 use std::{
     cell::Cell,

@@ -1,7 +1,7 @@
 //! Downloads of one log that overlap, in any order of rows, while some of its events are hidden.
 
 use super::{Lab, Value};
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::SliceRandom};
 use std::{collections::BTreeMap, fs, process::Stdio, sync::mpsc, time::SystemTime};
 
 const HEADER: &str = "Event time,User name,Event name,Event source,Event ID\n";

@@ -2,7 +2,7 @@
 //! checks that no import publishes a hidden event again unasked.
 
 use super::Lab;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{collections::BTreeSet, fs, time::SystemTime};
 
 const FILES: usize = 2;

@@ -6,7 +6,7 @@
 
 use super::{IMPORT, Lab};
 use flate2::{Compression, write::GzEncoder};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{
     collections::HashSet,
     fs,

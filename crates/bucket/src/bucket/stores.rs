@@ -192,7 +192,9 @@ pub(crate) fn gcs(
     environment: &Environment,
     connector: Connector,
 ) -> Result<Opened, BackupError> {
+    // Batches need the JSON API, and an endpoint may offer only the XML API.
     let mut builder = GoogleCloudStorageBuilder::new()
+        .with_disable_bulk_delete(true)
         .with_bucket_name(name)
         .with_retry(retry(bucket))
         .with_http_connector(connector);

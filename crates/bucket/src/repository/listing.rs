@@ -58,7 +58,7 @@ impl Listing<'_> {
     /// Returns what the bucket says of an object now, even if the index is an older one.
     pub(crate) async fn current(&self, object: &Object) -> Result<Option<Stored>, BackupError> {
         let take_one = |left: usize| left.checked_sub(1);
-        match self.lookups_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take_one) {
+        match self.lookups_left.try_update(Ordering::Relaxed, Ordering::Relaxed, take_one) {
             Err(_) => {}
             Ok(1) => self.refresh().await?,
             Ok(_) => {

@@ -348,3 +348,12 @@ fn a_client_needs_a_server() {
     let none = Client::new(&[], &Credentials::default());
     assert!(matches!(none, Err(Error::NoServer)));
 }
+
+#[test]
+fn header_values_and_tokens_may_be_utf_8() {
+    let kind = "text/plain; name=café";
+    let headers = [(hyper::header::CONTENT_TYPE, kind)];
+    let request = crate::server::request(hyper::Method::POST, "/", &headers, Default::default());
+    assert_eq!(request.unwrap().headers()["content-type"].as_bytes(), kind.as_bytes());
+    assert_eq!(crate::options::bearer("café").unwrap().as_bytes(), "Bearer café".as_bytes());
+}

@@ -337,7 +337,7 @@ async fn only_a_connection_that_is_closed_after_a_timeout_leaves_its_write_to_a_
     {
         let server = Server::new(0);
         let (stream, _open) = half_closed_request(&server, wait).await;
-        let mut stream = Some(stream).filter(|_| !is_closed);
+        let mut stream = (!is_closed).then_some(stream);
         sleep(Duration::from_millis(200)).await;
         server.resume(usize::MAX);
         if let Some(stream) = &mut stream {

@@ -1,7 +1,7 @@
 //! Generates profiles, queries and events whose cost is large for their size.
 
 use cretoai_intake::profile::Profile;
-use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
 

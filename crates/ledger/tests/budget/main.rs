@@ -16,7 +16,7 @@ use cretoai_test_support::seeds;
 use cretoai_verify::time::parse_at;
 use index::Index;
 use peak_alloc::PeakAlloc;
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde_json::{Value, json};
 use std::sync::{
     Arc, Mutex, MutexGuard, PoisonError,

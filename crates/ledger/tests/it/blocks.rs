@@ -14,7 +14,7 @@ use cretoai_types::{
     CompactVertex, Domain, Epoch, Hash, Height, NodeId, Outcome, Payload, Proposal, Record,
     Sequence, VertexHeader, View,
 };
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use std::{convert::Infallible, ops::ControlFlow};
 
 /// A block with one record of one vertex.
@@ -93,7 +93,7 @@ fn hide_some(rng: &mut StdRng, history: &History) -> Masks {
     let target = |(at, event): &(cretoai_entry::Cursor, Event)| {
         Target::new(event.topic, [(at.sequence, at.index)])
     };
-    let targets = history.events.choose_multiple(rng, 15).map(target).collect();
+    let targets = history.events.sample(rng, 15).map(target).collect();
     let order = Order { time_ms: 0, verb: Verb::Hide, reason: Reason::Secret, targets };
     Masks::from_iter([RecordedOrder { sequence: history.last(), recorded_ms: 0, order }])
 }

@@ -10,7 +10,7 @@ use cretoai_intake::profile::Profile;
 use cretoai_search::{Field, Goal, Grouping, Query, ReadAt, Scan, Summary, Syntax};
 use cretoai_types::Payload;
 use cretoai_verify::time::parse_at;
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde_json::json;
 use std::{cell::Cell, io, num::NonZeroU64, rc::Rc};
 

@@ -6,7 +6,7 @@ use cretoai_erasure::Masks;
 use cretoai_ledger::{Candidates, Coverage, EntryIndex, EntryScan, executed_as_stored, is_visible};
 use cretoai_search::{Builder, Demand, Part, ReadAt, ReadRecord, Reassembly, Summary, Task};
 use cretoai_types::{Hash, Payload};
-use rand::{Rng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 use serde_json::json;
 use std::{
     cell::{Cell, RefCell},

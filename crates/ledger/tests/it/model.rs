@@ -1,6 +1,6 @@
 //! Events as plain values, and queries that are evaluated on those values.
 
-use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 
 pub const NOON_MS: u64 = 1_709_294_400_000;
 pub const TOPICS: [&str; 3] = ["app", "app-2", "db"];

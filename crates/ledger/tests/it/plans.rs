@@ -9,7 +9,7 @@ use cretoai_entry::Metadata;
 use cretoai_intake::profile::Profile;
 use cretoai_search::{Field, Goal, Grouping, Part, Scan, Scanner, Summary};
 use cretoai_types::{Hash, Payload};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use serde_json::json;
 use std::{num::NonZeroU64, sync::Arc};
 

@@ -7,7 +7,7 @@ use cretoai_search::{
     Field, Goal, Grouping, ListedEntry, Listing, Query, Scan, Scanned, Search, Selection, SortKey,
 };
 use cretoai_verify::time::parse_at;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{collections::BTreeMap, num::NonZeroU64, sync::Arc};
 
 const HOUR_MS: u64 = 3_600_000;

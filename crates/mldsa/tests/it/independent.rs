@@ -9,7 +9,7 @@ use aws_lc_rs::{
 };
 use cretoai_mldsa::{ExpandedKey, SECRET_KEY, SIGNATURE};
 use ml_dsa::{ExpandedSigningKey, MlDsa87, VerifyingKey};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 type Signature = [u8; SIGNATURE];
 

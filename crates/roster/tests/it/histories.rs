@@ -13,7 +13,7 @@ use cretoai_roster::{
     roster::{Roster, Validator},
 };
 use cretoai_types::{FaultModel, Hash, NodeId, PublicKey, Quorum};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::atomic::{AtomicU64, Ordering},

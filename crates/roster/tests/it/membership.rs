@@ -10,7 +10,7 @@ use cretoai_roster::{
     roster::{Roster, Validator},
 };
 use cretoai_types::{FaultModel, Hash, NodeId, PublicKey, Quorum};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::collections::BTreeMap;
 
 /// The sequences that a learner copies in a tick.

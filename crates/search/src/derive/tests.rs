@@ -3,7 +3,7 @@
 use super::*;
 use crate::Cancellation;
 use cretoai_entry::json;
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde_json::json;
 
 const SAMPLES: [&str; 3] = [

@@ -152,7 +152,7 @@ impl Grammar<'_> {
                 if name.has_star() && !(raw == "*" && rest.starts_with('*')) {
                     return Err(mistake(input, "the name of a field cannot have a wildcard"));
                 }
-                let field = Some(name.text.as_str()).filter(|_| !name.is_prefix);
+                let field = (!name.is_prefix).then_some(name.text.as_str());
                 Grammar { field, ..self }.value(rest.trim_start())
             }
             None => self.value(input),

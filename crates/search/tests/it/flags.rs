@@ -3,7 +3,7 @@
 use crate::ledger::{Ledger, quoted};
 use cretoai_entry::{Metadata, sha256};
 use cretoai_search::{Search, Syntax};
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde_json::json;
 
 const NAMES: [&str; 5] = ["ada", "Ada L", "203.0.113.7", "203.0.113.0/24", "2001:DB8:0::1"];

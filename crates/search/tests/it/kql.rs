@@ -3,7 +3,7 @@
 use crate::language::{JSON, NOON_MS, matches, passes, payload};
 use cretoai_search::{EventFilter, Query, Search, Selection, Syntax};
 use cretoai_verify::time::parse_at;
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
 const EVENT: &str = r#"{"args":["bash","-c"],"app":"Azure Portal","Event name":"a=b&c?","code":403,
     "topic":"orders","sender":"ada@example.com","user":"ada","ok":false,"tab":"a\tb😀","empty":{},

@@ -7,7 +7,7 @@ use cretoai_search::{
 };
 use cretoai_types::{Hash, Payload};
 use cretoai_verify::time::parse_at;
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use std::sync::Arc;
 
 pub const NOON_MS: u64 = 1_709_294_400_000;

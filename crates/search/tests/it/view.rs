@@ -105,7 +105,7 @@ fn assert_wrappers_change_nothing(seed: u64, wrappers_per_sample: usize) {
         let entry = bare.entries().next().unwrap();
         let (own, fields) =
             (Vec::from_iter(members(&entry)), Fields::of(&entry, Mapping::default()));
-        for (text, wrapper) in wrapped(event).choose_multiple(rng, wrappers_per_sample) {
+        for (text, wrapper) in wrapped(event).sample(rng, wrappers_per_sample) {
             let ledger = Ledger::new([text]);
             let inner = ledger.entries().next().unwrap();
             let empty = Ledger::new([wrapper]).entries().next().unwrap();
@@ -138,7 +138,7 @@ fn assert_wrappers_change_nothing(seed: u64, wrappers_per_sample: usize) {
             for (path, values) in &visible {
                 check(listed.get(path) == Some(values), path);
             }
-            for (path, values) in visible.choose_multiple(rng, 2) {
+            for (path, values) in visible.sample(rng, 2) {
                 let query = term(path, &values[0]);
                 check(ledger.matches(&query) == [0], &query);
                 check(ledger.values(path) == bare.values(path), &format!("count by {path}"));
@@ -146,7 +146,7 @@ fn assert_wrappers_change_nothing(seed: u64, wrappers_per_sample: usize) {
                 compared += 1;
             }
             // A plan selects by words and substrings.
-            for (_, values) in own.choose_multiple(rng, 2).filter(|(_, own)| !own[0].is_empty()) {
+            for (_, values) in own.sample(rng, 2).filter(|(_, own)| !own[0].is_empty()) {
                 for query in [quoted(&values[0]), format!("contains:{}", quoted(&values[0]))] {
                     if bare.matches(&query) == [0] {
                         check(ledger.matches(&query) == [0], &query);

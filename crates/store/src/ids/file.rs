@@ -215,7 +215,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
-    use rand::{Rng, SeedableRng, rngs::StdRng};
+    use rand::{RngExt, SeedableRng, rngs::StdRng};
 
     /// Writes entries with hashes below `hashes`, in records of 500 payloads.
     fn written(count: u32, hashes: u64) -> (Vec<Entry>, File, IdFileInfo) {

@@ -492,10 +492,7 @@ impl Storage {
         let removed = fs::metadata(&path).and_then(|file| fs::remove_file(path).map(|()| file));
         let bytes = removed.map_err(|e| self.in_folder(e))?.len();
         let less = |all: u64| Some(all.saturating_sub(bytes));
-        self.vertex_files
-            .bytes
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, less)
-            .unwrap_or(0);
+        self.vertex_files.bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, less).unwrap_or(0);
         Ok(())
     }
 }

@@ -8,7 +8,7 @@ use cretoai_store_harness::{
     Archived, Cluster, archived, archived_with, forged, open, payload, until as valid_until,
 };
 use cretoai_types::{Genesis, Hash, Outcome, Payload, Sequence, SignedGenesis, encode};
-use rand::{RngCore, SeedableRng, rngs::StdRng};
+use rand::{Rng, SeedableRng, rngs::StdRng};
 use std::path::Path;
 
 /// The genesis of a chain that continues `old`, a restored store, and one that joined later.

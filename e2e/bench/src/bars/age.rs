@@ -109,9 +109,9 @@ async fn aged(bench: &Bench<'_>, nodes: &mut Nodes<'_>, records: u64) -> Result<
     }
     ids.shuffle(&mut SmallRng::seed_from_u64(records));
     let (server, mut lookups, mut receipts) = (super::server(port(API_PORT))?, vec![], vec![]);
-    for pair in ids.chunks_exact(2) {
-        lookups.push(timed(&server, &format!("/v1/payloads/{}", pair[0])).await?);
-        receipts.push(timed(&server, &format!("/v1/receipts/{}", pair[1])).await?);
+    for [first, second] in ids.as_chunks().0 {
+        lookups.push(timed(&server, &format!("/v1/payloads/{first}")).await?);
+        receipts.push(timed(&server, &format!("/v1/receipts/{second}")).await?);
     }
     let usage = nodes.pids().next().and_then(process::usage).context("the node has exited")?;
     let files = file_sizes(&nodes.folder_of(0))?;

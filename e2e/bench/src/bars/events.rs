@@ -1,6 +1,6 @@
 //! Synthetic audit events. A line is a function of its number, so a benchmark can search for any.
 
-use rand::{Rng, SeedableRng, rngs::SmallRng};
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use std::ops::Range;
 
 pub const TOPIC: &str = "audit";

@@ -12,7 +12,7 @@ use cretoai_client::{Client, Credentials, Server};
 use cretoai_e2e::progress::Progress;
 use cretoai_entry::{EntryPage, IntakeResult, sha256};
 use futures::{StreamExt, stream};
-use rand::{Rng, SeedableRng, rngs::SmallRng};
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use std::{
     net::SocketAddr,
     ops::Range,

@@ -16,6 +16,7 @@ use crate::{
     },
     recovery_file::{RecoveryFile, failed, new_passphrase},
     seen::{self, CLUSTER, Seen},
+    times::to_kubernetes,
 };
 use age::secrecy::SecretString;
 use cretoai_bucket::{
@@ -127,7 +128,8 @@ impl<'a, R> Kubernetes<'a, R> {
             }
         };
         let proved = found.prove(first, show_progress).await?;
-        let (chain_id, records, time) = (chain_id.into(), proved.records, proved.time);
+        let (chain_id, records) = (chain_id.into(), proved.records);
+        let time = proved.time.map(to_kubernetes).transpose()?;
         Ok((Proof { chain_id, records, time, withheld_from, questions }, checkpoint))
     }
 

@@ -42,7 +42,7 @@ const MAX_IN_FLIGHT: usize = 20;
 async fn load(to: SocketAddr, finals: Arc<Mutex<Vec<Final>>>) {
     let (mut ticks, mut requests) =
         (tokio::time::interval(Duration::from_millis(10)), JoinSet::new());
-    for number in 0_u64.. {
+    for number in 0..u64::MAX {
         ticks.tick().await;
         if requests.len() == MAX_IN_FLIGHT {
             requests.join_next().await;

@@ -22,7 +22,7 @@ use cretoai_node::{backup::export::Archive, metrics::Metrics};
 use cretoai_store::{Retention, Sealing, Storage, Watermark};
 use cretoai_store_harness::{Cluster, WALL, genesis, open, put_genesis, until};
 use cretoai_types::{Epoch, Genesis, Sequence, encode};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{
     collections::BTreeMap,
     net::SocketAddr,

@@ -4,7 +4,7 @@ use cretoai_control::keys::SecretKey;
 use cretoai_entry::Metadata;
 use cretoai_store_harness::{Cluster, admin, archive_of, raise, settle, short_intervals};
 use cretoai_types::{EpochStep, Genesis, Payload, SignedGenesis};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{cell::Cell, path::Path, time::Duration};
 
 /// A chain, and the chain that it was restored from.

@@ -1,6 +1,6 @@
 //! Builds what a disk may hold after a power loss, from the journal of `record_syncs.c`.
 
-use rand::{Rng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     fs,

@@ -15,7 +15,7 @@ use cretoai_store_harness::{
     Cluster, WALL, entry, genesis, payload, put_genesis, raise_to, short_intervals,
 };
 use cretoai_types::{Genesis, Hash, Outcome, Payload, Sequence, encode};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{
     collections::{BTreeMap, HashMap},
     env, fs,

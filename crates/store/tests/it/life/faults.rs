@@ -4,7 +4,7 @@ use super::model::{Life, SEALING};
 use cretoai_store::{Storage, StorageError, StorageOptions};
 use cretoai_store_harness::{Nobody, flip_in, metrics, options, seal_all, settle};
 use cretoai_types::{Hash, Outcome, VALIDITY_WINDOW_MS};
-use rand::{Rng, seq::IndexedRandom};
+use rand::{RngExt, seq::IndexedRandom};
 use std::{
     fs,
     os::unix::fs::MetadataExt,

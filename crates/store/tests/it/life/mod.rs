@@ -21,7 +21,7 @@ use cretoai_store::{
 use cretoai_test_support::{own_process::in_own_process, seeds};
 use cretoai_types::Sequence;
 use model::Life;
-use rand::{Rng, seq::IndexedRandom};
+use rand::{RngExt, seq::IndexedRandom};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 #[derive(Clone, Copy, Debug)]

@@ -14,8 +14,8 @@ use cretoai_store_harness::{
 use cretoai_types::{Genesis, Hash, Outcome, Payload, Proof, Sequence};
 use cretoai_verify::extract::{Cursor, Scope};
 use rand::{
-    Rng, SeedableRng,
-    rngs::StdRng,
+    RngExt, SeedableRng,
+    rngs::Xoshiro256PlusPlus,
     seq::{IndexedRandom, IteratorRandom},
 };
 use std::{fs, path::Path, time::Duration};
@@ -46,7 +46,7 @@ struct Large {
 
 pub(super) struct Life {
     pub(super) cluster: Cluster,
-    pub(super) rng: StdRng,
+    pub(super) rng: Xoshiro256PlusPlus,
     /// In the order of the chain.
     pub(super) written: Vec<Written>,
     large: Vec<Large>,
@@ -69,7 +69,12 @@ impl Life {
         genesis.parameters.checkpoint_interval = CHECKPOINT_INTERVAL.into();
         let cluster =
             Cluster::on(genesis.clone(), SEEDS[..1].to_vec(), |it| put_genesis(it, &genesis));
-        Self { cluster, rng: StdRng::seed_from_u64(seed), written: Vec::new(), large: Vec::new() }
+        Self {
+            cluster,
+            rng: Xoshiro256PlusPlus::seed_from_u64(seed),
+            written: Vec::new(),
+            large: Vec::new(),
+        }
     }
 
     /// Another life that continues from here, as after a restart.
@@ -212,7 +217,7 @@ impl Life {
     /// Compares some payloads, and all large events, with what was written.
     pub(super) fn check(&mut self) {
         let first = self.storage().first().unwrap();
-        let mut samples: Vec<_> = self.written.choose_multiple(&mut self.rng, SAMPLES).collect();
+        let mut samples: Vec<_> = self.written.sample(&mut self.rng, SAMPLES).collect();
         samples.extend(self.written.iter().find(|it| it.sequence >= first));
         samples.extend(self.written.iter().filter(|it| it.outcome != Outcome::Executed));
         samples.extend(self.written.last());

@@ -7,7 +7,7 @@ use cretoai_store_harness::{
     open, options, put_genesis, seal_all, settle, short_intervals, until,
 };
 use cretoai_types::{Genesis, Hash, Outcome, Payload, Sequence};
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use std::{fs, path::PathBuf, time::Duration};
 
 const UNKNOWN: Hash = Hash([7; 32]);

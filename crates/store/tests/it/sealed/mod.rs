@@ -19,7 +19,7 @@ use cretoai_types::{
     CheckedVertex, CompactVertex, Domain, Epoch, Genesis, Hash, NodeId, Payload, Proof, Sequence,
     Tip, Topic, decode, encode,
 };
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{
     collections::BTreeSet,
     fs,

@@ -9,7 +9,7 @@ use anyhow::Result;
 use cretoai_control::api::encode_base64;
 use cretoai_serve::Limits;
 use futures::{StreamExt, TryStreamExt, stream, stream::FuturesUnordered};
-use rand::RngCore;
+use rand::Rng;
 use std::{collections::VecDeque, net::SocketAddr, ops::Range, time::Duration};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_rustls::TlsConnector;

@@ -14,7 +14,7 @@ use crate::{
 use cretoai_http_api::{Demand, WINDOW_PAYLOADS};
 use cretoai_test_support::seeds;
 use cretoai_types::Hash;
-use rand::{Rng, seq::IndexedRandom};
+use rand::{RngExt, seq::IndexedRandom};
 use std::{collections::BTreeSet, ops::Range, sync::Arc, time::Duration};
 use tokio::sync::oneshot;
 

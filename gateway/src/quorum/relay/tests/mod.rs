@@ -22,7 +22,7 @@ use Behaviour::{Breaks, Dead, Drops, Frozen, Full, Honest, Random, Slow};
 use cretoai_client::api::Place;
 use cretoai_test_support::seeds;
 use cretoai_types::{Hash, NodeId, Outcome, Payload, Sequence};
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     ops::Range,

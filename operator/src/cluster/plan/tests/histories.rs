@@ -2,7 +2,7 @@
 
 use super::*;
 use cretoai_test_support::seeds;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 /// A life with crashes after every step, faults, template changes, recreations, and other numbers
 /// of validators.

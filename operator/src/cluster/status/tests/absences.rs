@@ -2,7 +2,7 @@
 
 use super::*;
 use cretoai_test_support::seeds;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Absence {
