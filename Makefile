@@ -128,7 +128,7 @@ cross-check: ## type-check the CLI for Windows and macOS, and the node for macOS
 rollback: ## build RELEASE=0.8, the previous one; it takes turns with this commit on one chain
 	@scripts/long/released rollback $(RELEASE)
 
-keycloak: ## OIDC rules and the explorer's sign-in against a real Keycloak; needs Java 17, Maven, Node.js and Chromium (3 min)
+keycloak: ## OIDC rules and the explorer's sign-in against a real Keycloak; needs Java 25, Maven, Node.js and Chromium (3 min)
 	@$(TEST_BINARIES) && scripts/long/keycloak
 
 many-segments: ## an unknown id among 10,000 segments reads at most 50 files (5 min)

@@ -11,7 +11,7 @@ jobs:
   explore:
     runs-on: ubuntu-24.04
     timeout-minutes: 240
-    container: { image: "docker.io/library/rust:1.95-bookworm", options: --privileged }
+    container: { image: "docker.io/library/rust:1.100-bookworm", options: --privileged }
     steps:
       - uses: actions/checkout@v7
       - uses: ./.github/actions/setup

@@ -42,10 +42,12 @@ jobs:
     env: { AWS_LC_SYS_PREBUILT_NASM: "1" }
     steps:
       - uses: actions/checkout@v7
-      - run: rustup toolchain install 1.95 --profile minimal
-      - run: cargo +1.95 build --locked --release -p cretoai-cli
+      - uses: actions/setup-python@v6
+        with: { python-version-file: .python-version }
+      - run: rustup toolchain install 1.100 --profile minimal
+      - run: cargo +1.100 build --locked --release -p cretoai-cli
       - run: target/release/${{ matrix.binary }} --version
-      - run: RUSTUP_TOOLCHAIN=1.95 python scripts/release/licences THIRD-PARTY-LICENSES cretoai-cli
+      - run: RUSTUP_TOOLCHAIN=1.100 python scripts/release/licences THIRD-PARTY-LICENSES cretoai-cli
       - run: tar -czf "cretoai-${GITHUB_REF_NAME#v}-${{ matrix.platform }}-untested.tar.gz" LICENSE THIRD-PARTY-LICENSES -C target/release ${{ matrix.binary }}
       - uses: actions/upload-artifact@v7
         with: { name: "cli-${{ matrix.platform }}", path: "cretoai-*.tar.gz" }
@@ -57,7 +59,7 @@ jobs:
       matrix: { target: [test-all, test-release] }
     runs-on: ubuntu-24.04
     timeout-minutes: 360
-    container: { image: "docker.io/library/rust:1.95-bookworm", options: --privileged }
+    container: { image: "docker.io/library/rust:1.100-bookworm", options: --privileged }
     steps:
       - uses: actions/checkout@v7
       - uses: ./.github/actions/setup
@@ -68,7 +70,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 360
     permissions: { contents: read, packages: write }
-    container: { image: "docker.io/library/rust:1.95-bookworm", options: --privileged }
+    container: { image: "docker.io/library/rust:1.100-bookworm", options: --privileged }
     steps:
       - uses: actions/checkout@v7
       - uses: ./.github/actions/setup

@@ -17,12 +17,16 @@ jobs:
     # As a new contributor runs it: without root or micromamba.
     steps:
       - uses: actions/checkout@v7
+      - uses: actions/setup-node@v7
+        with: { node-version: "26" }
+      - uses: actions/setup-python@v6
+        with: { python-version-file: .python-version }
       - uses: actions/cache@v5
         with:
           path: ~/.cache/creto
           key: first-tier-${{ runner.arch }}-${{ github.run_id }}
           restore-keys: first-tier-${{ runner.arch }}-
-      - run: rustup default 1.95 && sudo apt-get update -qq && sudo apt-get install -y libclang-dev
+      - run: rustup default 1.100 && sudo apt-get update -qq && sudo apt-get install -y libclang-dev
       - run: make test
       - if: always()
         uses: actions/upload-artifact@v7
@@ -38,7 +42,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     # The images are made of Debian's packages, and the local Kubernetes needs namespaces of its own.
-    container: { image: "docker.io/library/rust:1.95-bookworm", options: --privileged }
+    container: { image: "docker.io/library/rust:1.100-bookworm", options: --privileged }
     steps:
       - uses: actions/checkout@v7
       - uses: ./.github/actions/setup
@@ -50,7 +54,7 @@ jobs:
   audit:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
-    container: { image: "docker.io/library/rust:1.95-bookworm" }
+    container: { image: "docker.io/library/rust:1.100-bookworm" }
     steps:
       - uses: actions/checkout@v7
       - uses: ./.github/actions/setup

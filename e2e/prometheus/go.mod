@@ -1,6 +1,6 @@
 module cretoai.io/prometheus
 
-go 1.26.8
+go 1.27.0
 
 tool (
 	github.com/prometheus-operator/prometheus-operator/cmd/operator

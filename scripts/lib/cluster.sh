@@ -56,7 +56,7 @@ on_cluster() { # COMMAND...
 
 # The judge of what clients saw in the scenarios and in the soak.
 build_history_checker() {
-    command -v go >/dev/null || die "needs Go 1.24 or later to build e2e/history; install it"
+    command -v go >/dev/null || die "needs Go 1.27 or later to build e2e/history; install it"
     (cd e2e/history && CGO_ENABLED=0 GOFLAGS=-mod=readonly go build -trimpath -buildvcs=false -o "$out/history" .) || die "e2e/history failed to build; see the output above"
 }
 

@@ -46,13 +46,12 @@ esac
 [ -z "$cross" ] || architecture=$CRETO_ARCHITECTURE built=$cross-unknown-linux-gnu/$built
 
 workspace_version() { sed -n '/^\[workspace.package\]/,/^\[/s/^version = "\(.*\)"/\1/p' Cargo.toml; }
-system_python() { if [ -x /usr/bin/python3 ]; then echo /usr/bin/python3; else command -v python3; fi; }
 
 # Prints a Python that is new enough for the tests and can create virtual environments, or fails.
 venv_python() {
     local python
-    for python in "$(system_python)" python3; do
-        if "$python" -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then
+    for python in python3 python3.15; do
+        if "$python" -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 15))' 2>/dev/null; then
             command -v "$python" && return
         fi
     done
@@ -127,8 +126,7 @@ use_python_packages() { # NAME
     mkdir -p "$CRETO_LOCAL/$1" && exec 7>"$directory.lock" && flock 7
     if [ ! -e "$directory/complete" ]; then
         say "tools: installing the Python packages of $list"
-        venv_python >/dev/null || require_packages python3-venv
-        python=$(venv_python) || die "the tests need Python 3.11 or later"
+        python=$(venv_python) || die "the tests need Python 3.15 or later, with its venv module"
         rm -rf "$directory"
         "$python" -m venv "$directory"
         "$directory/bin/pip" install -q --no-deps --require-hashes --only-binary :all: -r "$list" ||

@@ -162,8 +162,8 @@ PROPERTY_TESTS='package(cretoai-control) | package(cretoai-types) | test(/^(agre
 
 # What the suites share.
 
-NO_NODE="Node.js 20.19 or later is missing"
-NO_PYTHON="Python 3.11 or later with its venv module is missing"
+NO_NODE="Node.js 26 or later is missing"
+NO_PYTHON="Python 3.15 or later with its venv module is missing"
 has_node() { scripts/build/tools --prebuilt node; }
 has_python() { venv_python >/dev/null; }
 

@@ -4,9 +4,11 @@ runs:
   using: composite
   steps:
     - uses: actions/setup-go@v7
-      with: { go-version: "1.26", cache: false }
+      with: { go-version: "1.27", cache: false }
     - uses: actions/setup-node@v7
-      with: { node-version: "22" }
+      with: { node-version: "26" }
+    - uses: actions/setup-python@v6
+      with: { python-version-file: .python-version }
     - uses: actions/cache@v5
       with:
         path: ~/.cache/creto

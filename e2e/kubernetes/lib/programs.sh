@@ -39,7 +39,7 @@ link_prebuilt() { # PROGRAM...
 
 compile_kubernetes() {
     local version minor program stamp=k8s.io/component-base/version
-    version=$(cd "$here/programs" && go list -m -f '{{.Version}}' k8s.io/kubernetes) || die "cannot build Kubernetes; install micromamba, or Go 1.24 or later"
+    version=$(cd "$here/programs" && go list -m -f '{{.Version}}' k8s.io/kubernetes) || die "cannot build Kubernetes; install micromamba, or Go 1.27 or later"
     say "compiling Kubernetes $version, once: about 5 minutes on 2 cores, which micromamba would avoid"
     minor=${version#v1.} minor=${minor%%.*}
     compile kubernetes ./kubernetes "-X $stamp.gitVersion=$version -X $stamp.gitMajor=1 -X $stamp.gitMinor=$minor"
