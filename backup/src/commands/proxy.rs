@@ -16,7 +16,7 @@ use axum::{
 };
 use clap::Args;
 use cretoai_backup::{bucket::Bucket, environment::Environment};
-use cretoai_bucket::http::Most;
+use cretoai_bucket::{http::Most, repository::listing_error};
 use cretoai_types::Hash;
 use futures::{StreamExt, TryStreamExt};
 use object_store::{Error, GetOptions, ObjectMeta, ObjectStore, path::Path};
@@ -143,6 +143,7 @@ async fn list(
 ) -> Result<String, Failure> {
     let (prefix, mut xml) =
         (proxy.path(query.get("prefix").map_or("", String::as_str))?, String::new());
+    let failed = |error| failed(listing_error(error));
     let objects = if query.contains_key("delimiter") {
         let listed = proxy.store.list_with_delimiter(Some(&prefix)).await.map_err(failed)?;
         for directory in listed.common_prefixes {

@@ -147,6 +147,14 @@ async fn failing_order_of_an_ancestor_does_not_stop_the_first_backup_after_a_res
 }
 
 #[tokio::test]
+async fn listing_that_is_not_found_is_an_outage_and_no_loss() {
+    let (store, chain, _, _) = backed_up().await;
+    store.faults().listings_not_found = true;
+    let Err(error) = store.process(&chain).backups().await else { unreachable!() };
+    assert!(error.is_outage(), "{error}");
+}
+
+#[tokio::test]
 async fn outage_and_single_failure_leave_no_mark() {
     let (store, chain, id, _) = backed_up().await;
     let repository = store.process(&chain);

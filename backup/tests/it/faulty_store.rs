@@ -37,6 +37,8 @@ pub struct Faults {
     pub slow_listing: Option<Path>,
     /// A directory whose listings fail.
     pub unlistable: Option<Path>,
+    /// Whether every listing gets a 404, as from a proxy without a route.
+    pub listings_not_found: bool,
     /// The objects that were read and the directories that were listed.
     pub requests: Vec<Path>,
 }
@@ -149,6 +151,10 @@ impl ObjectStore for FaultyStore {
         let mut faults = self.faults();
         faults.requests.extend(prefix.cloned());
         let is_named = |directory: &Option<Path>| prefix.is_some() && directory.as_ref() == prefix;
+        if faults.listings_not_found {
+            let error = Error::NotFound { path: String::new(), source: "404 Not Found".into() };
+            return stream::iter([Err(error)]).boxed();
+        }
         if is_named(&faults.unlistable) {
             return stream::iter([Err(Error::Generic { store: "test", source: "timeout".into() })])
                 .boxed();

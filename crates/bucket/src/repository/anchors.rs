@@ -20,7 +20,7 @@ impl Repository {
         let first = self.anchor_directory();
         let later = first.clone().join("origins");
         let listed = self.store.list_with_delimiter(Some(&later)).await;
-        let listed = listed.map_err(|error| self.failed("listing", &later, &error))?;
+        let listed = listed.map_err(|error| self.listing_failed(&later, error))?;
         let mut paths = self.log_paths(&first, |path| !path.prefix_matches(&later)).await?;
         for directory in listed.common_prefixes {
             paths.extend(self.log_paths(&directory, |_| true).await?);
@@ -58,6 +58,6 @@ impl Repository {
     ) -> Result<Vec<Path>, BackupError> {
         let paths = self.store.list(Some(directory)).map_ok(|found| found.location);
         let paths = paths.try_filter(|path| ready(is_wanted(path))).try_collect().await;
-        paths.map_err(|error| self.failed("listing", directory, &error))
+        paths.map_err(|error| self.listing_failed(directory, error))
     }
 }

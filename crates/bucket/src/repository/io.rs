@@ -20,7 +20,21 @@ use tracing::warn;
 /// been damaged on its way.
 const READS: usize = 3;
 
+/// Keeps the 404 of a listing from passing for a lost object. An absent directory is listed as
+/// empty, so a 404 comes from a proxy or a wrong endpoint, and says nothing about any object.
+#[must_use]
+pub fn listing_error(error: Error) -> Error {
+    match error {
+        Error::NotFound { source, .. } => Error::Generic { store: "bucket", source },
+        error => error,
+    }
+}
+
 impl Repository {
+    pub(super) fn listing_failed(&self, directory: &Path, error: Error) -> BackupError {
+        self.failed("listing", directory, &listing_error(error))
+    }
+
     pub(super) fn failed(&self, action: &'static str, path: &Path, error: &Error) -> BackupError {
         let says = |codes: [&str; 2]| codes.iter().any(|code| reason(error).contains(code));
         match error {
@@ -214,7 +228,7 @@ impl Repository {
             None => self.store.list(Some(&path)),
         };
         let listed = listed.try_collect::<Vec<_>>().await;
-        let listed = listed.map_err(|error| self.failed("listing", &path, &error))?;
+        let listed = listed.map_err(|error| self.listing_failed(&path, error))?;
         let depth = path.parts().count() + 1;
         let named = |meta: ObjectMeta| {
             let name = meta.location.filename()?.to_owned();

@@ -70,6 +70,8 @@ pub use anchors::PACK_LEAVES;
 pub use cretoai_trash::{Consent, Reason as KeptReason, Settings as ExpirySettings};
 pub(crate) use erasures::{BlindSpot, ERASURES};
 pub(crate) use identity::{ABANDON_EARLIER, IDENTITY};
+#[doc(hidden)]
+pub use io::listing_error;
 pub(crate) use io::or_replica;
 pub(crate) use listing::{CheckedListing, Listing};
 pub(crate) use objects::Stored;

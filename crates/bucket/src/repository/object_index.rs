@@ -137,7 +137,7 @@ impl Repository {
             }
             None => (self.store.list(Some(&path)), most),
         };
-        let mut listed = listed.take(limit).map_err(|error| self.failed("listing", &path, &error));
+        let mut listed = listed.take(limit).map_err(|error| self.listing_failed(&path, error));
         while let Some(found) = listed.try_next().await? {
             let name = found.location.filename().unwrap_or_default();
             if let Some(object) = Object::parse_name(name) {

@@ -9,7 +9,7 @@
 use super::{Entry, decoder::backup_id};
 use crate::{
     BackupError,
-    repository::{INCREMENTS, PAGES, REPLICAS, Repository, object_index::LIST_PAGE},
+    repository::{INCREMENTS, PAGES, REPLICAS, Repository, listing_error, object_index::LIST_PAGE},
     tail::TAILS,
 };
 use async_trait::async_trait;
@@ -93,7 +93,8 @@ impl Overlay {
         if !is_shown || known.as_ref().is_some_and(|known| !is_sought || known.contains_key(path)) {
             return Ok(known.unwrap_or_default());
         }
-        let listed: Vec<_> = self.live.list(Some(&root.clone().join(TRASH))).try_collect().await?;
+        let listed = self.live.list(Some(&root.clone().join(TRASH))).map_err(listing_error);
+        let listed: Vec<_> = listed.try_collect().await?;
         Ok(self.remember(root, &Vec::from_iter(listed.into_iter().filter_map(Entry::of))))
     }
 
