@@ -34,8 +34,9 @@ const SERVICE: &str = "_cretoai._udp.local.";
 /// beside those under the members' own names.
 const MAX_SERVICES: usize = 256;
 /// The most records, and the most times to look at them again, that the library of multicast DNS
-/// may keep. It keeps what anybody on the network tells, for as long as the sender says.
-const MAX_RECORDS: i64 = 20_000;
+/// may keep. It keeps what anybody on the network tells. With more than 9,000 records it ignores
+/// new services, also those of members, so the limit must be lower than that.
+const MAX_RECORDS: i64 = 8_000;
 const MAX_TIMES: i64 = 1_000_000;
 /// The interval at which found addresses are offered to the book again.
 const OFFER_AGAIN: Duration = Duration::from_secs(3);
