@@ -224,7 +224,7 @@ def test_every_checkpoint_excludes_writers_and_the_log_stays_small(
 
     def trace(statement: str) -> None:
         if "wal_checkpoint" in statement:
-            with closing(connect(spool.path, 0)) as writer:
+            with closing(connect(spool.path, timeout=0)) as writer:
                 try:
                     writer.execute("BEGIN IMMEDIATE")
                     excluded.append(False)

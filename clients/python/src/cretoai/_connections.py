@@ -16,11 +16,20 @@ from ._calls import ANSWER, CONNECT, HANDSHAKE
 Verify = ssl.SSLContext | str | os.PathLike[str] | None
 
 
+def accept_plain_cas(context: ssl.SSLContext) -> ssl.SSLContext:
+    """Accepts a CA without a key usage, as the other clients do. `openssl req -x509` makes one.
+
+    Signatures, names and validity periods are still verified.
+    """
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    return context
+
+
 def authorities() -> ssl.SSLContext:
     """TLS with the system's CAs, such as a company's, and those that httpx brings."""
     context = httpx.create_ssl_context()
     context.load_default_certs()
-    return context
+    return accept_plain_cas(context)
 
 
 def is_direct(host: str) -> bool:
@@ -63,7 +72,7 @@ def settings(servers: Iterable[str], token: object, verify: Verify) -> dict[str,
     """The arguments of `httpx.Client` and `httpx.AsyncClient`."""
     if isinstance(verify, str | os.PathLike):
         trusted: dict[str, Any] = {"capath" if os.path.isdir(verify) else "cafile": verify}
-        verify = ssl.create_default_context(**trusted)
+        verify = accept_plain_cas(ssl.create_default_context(**trusted))
     urls = map(httpx.URL, servers)
     return {
         "headers": {} if callable(token) else authorization(token),
