@@ -125,6 +125,20 @@ def rust_items(module: Path, prefix: str = "") -> Iterator[tuple[str, Path]]:
             yield prefix + name, page
 
 
+def defining_page(rustdoc: Path, crate: str, page: Path) -> str:
+    """The page of an item in the crate that defines it, if its whole module is re-exported.
+
+    The page of a re-export omits implementations for other types, such as `From<KeyId> for String`.
+    It also has no link to a local source, which tells it from the defining page.
+    """
+    html, local_source = page.read_text(), 'class="src" href="../'
+    if local_source in html:
+        return html
+    namesakes = (it.read_text() for it in rustdoc.glob(f"*/{page.relative_to(rustdoc / crate)}"))
+    definitions = [text for text in namesakes if local_source in text]
+    return definitions[0] if len(definitions) == 1 else html
+
+
 def rust(rustdoc: Path, crate: str) -> Iterator[str]:
     members = "method|tymethod|structfield|variant|associatedconstant|associatedtype"
     for name, page in rust_items(rustdoc / crate):
@@ -132,7 +146,7 @@ def rust(rustdoc: Path, crate: str) -> Iterator[str]:
         if name.startswith("mutants::"):
             continue
         yield f"rust {crate}::{name}"
-        html = page.read_text()
+        html = defining_page(rustdoc, crate, page)
         own, _, traits = html.partition('id="trait-implementations"')
         own = own.partition('id="synthetic-implementations"')[0].partition('id="deref-methods')[0]
         if crate in CLIENT_CRATES and is_exhaustive(own):
