@@ -218,18 +218,25 @@ function topicParameter(topic) {
 }
 
 /**
- * Parses JSON, with unsafe integers as `bigint`.
+ * Parses JSON, with unsafe integers as `bigint`. Older browsers give a reviver no source text, so
+ * they pass through the parser as strings with a random prefix.
  *
  * @param {string} content
  */
 function parseExactly(content) {
-  if (!/\d{16}/.test(content)) return JSON.parse(content);
-  /** @type {(key: string, value: unknown, context?: any) => unknown} */
-  const revive = (_, value, context) => {
-    const isUnsafe = typeof value === "number" && !Number.isSafeInteger(value);
-    return isUnsafe && /^-?\d+$/.test(context.source) ? BigInt(context.source) : value;
-  };
-  return JSON.parse(content, revive);
+  const rounded = JSON.parse(content);
+  if (!/\d{16}/.test(content)) return rounded;
+  const prefix = randomKey();
+  let isInString = false;
+  const marked = content.replace(/\\.|"|-?\d[\d.eE+-]*/g, (token) => {
+    if (token === '"') isInString = !isInString;
+    const isUnsafe = !isInString && /^-?\d+$/.test(token) && !Number.isSafeInteger(Number(token));
+    return isUnsafe ? `"${prefix}${token}"` : token;
+  });
+  return JSON.parse(marked, (_, value) => {
+    const isMarked = typeof value === "string" && value.startsWith(prefix);
+    return isMarked ? BigInt(value.slice(prefix.length)) : value;
+  });
 }
 
 /**
