@@ -125,17 +125,29 @@ def rust_items(module: Path, prefix: str = "") -> Iterator[tuple[str, Path]]:
             yield prefix + name, page
 
 
+def is_defined_in(crate: str, html: str) -> bool:
+    """Whether the heading of an item's page links to the source of this crate.
+
+    The page of a re-export links to the defining crate if rustdoc documented that crate first, and
+    otherwise has no such link. Cargo documents the crates in any order.
+    """
+    heading = html.partition('class="rust item-decl"')[0]
+    return f"../src/{crate}/" in heading
+
+
 def defining_page(rustdoc: Path, crate: str, page: Path) -> str:
     """The page of an item in the crate that defines it, if its whole module is re-exported.
 
     The page of a re-export omits implementations for other types, such as `From<KeyId> for String`.
-    It also has no link to a local source, which tells it from the defining page.
     """
-    html, local_source = page.read_text(), 'class="src" href="../'
-    if local_source in html:
+    html = page.read_text()
+    if is_defined_in(crate, html):
         return html
-    namesakes = (it.read_text() for it in rustdoc.glob(f"*/{page.relative_to(rustdoc / crate)}"))
-    definitions = [text for text in namesakes if local_source in text]
+    namesakes = {
+        it.relative_to(rustdoc).parts[0]: it.read_text()
+        for it in rustdoc.glob(f"*/{page.relative_to(rustdoc / crate)}")
+    }
+    definitions = [text for owner, text in namesakes.items() if is_defined_in(owner, text)]
     return definitions[0] if len(definitions) == 1 else html
 
 

@@ -5,6 +5,7 @@ import json
 import os
 import re
 import shutil
+import subprocess
 from pathlib import Path
 
 import audit_trail
@@ -89,6 +90,22 @@ def test_no_rust_item_disappeared_and_no_exhaustive_type_grew():
     crates = interfaces.CLIENT_CRATES + interfaces.SERVER_CRATES
     current = interfaces.rust_crates(Path(os.environ["CRETO_RUSTDOC"]), crates)
     assert sorted(released_interfaces("rust") - current) == []
+
+
+@pytest.mark.rustdoc
+@pytest.mark.parametrize("order", [("inner", "outer"), ("outer", "inner")])
+def test_traits_of_a_reexport_do_not_depend_on_the_order_of_documenting(order, tmp_path):
+    (tmp_path / "outer.rs").write_text("pub use inner::key;")
+    (tmp_path / "inner.rs").write_text(
+        "pub mod key { pub struct Id; impl From<Id> for u8 { fn from(_: Id) -> u8 { 0 } } }"
+    )
+    options = ["--edition=2024", "--crate-type=lib", "-L."]
+    subprocess.run(["rustc", *options, "--emit=metadata", "inner.rs"], cwd=tmp_path, check=True)
+    for crate in order:
+        command = ["rustdoc", *options, "--extern=inner", f"{crate}.rs"]
+        subprocess.run(command, cwd=tmp_path, check=True)
+    found = interfaces.rust_crates(tmp_path / "doc", ["outer"])
+    assert "rust outer::key::Id implements From" in found
 
 
 @pytest.mark.javascript
