@@ -1,4 +1,5 @@
 //! Objects whose reads keep failing while the rest of the bucket works.
+#![expect(clippy::single_range_in_vec_init, reason = "these are lists of ranges")]
 
 use crate::{
     KEEP_ONE,

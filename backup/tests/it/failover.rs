@@ -1,4 +1,5 @@
 //! Restores from a replica that lags, and the chains that continue a chain.
+#![expect(clippy::single_range_in_vec_init, reason = "these are lists of ranges")]
 
 use crate::{
     bucket, chain::Chain, continuous::Cluster, erasure::order, mock::Mock, reader::chain_of,

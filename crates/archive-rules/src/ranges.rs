@@ -44,6 +44,7 @@ pub fn count(ranges: impl IntoIterator<Item = Records>) -> u64 {
 }
 
 #[cfg(test)]
+#[expect(clippy::single_range_in_vec_init, reason = "these are lists of ranges")]
 mod tests {
     use super::*;
 

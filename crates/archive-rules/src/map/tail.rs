@@ -53,6 +53,7 @@ impl Gaps {
 }
 
 #[cfg(test)]
+#[expect(clippy::single_range_in_vec_init, reason = "these are lists of ranges")]
 mod tests {
     use super::*;
     use alloc::vec;
