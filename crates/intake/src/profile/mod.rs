@@ -5,6 +5,7 @@ mod names;
 mod parse;
 mod pattern;
 mod spelling;
+mod yaml;
 
 pub use names::NameFilter;
 pub use pattern::{Compiled, Pattern};
@@ -13,7 +14,6 @@ pub use spelling::{RESPELLED_PROFILE, fold_name, respelled_profile};
 
 use jiff::tz::TimeZone;
 use pattern::MAX_OWN_SIZE;
-use serde_json::Value;
 use std::{
     fmt,
     sync::{Arc, LazyLock},
@@ -258,10 +258,8 @@ impl Profile {
     }
 
     fn read_yaml(text: &str, is_shipped: bool) -> Result<Vec<Self>, String> {
-        let options = serde_saphyr::options! { strict_booleans: true };
-        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-        let documents: Vec<Value> = serde_saphyr::from_multiple_with_options(text, options)
-            .map_err(|error| format!("it is not valid YAML: {error}"))?;
+        let documents =
+            yaml::documents(text).map_err(|error| format!("it is not valid YAML: {error}"))?;
         let values = documents.iter().filter(|document| !document.is_null()).flat_map(parse::list);
         let profiles = values.map(|value| parse::profile(value, is_shipped));
         let profiles = profiles.collect::<Result<Vec<_>, _>>()?;
