@@ -85,6 +85,8 @@ start_lane() { # [--idle] SUITE...
     local name=$1
     [ "$name" != --idle ] || name=$2
     rm -f "$logs/$name.done"
+    # The job opens its file only after the fork, and join_lane may read it before that.
+    : >"$logs/$name.lane"
     # A background job would ignore SIGINT, with which tests stop their chains.
     setsid env --default-signal=INT,QUIT SECONDS=$SECONDS scripts/check/lane "$logs" "$@" \
         >"$logs/$name.lane" 2>&1 </dev/null &
