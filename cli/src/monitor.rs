@@ -178,6 +178,8 @@ pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Resul
     }
     let mut projection_due_ms = 0;
     loop {
+        // A deleted file's anchors are saved even while the server gives no new ones.
+        file.reopen()?;
         let poll = timeout(POLL_TIMEOUT, monitor.poll(file.last.map(|it| it.anchor))).await;
         match poll.unwrap_or_else(|_| Err(anyhow!("the server is too slow"))) {
             Ok(Poll::Anchored(anchor, proof)) => {

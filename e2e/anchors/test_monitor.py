@@ -109,3 +109,17 @@ def test_proof_outlives_the_loss_of_its_anchor(lab, kept_lines):
     [kept] = Path().glob("chain.anchors.*.record")
     assert kept.read_bytes() == proof and kept.name in warning
     assert take_anchor(lab) == ""
+
+
+def test_deleted_anchors_are_saved_while_the_server_is_down(lab):
+    lab.init()
+    lab.start()
+    lab.log("login")
+    take_anchor(lab)
+    before = ANCHORS.read_text()
+    flags = f"--server=http://{HOST}:1", "--interval=1s"
+    lab.spawn("monitor", "cretoai", "monitor", *flags)
+    wait_for("a failed poll", lambda: "no anchor was taken" in Path("monitor.log").read_text())
+    ANCHORS.unlink()
+    wait_for("the saved anchors", lambda: any(Path().glob("chain.anchors.*.anchors")))
+    assert [kept.read_text() for kept in Path().glob("chain.anchors.*.anchors")] == [before]

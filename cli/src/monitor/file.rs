@@ -8,13 +8,31 @@ use std::{
     fs::{self, File},
     io::{ErrorKind, Read, Seek, SeekFrom, Write},
     path::{Path, PathBuf},
+    time::SystemTime,
 };
+
+/// A file's length and modification time, which reveal that another program has changed it.
+#[derive(PartialEq)]
+struct Stamp {
+    length: u64,
+    modified: SystemTime,
+}
+
+impl Stamp {
+    fn of(file: &File) -> Result<Self> {
+        let metadata = file.metadata()?;
+        Ok(Self { length: metadata.len(), modified: metadata.modified()? })
+    }
+}
 
 pub(super) struct AnchorFile {
     path: PathBuf,
+    /// The file that gets the anchors. It is `path`, unless that has become unusable.
+    target: PathBuf,
     file: File,
-    /// The length of the file after this monitor's last write.
-    length: u64,
+    /// The state of the file after this monitor's last write.
+    stamp: Stamp,
+    next_index: u64,
     _lock: File,
     pub(super) first: Option<Observation>,
     pub(super) last: Option<Observation>,
@@ -40,18 +58,23 @@ impl AnchorFile {
         // On Windows, a lock on the file itself would keep `verify` from reading it.
         let lock = File::create(path.with_added_extension("lock"))?;
         lock.try_lock().context("another monitor has it open")?;
-        let path = path.to_owned();
-        let mut opened = Self { path, file, length: 0, _lock: lock, first: None, last: None };
+        let mut opened = Self {
+            path: path.to_owned(),
+            target: path.to_owned(),
+            stamp: Stamp::of(&file)?,
+            file,
+            next_index: 0,
+            _lock: lock,
+            first: None,
+            last: None,
+        };
         opened.read()?;
         Ok(opened)
     }
 
     fn read(&mut self) -> Result<()> {
         let file = &mut self.file;
-        let text = String::from_utf8(read_all(file)?)?;
-        if !text.is_empty() {
-            Anchors::decode(text.as_bytes(), None)?;
-        }
+        let text = read_anchors(file)?;
         let parse = |line: &str| Observation::parse(line.trim_ascii_end());
         let mut end = text.trim_ascii_end().len();
         if let Some((before, _)) = text[..end].rsplit_once('\n').filter(|it| parse(it.1).is_none())
@@ -63,32 +86,60 @@ impl AnchorFile {
             file.seek(SeekFrom::End(0))?;
             writeln!(file, "{}", if end == 0 { MONITOR_HEADER } else { "" })?;
         }
-        self.length = file.stream_position()?;
+        self.stamp = Stamp::of(file)?;
         keep_unlisted_proof(&self.path, text.lines().rev().filter_map(parse))?;
-        self.first = text.lines().find_map(parse);
-        self.last = text.lines().rev().find_map(parse);
+        let last = text.lines().rev().find_map(parse);
+        self.next_index = last.map_or(0, |it| it.index + 1);
+        // The server must continue what this monitor has seen, even if the file has lost that.
+        self.first = self.first.or_else(|| text.lines().find_map(parse));
+        self.last = self.last.or(last);
         Ok(())
     }
 
-    /// Switches to the file that has the path now, and reads it again if its length has changed.
+    /// Switches to the file that has the path now.
     ///
     /// An editor, rsync or a restore replaces a file with a new one. Anchors that went on into the
     /// open file would be lost at exit. That file may also be the last copy of the earlier ones.
-    fn reopen(&mut self) -> Result<()> {
-        let mut current = open_or_create(&self.path)?;
-        if current.seek(SeekFrom::End(0))? == self.length {
-            self.file = current;
-            return Ok(());
-        }
-        let mut warning = format!("another program has changed {}", self.path.display());
+    pub(super) fn reopen(&mut self) -> Result<()> {
+        let reopened = match open_or_create(&self.target) {
+            Ok(file) if Stamp::of(&file)? == self.stamp => {
+                self.file = file;
+                Ok(())
+            }
+            changed => self.switch_to(changed),
+        };
+        reopened.with_context(|| format!("cannot append to {}", self.target.display()))
+    }
+
+    /// Saves the open file's anchors if the changed file lacks them. If that file is unusable, the
+    /// monitor goes on in the saved one, because missed anchors cannot be made afterwards.
+    fn switch_to(&mut self, changed: Result<File>) -> Result<()> {
+        let name = self.target.display().to_string();
+        let kept = self.path.with_added_extension(format!("{}.anchors", unix_ms()));
         let former = read_all(&mut self.file)?;
-        if !read_all(&mut current)?.starts_with(&former) {
-            let kept = self.path.with_added_extension(format!("{}.anchors", unix_ms()));
-            files::write(&kept, &former)?;
-            warning += &format!("; its former anchors are kept as {}", kept.display());
+        if (former.len() as u64) < self.stamp.length {
+            eprintln!("cretoai: warning: {name} was shortened in place, so it has lost anchors");
         }
-        eprintln!("cretoai: warning: {warning}");
-        self.file = current;
+        self.file = match changed.and_then(|mut file| Ok((read_anchors(&mut file)?, file))) {
+            Ok((text, file)) if text.as_bytes().starts_with(&former) => file,
+            Ok((_, file)) => {
+                files::write(&kept, &former)?;
+                let kept = kept.display();
+                eprintln!("cretoai: warning: {name} has lost anchors; they are kept as {kept}");
+                file
+            }
+            Err(error) => {
+                // If the damage was done in place, the unusable file still has those bytes.
+                let is_intact = Anchors::decode(&former, None).is_ok();
+                files::write(&kept, if is_intact { &former } else { b"" })?;
+                self.target = kept;
+                eprintln!(
+                    "cretoai: warning: cannot append to {name}: {error:#}; the anchors go on in {}",
+                    self.target.display()
+                );
+                open_or_create(&self.target)?
+            }
+        };
         self.read()
     }
 
@@ -98,7 +149,7 @@ impl AnchorFile {
         seen_ms: u64,
         proof: Option<&RecordProof>,
     ) -> Result<Observation> {
-        self.reopen().with_context(|| format!("cannot append to {}", self.path.display()))?;
+        self.reopen()?;
         // The bytes are compared, and not the anchors, so that a damaged proof is also replaced
         // while the ledger is idle.
         let proof_path = self.path.with_added_extension("record");
@@ -107,11 +158,13 @@ impl AnchorFile {
         {
             files::write(&proof_path, &proof)?;
         }
-        let line = Observation::new(self.last.map_or(0, |it| it.index + 1), seen_ms, anchor);
-        let written = self.file.write_all(format!("{line}\n").as_bytes());
-        let written = written.and_then(|()| self.file.sync_data());
-        let length = written.and_then(|()| self.file.stream_position());
-        self.length = length.with_context(|| format!("writing {}", self.path.display()))?;
+        let line = Observation::new(self.next_index, seen_ms, anchor);
+        let written = (self.file.seek(SeekFrom::End(0)))
+            .and_then(|_| self.file.write_all(format!("{line}\n").as_bytes()))
+            .and_then(|()| self.file.sync_data());
+        written.with_context(|| format!("writing {}", self.target.display()))?;
+        self.stamp = Stamp::of(&self.file)?;
+        self.next_index += 1;
         self.first.get_or_insert(line);
         Ok(*self.last.insert(line))
     }
@@ -163,6 +216,15 @@ fn read_all(file: &mut File) -> Result<Vec<u8>> {
     Ok(bytes)
 }
 
+/// Returns the text of a monitor's file, or of an empty one.
+fn read_anchors(file: &mut File) -> Result<String> {
+    let text = String::from_utf8(read_all(file)?)?;
+    if !text.is_empty() {
+        Anchors::decode(text.as_bytes(), None)?;
+    }
+    Ok(text)
+}
+
 /// Returns whether the proof is about the anchor's record. It checks no signature.
 fn is_proof_of(proof: &RecordProof, anchor: Anchor) -> bool {
     proof.header.proposal.sequence == anchor.sequence
@@ -203,75 +265,4 @@ fn keep_unlisted_proof(path: &Path, mut lines: impl Iterator<Item = Observation>
 }
 
 #[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-
-    use super::*;
-    use cretoai_types::{Hash, Sequence};
-
-    fn anchor() -> Anchor {
-        Anchor::new(Hash::ZERO, Sequence(1), Hash::ZERO, 1)
-    }
-
-    #[test]
-    fn torn_line_is_replaced_and_any_other_file_is_left_alone() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("chain.anchors");
-        let append = || AnchorFile::open(&path)?.append(anchor(), 2, None).map(|line| line.index);
-        assert_eq!([append().unwrap(), append().unwrap()], [0, 1]);
-        let whole = fs::read_to_string(&path).unwrap();
-        for (cut, index) in [(1, 2), (2, 1), (100, 1)] {
-            fs::write(&path, &whole[..whole.len() - cut]).unwrap();
-            assert_eq!([append().unwrap(), append().unwrap()], [index, index + 1]);
-        }
-        let running = AnchorFile::open(&path).unwrap();
-        assert!(append().is_err());
-        drop(running);
-        fs::write(&path, "notes").unwrap();
-        assert!(append().is_err() && fs::read(&path).unwrap() == b"notes");
-    }
-
-    /// Takes two anchors, lets another program act, and takes two more. Returns the times in the
-    /// file, and those in the files of former anchors.
-    fn times_after(change: impl FnOnce(&Path)) -> (Vec<u64>, Vec<u64>) {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("chain.anchors");
-        let mut running = AnchorFile::open(&path).unwrap();
-        let mut append = |seen_ms| running.append(anchor(), seen_ms, None).unwrap().seen_ms;
-        assert_eq!([1, 2].map(&mut append), [1, 2]);
-        change(&path);
-        assert_eq!([8, 9].map(&mut append), [8, 9]);
-        let times = |path: &Path| {
-            let text = fs::read_to_string(path).unwrap();
-            Anchors::decode(text.as_bytes(), None).unwrap();
-            Vec::from_iter(text.lines().filter_map(Observation::parse).map(|line| line.seen_ms))
-        };
-        let files = fs::read_dir(directory.path()).unwrap().map(|entry| entry.unwrap().path());
-        let former = files.filter(|it| *it != path && it.extension() == path.extension());
-        (times(&path), former.flat_map(|it| times(&it)).collect())
-    }
-
-    /// Replaces the file with a new one that has its first lines.
-    fn replace(path: &Path, lines: usize) {
-        let text = fs::read_to_string(path).unwrap();
-        files::write(path, String::from_iter(text.split_inclusive('\n').take(lines)).as_bytes())
-            .unwrap();
-    }
-
-    #[test]
-    fn anchors_follow_the_path_of_a_file_that_is_replaced_or_deleted() {
-        assert_eq!(times_after(|path| replace(path, 3)), (vec![1, 2, 8, 9], vec![]));
-        assert_eq!(times_after(|path| replace(path, 2)), (vec![1, 8, 9], vec![1, 2]));
-        assert_eq!(times_after(|path| fs::remove_file(path).unwrap()), (vec![8, 9], vec![1, 2]));
-        assert_eq!(times_after(|path| fs::write(path, "").unwrap()), (vec![8, 9], vec![]));
-    }
-
-    #[test]
-    fn anchor_of_a_monitor_that_got_past_the_lock_is_not_overwritten() {
-        let times = times_after(|path| {
-            fs::remove_file(path.with_added_extension("lock")).unwrap();
-            AnchorFile::open(path).unwrap().append(anchor(), 5, None).unwrap();
-        });
-        assert_eq!(times, (vec![1, 2, 5, 8, 9], vec![]));
-    }
-}
+mod tests;
