@@ -3,6 +3,7 @@
 import json
 import re
 import shlex
+import shutil
 import time
 from pathlib import Path
 
@@ -123,3 +124,30 @@ def test_deleted_anchors_are_saved_while_the_server_is_down(lab):
     ANCHORS.unlink()
     wait_for("the saved anchors", lambda: any(Path().glob("chain.anchors.*.anchors")))
     assert [kept.read_text() for kept in Path().glob("chain.anchors.*.anchors")] == [before]
+
+
+def test_conflict_has_the_anchored_proof_after_the_anchors_were_deleted(lab):
+    lab.init()
+    lab.start()
+    lab.log("login")
+    lab.copy_volumes("chain", "copy")
+    lab.log("logout")
+    lab.log("login")
+    lab.copy_volumes("chain", "fork")
+    lab.copy_volumes("copy", "chain")
+    lab.log("export")
+    take_anchor(lab)
+    proof = PROOF.read_bytes()
+    lab.stop()
+
+    flags = f"--server={GATEWAY}", "--token=monitor", "--interval=1s"
+    lab.spawn("monitor", "cretoai", "monitor", *flags)
+    wait_for("a failed poll", lambda: "no anchor was taken" in Path("monitor.log").read_text())
+    ANCHORS.unlink()
+    wait_for("the saved proof", lambda: any(Path().glob("chain.anchors.*.record")))
+    shutil.rmtree("chain")
+    Path("fork").rename("chain")
+    lab.start()
+    wait_for("the conflict", lambda: "the proofs are in" in Path("monitor.log").read_text())
+    assert Path("chain.anchors.conflict/anchored.record").read_bytes() == proof
+    assert "has no proof" not in Path("monitor.log").read_text()

@@ -54,10 +54,11 @@ impl AnchorFile {
     }
 
     fn lock(path: &Path) -> Result<Self> {
-        let file = open_or_create(path)?;
+        let mut file = open_or_create(path)?;
         // On Windows, a lock on the file itself would keep `verify` from reading it.
         let lock = File::create(path.with_added_extension("lock"))?;
         lock.try_lock().context("another monitor has it open")?;
+        let text = read_anchors(&mut file)?;
         let mut opened = Self {
             path: path.to_owned(),
             target: path.to_owned(),
@@ -68,13 +69,13 @@ impl AnchorFile {
             first: None,
             last: None,
         };
-        opened.read()?;
+        opened.resume(&text)?;
         Ok(opened)
     }
 
-    fn read(&mut self) -> Result<()> {
+    /// Prepares to append to the open file, whose content is `text`.
+    fn resume(&mut self, text: &str) -> Result<()> {
         let file = &mut self.file;
-        let text = read_anchors(file)?;
         let parse = |line: &str| Observation::parse(line.trim_ascii_end());
         let mut end = text.trim_ascii_end().len();
         if let Some((before, _)) = text[..end].rsplit_once('\n').filter(|it| parse(it.1).is_none())
@@ -87,7 +88,7 @@ impl AnchorFile {
             writeln!(file, "{}", if end == 0 { MONITOR_HEADER } else { "" })?;
         }
         self.stamp = Stamp::of(file)?;
-        keep_unlisted_proof(&self.path, text.lines().rev().filter_map(parse))?;
+        keep_unlisted_proof(&self.path, text.lines().rev().filter_map(parse), self.last)?;
         let last = text.lines().rev().find_map(parse);
         self.next_index = last.map_or(0, |it| it.index + 1);
         // The server must continue what this monitor has seen, even if the file has lost that.
@@ -120,13 +121,14 @@ impl AnchorFile {
         if (former.len() as u64) < self.stamp.length {
             eprintln!("cretoai: warning: {name} was shortened in place, so it has lost anchors");
         }
-        self.file = match changed.and_then(|mut file| Ok((read_anchors(&mut file)?, file))) {
-            Ok((text, file)) if text.as_bytes().starts_with(&former) => file,
-            Ok((_, file)) => {
+        let with_text = |mut file| anyhow::Ok((read_anchors(&mut file)?, file));
+        let (text, file) = match changed.and_then(with_text) {
+            Ok((text, file)) if text.as_bytes().starts_with(&former) => (text, file),
+            Ok(changed) => {
                 files::write(&kept, &former)?;
                 let kept = kept.display();
                 eprintln!("cretoai: warning: {name} has lost anchors; they are kept as {kept}");
-                file
+                changed
             }
             Err(error) => {
                 // If the damage was done in place, the unusable file still has those bytes.
@@ -137,10 +139,11 @@ impl AnchorFile {
                     "cretoai: warning: cannot append to {name}: {error:#}; the anchors go on in {}",
                     self.target.display()
                 );
-                open_or_create(&self.target)?
+                with_text(open_or_create(&self.target)?)?
             }
         };
-        self.read()
+        self.file = file;
+        self.resume(&text)
     }
 
     pub(super) fn append(
@@ -231,10 +234,15 @@ fn is_proof_of(proof: &RecordProof, anchor: Anchor) -> bool {
         && proof.header.anchor(anchor.chain_id) == anchor
 }
 
-/// Renames the stored proof if no line has its record, because the next anchor would overwrite it.
+/// Saves the stored proof if no line has its record, because the next anchor would overwrite it.
 /// For example, the anchors were restored from an old copy, and the proof is the only evidence of a
-/// later record.
-fn keep_unlisted_proof(path: &Path, mut lines: impl Iterator<Item = Observation>) -> Result<()> {
+/// later record. The proof of a running monitor's `last` anchor also stays in place, because a
+/// conflict at the next poll needs it.
+fn keep_unlisted_proof(
+    path: &Path,
+    mut lines: impl Iterator<Item = Observation>,
+    last: Option<Observation>,
+) -> Result<()> {
     let proof_path = path.with_added_extension("record");
     let proof: Result<RecordProof> = match fs::read(&proof_path) {
         Ok(bytes) => RecordProof::decode(&bytes).map_err(Into::into),
@@ -253,7 +261,12 @@ fn keep_unlisted_proof(path: &Path, mut lines: impl Iterator<Item = Observation>
         return Ok(());
     }
     let kept = path.with_added_extension(format!("{}.record", unix_ms()));
-    fs::rename(&proof_path, &kept).with_context(|| format!("renaming {}", proof_path.display()))?;
+    if last.is_some_and(|last| is_proof_of(&proof, last.anchor)) {
+        files::write(&kept, &proof.encode())?;
+    } else {
+        fs::rename(&proof_path, &kept)
+            .with_context(|| format!("renaming {}", proof_path.display()))?;
+    }
     eprintln!(
         "cretoai: warning: {} lacks the anchor of record {}, so it may have lost lines; \
          that record's proof is kept as {}",
