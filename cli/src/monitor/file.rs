@@ -124,11 +124,12 @@ impl AnchorFile {
         let with_text = |mut file| anyhow::Ok((read_anchors(&mut file)?, file));
         let (text, file) = match changed.and_then(with_text) {
             Ok((text, file)) if text.as_bytes().starts_with(&former) => (text, file),
-            Ok(changed) => {
+            Ok((_, file)) => {
                 files::write(&kept, &former)?;
                 let kept = kept.display();
                 eprintln!("cretoai: warning: {name} has lost anchors; they are kept as {kept}");
-                changed
+                // The other program may have filled the file while that copy was synced.
+                with_text(file)?
             }
             Err(error) => {
                 // If the damage was done in place, the unusable file still has those bytes.
