@@ -3,7 +3,6 @@
 import json
 import re
 import shlex
-import shutil
 import time
 from pathlib import Path
 
@@ -145,9 +144,7 @@ def test_conflict_has_the_anchored_proof_after_the_anchors_were_deleted(lab):
     wait_for("a failed poll", lambda: "no anchor was taken" in Path("monitor.log").read_text())
     ANCHORS.unlink()
     wait_for("the saved proof", lambda: any(Path().glob("chain.anchors.*.record")))
-    shutil.rmtree("chain")
-    Path("fork").rename("chain")
-    lab.start()
+    lab.copy_volumes("fork", "chain")
     wait_for("the conflict", lambda: "the proofs are in" in Path("monitor.log").read_text())
     assert Path("chain.anchors.conflict/anchored.record").read_bytes() == proof
     assert "has no proof" not in Path("monitor.log").read_text()
