@@ -34,7 +34,7 @@ nodeImage:
   tag: ""
   digest: ""
 
-# The default gateway image for CretoClusters with spec.api.
+# The default gateway image for CretoClusters.
 gatewayImage:
   repository: localhost/cretoai-api
   tag: ""
@@ -81,17 +81,19 @@ metrics:
   service:
     enabled: true
     annotations: {}
-  # A ServiceMonitor for the operator, one for the nodes of all CretoClusters, and a PodMonitor for
-  # their gateways. Like prometheusRule, they are created only if the monitoring.coreos.com/v1 API
-  # is available.
+  # A ServiceMonitor for the operator, one for the nodes of all CretoClusters, and PodMonitors for
+  # their gateways and archivers.
   serviceMonitor:
-    enabled: false
+    # Unset: create them if Kubernetes has these kinds of the Prometheus Operator. True also prints
+    # a note if its API is missing. False creates none.
+    enabled:
     # Prometheus also selects monitors by these labels, such as {release: prometheus}.
     labels: {}
     interval: 15s
   # The alert rules in monitoring/rules.
   prometheusRule:
-    enabled: false
+    # Unset, true or false, as for serviceMonitor.
+    enabled:
     labels: {}
     # The URL of docs/runbooks for the installed version, such as
     # https://git.example.com/cretoai/docs/runbooks. Empty: an alert's runbook_url is the page's

@@ -33,6 +33,19 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- merge $own .Values.commonLabels | toYaml -}}
 {{- end -}}
 
+{{- /*
+Prints "true" if objects of a kind of the Prometheus Operator are created. Takes {root, enabled, kind}.
+Some clusters define only a few of its kinds, and the default must not fail an installation there.
+*/ -}}
+{{- define "creto-operator.createsMonitoring" -}}
+{{- $apis := .root.Capabilities.APIVersions -}}
+{{- if kindIs "bool" .enabled -}}
+{{- if and .enabled ($apis.Has "monitoring.coreos.com/v1") }}true{{ end -}}
+{{- else if $apis.Has (print "monitoring.coreos.com/v1/" .kind) -}}
+true
+{{- end -}}
+{{- end -}}
+
 {{- define "creto-operator.serviceAccount" -}}
 {{- .Values.serviceAccount.name | default (ternary (include "creto-operator.name" .) "default" .Values.serviceAccount.create) -}}
 {{- end -}}

@@ -1,8 +1,11 @@
-{{- if and .Values.metrics.prometheusRule.enabled (.Capabilities.APIVersions.Has "monitoring.coreos.com/v1") -}}
+{{- $enabled := .Values.metrics.prometheusRule.enabled -}}
+{{- if include "creto-operator.createsMonitoring" (dict "root" . "enabled" $enabled "kind" "PrometheusRule") -}}
+{{- /* OperatorAbsent fires for ever if nobody scrapes the operator. Who asks for the rules may have a monitor of their own. */ -}}
+{{- $hasMonitor := include "creto-operator.createsMonitoring" (dict "root" . "enabled" .Values.metrics.serviceMonitor.enabled "kind" "ServiceMonitor") -}}
+{{- $isScraped := and .Values.metrics.service.enabled (or $hasMonitor $enabled) -}}
 {{- $base := .Values.metrics.prometheusRule.runbookBaseUrl | default "docs/runbooks" -}}
 {{- range $path, $rules := .Files.Glob "monitoring/rules/*.yaml" -}}
-{{- /* Without the Service nobody scrapes the operator, and OperatorAbsent would fire for ever. */ -}}
-{{- if or $.Values.metrics.service.enabled (ne (base $path) "operator.yaml") -}}
+{{- if or $isScraped (ne (base $path) "operator.yaml") -}}
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:

@@ -1,5 +1,6 @@
-{{- if and .Values.metrics.serviceMonitor.enabled (.Capabilities.APIVersions.Has "monitoring.coreos.com/v1") -}}
+{{- $enabled := .Values.metrics.serviceMonitor.enabled -}}
 {{- $labels := merge (include "creto-operator.labels" . | fromYaml) .Values.metrics.serviceMonitor.labels -}}
+{{- if include "creto-operator.createsMonitoring" (dict "root" . "enabled" $enabled "kind" "ServiceMonitor") -}}
 {{- if .Values.metrics.service.enabled -}}
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
@@ -41,6 +42,8 @@ spec:
         # The CretoCluster's name. The alerts and dashboards group by it.
         - sourceLabels: [__meta_kubernetes_pod_label_app_kubernetes_io_instance]
           targetLabel: creto
+{{- end }}
+{{- if include "creto-operator.createsMonitoring" (dict "root" . "enabled" $enabled "kind" "PodMonitor") }}
 {{- /* These pods are scraped by their labels. Of the backup pods, archivers and readers have the port. */}}
 {{- range $name, $pods := dict "gateways" (list "cretoai-api" "metrics") "archive" (list "cretoai-backup" "status") }}
 ---
