@@ -20,7 +20,7 @@ if is_current and conditions.Progressing ~= nil and conditions.Progressing.reaso
   if is("Degraded", "True") then return health("Degraded", "Degraded") end
   return health("Healthy", "Progressing")
 end
--- Nor has a hibernated cluster with the annotation cretoai.io/ready-when-hibernated: omit.
+-- Nor has a hibernated cluster.
 if is_current and conditions.Ready == nil and is("Hibernated", "True") then
   if is("Degraded", "True") then return health("Degraded", "Degraded") end
   return health("Healthy", "Hibernated")
@@ -32,7 +32,8 @@ if conditions.Ready.reason == "WaitingForArchive" and not is("Stalled", "True") 
   return health("Progressing", "Ready")
 end
 if conditions.Ready.reason == "Hibernating" then return health("Progressing", "Ready") end
-if conditions.Ready.reason == "Hibernated" then return health("Suspended", "Ready") end
+-- A new ledger takes no write until somebody has saved its recovery file, which the message says.
+if conditions.Ready.reason == "KeyNotSaved" then return health("Progressing", "Ready") end
 if status.bootstrapped and is("Ready", "False") then return health("Degraded", "Ready") end
 -- Before Unknown, for which a sync would wait for ever.
 if is("Stalled", "True") then return health("Degraded", "Stalled") end

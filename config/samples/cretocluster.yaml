@@ -1,11 +1,9 @@
-# Four validators: the minimum that tolerates one crashed or Byzantine node.
+# Four small validators, the minimum that tolerates one crashed or Byzantine node, behind the default
+# gateway. This is for trials, because it has no backups.
 apiVersion: cretoai.io/v1alpha1
 kind: CretoCluster
 metadata:
   name: prod
-  annotations:
-    # Lets Helm, Flux and Argo CD take a hibernated cluster for finished.
-    cretoai.io/ready-when-hibernated: omit
 spec:
   replicas: 4
   storage:

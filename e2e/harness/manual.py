@@ -19,7 +19,7 @@ RECOVERIES = {
     ),
     "The backup key": (
         "recover/backup-key.md",
-        ["Check the keys", "Take a backup", "Save a new recovery file", "Check the bucket"],
+        ["Check the keys", "Save a new recovery file", "Take a backup", "Check the bucket"],
     ),
     "The region": ("recover/region.md", ["Restore the ledger"]),
     "Restore without Kubernetes": ("without-kubernetes/restore.md", ["Restore without Kubernetes"]),
