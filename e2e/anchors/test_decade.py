@@ -14,7 +14,6 @@ from datetime import UTC, datetime
 from aging import AgingLedger
 from conftest import BINARIES
 from harness import wait_for
-from harness.production import manifest
 
 HOUR, DAY, YEAR = 3600, 86_400, 365 * 86_400
 STEP_DAYS = int(os.environ.get("CRETO_STEP_DAYS", "122"))
@@ -35,11 +34,12 @@ SETTINGS = {
     "+backup.records": {"maxAgeDays": MAX_AGE_DAYS, "expireAncestors": True},
 }
 if STEP_DAYS == 1:
-    SCALE, BACKUPS, TRASH_DELAY = {}, manifest({}, {})["spec"]["backup"]["retention"]["count"], 7
+    # These are the defaults.
+    SCALE, BACKUPS, TRASH_DELAY = {}, 7, 7
 else:
     BACKUPS, TRASH_DELAY = 2, 3 * STEP_DAYS - 2
     SCALE = {
-        "backup.retention.count": BACKUPS,
+        "+backup.retention": {"count": BACKUPS},
         "+backup.env": [{"name": "CRETO_TRASH_DELAY", "value": f"{TRASH_DELAY}d"}],
     }
 # The sum in docs/how-to/expire-records.md, with a step in the place of each of its days.

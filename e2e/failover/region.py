@@ -13,6 +13,7 @@ from typing import Any
 import yaml  # type: ignore[import-untyped]
 from forger import Signer  # type: ignore
 from harness.replication import ACCESS_KEY, SECRET_KEY, Bucket
+from harness.samples import production_sample
 
 ROOT = Path(__file__).resolve().parents[2]
 NAMESPACE = "ledger"
@@ -139,17 +140,17 @@ class Region:
 
     def manifest(self, writers: list[str], standby_origin: str | None = None) -> Any:
         """The production sample, scaled to a small host, with a witness and these clients."""
-        resource = yaml.safe_load((ROOT / "config/samples/production.yaml").read_text())
+        resource = production_sample()
         spec, small = resource["spec"], {"requests": {"cpu": "20m", "memory": "64Mi"}}
         spec["replicas"] = int(os.environ.get("VALIDATORS") or 1)
         spec["tuning"] = {"cacheSizeMb": 16, "writeBufferMb": 8}
         spec["api"] |= {"replicas": 1, "service": {"type": "NodePort"}}
-        spec["api"]["tls"]["hosts"] = [DNS_NAME]
+        spec["api"]["tls"] = {"hosts": [DNS_NAME]}
         spec["api"]["intake"]["topics"][0]["lingerMs"] = 50
         spec["api"]["clients"] += [{"name": name, "roles": ["submit"]} for name in writers]
         backup = spec["backup"]
         backup["destination"]["s3"] |= {"bucket": self.bucket.name, "endpoint": self.endpoint}
-        backup["continuous"] = {"maxLagSeconds": MAX_LAG_SECONDS, "fence": True}
+        backup["continuous"] = {"maxLagSeconds": MAX_LAG_SECONDS}
         backup["continuous"]["history"] = {"replicas": 1}
         witness = {"key": WITNESS.text, "url": f"http://{self.address}:{WITNESS_PORT}"}
         backup["continuous"]["anchoring"] = {"keySecret": "anchor-key", "witnesses": [witness]}

@@ -7,6 +7,7 @@ import time
 from base64 import b64decode, b64encode
 from collections import Counter
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
@@ -171,12 +172,16 @@ def switch_over(state: Any, source: Region, target: Region, revoked: int) -> Non
 def test_standby_waits_beside_the_replica(
     state: Any, east: Region, west: Region, replication: Replication, witness: Witness
 ) -> None:
-    east.release(east.manifest(WRITERS))
+    # Helm waits for Ready, and that waits for the recovery file.
+    with ThreadPoolExecutor() as pool:
+        release = pool.submit(east.release, east.manifest(WRITERS))
+        east.until("resource", lambda: east.get("creto")["items"])
+        east.kubectl("creto", "recovery-file", "prod", "--force")
+        release.result()
     east.until("chain", lambda: east.status().get("chainId"))
     state["first_chain"] = east.status()["chainId"]
     register(state, witness, Signer(f"cretoai.io/anchors/{state['first_chain']}", 1, "log").text)
     east.await_conditions(Ready="True", CredentialsApplied="True", ContinuousArchiving="True")
-    east.kubectl("creto", "recovery-file", "prod", "--force")
     names = ["shipper", "auditor", *WRITERS]
     state["tokens"] = {name: east.secret(f"prod-client-{name}", "token") for name in names}
     state["ca"] = east.secret("prod-client-shipper", "ca.crt")

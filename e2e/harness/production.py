@@ -19,11 +19,10 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-import yaml  # type: ignore[import-untyped]
-
 from .http import body_of
 from .processes import ProcessGroup, wait_for
 from .programs import ROOT
+from .samples import production_sample
 
 NAMESPACE = "ledger"
 CREDENTIALS = {"AWS_ACCESS_KEY_ID": "key", "AWS_SECRET_ACCESS_KEY": "secret"}
@@ -40,7 +39,7 @@ def manifest(scale: Mapping[str, object], shippers: Mapping[str, Sequence[str]])
     Each of `shippers` is a copy of the sample's first client, with these topics. Each new topic is
     a copy of the sample's first one. A path that starts with "+" adds a field instead.
     """
-    resource = yaml.safe_load((ROOT / "config/samples/production.yaml").read_text())
+    resource = production_sample()
     resource["metadata"]["namespace"] = NAMESPACE
     for path, value in scale.items():
         parts = path.removeprefix("+").split(".")
@@ -81,7 +80,8 @@ class Production(ProcessGroup):
         self.chain, self.ca = self.directory / "chain", self.directory / "ca.crt"
         self.resource = resource = manifest(scale or {}, shippers or {})
         self.name, self.spec = resource["metadata"]["name"], resource["spec"]
-        self.protocol = resource["metadata"]["annotations"]["cretoai.io/protocol-version"]
+        # Only the `init` of an earlier release makes a chain that has to be raised to this.
+        self.protocol = "4"
         s3 = self.spec["backup"]["destination"]["s3"]
         s3["endpoint"] = f"http://{self.address('bucket')}:{S3_PORTS[0]}"
         self.nodes = [f"node-{number}" for number in range(self.spec["replicas"])]

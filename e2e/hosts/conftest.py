@@ -5,8 +5,8 @@ import os
 from pathlib import Path
 
 import pytest
-import yaml
 from harness import ROOT, background
+from harness.samples import production_sample
 from ledger import NAMESPACE, Writer, condition, is_healthy, kubectl, run, until
 
 # The address of the first Node, which all pods reach.
@@ -19,7 +19,7 @@ class Manifest:
 
     def __init__(self, chart):
         self.chart, self.uses_helm = chart, True
-        self.resource = yaml.safe_load((ROOT / "config/samples/production.yaml").read_text())
+        self.resource = production_sample()
         spec, small = self.resource["spec"], {"requests": {"cpu": "50m", "memory": "64Mi"}}
         if "ZONES" not in os.environ:
             spec["replicas"] = 4
@@ -56,6 +56,11 @@ def install_operator(*extra):
     run("helm", "upgrade", "--install", "creto", ROOT / "charts/creto-operator", *flags, *extra)
 
 
+def save_recovery_file(directory):
+    """A new ledger takes no write before this."""
+    kubectl("creto", "recovery-file", "prod", f"--file={directory / 'prod.recovery.age'}")
+
+
 @pytest.fixture(scope="session")
 def manifest(tmp_path_factory):
     os.environ.update(CREDENTIALS, CRETO_RECOVERY_PASSPHRASE="six words only for these tests")
@@ -72,6 +77,7 @@ def manifest(tmp_path_factory):
             kubectl("apply", "--filename=-", stdin=json.dumps({"apiVersion": "v1"} | resource))
         manifest = Manifest(tmp_path_factory.mktemp("chart"))
         manifest.apply()
+        save_recovery_file(tmp_path_factory.mktemp("recovery"))
         until("first backup", lambda: condition("BackupHealthy")[0] == "True", 600)
         yield manifest
 

@@ -95,7 +95,10 @@ class Client:
     def __init__(self, name: str) -> None:
         data = get("secret", f"prod-client-{name}")["data"]
         self.token = b64decode(data["token"]).decode()
-        self.tls = ssl.create_default_context(cadata=b64decode(data["ca.crt"]).decode())
+        self.url = b64decode(data["url"]).decode()
+        # A gateway without TLS has no CA.
+        ca = b64decode(data.get("ca.crt", "")).decode()
+        self.tls = ssl.create_default_context(cadata=ca or None)
 
     def request(self, path: str, body: bytes | None = None, seconds: int = 5) -> tuple[int, bytes]:
         """Sends a request over a new connection. Without a response, returns 0 and the cause."""

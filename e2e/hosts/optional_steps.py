@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 from urllib.request import ProxyHandler, Request, build_opener
 
-from ledger import NAMESPACE, Client, Writer, get, is_settled, kubectl, until
+from ledger import NAMESPACE, Client, Writer, condition, get, is_settled, kubectl, until
 
 DOCS = Path(__file__).resolve().parents[2] / "docs"
 COLLECTOR = Path("config/samples/shippers/otel-collector-kubernetes.yaml")
@@ -34,16 +34,21 @@ def secret_of(client: str) -> dict[str, str]:
     return {key: b64decode(value).decode() for key, value in data.items()}
 
 
+def apply_example(page: str, word: str) -> None:
+    """Merges into prod.yaml the page's only YAML block that has this word."""
+    blocks = re.findall(r"```yaml\n(.*?)```", (DOCS / page).read_text(), re.DOTALL)
+    [example] = (block for block in blocks if word in block)
+    apply_edit("merge", example)
+
+
 def add_load_balancer() -> None:
-    blocks = re.findall(r"```yaml\n(.*?)```", (DOCS / "start/production.md").read_text(), re.DOTALL)
-    [step] = (block for block in blocks if "LoadBalancer" in block)
-    apply_edit("merge", step)
+    apply_example("start/production.md", "LoadBalancer")
     until("load balancer", lambda: get("service", "prod-api")["spec"]["type"] == "LoadBalancer")
-    kubectl("creto", "recovery-file", "prod", "--force")
 
 
 def add_client_and_rotate_token() -> None:
     old_token = secret_of("shipper")["token"]
+    apply_example("how-to/configure-topics.md", "clients:")
     add("/spec/api/clients/-", {"name": "billing", "roles": ["submit"], "topics": ["audit"]})
     add("/spec/api/clients/0/tokenGeneration", 1)
     until("new tokens", lambda: secret_of("billing") and secret_of("shipper")["token"] != old_token)
@@ -86,6 +91,8 @@ def main() -> None:
     after = secret_of("shipper")
     if changed := [key for key in ("url", "ca.crt") if after[key] != before[key]]:
         raise SystemExit(f"an optional step has changed the shipper's {changed}")
+    if condition("RecoveryFileCurrent")[0] != "True":
+        raise SystemExit("an optional step has outdated the recovery file")
     if writer.failures or writer.missing():
         raise SystemExit(f"{writer.failures} writes failed, and {writer.missing()} are missing")
 

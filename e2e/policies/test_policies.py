@@ -13,7 +13,14 @@ from pathlib import Path
 
 import pytest
 from harness import ROOT, background, serving
-from hosts.conftest import CREDENTIALS, S3_HOST, S3_PORTS, Manifest, install_operator
+from hosts.conftest import (
+    CREDENTIALS,
+    S3_HOST,
+    S3_PORTS,
+    Manifest,
+    install_operator,
+    save_recovery_file,
+)
 from ledger import Client, Writer, condition, get, is_settled, kubectl, report, run, status, until
 
 POLICIES = Path(__file__).with_name("policies.yaml")
@@ -137,6 +144,7 @@ def test_each_violation_is_named_and_fixed_in_the_spec(tmp_path):
     edit(backup={"resources": LIMITED})
     await_stall("limits.memory for: api")
     edit(api={"resources": LIMITED})
+    save_recovery_file(tmp_path)
     await_settled()
     assert Client("shipper").is_admitted()
 

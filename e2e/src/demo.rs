@@ -1,26 +1,30 @@
-//! The demo: from an empty Kubernetes to final payloads. The leader is killed on the way. The demo
-//! can be repeated safely.
+//! The demo: from an empty Kubernetes to the README's ledger, with events, a verified extract and a
+//! verified backup. The leader is killed at the end. The demo can be repeated safely.
 
 use crate::{
-    api::{API_PORT, submit_to_any},
+    api::API_PORT,
     figures::{milliseconds, percentile, seconds},
+    gateway_client::GatewayClient,
     install::{Installation, SYSTEM},
     k8s::{
-        Cluster, condition, delete_namespace, is_ready, kubectl, restarts, restricted_namespace,
-        until,
+        Cluster, condition, delete_namespace, is_ready, kubectl, program, restarts,
+        restricted_namespace, until,
     },
-    load::random_payload,
     process,
     progress::{Progress, title},
+    readme, s3,
     settings::{Reach, Settings},
 };
 use anyhow::{Context, Result, bail, ensure};
-use k8s_openapi::api::{apps::v1::StatefulSet, core::v1::Pod};
+use k8s_openapi::{
+    api::{apps::v1::StatefulSet, core::v1::Pod},
+    jiff::Timestamp,
+};
 use kube::{Client, ResourceExt};
 use serde_json::json;
 use std::{
     net::SocketAddr,
-    path::Path,
+    path::{Path, PathBuf},
     process::Stdio,
     time::{Duration, Instant},
 };
@@ -31,9 +35,10 @@ use tokio::{
 
 const NAMESPACE: &str = "creto-demo";
 const CLUSTER: &str = "prod";
-const PAYLOADS: usize = 20;
-/// How long one attempt waits for a payload. It is the payload's validity.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
+const EVENTS: usize = 20;
+/// Where the demo leaves its files.
+const DIRECTORY: &str = "target/demo";
+const PASSPHRASE: &str = "six words only for this demo";
 /// How long the demo waits for any step. It reports times and judges none, so this limit only ends
 /// a demo that is stuck, and is far above what a busy machine needs.
 const STUCK_AFTER: Duration = Duration::from_secs(600);
@@ -53,45 +58,81 @@ pub async fn up() -> Result<()> {
         .context("cannot find the API server; is KUBECONFIG set? make demo sets it")?;
     let cluster = Cluster::new(&client, NAMESPACE, CLUSTER);
 
+    std::fs::create_dir_all(DIRECTORY).with_context(|| format!("creating {DIRECTORY}"))?;
+
     title("The operator, by Helm (charts/creto-crds and charts/creto-operator)");
     let began = Instant::now();
-    installation().install(&settings, &client).await?;
+    let installation = installation();
+    let ((), bucket) =
+        tokio::try_join!(installation.install(&settings, &client), start_s3(&settings, &client))?;
     println!("  installed into {SYSTEM} in {}", seconds(began.elapsed()));
 
-    title("Four validators (config/samples/cretocluster.yaml)");
+    title("The README's manifest");
     let began = Instant::now();
     restricted_namespace(&client, NAMESPACE).await?;
-    apply_sample(&settings, &cluster).await?;
+    apply_manifest(&settings, &cluster, bucket).await?;
     wait_for_quorum(&settings, &cluster).await?;
-    let message = cluster.condition("QuorumAvailable", "True", STUCK_AFTER).await?;
-    println!("  a quorum after {}: {message}", seconds(began.elapsed()));
+    println!("  a quorum after {}", seconds(began.elapsed()));
+    show(&settings, "creto").await?;
+    if bucket.is_some() {
+        save_recovery_file(&settings).await?;
+    }
+    cluster.whole(STUCK_AFTER).await?;
 
-    let (_, leader) = leader(&cluster).await?;
-    let survivor = (0..4)
-        .map(|ordinal| cluster.pod(ordinal))
-        .find(|pod| *pod != leader)
-        .context("no follower")?;
-    let door = Door::open(&settings, &cluster, &survivor).await?;
-    title(&format!("{PAYLOADS} payloads through {}", door.name));
-    let mut before = submit(&door, PAYLOADS, |_| {}).await?;
-    before.sort_by(f64::total_cmp);
+    let shipper = Shipper::connect(&settings, &cluster).await?;
+    title(&format!(
+        "{EVENTS} events to {}, with the token of the client shipper",
+        shipper.client.url
+    ));
+    let mut latencies = shipper.write(EVENTS).await?;
+    latencies.sort_by(f64::total_cmp);
     println!(
         "  all final; half of them within {}, the slowest in {}",
-        milliseconds(percentile(&before, 50.0)),
-        milliseconds(percentile(&before, 100.0))
+        milliseconds(percentile(&latencies, 50.0)),
+        milliseconds(percentile(&latencies, 100.0))
     );
+    shipper.write_without_token().await?;
 
-    audit_trail(&settings, &door).await?;
-    lose_the_leader(&settings, &cluster, &door, &survivor).await?;
-    drop(door);
+    audit_trail(&settings).await?;
+    if bucket.is_some() {
+        back_up(&settings, &cluster).await?;
+    }
+    lose_the_leader(&settings, &cluster, &shipper).await?;
+    drop(shipper);
     finish(&settings).await
 }
 
-async fn apply_sample(settings: &Settings, cluster: &Cluster) -> Result<()> {
-    let sample = settings.samples.join("cretocluster.yaml");
-    let told =
-        kubectl(settings, &["apply", "-n", NAMESPACE, "-f", &sample.to_string_lossy()]).await?;
-    println!("  {}", told.trim());
+/// Returns a file of the local Kubernetes, which is deleted with that cluster.
+fn cluster_file(name: &str) -> Result<PathBuf> {
+    let kubeconfig = std::env::var_os("KUBECONFIG").context("KUBECONFIG is not set")?;
+    Ok(Path::new(&kubeconfig).with_file_name(name))
+}
+
+/// Returns the address of the S3 server. Only the pods of the local Kubernetes can reach one here.
+async fn start_s3(settings: &Settings, client: &Client) -> Result<Option<SocketAddr>> {
+    if settings.reach == Reach::Forward {
+        return Ok(None);
+    }
+    let ip = s3::node_ip(client).await?;
+    s3::ensure_running(&settings.s3, ip, &cluster_file("demo-bucket")?).await.map(Some)
+}
+
+async fn apply_manifest(
+    settings: &Settings,
+    cluster: &Cluster,
+    bucket: Option<SocketAddr>,
+) -> Result<()> {
+    let directory = Path::new(DIRECTORY);
+    if bucket.is_some() {
+        readme::apply_credentials(settings, NAMESPACE, directory).await?;
+    } else {
+        println!("  without backups, because the demo's S3 server needs the local Kubernetes");
+    }
+    let manifest = readme::manifest(bucket)?;
+    print_indented(&manifest);
+    let file = directory.join("prod.yaml");
+    print_indented(&readme::apply(settings, NAMESPACE, &file, &manifest).await?);
+
     // A cluster keeps the image that it began with. After a new build the demo should show the new
     // one.
     let wanted = settings.node_image.name();
@@ -135,7 +176,7 @@ async fn wait_for_quorum(settings: &Settings, cluster: &Cluster) -> Result<()> {
         let settled = resource.metadata.generation == status.observed_generation;
         if settled
             && i32::try_from(ready).unwrap_or_default() == replicas
-            && condition(&resource, "Ready").is_some_and(|(status, _)| status == "True")
+            && condition(&resource, "QuorumAvailable").is_some_and(|(status, _)| status == "True")
         {
             progress.done();
             return Ok(());
@@ -155,76 +196,99 @@ async fn wait_for_quorum(settings: &Settings, cluster: &Cluster) -> Result<()> {
     }
 }
 
-/// The way to the Service, or to one pod by kubectl if Services cannot be reached.
-struct Door {
-    name: String,
-    address: SocketAddr,
+fn print_indented(text: &str) {
+    for line in text.lines() {
+        println!("{}", format!("  {line}").trim_end());
+    }
+}
+
+/// Prints what `kubectl get` shows.
+async fn show(settings: &Settings, kinds: &str) -> Result<()> {
+    title(&format!("{} get {kinds} -n {NAMESPACE}", settings.kubectl_of_the_user()));
+    print_indented(&kubectl(settings, &["get", kinds, "-n", NAMESPACE]).await?);
+    Ok(())
+}
+
+async fn save_recovery_file(settings: &Settings) -> Result<()> {
+    title(&format!("kubectl creto recovery-file {CLUSTER}: a new ledger takes no write before"));
+    let file = format!("{DIRECTORY}/{CLUSTER}.recovery.age");
+    let mut command = Command::new(&settings.plugin);
+    command.args(["recovery-file", CLUSTER, "-n", NAMESPACE, "--force", "--file", &file]);
+    print_indented(&program(command.env("CRETO_RECOVERY_PASSPHRASE", PASSPHRASE)).await?);
+    println!("  its passphrase is '{PASSPHRASE}'");
+    Ok(())
+}
+
+async fn back_up(settings: &Settings, cluster: &Cluster) -> Result<()> {
+    title(&format!("A backup to the S3 server, by a Job of the CronJob {CLUSTER}-backup"));
+    let began = Instant::now();
+    let name = format!("demo-{}", Timestamp::now().as_second());
+    cluster.back_up_by_cronjob(settings, &name, STUCK_AFTER).await?;
+    println!("  encrypted, uploaded and verified in {}", seconds(began.elapsed()));
+    print_indented(&kubectl(settings, &["get", "cretobackup", &name, "-n", NAMESPACE]).await?);
+    Ok(())
+}
+
+/// The default client `shipper`. It goes through kubectl if Services cannot be reached.
+struct Shipper {
+    client: GatewayClient,
     _forward: Option<Child>,
 }
 
-impl Door {
-    async fn open(settings: &Settings, cluster: &Cluster, pod: &str) -> Result<Self> {
+impl Shipper {
+    async fn connect(settings: &Settings, cluster: &Cluster) -> Result<Self> {
+        let mut client = until(STUCK_AFTER, "the shipper's Secret", || async {
+            GatewayClient::of(cluster, "shipper").await.map(Ok)
+        })
+        .await?;
         if settings.reach == Reach::Direct {
-            let address = cluster.service_address().await?;
-            return Ok(Self {
-                name: format!("Service {CLUSTER}-api ({address})"),
-                address,
-                _forward: None,
-            });
+            return Ok(Self { client, _forward: None });
         }
+
+        let service = format!("service/{CLUSTER}-api");
         let mut child = Command::new(&settings.kubectl)
-            .args(["port-forward", "-n", NAMESPACE, &format!("pod/{pod}"), &format!(":{API_PORT}")])
+            .args(["port-forward", "-n", NAMESPACE, &service, &format!(":{API_PORT}")])
             .stdout(Stdio::piped())
             .kill_on_drop(true)
             .spawn()
             .context("starting kubectl port-forward")?;
-        let mut lines =
-            BufReader::new(child.stdout.take().context("no output of kubectl port-forward")?)
-                .lines();
-        let line = tokio::time::timeout(Duration::from_secs(20), lines.next_line())
+        // kubectl prints a line for each connection, so its output has to stay open.
+        let output = child.stdout.as_mut().context("no output of kubectl port-forward")?;
+        let line = tokio::time::timeout(STUCK_AFTER, BufReader::new(output).lines().next_line())
             .await
             .context("kubectl port-forward is silent")??
             .unwrap_or_default();
-        let port = line
-            .split("127.0.0.1:")
-            .nth(1)
-            .and_then(|rest| rest.split_whitespace().next()?.parse::<u16>().ok());
-        let address = SocketAddr::from((
-            [127, 0, 0, 1],
-            port.with_context(|| format!("kubectl port-forward said: {line}"))?,
-        ));
-        Ok(Self {
-            name: format!("kubectl port-forward to pod {pod}"),
-            address,
-            _forward: Some(child),
-        })
+        let address = line.split_whitespace().find(|word| word.starts_with("127.0.0.1:"));
+        let address = address.with_context(|| format!("kubectl port-forward said: {line}"))?;
+        client.url = format!("https://{address}");
+        Ok(Self { client, _forward: Some(child) })
     }
-}
 
-/// Submits payloads one after the other, on a new connection each, so that the Service spreads
-/// them. Returns milliseconds.
-async fn submit(door: &Door, count: usize, mut told: impl FnMut(f64)) -> Result<Vec<f64>> {
-    let mut latencies = Vec::new();
-    for number in 1..=count {
-        let data = random_payload(4096);
-        let size = data.len();
-        let began = Instant::now();
-        // The Service may still lead to a pod that has just gone.
-        let receipt = until(STUCK_AFTER, "a payload to become final", || async {
-            submit_to_any(door.address, &data, ATTEMPT_TIMEOUT).await.map(Ok)
-        })
-        .await?;
-        let latency = began.elapsed().as_secs_f64() * 1000.0;
-        println!(
-            "  {number:>3}  {}  {size:>5} B  final at sequence {:>5}  {:>9}",
-            receipt.id,
-            receipt.sequence.unwrap_or_default(),
-            milliseconds(Some(latency))
-        );
-        told(latency);
-        latencies.push(latency);
+    /// Writes events one after the other. Returns their latencies in milliseconds.
+    async fn write(&self, count: usize) -> Result<Vec<f64>> {
+        let mut latencies = Vec::new();
+        for number in 1..=count {
+            let event = json!({ "user": "ada", "action": "login", "at": Timestamp::now() });
+            let began = Instant::now();
+            let id = until(STUCK_AFTER, "an event to become final", || async {
+                self.client.write("audit", &event.to_string()).await.map(Ok)
+            })
+            .await?;
+            let latency = began.elapsed().as_secs_f64() * 1000.0;
+            println!("  {number:>3}  {id}  final after {:>9}", milliseconds(Some(latency)));
+            latencies.push(latency);
+        }
+        Ok(latencies)
     }
-    Ok(latencies)
+
+    async fn write_without_token(&self) -> Result<()> {
+        let server = self.client.server_with(None)?;
+        let response =
+            server.post("/v1/intake/audit", b"{}".to_vec(), 1 << 20, STUCK_AFTER).await?;
+        ensure!(response.status == 401, "a write without a token got {}", response.status);
+        println!("  without the token: {}", response.status);
+        Ok(())
+    }
 }
 
 /// View and leader that the status shows.
@@ -234,18 +298,8 @@ async fn leader(cluster: &Cluster) -> Result<(i64, String)> {
     Ok((status.view.unwrap_or_default(), leader))
 }
 
-async fn lose_the_leader(
-    settings: &Settings,
-    cluster: &Cluster,
-    door: &Door,
-    survivor: &str,
-) -> Result<()> {
+async fn lose_the_leader(settings: &Settings, cluster: &Cluster, shipper: &Shipper) -> Result<()> {
     let (view, victim) = leader(cluster).await?;
-    // If ports are forwarded through one pod, that pod has to stay. It seldom leads by now.
-    if settings.reach == Reach::Forward && victim == survivor {
-        println!("  {victim} leads by now, and the payloads go through it: its pod is left alone");
-        return Ok(());
-    }
     title(&format!("The leader is killed: {victim}, which leads view {view}"));
     let before = cluster.api::<Pod>().get(&victim).await?;
     // A pod that is deleted serves for a while and hands its lead over. A killed process does not.
@@ -259,13 +313,11 @@ async fn lose_the_leader(
         let delete = ["delete", "pod", "-n", NAMESPACE, &victim, "--force", "--wait=false"];
         kubectl(settings, &[&delete[..], &["--grace-period=0"]].concat()).await?;
     }
-    let mut slowest = 0.0_f64;
-    submit(door, 8, |latency| slowest = slowest.max(latency))
-        .await
-        .context("payloads did not become final without one of four nodes")?;
+    let latencies =
+        shipper.write(8).await.context("events did not become final without one of four nodes")?;
     println!(
-        "  payloads still became final after the kill, the slowest in {}",
-        milliseconds(Some(slowest))
+        "  events still became final after the kill, the slowest in {}",
+        milliseconds(latencies.into_iter().reduce(f64::max))
     );
     if !processes.is_empty() {
         let (view, heir) = until(STUCK_AFTER, "the status to name another leader", || async {
@@ -326,8 +378,7 @@ async fn lose_the_leader(
 /// audit log is within reach.
 async fn audit_events(settings: &Settings) -> Result<(&'static str, String)> {
     if matches!(settings.reach, Reach::Direct) {
-        let kubeconfig = std::env::var_os("KUBECONFIG").context("KUBECONFIG is not set")?;
-        let log = std::fs::read_to_string(Path::new(&kubeconfig).with_file_name("audit.jsonl"));
+        let log = std::fs::read_to_string(cluster_file("audit.jsonl")?);
         // A cluster that an older commit started has logged nothing.
         if let Some(log) = log.ok().filter(|log| !log.is_empty()) {
             return Ok(("kube-apiserver's audit events", log));
@@ -338,21 +389,20 @@ async fn audit_events(settings: &Settings) -> Result<(&'static str, String)> {
 }
 
 /// Stores audit events in the ledger, and verifies an extract of them.
-async fn audit_trail(settings: &Settings, door: &Door) -> Result<()> {
+async fn audit_trail(settings: &Settings) -> Result<()> {
     let (source, events) = audit_events(settings).await?;
     title(&format!("An audit trail: {source} go in, a verified extract comes out"));
-    let directory = Path::new("target/demo");
-    std::fs::create_dir_all(directory).context("creating target/demo")?;
+    let directory = Path::new(DIRECTORY);
     let genesis = ["get", "configmap", &format!("{CLUSTER}-genesis"), "-n", NAMESPACE, "-o=yaml"];
     std::fs::write(directory.join("genesis.yaml"), kubectl(settings, &genesis).await?)?;
     std::fs::write(directory.join("events.txt"), events)?;
     let binaries = std::path::absolute(&settings.client_binary)?.with_file_name("");
-    let path = format!("{}:{}", binaries.display(), std::env::var("PATH").unwrap_or_default());
+    let inherited = std::env::var("PATH").context("PATH is not set")?;
+    let path = format!("{}:{inherited}", binaries.display());
     let status = Command::new(std::path::absolute("scripts/demo/audit-trail")?)
-        .args(["events.txt", "genesis.yaml"])
+        .args(["events.txt", "genesis.yaml", CLUSTER, NAMESPACE])
         .current_dir(directory)
         .envs([("PATH", path.as_str()), ("CRETO_HOME", "home")])
-        .env("CRETO_SERVER", format!("http://{}", door.address))
         .status()
         .await
         .context("running scripts/demo/audit-trail")?;
@@ -362,41 +412,29 @@ async fn audit_trail(settings: &Settings, door: &Door) -> Result<()> {
 }
 
 async fn finish(settings: &Settings) -> Result<()> {
-    let user = settings.kubectl_of_the_user();
-    title(&format!("{user} get creto,pods -n {NAMESPACE}"));
-    for line in kubectl(settings, &["get", "creto,pods", "-n", NAMESPACE]).await?.lines() {
-        println!("{}", format!("  {line}").trim_end());
-    }
-    title("Three things to try next");
-    let forward = match settings.reach {
-        Reach::Direct => format!(
-            "e2e/kubernetes/cluster forward 8080 {CLUSTER}-api.{NAMESPACE}.svc.cluster.local:8080 &"
-        ),
-        Reach::Forward => {
-            format!("kubectl port-forward -n {NAMESPACE} service/{CLUSTER}-api 8080:8080 &")
-        }
-    };
-    println!("  1. Submit a payload of your own, and read it back by the id in the response:");
-    println!("       {forward}");
+    show(settings, "creto,pods").await?;
+    title("Three things to try next, in make demo-shell");
+    let connect = format!("kubectl creto connect {CLUSTER} -n {NAMESPACE} --client");
+    println!("  1. Write an event of your own, and find it:");
     println!(
-        "       curl -s -H 'Content-Type: application/octet-stream' --data-binary 'hello' \
-         http://127.0.0.1:8080/v1/payloads"
+        "       echo '{{\"user\":\"bob\"}}' | {connect} shipper -- cretoai submit --lines --topic \
+         audit -"
     );
-    println!("       curl -s http://127.0.0.1:8080/v1/payloads/ID");
+    println!("       {connect} auditor -- cretoai search --topic audit --actor bob");
     println!(
         "  2. Take two of four nodes away, and see that nothing is called final and the status \
          names them:"
     );
     println!(
-        "       {user} delete pod -n {NAMESPACE} {CLUSTER}-2 {CLUSTER}-3 --wait=false; {user} get \
-         creto -n {NAMESPACE} -o wide -w"
+        "       kubectl delete pod -n {NAMESPACE} {CLUSTER}-2 {CLUSTER}-3 --wait=false; \
+         kubectl get creto -n {NAMESPACE} -o wide -w"
     );
     println!("  3. Edit an object of the operator, and see it put back with an Event:");
     println!(
-        "       {user} label service -n {NAMESPACE} {CLUSTER}-api app.kubernetes.io/instance=mine \
+        "       kubectl label service -n {NAMESPACE} {CLUSTER}-api app.kubernetes.io/instance=mine \
          --overwrite"
     );
-    println!("       {user} describe creto -n {NAMESPACE} {CLUSTER}");
+    println!("       kubectl describe creto -n {NAMESPACE} {CLUSTER}");
     Ok(())
 }
 

@@ -6,7 +6,7 @@ use crate::{
 };
 use anyhow::{Context, Result, bail};
 use cretoai_control::keys::SecretKey;
-use cretoai_crds::CretoCluster;
+use cretoai_crds::{CretoBackup, CretoBackupStatus, CretoCluster};
 use hyper::{Method, Request};
 use k8s_openapi::api::core::v1::{Event, Namespace, Pod, Secret, Service};
 use kube::{
@@ -98,11 +98,19 @@ impl Cluster {
             "metadata": {"name": self.name},
             "spec": spec,
         });
+        self.apply_resource(&object).await
+    }
+
+    /// Applies it as this whole resource.
+    ///
+    /// # Errors
+    /// The API server refuses it.
+    pub async fn apply_resource(&self, object: &Value) -> Result<CretoCluster> {
         let api: Api<CretoCluster> = self.api();
         api.patch(
             &self.name,
             &PatchParams::apply(MANAGER).force().validation_strict(),
-            &Patch::Apply(&object),
+            &Patch::Apply(object),
         )
         .await
         .with_context(|| format!("applying CretoCluster {}", self.name))
@@ -249,6 +257,33 @@ impl Cluster {
                 Some((now, message)) if now == status => Ok(message),
                 Some((now, message)) => Err(format!("{kind}={now}: {message}")),
                 None => Err(format!("it has no condition {kind}")),
+            })
+        })
+        .await
+    }
+
+    /// Starts a Job from its CronJob, whose pod asks for the CretoBackup `name` as it would on
+    /// schedule. Returns the status of that backup once it is verified.
+    ///
+    /// # Errors
+    /// There is no CronJob, or the backup is not verified in time.
+    pub async fn back_up_by_cronjob(
+        &self,
+        settings: &Settings,
+        name: &str,
+        limit: Duration,
+    ) -> Result<CretoBackupStatus> {
+        let from = format!("--from=cronjob/{}-backup", self.name);
+        let job = ["-n", &self.namespace, "create", "job", &from, name];
+        until(limit, "the CronJob", || async { kubectl(settings, &job).await.map(Ok) }).await?;
+
+        until(limit, &format!("CretoBackup {name} to be verified"), || async {
+            let backup: CretoBackup = self.api().get(name).await?;
+            let status = backup.status.unwrap_or_default();
+            let message = status.message.clone().unwrap_or_default();
+            Ok(match status.phase.as_deref() {
+                Some("Completed") => Ok(status),
+                phase => Err(format!("{}: {message}", phase.unwrap_or("no phase"))),
             })
         })
         .await

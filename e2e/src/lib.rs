@@ -8,11 +8,13 @@ pub mod api;
 mod demo;
 pub mod figures;
 pub mod fleet;
+mod gateway_client;
 mod install;
 pub mod k8s;
 pub mod load;
 pub mod process;
 pub mod progress;
+mod readme;
 mod render;
 pub mod s3;
 pub mod scenarios;
@@ -37,8 +39,8 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Installs the operator, makes a cluster of four nodes, submits payloads, removes a pod;
-    /// leaves it running.
+    /// Installs the operator, applies the README's manifest, writes events, takes a backup, kills
+    /// a validator; leaves it running.
     Demo,
     /// Removes what the demo installed, with its data.
     DemoDown,

@@ -149,7 +149,9 @@ async fn make(client: &Client, clusters: &[Cluster], validators: usize) -> Resul
     for cluster in clusters.iter().step_by(EACH) {
         restricted_namespace(client, &cluster.namespace).await?;
     }
-    let spec = json!({ "replicas": validators, "storage": { "size": "1Gi" } });
+    // Nothing here starts the pods of a gateway.
+    let api = json!({ "disabled": true });
+    let spec = json!({ "replicas": validators, "storage": { "size": "1Gi" }, "api": api });
     let made = stream::iter(clusters).map(|cluster| cluster.apply(&spec));
     made.buffer_unordered(AT_ONCE).try_for_each(|_| async { Ok(()) }).await
 }

@@ -3,9 +3,9 @@
 
 use super::{
     attacker::{Folder, genesis},
-    backup::{create_secrets, credentials, destination, prove, s3, spec},
+    backup::{create_secrets, credentials, destination, prove, s3},
     check::all_hold,
-    lab::Lab,
+    lab::{Lab, small_spec},
     recovery,
     traffic::{Traffic, Way},
 };
@@ -44,8 +44,10 @@ async fn play(lab: &Lab, s3: &S3) -> Result<String> {
     let witness = json!({ "key": WITNESS, "url": format!("http://{}", s3.address) });
     let anchoring = json!({ "keySecret": "log", "witnesses": [witness] });
     let continuous = json!({ "maxLagSeconds": MAX_LAG.as_secs(), "anchoring": anchoring });
-    let backup = json!({ "destination": destination(s3), "continuous": continuous });
-    old.apply(&spec(&json!({ "replicas": 1, "backup": backup }))).await?;
+    // Without scheduled backups, the restore has only what the archiver has uploaded.
+    let backup =
+        json!({ "destination": destination(s3), "continuous": continuous, "suspend": true });
+    old.apply(&small_spec(&json!({ "replicas": 1, "backup": backup }))).await?;
     let status = old.whole(Duration::from_secs(120)).await?.status.context("no status")?;
     let chain = status.chain_id.context("no chain id")?;
     let folder = Folder::new()?;
@@ -83,9 +85,9 @@ async fn play(lab: &Lab, s3: &S3) -> Result<String> {
         .args(["--replicas", "1", "--storage-size", "1Gi"])
         .envs(credentials());
     program(&mut restore).await?;
-    // The default requests do not fit a small host.
+    // The default requests do not fit a small host, and the checks ask the node itself.
     let new = Cluster::new(&lab.client, namespace, "new");
-    new.change(&spec(&json!({ "replicas": 1 }))).await?;
+    new.change(&small_spec(&json!({ "replicas": 1 }))).await?;
     operator.operator(&lab.settings).await?;
     let status = new.whole(Duration::from_secs(180)).await?.status.context("no status")?;
     let back = began.elapsed();

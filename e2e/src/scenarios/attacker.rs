@@ -7,7 +7,7 @@
 
 use super::{
     Skipped, check,
-    lab::{Known, Lab},
+    lab::{Known, Lab, small_spec},
     traffic::{MODERATE_PAUSE, Traffic, Way},
 };
 use crate::{
@@ -50,14 +50,7 @@ pub async fn tolerated(lab: &mut Lab) -> Result<String> {
         )
     })?;
     let cluster = Cluster::new(&lab.client, &lab.cluster.namespace, "attacked");
-    cluster
-        .apply(&json!({
-            "replicas": 4,
-            "storage": { "size": "1Gi", "retentionPolicy": "Delete" },
-            "resources": { "requests": { "cpu": "50m", "memory": "64Mi" } },
-            "tuning": { "cacheSizeMb": 16, "writeBufferMb": 8 },
-        }))
-        .await?;
+    cluster.apply(&small_spec(&json!({ "replicas": 4 }))).await?;
     cluster.whole(Duration::from_secs(120)).await?;
     // No later scenario needs Prometheus, so it stops with this one.
     let prometheus = lab.prometheus.take();

@@ -5,22 +5,19 @@
 use super::{
     attacker::{Folder, genesis},
     check::{agree, all_hold},
-    lab::{Known, Lab},
+    lab::{Known, Lab, small_spec},
 };
 use crate::{
     api::{API_PORT, submit_to_any},
     figures::seconds,
     k8s::{Cluster, kubectl, program, until},
     load::random_payload,
-    s3::{ACCESS_KEY, BUCKET, S3, SECRET_KEY},
+    s3::{ACCESS_KEY, BUCKET, S3, SECRET_KEY, node_ip},
 };
 use anyhow::{Context, Result, ensure};
-use cretoai_crds::{CretoBackup, CretoBackupStatus};
-use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim};
-use kube::{
-    Api,
-    api::{DeleteParams, ListParams},
-};
+use cretoai_crds::CretoBackup;
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use kube::api::{DeleteParams, ListParams};
 use serde_json::{Value, json};
 use std::{
     path::Path,
@@ -37,13 +34,9 @@ const KEY: &str = "backup-key";
 
 /// Starts an S3 server at the address of the Kubernetes node, which pods reach.
 pub(super) async fn s3(lab: &Lab) -> Result<S3> {
-    let nodes: Api<Node> = Api::all(lab.client.clone());
-    let node = nodes.list(&ListParams::default()).await?.items.into_iter().next();
-    let addresses = node.and_then(|node| node.status?.addresses).unwrap_or_default();
-    let internal = addresses.iter().find(|address| address.type_ == "InternalIP");
-    let ip = &internal.context("the Kubernetes node has no address")?.address;
+    let ip = node_ip(&lab.client).await?;
     let name = format!("{}-s3-{:08x}", lab.cluster.namespace, rand::random::<u32>());
-    S3::start(&lab.settings.s3, ip.parse()?, std::env::temp_dir().join(name)).await
+    S3::start(&lab.settings.s3, ip, std::env::temp_dir().join(name)).await
 }
 
 pub(super) fn destination(s3: &S3) -> Value {
@@ -54,19 +47,6 @@ pub(super) fn destination(s3: &S3) -> Value {
         },
         "encryptionSecret": KEY,
     })
-}
-
-pub(super) fn spec(more: &Value) -> Value {
-    let mut spec = json!({
-        "replicas": 3,
-        "storage": { "size": "1Gi", "retentionPolicy": "Delete" },
-        "resources": { "requests": { "cpu": "50m", "memory": "64Mi" } },
-        "tuning": { "cacheSizeMb": 16, "writeBufferMb": 8 },
-    });
-    if let (Some(spec), Some(more)) = (spec.as_object_mut(), more.as_object()) {
-        spec.extend(more.clone());
-    }
-    spec
 }
 
 /// The environment with the bucket's credentials and the encryption key.
@@ -94,8 +74,8 @@ pub async fn restored(lab: &mut Lab) -> Result<String> {
     let namespace = lab.cluster.namespace.clone();
     create_secrets(lab, &namespace).await?;
     let old = Cluster::new(&lab.client, &namespace, "old");
-    let backup = json!({ "schedule": "0 2 * * *", "destination": destination(&s3) });
-    old.apply(&spec(&json!({ "backup": backup }))).await?;
+    let backup = json!({ "destination": destination(&s3), "continuous": { "disabled": true } });
+    old.apply(&small_spec(&json!({ "backup": backup }))).await?;
     old.whole(Duration::from_secs(120)).await?;
     // A new cluster takes its first backup at once.
     old.condition("BackupHealthy", "True", Duration::from_secs(120)).await?;
@@ -104,14 +84,8 @@ pub async fn restored(lab: &mut Lab) -> Result<String> {
         written.into_iter().partition(|known| known.place.sequence <= INTERVAL);
     let after = |known: &[Known]| known.iter().map(|known| known.place.sequence).max();
 
-    // The CronJob's own pod asks for the backup, as it would on schedule.
-    let run = until(Duration::from_secs(30), "the CronJob", || async {
-        let job = ["-n", &namespace, "create", "job", "--from=cronjob/old-backup", "tonight"];
-        Ok(kubectl(&lab.settings, &job).await.map_err(|error| error.to_string()))
-    });
-    run.await?;
     let began = Instant::now();
-    let status = completed(&old, "tonight").await?;
+    let status = old.back_up_by_cronjob(&lab.settings, "tonight", Duration::from_secs(120)).await?;
     let took = began.elapsed();
     let columns = kubectl(&lab.settings, &["-n", &namespace, "get", "cretobackup"]).await?;
     for column in ["PHASE", "NODE", "SEQUENCE", "SIZE", "NEW DATA", "DURATION", "VERIFIED", "AGE"] {
@@ -133,7 +107,7 @@ pub async fn restored(lab: &mut Lab) -> Result<String> {
     let recovery = json!({
         "id": id, "chainId": chain, "destination": destination(&s3), "sequence": INTERVAL + 3,
     });
-    new.apply(&spec(&json!({ "bootstrap": { "recovery": recovery } }))).await?;
+    new.apply(&small_spec(&json!({ "bootstrap": { "recovery": recovery } }))).await?;
     let status = new.whole(Duration::from_secs(150)).await?.status.context("no status")?;
     let back = began.elapsed();
     ensure!(status.chain_id.is_some_and(|new| new != chain), "the chain has no id of its own");
@@ -172,19 +146,6 @@ async fn write(cluster: &Cluster, count: usize) -> Result<Vec<Known>> {
         known.push(Known::new(&receipt, &data)?);
     }
     Ok(known)
-}
-
-async fn completed(cluster: &Cluster, name: &str) -> Result<CretoBackupStatus> {
-    until(Duration::from_secs(120), &format!("CretoBackup {name} to be verified"), || async {
-        let backup: CretoBackup = cluster.api().get(name).await?;
-        let status = backup.status.unwrap_or_default();
-        let message = status.message.clone().unwrap_or_default();
-        Ok(match status.phase.as_deref() {
-            Some("Completed") => Ok(status),
-            phase => Err(format!("{}: {message}", phase.unwrap_or("no phase"))),
-        })
-    })
-    .await
 }
 
 async fn volumes_gone(cluster: &Cluster) -> Result<()> {

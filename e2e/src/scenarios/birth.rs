@@ -1,6 +1,7 @@
 //! The beginning of a cluster, and its second beginning on the same volumes.
 
 use super::{
+    attacker::genesis,
     check::{agree, all_hold, fingerprints},
     lab::{Known, Lab},
 };
@@ -8,11 +9,12 @@ use crate::{
     api::Client,
     figures::seconds,
     install::Installation,
-    k8s::{kubectl, program, restricted_namespace, until},
+    k8s::{kubectl, program, restricted_namespace},
     load::random_payload,
 };
 use anyhow::{Context, Result, bail, ensure};
-use cretoai_types::DEFAULT_PROTOCOL;
+use cretoai_types::SignedGenesis;
+use serde_json::json;
 use std::time::{Duration, Instant};
 use tokio::process::Command;
 
@@ -23,12 +25,7 @@ pub async fn install(lab: &mut Lab) -> Result<String> {
     lab.installation.install(&lab.settings, &lab.client).await?;
     let installed = began.elapsed();
     let began = Instant::now();
-    let sample = lab.settings.samples.join("cretocluster.yaml");
-    kubectl(
-        &lab.settings,
-        &["apply", "-n", &lab.cluster.namespace, "-f", &sample.to_string_lossy()],
-    )
-    .await?;
+    lab.apply_sample(&json!({})).await?;
     let message =
         lab.cluster.condition("QuorumAvailable", "True", Duration::from_secs(120)).await?;
     let quorum = began.elapsed();
@@ -45,15 +42,8 @@ pub async fn install(lab: &mut Lab) -> Result<String> {
         ensure!(columns.contains(column), "kubectl get creto has no column {column}:\n{columns}");
     }
     ensure!(columns.contains("4/4"), "kubectl get creto does not say 4/4:\n{columns}");
-    until(Duration::from_secs(20), "the new chain to run the newest protocol version", || async {
-        let version = lab.cluster.get().await?.status.and_then(|status| status.protocol_version);
-        Ok(if version == Some(DEFAULT_PROTOCOL.into()) {
-            Ok(())
-        } else {
-            Err(format!("{version:?}"))
-        })
-    })
-    .await?;
+    let protocol = SignedGenesis::decode(&genesis(&lab.cluster).await?)?.genesis.protocol;
+    ensure!(protocol == 4, "the genesis of a new chain names protocol {protocol}");
     agree(&lab.cluster, Duration::from_secs(20)).await?;
     Ok(format!(
         "helm install {}, apply to quorum {}, to 4/4 ready {}; \"{message}\"",

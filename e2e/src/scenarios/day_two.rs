@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     figures::{due, milliseconds, percentile, seconds, table},
-    k8s::{Cluster, condition, kubectl, restricted_namespace, until},
+    k8s::{Cluster, condition, restricted_namespace, until},
     process,
     settings::{Image, Reach, Settings},
 };
@@ -520,9 +520,13 @@ async fn changes(lab: &Lab, arguments: &Arguments) -> Result<bool> {
     }
     restricted_namespace(&lab.client, &cluster.namespace).await?;
     lab.installation.install(&settings, &lab.client).await?;
-    let sample = lab.settings.samples.join("cretocluster.yaml");
-    kubectl(&lab.settings, &["apply", "-n", &cluster.namespace, "-f", &sample.to_string_lossy()])
-        .await?;
+    // Unless it is pinned, the operator raises the protocol, which ends the way back.
+    let annotations = if parts.contains(&Part::Protocol) {
+        json!({ "cretoai.io/protocol-version": "1" })
+    } else {
+        json!({})
+    };
+    lab.apply_sample(&annotations).await?;
     cluster.whole(CHANGED).await?;
 
     let (rate, batch) = (arguments.rate, arguments.batch);

@@ -5,7 +5,7 @@ use super::{
     Skipped,
     audit::Audit,
     check::{all_hold, leader, names},
-    lab::{Known, Lab},
+    lab::{Known, Lab, no_gateway},
     objects,
 };
 use crate::{
@@ -81,7 +81,11 @@ pub async fn switched_on(cluster: &Cluster) -> Result<Duration> {
     let began = Instant::now();
     // A busy host shares its CPUs by request. With less than a node, the gateway would starve.
     let resources = json!({ "requests": { "cpu": "100m", "memory": "32Mi" } });
-    let api = json!({ "replicas": 2, "resources": resources });
+    // The clients of the scenarios have no tokens, and count the records that they cause.
+    let api = json!({
+        "disabled": false, "anonymous": true, "tls": { "generate": false }, "accessRecord": "off",
+        "replicas": 2, "resources": resources,
+    });
     cluster.change(&json!({ "api": api })).await?;
     until(
         Duration::from_secs(90),
@@ -189,7 +193,7 @@ pub async fn through(lab: &mut Lab) -> Result<String> {
     cluster.whole(Duration::from_secs(60)).await?;
 
     objects::routed(lab).await?;
-    cluster.change(&json!({ "api": null })).await?;
+    cluster.change(&json!({ "api": no_gateway() })).await?;
     until(Duration::from_secs(60), "the gateway to be gone", || async {
         let name = format!("{}-api", cluster.name);
         let left = cluster.api::<Deployment>().get_opt(&name).await?.is_some();

@@ -5,7 +5,7 @@ use super::prometheus::Prometheus;
 use crate::{
     api::Place,
     install::Installation,
-    k8s::{Cluster, restricted_namespace, until},
+    k8s::{Cluster, kubectl, restricted_namespace, until},
     settings::Settings,
 };
 use anyhow::{Context, Result};
@@ -18,6 +18,7 @@ use kube::{
     Api, Client, Config, ResourceExt,
     api::{DeleteParams, ListParams},
 };
+use serde_json::{Value, json};
 use std::time::Duration;
 
 /// A payload that a node called final.
@@ -49,6 +50,26 @@ impl Known {
         })?;
         Ok(Self { id: receipt.id.clone(), place, content: Hash::of_bytes(data) })
     }
+}
+
+/// The `spec.api` of a cluster whose nodes serve anybody, so that a scenario can ask each of them.
+pub fn no_gateway() -> Value {
+    json!({ "disabled": true })
+}
+
+/// The spec of a small cluster without a gateway, with the fields of `more` in place of its own.
+pub fn small_spec(more: &Value) -> Value {
+    let mut spec = json!({
+        "replicas": 3,
+        "api": no_gateway(),
+        "storage": { "size": "1Gi", "retentionPolicy": "Delete" },
+        "resources": { "requests": { "cpu": "50m", "memory": "64Mi" } },
+        "tuning": { "cacheSizeMb": 16, "writeBufferMb": 8 },
+    });
+    if let (Some(spec), Some(more)) = (spec.as_object_mut(), more.as_object()) {
+        spec.extend(more.clone());
+    }
+    spec
 }
 
 /// The state of a run.
@@ -107,6 +128,25 @@ impl Lab {
         restricted_namespace(&self.client, &self.cluster.namespace).await?;
         restricted_namespace(&self.client, &self.installation.namespace).await?;
         self.installation.operator(&self.settings).await
+    }
+
+    /// Creates the cluster of four from the sample `cretocluster.yaml`, without a gateway, and with
+    /// these annotations.
+    ///
+    /// # Errors
+    /// The API server refuses it.
+    pub async fn apply_sample(&self, annotations: &Value) -> Result<()> {
+        let sample = self.settings.samples.join("cretocluster.yaml");
+        let sample = sample.to_string_lossy();
+        let patch = json!({
+            "metadata": { "annotations": annotations },
+            "spec": { "api": no_gateway() },
+        });
+        let patch = patch.to_string();
+        let edit = ["patch", "--local", "-f", &sample, "--type=merge", "-p", &patch, "-ojson"];
+
+        let resource = serde_json::from_str(&kubectl(&self.settings, &edit).await?)?;
+        self.cluster.apply_resource(&resource).await.map(drop)
     }
 
     /// Lists the existing namespaces of this run and its forks.

@@ -5,7 +5,7 @@ use super::{
     attacker::{Folder, genesis},
     check::awaited_leader,
     faults::keep_dead,
-    lab::Lab,
+    lab::{Lab, small_spec},
 };
 use crate::{
     api::{API_PORT, Client},
@@ -79,7 +79,7 @@ impl Machine {
     async fn start(&mut self) -> Result<()> {
         self.stop().await?;
         let log = File::create(self.folder.place("log"))?;
-        let mut command = self.command(&["run", "--learner"]);
+        let mut command = self.command(&["run", "--learner", "--anonymous"]);
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).kill_on_drop(true);
         self.node = Some(command.spawn().context("starting the machine's node")?);
         Ok(())
@@ -120,13 +120,7 @@ pub async fn outside(lab: &mut Lab) -> Result<String> {
 async fn play(cluster: &Cluster, machine: &mut Machine) -> Result<String> {
     let began = Instant::now();
     let first = machine.entry(cluster).await?;
-    let spec = json!({
-        "replicas": 3,
-        "members": { "external": [first] },
-        "storage": { "size": "1Gi", "retentionPolicy": "Delete" },
-        "resources": { "requests": { "cpu": "50m", "memory": "64Mi" } },
-        "tuning": { "cacheSizeMb": 16, "writeBufferMb": 8 },
-    });
+    let spec = small_spec(&json!({ "replicas": 3, "members": { "external": [first] } }));
     cluster.apply(&spec).await?;
     let told = cluster.condition("QuorumAvailable", "True", 2 * LIMIT).await?;
     ensure!(told.contains(&format!("missing: {NAME}")), "the status does not miss it: {told}");

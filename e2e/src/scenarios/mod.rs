@@ -13,6 +13,7 @@ pub mod check;
 mod client;
 mod daemon;
 pub mod day_two;
+mod defaults;
 mod diagnose;
 mod faults;
 mod gateway;
@@ -202,6 +203,13 @@ pub const ALL: &[Scenario] = &[
             continuous archive",
         limit: Duration::from_secs(1800),
         play: |lab| archiving::namespace_lost(lab).boxed_local(),
+    },
+    Scenario {
+        name: "defaults",
+        about: "the README's manifest under a writer: closed and encrypted; after the loss of its \
+            namespace it waits, and is restored with its newest settings",
+        limit: Duration::from_secs(900),
+        play: |lab| defaults::readme_manifest(lab).boxed_local(),
     },
     Scenario {
         name: "operator",

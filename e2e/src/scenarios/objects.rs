@@ -70,11 +70,14 @@ pub async fn routed(lab: &Lab) -> Result<()> {
     let secrets = cluster.api::<Secret>();
     secrets.create(&PostParams::default(), &secret).await.context("creating Secret no-tokens")?;
     let route = json!({ "parentRefs": [{ "name": "public" }] });
-    let on = json!({ "tokens": { "secretName": "no-tokens" }, "service": { "route": route } });
+    let on = json!({
+        "anonymous": false, "tokens": { "secretName": "no-tokens" }, "service": { "route": route },
+    });
+    let off = json!({ "anonymous": true, "tokens": null, "clients": [], "service": null });
     let scene = async {
         cluster.change(&json!({ "api": on })).await?;
         ROUTES.made(client, cluster, true).await?;
-        cluster.change(&json!({ "api": { "tokens": null, "service": null } })).await?;
+        cluster.change(&json!({ "api": off })).await?;
         ROUTES.made(client, cluster, false).await
     };
     ROUTES.during(client, scene).await

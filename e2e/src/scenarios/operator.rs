@@ -1,6 +1,9 @@
 //! The operator dies in the middle of making clusters.
 
-use super::{lab::Lab, standby::holder};
+use super::{
+    lab::{Lab, small_spec},
+    standby::holder,
+};
 use crate::{
     figures::{median, seconds},
     k8s::{Cluster, restarts, until},
@@ -68,14 +71,7 @@ async fn rounds(lab: &Lab, seen: &Seen) -> Result<(Vec<f64>, Vec<f64>)> {
         let cluster = Cluster::new(&lab.client, &lab.cluster.namespace, &format!("born-{round}"));
         let operator = fresh_operator(lab).await?;
         let began = Instant::now();
-        cluster
-            .apply(&json!({
-                "replicas": replicas,
-                "storage": { "size": "1Gi", "retentionPolicy": "Delete" },
-                "resources": { "requests": { "cpu": "50m", "memory": "64Mi" } },
-                "tuning": { "cacheSizeMb": 16, "writeBufferMb": 8 },
-            }))
-            .await?;
+        cluster.apply(&small_spec(&json!({ "replicas": replicas }))).await?;
         let moment = Duration::from_millis(
             seeded_rng(round as u64).random_range(0..=if replicas == 3 { 6000 } else { 4000 }),
         );

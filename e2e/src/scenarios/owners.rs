@@ -2,7 +2,11 @@
 //! sees no other one, an admin key and one validator. They exchange files in a folder, and nothing
 //! else.
 
-use super::{attacker::Folder, lab::Lab, plugin::creto_in};
+use super::{
+    attacker::Folder,
+    lab::{Lab, small_spec},
+    plugin::creto_in,
+};
 use crate::{
     figures::seconds,
     install::Installation,
@@ -48,13 +52,8 @@ impl Owner {
     async fn begins(&self, lab: &Lab, peers: &[String]) -> Result<()> {
         restricted_namespace(&lab.client, &self.cluster.namespace).await?;
         self.installation.operator(&lab.settings).await?;
-        let spec = json!({
-            "replicas": 1,
-            "members": { "chain": "trade", "peers": peers },
-            "storage": { "size": "1Gi", "retentionPolicy": "Delete" },
-            "resources": { "requests": { "cpu": "50m", "memory": "64Mi" } },
-            "tuning": { "cacheSizeMb": 16, "writeBufferMb": 8 },
-        });
+        let members = json!({ "chain": "trade", "peers": peers });
+        let spec = small_spec(&json!({ "replicas": 1, "members": members }));
         self.cluster.apply(&spec).await?;
         Ok(())
     }

@@ -52,6 +52,14 @@ pub(super) async fn creto_in(lab: &Lab, namespace: &str, arguments: &[&str]) -> 
         .with_context(|| format!("kubectl creto {arguments:?} did not end within {RUN:?}"))?
 }
 
+/// Returns a command of the plugin that has the passphrase of recovery files, and no terminal.
+pub(super) fn with_passphrase(lab: &Lab, namespace: &str, arguments: &[&str]) -> Command {
+    let mut command = Command::new(&lab.settings.plugin);
+    command.args(["-n", namespace]).args(arguments).env("CRETO_RECOVERY_PASSPHRASE", "for tests");
+    command.stdin(std::process::Stdio::null());
+    command
+}
+
 /// Waits until the screen says that all validators take part and that nothing is unknown.
 async fn all_well(lab: &Lab, size: usize) -> Result<()> {
     until(WHOLE, "kubectl creto status to find all well", || async {

@@ -52,7 +52,7 @@ pub(super) async fn roll_out(cluster: &Cluster, wanted: &str) -> Result<()> {
     .await?;
     let status = cluster.whole(STEP).await?.status.unwrap_or_default();
     let version = status.protocol_version;
-    ensure!(version == Some(1), "without a request the protocol version became {version:?}");
+    ensure!(version == Some(1), "the pinned protocol version became {version:?}");
     Ok(())
 }
 

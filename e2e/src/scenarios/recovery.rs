@@ -5,11 +5,13 @@
 
 use super::{
     attacker::Folder,
-    backup::{create_secrets, destination, spec},
-    lab::Lab,
+    backup::{create_secrets, destination},
+    lab::{Lab, small_spec},
+    plugin::with_passphrase as plugin,
 };
 use crate::{
     api::{API_PORT, METRICS_PORT, metric},
+    gateway_client::{CONNECT_TIMEOUT, GatewayClient, REQUEST_TIMEOUT},
     k8s::{Cluster, condition, delete_namespace, kubectl, pod_ip, program, until},
     s3::{ACCESS_KEY, S3, SECRET_KEY},
 };
@@ -47,52 +49,16 @@ use tokio::{
 };
 
 const LIMIT: Duration = Duration::from_secs(180);
-const REQUEST: Duration = Duration::from_secs(30);
-/// TCP needs time to retransmit a lost SYN. The client's default of 1 s is meant for failover, and
-/// ends just before the first retransmission.
-const CONNECT: Duration = Duration::from_secs(5);
 /// Without a bound, a slow host queues requests until the intake times out.
 const MAX_IN_FLIGHT: usize = 10;
 const INTAKE: &str = "/v1/intake/audit";
 /// Clients that leave the manifest, one after each restore under GitOps.
 const LEAVERS: [&str; 2] = ["second-leaver", "first-leaver"];
 
-/// The content of a client's Secret.
-#[derive(Clone, PartialEq)]
-struct Client {
-    url: String,
-    token: String,
-    ca: String,
-}
-
-impl Client {
-    async fn of(cluster: &Cluster, name: &str) -> Result<Self> {
-        let data = cluster
-            .api::<Secret>()
-            .get(&format!("prod-client-{name}"))
-            .await?
-            .data
-            .unwrap_or_default();
-        let text = |key: &str| {
-            data.get(key).map(|it| String::from_utf8_lossy(&it.0).into_owned()).unwrap_or_default()
-        };
-        // Only pods have the search domain.
-        let url = text("url").replace(".svc:", ".svc.cluster.local:");
-        Ok(Self { url, token: text("token"), ca: text("ca.crt") })
-    }
-
-    fn server(&self) -> Result<Server> {
-        let credentials = Credentials {
-            token: Some(self.token.clone()),
-            authorities: Some(self.ca.clone().into()),
-        };
-        let options = Options::new(credentials).connect_timeout(CONNECT);
-        Ok(Server::with_options(&self.url, &options)?)
-    }
-
+impl GatewayClient {
     /// Sends one event over a new connection, and says how the response differs from `expected`.
     async fn ship(&self, expected: u16) -> Result<Result<(), String>> {
-        let response = self.server()?.post(INTAKE, b"event".to_vec(), 1 << 20, REQUEST).await?;
+        let response = self.send("audit", "event").await?;
         let (status, body) = (response.status, String::from_utf8_lossy(&response.body));
         Ok(if status == expected { Ok(()) } else { Err(format!("{status}: {body}")) })
     }
@@ -105,7 +71,7 @@ impl Client {
             let (began, result) = (Instant::now(), self.ship(200).await);
             let error = result.as_ref().err().and_then(anyhow::Error::downcast_ref::<Error>);
             let is_unsent = matches!(error, Some(Error::Broken { begun: false, .. }));
-            if !is_unsent || began.elapsed() < CONNECT / 2 || Instant::now() > end {
+            if !is_unsent || began.elapsed() < CONNECT_TIMEOUT / 2 || Instant::now() > end {
                 return result;
             }
         }
@@ -114,13 +80,6 @@ impl Client {
     async fn ship_until(&self, expected: u16) -> Result<()> {
         until(LIMIT, &format!("status {expected}"), || self.ship(expected)).await
     }
-}
-
-fn plugin(lab: &Lab, namespace: &str, arguments: &[&str]) -> Command {
-    let mut command = Command::new(&lab.settings.plugin);
-    command.args(["-n", namespace]).args(arguments).env("CRETO_RECOVERY_PASSPHRASE", "for tests");
-    command.stdin(std::process::Stdio::null());
-    command
 }
 
 /// Keeps a cache of the objects of `api` current. Returns only on an error.
@@ -281,11 +240,11 @@ fn client_list(first: &[Value], leavers: &[&str]) -> Value {
 }
 
 /// Waits until the gateway rejects the token of `client`.
-async fn revoked(lab: &Lab, cluster: &Cluster, client: &Client) -> Result<()> {
+async fn revoked(lab: &Lab, cluster: &Cluster, client: &GatewayClient) -> Result<()> {
     until(LIMIT, "the revocation", || async {
         refresh_gateway(lab, cluster).await?;
         // A read adds no event while the token still works.
-        let response = client.server()?.get("/v1/records/1", REQUEST).await?;
+        let response = client.server()?.get("/v1/records/1", REQUEST_TIMEOUT).await?;
         Ok(if response.status == 401 { Ok(()) } else { Err(response.status.to_string()) })
     })
     .await
@@ -300,10 +259,10 @@ async fn watch_gateway(cluster: &Cluster) -> Result<()> {
     let ip = pods.iter().filter(is_running).find_map(pod_ip);
     let ip = ip.context("no gateway pod has an address")?;
     let url = format!("http://{}", SocketAddr::new(ip, METRICS_PORT));
-    let options = Options::new(Credentials::default()).connect_timeout(CONNECT);
+    let options = Options::new(Credentials::default()).connect_timeout(CONNECT_TIMEOUT);
     let (server, mut was_ready) = (Server::with_options(&url, &options)?, true);
     loop {
-        let response = server.get("/ready", REQUEST).await;
+        let response = server.get("/ready", REQUEST_TIMEOUT).await;
         let is_ready = response.as_ref().is_ok_and(|response| response.status.is_success());
         ensure!(is_ready || was_ready, "{}", String::from_utf8_lossy(&response?.body));
         was_ready = is_ready;
@@ -313,7 +272,7 @@ async fn watch_gateway(cluster: &Cluster) -> Result<()> {
 
 /// Rotates token and certificate and revokes a client, while the shipper follows its Secret.
 /// Returns the number of events.
-async fn rotate(lab: &Lab, cluster: &Cluster, old: &Client) -> Result<usize> {
+async fn rotate(lab: &Lab, cluster: &Cluster, old: &GatewayClient) -> Result<usize> {
     let (is_done, count) = (Cell::new(false), Cell::new(0));
     let served = cluster.condition("CertificateValid", "True", LIMIT).await?;
     let slots = Arc::new(Semaphore::new(MAX_IN_FLIGHT));
@@ -322,7 +281,7 @@ async fn rotate(lab: &Lab, cluster: &Cluster, old: &Client) -> Result<usize> {
         let (mut ticks, mut requests) = (interval(Duration::from_millis(100)), JoinSet::new());
         while !is_done.get() {
             ticks.tick().await;
-            let client = Client::of(cluster, "shipper").await?;
+            let client = GatewayClient::of(cluster, "shipper").await?;
             for client in vec![client.clone(); 5] {
                 let slot = Arc::clone(&slots).acquire_owned().await?;
                 requests.spawn(async move {
@@ -385,7 +344,7 @@ async fn restore_under_gitops(
     kubectl(&lab.settings, &["-n", namespace, "create", "secret", "generic", "bucket", &id, &key])
         .await?;
     cluster.apply(manifest).await?;
-    let waits = manifest["backup"]["waitForRestore"] == true;
+    let waits = manifest["backup"]["waitForRestore"] != false;
     let recovery = async {
         lab.installation.operator(&lab.settings).await?;
         let message = cluster.condition("EarlierLedger", "True", LIMIT).await?;
@@ -396,7 +355,7 @@ async fn restore_under_gitops(
         let mut accidental = None;
         if has_chain {
             started(cluster).await?;
-            accidental.insert(Client::of(cluster, "shipper").await?).ship_until(200).await?;
+            accidental.insert(GatewayClient::of(cluster, "shipper").await?).ship_until(200).await?;
             let refusal = program(&mut restore).await.err();
             let refusal = refusal.context("a chain went without a confirmation")?.to_string();
             ensure!(refusal.contains("started empty"), "it failed for another reason: {refusal}");
@@ -405,8 +364,10 @@ async fn restore_under_gitops(
         program(&mut restore).await?;
         started(cluster).await?;
         match accidental {
-            Some(Client { token, .. }) => {
-                Client { token, ..Client::of(cluster, "shipper").await? }.ship_until(401).await
+            Some(GatewayClient { token, .. }) => {
+                GatewayClient { token, ..GatewayClient::of(cluster, "shipper").await? }
+                    .ship_until(401)
+                    .await
             }
             None => Ok(()),
         }
@@ -453,19 +414,19 @@ pub(super) async fn play(lab: &Lab, s3: &S3) -> Result<String> {
     // A busy host shares its CPUs by request, so these pods ask for as much as the shared cluster's.
     let resources = json!({ "requests": { "cpu": "100m", "memory": "64Mi" } });
     let clients = client_list(&[shipper(1), submitter("former"), submitter("temporary")], &LEAVERS);
-    let api = json!({
-        "replicas": 1, "resources": resources, "tls": { "generate": true }, "clients": clients,
-    });
+    let api = json!({ "replicas": 1, "resources": resources, "clients": clients });
     let backup = json!({
         "destination": destination(s3), "continuous": { "maxLagSeconds": 15, "history": {} },
-        "generateKey": true, "waitForRestore": true, "resources": resources,
+        "generateKey": true, "resources": resources,
     });
     let fields = json!({ "replicas": 1, "resources": resources, "api": api, "backup": backup });
-    let mut manifest = spec(&fields);
+    let mut manifest = small_spec(&fields);
     cluster.apply(&manifest).await?;
     started(&cluster).await?;
-    let (old, former) =
-        (Client::of(&cluster, "shipper").await?, Client::of(&cluster, "former").await?);
+    let (old, former) = (
+        GatewayClient::of(&cluster, "shipper").await?,
+        GatewayClient::of(&cluster, "former").await?,
+    );
     former.ship_until(200).await?;
 
     // The operator generates a new key, which has to reach the archiver.
@@ -479,16 +440,17 @@ pub(super) async fn play(lab: &Lab, s3: &S3) -> Result<String> {
         .await?;
     cluster.condition("RecoveryFileCurrent", "True", LIMIT).await?;
     let mut events = 1 + rotate(lab, &cluster, &old).await?;
-    let current = Client::of(&cluster, "shipper").await?;
-    cluster.condition("RecoveryFileCurrent", "False", LIMIT).await?;
+    let current = GatewayClient::of(&cluster, "shipper").await?;
+    // The bucket has the new settings, so they do not outdate the file.
+    cluster.condition("RecoveryFileCurrent", "True", Duration::ZERO).await?;
 
-    let temporary = Client::of(&cluster, "temporary").await?;
+    let temporary = GatewayClient::of(&cluster, "temporary").await?;
     let mut leavers = LEAVERS.to_vec();
     manifest["api"]["clients"] = client_list(&[shipper(2)], &leavers);
     manifest["storage"]["records"] = json!({ "maxSizeMb": 500 });
     let plan = path.with_file_name("erasure.json");
     let order = erase(lab, namespace, &plan, &["--all", "--topic=audit"], "hide").await?;
-    for wait_for_restore in [None, Some(json!(true)), Some(Value::Null)] {
+    for wait_for_restore in [None, Some(Value::Null), Some(json!(false))] {
         if wait_for_restore.is_none() {
             // Hibernation drains into the archive, so not one event may be missing afterwards.
             cluster.change(&json!({ "hibernate": true })).await?;
@@ -504,7 +466,8 @@ pub(super) async fn play(lab: &Lab, s3: &S3) -> Result<String> {
             backup.insert("waitForRestore".into(), value);
             backup.retain(|_, value| !value.is_null());
             Box::pin(restore_under_gitops(lab, &cluster, &manifest, restore)).await?;
-            let leaver = Client::of(&cluster, leavers.pop().context("no client is left")?).await?;
+            let leaver =
+                GatewayClient::of(&cluster, leavers.pop().context("no client is left")?).await?;
             leaver.ship_until(200).await?;
             events += 1;
             manifest["api"]["clients"] = client_list(&[shipper(2)], &leavers);
@@ -530,7 +493,10 @@ pub(super) async fn play(lab: &Lab, s3: &S3) -> Result<String> {
             ensure!(applied.bootstrap.is_some(), "the manifest removed the restore request");
             revoked(lab, &cluster, &temporary).await?;
         }
-        ensure!(Client::of(&cluster, "shipper").await? == current, "token, URL or CA changed");
+        ensure!(
+            GatewayClient::of(&cluster, "shipper").await? == current,
+            "token, URL or CA changed"
+        );
         former.ship_until(401).await?;
         temporary.ship_until(401).await?;
         current.ship_until(200).await?;

@@ -38,5 +38,6 @@ pub const PHASES: &[&[Lane]] = &[
     ],
     // A new validator copies the history slowly on a busy host. `attacker` uses the Prometheus that
     // `monitoring` starts.
-    &[Lane::Shared(&["scale", "replace", "adopt", "monitoring", "attacker"])],
+    &[Lane::Shared(&["scale", "replace"])],
+    &[Lane::Shared(&["adopt", "monitoring", "attacker"]), Lane::Standalone(&["defaults"])],
 ];

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     figures::{milliseconds, percentile, seconds, table},
-    k8s::{Cluster, kubectl, restricted_namespace, until},
+    k8s::{Cluster, restricted_namespace, until},
     process,
     settings::{Reach, Settings},
 };
@@ -119,9 +119,7 @@ async fn soak(lab: &Lab, arguments: &Arguments) -> Result<()> {
     let cluster = &lab.cluster;
     restricted_namespace(&lab.client, &cluster.namespace).await?;
     lab.installation.install(&lab.settings, &lab.client).await?;
-    let sample = lab.settings.samples.join("cretocluster.yaml");
-    kubectl(&lab.settings, &["apply", "-n", &cluster.namespace, "-f", &sample.to_string_lossy()])
-        .await?;
+    lab.apply_sample(&serde_json::json!({})).await?;
     cluster.whole(Duration::from_secs(180)).await?;
     partition::possible(cluster).await?;
 
