@@ -47,8 +47,6 @@ pub struct Metrics {
     pub(crate) fenced: IntGauge,
     /// The topics in which clear text has followed a digest.
     pub(crate) clear_text_topics: IntGauge,
-    /// Warnings about the tokens file.
-    pub(crate) config_warnings: IntGauge,
     /// Whether a client still uses a token that is being replaced.
     pub(crate) retiring_token: IntGaugeVec,
     /// Submissions that were sent to one more node.
@@ -215,10 +213,6 @@ impl Metrics {
                 "cretoai_api_auth_failures_total",
                 "Requests that failed authentication or lacked a role, by the failed check",
                 &["reason"],
-            )?,
-            config_warnings: gauge(
-                "cretoai_api_config_warnings",
-                "Entries of the tokens file that admit every customer of a shared OIDC issuer",
             )?,
             reload_failures,
             not_before: gauge(

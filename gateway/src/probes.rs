@@ -152,8 +152,6 @@ async fn config(State(probes): State<Arc<Probes>>) -> Json<Config> {
 
 async fn metrics(State(probes): State<Arc<Probes>>) -> Result<impl IntoResponse, ApiError> {
     probes.metrics.ready.set(i64::from(probes.hindrance().is_none()));
-    let warnings = probes.tokens.as_ref().map_or(0, |tokens| tokens.get().warnings.len());
-    probes.metrics.config_warnings.set(i64::try_from(warnings).unwrap_or(i64::MAX));
     probes.metrics.current.set(i64::try_from(probes.chain.current_nodes()).unwrap_or(i64::MAX));
     probes.metrics.node_sequence.reset();
     for peer in probes.chain.peers() {

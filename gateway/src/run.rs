@@ -31,7 +31,7 @@ use crate::{
     senders, tls,
     upstream_runtime::UpstreamRuntime,
 };
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use axum::{body::Body, http::Extensions};
 use clap::Parser;
 use cretoai_client::{Credentials, Server};
@@ -76,7 +76,8 @@ const SHOW: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, Parser)]
 #[command(name = "cretoai-api", version)]
 #[command(after_help = "Examples:
-  cretoai-api --genesis genesis --key gateway.key --node-address https://{name}.example.com:8080")]
+  cretoai-api --genesis genesis --key gateway.key --node-address https://{name}.example.com:8080 \\
+      --tokens tokens.toml --tls-certificate tls.crt --tls-key tls.key")]
 pub struct Arguments {
     /// The signed genesis of the chain.
     #[arg(long, env = "CRETO_GENESIS", value_name = "FILE", help_heading = "Chain and nodes")]
@@ -105,7 +106,8 @@ pub struct Arguments {
     /// have to prove their validator keys. Node addresses then begin with https.
     #[arg(long, env = "CRETO_KEY", value_name = "FILE", help_heading = "Chain and nodes")]
     pub key: Option<PathBuf>,
-    /// The address for clients.
+    /// The address for clients. Unless it is a loopback address, the gateway needs --tokens or
+    /// --anonymous, and --tls-certificate or --plain-http.
     #[arg(long, env = "CRETO_LISTEN", default_value = "0.0.0.0:8080")]
     pub listen: SocketAddr,
     /// Another host name under which clients may reach a gateway that listens at a loopback
@@ -132,7 +134,7 @@ pub struct Arguments {
     #[arg(long, env = "CRETO_METRICS_LISTEN", default_value = "0.0.0.0:9090")]
     pub metrics_listen: SocketAddr,
     /// The tokens file (TOML): bearer tokens, OIDC issuers and client certificates, with their
-    /// roles. Without it, authentication is off.
+    /// roles.
     #[arg(
         long,
         env = "CRETO_TOKENS",
@@ -140,6 +142,10 @@ pub struct Arguments {
         help_heading = "Authentication and TLS"
     )]
     pub tokens: Option<PathBuf>,
+    /// Admit callers without a token, who may then read and write all topics but those of the
+    /// access record. Beside --tokens, a caller that sends a token still needs a valid one.
+    #[arg(long, env = "CRETO_ANONYMOUS", help_heading = "Authentication and TLS")]
+    pub anonymous: bool,
     /// A second tokens file, with bearer tokens only.
     #[arg(long, env = "CRETO_EXTRA_TOKENS", value_name = "FILE", requires = "tokens")]
     #[arg(help_heading = "Authentication and TLS")]
@@ -152,6 +158,13 @@ pub struct Arguments {
     #[arg(long, env = "CRETO_TLS_KEY", value_name = "FILE", requires = "tls_certificate")]
     #[arg(help_heading = "Authentication and TLS")]
     pub tls_key: Option<PathBuf>,
+    /// Serve other machines without a certificate, for example behind a proxy that ends TLS.
+    #[arg(long, env = "CRETO_PLAIN_HTTP", help_heading = "Authentication and TLS")]
+    pub plain_http: bool,
+    /// The command that saves the ledger's generated backup key. While the operator sets it, all
+    /// writes of clients are refused.
+    #[arg(long, env = "CRETO_UNSAVED_KEY", value_name = "COMMAND", hide = true)]
+    pub unsaved_key: Option<String>,
     /// The rate limit for each token or client address, in events per second; 0 turns it off. A
     /// batch counts as its events, and any other request as one.
     #[arg(long, env = "CRETO_REQUESTS_PER_SECOND", default_value_t = 0)]
@@ -233,6 +246,30 @@ pub struct Arguments {
     #[arg(long, env = "CRETO_INTAKE_LINGER", value_delimiter = '\n', help_heading = "Intake")]
     #[arg(value_name = "TOPIC=DURATION", value_parser = topic_linger)]
     pub intake_linger: Vec<(Topic, Duration)>,
+}
+
+impl Arguments {
+    /// Fails if other machines would be served without tokens or without TLS, and no flag says so.
+    fn check_exposure(&self) -> Result<()> {
+        if self.listen.ip().to_canonical().is_loopback() {
+            return Ok(());
+        }
+
+        let mut missing = Vec::new();
+        if self.tokens.is_none() && !self.anonymous {
+            missing.push("--tokens, or --anonymous to let every caller read and write");
+        }
+        if self.tls_certificate.is_none() && !self.plain_http {
+            missing.push("--tls-certificate and --tls-key, or --plain-http to do without TLS");
+        }
+        ensure!(
+            missing.is_empty(),
+            "other machines can reach --listen {}, so the gateway needs {}",
+            self.listen,
+            missing.join("; and ")
+        );
+        Ok(())
+    }
 }
 
 fn topic_linger(text: &str) -> Result<(Topic, Duration), String> {
@@ -323,6 +360,7 @@ pub async fn run_until(
     listening: impl FnOnce(Listening),
     stop: impl Future<Output = ()>,
 ) -> Result<()> {
+    arguments.check_exposure()?;
     let cors = Cors::new(&arguments.cors_origins).context("--cors-origin")?;
     let rules = arguments.intake.rules().map_err(anyhow::Error::msg)?;
     let genesis = &arguments.genesis;
@@ -450,7 +488,9 @@ pub async fn run_until(
     }
     let state = Arc::new(Guard {
         fence: fence.clone(),
+        unsaved_key: arguments.unsaved_key.filter(|command| !command.is_empty()),
         tokens: tokens.clone(),
+        anonymous: arguments.anonymous,
         keys,
         rates,
         cors,
@@ -546,9 +586,33 @@ pub async fn run_until(
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::panic)]
+    #![allow(clippy::panic, clippy::unwrap_used)]
 
     use super::*;
+
+    #[test]
+    fn other_machines_are_served_only_with_tokens_and_tls_or_their_opt_outs() {
+        for (flags, expected) in [
+            ("", vec!["--anonymous", "--plain-http"]),
+            ("--listen=[::]:1", vec!["--anonymous", "--plain-http"]),
+            ("--listen=192.0.2.1:1 --tokens=t", vec!["--plain-http"]),
+            ("--anonymous", vec!["--plain-http"]),
+            ("--tls-certificate=c --tls-key=k", vec!["--anonymous"]),
+            ("--plain-http", vec!["--anonymous"]),
+            ("--tokens=t --tls-certificate=c --tls-key=k", vec![]),
+            ("--anonymous --plain-http", vec![]),
+            ("--listen=127.0.9.1:1", vec![]),
+            ("--listen=[::1]:1", vec![]),
+        ] {
+            let words = ["cretoai-api", "--genesis=g"].into_iter().chain(flags.split_whitespace());
+            let checked = Arguments::try_parse_from(words).unwrap().check_exposure();
+            let error = checked.err().map(|error| error.to_string()).unwrap_or_default();
+
+            let mut named = vec!["--anonymous", "--plain-http"];
+            named.retain(|flag| error.contains(flag));
+            assert_eq!(named, expected, "{flags}: {error}");
+        }
+    }
 
     #[test]
     fn linger_needs_a_topic_and_a_duration_of_at_most_two_seconds() {

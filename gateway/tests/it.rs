@@ -644,6 +644,10 @@ async fn port_8080_speaks_tls_and_a_caller_has_its_rate() {
     let plain = server(gateway.clients);
     let told = plain.get("/v1/status", Duration::from_secs(5)).await.unwrap();
     assert_eq!(told.problem().unwrap().code, "tls_required");
+    let write =
+        plain.post("/v1/intake/audit", b"x".to_vec(), 1 << 16, Duration::from_secs(5)).await;
+    let problem = write.unwrap().problem().unwrap();
+    assert_eq!((problem.status, &*problem.code), (503, "tls_required"), "a shipper retries it");
     let stranger = Server::new(&address[0], &Credentials::default()).unwrap();
     assert!(stranger.get("/v1/status", Duration::from_secs(5)).await.is_err(), "no such authority");
     let one = Server::new(&address[0], &credentials).unwrap();

@@ -1370,8 +1370,6 @@ export interface components {
              * @description The view that the node wants. If it is above `view`, the node suspects the leader.
              */
             want?: number;
-            /** @description Risks in a gateway's token configuration. Absent if there are none, and at a node. */
-            warnings?: string[];
         };
         /** @description A payload as a decision ordered it. */
         OrderedPayload: {

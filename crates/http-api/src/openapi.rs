@@ -291,12 +291,6 @@ fn describe_posted_reads(document: &mut Written) {
 /// Adds what a gateway's middleware returns, which no handler declares.
 fn describe_gateway(document: &mut Written) {
     let components = document.components.get_or_insert_default();
-    if let Some(RefOr::T(Schema::Object(status))) = components.schemas.get_mut("NodeStatus") {
-        let warnings = ArrayBuilder::new().items(String::schema()).description(Some(
-            "Risks in a gateway's token configuration. Absent if there are none, and at a node.",
-        ));
-        status.properties.insert("warnings".to_owned(), warnings.into());
-    }
     let problem = Content::new(Some(Ref::from_schema_name("Problem")));
     let forbidden = ResponseBuilder::new().content(Problem::CONTENT_TYPE, problem).description(
         "403 `forbidden_origin`: a gateway with CORS received a preflight request (OPTIONS, on any \

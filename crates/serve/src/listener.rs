@@ -252,7 +252,7 @@ impl Connection {
                 return self.requests(stream, None, seat, service).await;
             }
             self.watch.refused("handshake");
-            return self.demand_tls(stream, seat).await;
+            return self.demand_tls(first, stream, seat).await;
         };
         let Some(turn) = self.turn(seat).await else { return self.watch.refused("busy") };
         match timeout(self.limits.handshake, tls.accept(stream)).await {
@@ -276,10 +276,10 @@ impl Connection {
     }
 
     /// Answers a caller that does not speak TLS.
-    async fn demand_tls(&self, stream: TcpStream, seat: &Seat) {
+    async fn demand_tls(&self, [first]: [u8; 1], stream: TcpStream, seat: &Seat) {
         let mut stream = Guarded::new(stream, Arc::clone(&seat.exchange), self.limits);
         let answer = async {
-            stream.write_all(&refusal::of_plain()).await?;
+            stream.write_all(&refusal::of_plain(first)).await?;
             stream.shutdown().await
         };
         if let Err(error) = answer.await {

@@ -108,22 +108,29 @@ pub(crate) fn of_request() -> Response<Bytes> {
     response
 }
 
-/// The refusal of plain HTTP at a port that speaks TLS alone.
-pub(crate) fn of_plain() -> Bytes {
-    answer(
-        426,
-        "Upgrade Required",
-        "tls_required",
-        Some("scheme"),
-        "this port speaks TLS alone",
-        "use an address that begins with https://",
-        "Upgrade: TLS/1.3, HTTP/1.1\r\nConnection: upgrade\r\n",
-    )
+/// The refusal of plain HTTP at a port that speaks TLS alone, by the first byte of the request.
+///
+/// A shipper drops its events after a 4xx response. A POST, PUT or PATCH therefore gets 503, so
+/// that the events wait until somebody has corrected the shipper's address.
+pub(crate) fn of_plain(first_byte: u8) -> Bytes {
+    let (status, reason, headers) = match first_byte {
+        b'P' => (503, "Service Unavailable", "Retry-After: 1\r\n"),
+        _ => (426, "Upgrade Required", "Upgrade: TLS/1.3, HTTP/1.1\r\nConnection: upgrade\r\n"),
+    };
+    let detail = "this port speaks TLS alone";
+    let fix = "use an address that begins with https://";
+    answer(status, reason, "tls_required", Some("scheme"), detail, fix, headers)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn plain_write_at_a_tls_port_may_be_retried_and_a_read_may_not() {
+        assert!(of_plain(b'P').starts_with(b"HTTP/1.1 503 "));
+        assert!(of_plain(b'G').starts_with(b"HTTP/1.1 426 "));
+    }
 
     #[test]
     fn only_a_parsers_own_refusals_are_replaced() {

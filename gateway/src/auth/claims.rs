@@ -84,20 +84,23 @@ impl Rules {
         })
     }
 
-    /// A warning if these rules admit other customers of a shared issuer. A rule on a branch name
-    /// or on `email_verified` does not exclude them.
-    pub(crate) fn shared_issuer_warning(&self, issuer: &str) -> Option<String> {
+    /// Fails if these rules admit other customers of a shared issuer. A rule on a branch name or on
+    /// `email_verified` does not exclude them.
+    pub(crate) fn check_shared_issuer(&self, issuer: &str) -> Result<()> {
         let base = issuer.trim_end_matches('/');
-        let (_, names) = SHARED_ISSUERS.iter().find(|(url, _)| url.eq_ignore_ascii_case(base))?;
+        let shared = SHARED_ISSUERS.iter().find(|(url, _)| url.eq_ignore_ascii_case(base));
+        let Some((_, names)) = shared else {
+            return Ok(());
+        };
+
         let names: Vec<&str> = names.split(' ').collect();
-        let is_restricted = self.0.iter().any(|(path, _)| names.contains(&path.as_str()));
-        (!is_restricted).then(|| {
-            format!(
-                "an [[oidc]] entry admits every customer of {issuer}; require one of the claims \
-                 {}, or set allow_any_subject = true",
-                names.join(", ")
-            )
-        })
+        ensure!(
+            self.0.iter().any(|(path, _)| names.contains(&path.as_str())),
+            "an [[oidc]] entry admits every customer of {issuer}; require one of the claims {}, \
+             or set allow_any_subject = true",
+            names.join(", ")
+        );
+        Ok(())
     }
 }
 
@@ -209,9 +212,9 @@ mod tests {
     }
 
     #[test]
-    fn shared_issuer_warns_until_a_rule_identifies_the_customer() {
+    fn shared_issuer_is_refused_until_a_rule_identifies_the_customer() {
         let github = "https://token.actions.githubusercontent.com";
-        for (issuer, rule, warns) in [
+        for (issuer, rule, is_refused) in [
             (github, "", true),
             (github, "ref = 'refs/heads/main'", true),
             (github, "repository_owner_id = 65", false),
@@ -221,8 +224,8 @@ mod tests {
             ("https://gitlab.com/", "", true),
             ("https://login.example.com", "", false),
         ] {
-            let warning = rules(rule).unwrap().shared_issuer_warning(issuer);
-            assert_eq!(warning.is_some(), warns, "{issuer} {rule}");
+            let checked = rules(rule).unwrap().check_shared_issuer(issuer);
+            assert_eq!(checked.is_err(), is_refused, "{issuer} {rule}");
         }
     }
 }

@@ -18,7 +18,6 @@ use crate::{
     rate_limit::{BatchCharge, IntakeAccount, RateKey, Rates},
 };
 use axum::{
-    body::{Body, to_bytes},
     extract::Request,
     http::{HeaderValue, Method, StatusCode, header},
     response::{IntoResponse, Response},
@@ -38,20 +37,23 @@ use std::{
     time::Instant,
 };
 
-/// An upper bound on the size of a status document.
-const STATUS_BYTES: usize = 1 << 20;
+const UNSAVED_KEY_RETRY_MS: u64 = 2_000;
 /// While the access record is on, no caller writes these, and only one that names them reads them.
 const RECORD_TOPICS: &[&str] = &[ACCESS_TOPIC, ADMIN_TOPIC];
 
 /// The checks that every request has to pass.
 pub(crate) struct Guard {
-    /// Without tokens everybody may do everything.
+    /// Without tokens every caller is anonymous.
     pub(crate) tokens: Option<Arc<Kept<Tokens>>>,
+    /// Whether callers without credentials are admitted beside those of `tokens`.
+    pub(crate) anonymous: bool,
     /// The keys of the providers that the tokens' file names.
     pub(crate) keys: Arc<Keys>,
     pub(crate) rates: Option<Arc<Rates>>,
     pub(crate) cors: Option<Cors>,
     pub(crate) fence: Option<Arc<Fence>>,
+    /// The command that saves the backup key, while no copy of that key exists elsewhere.
+    pub(crate) unsaved_key: Option<String>,
     pub(crate) access_log: bool,
     pub(crate) access_record: Option<Arc<AccessRecord>>,
     pub(crate) redaction: Redaction,
@@ -153,21 +155,33 @@ impl Guard {
         error.field("Authorization").fix(check.fix())
     }
 
-    /// Adds the member `warnings` to a status document, if the configuration has any.
-    async fn with_warnings(&self, response: Response) -> Response {
-        let tokens = self.tokens.as_ref().map(|tokens| tokens.get());
-        let tokens = tokens.filter(|tokens| !tokens.warnings.is_empty());
-        let Some(tokens) = tokens.filter(|_| response.status() == StatusCode::OK) else {
-            return response;
+    /// Whether a request is admitted without credentials. Wrong credentials never count as none,
+    /// so that a writer notices a revoked or mistyped token.
+    fn is_anonymous(&self, request: &Request) -> bool {
+        let has_credentials = request.headers().contains_key(header::AUTHORIZATION)
+            || request.extensions().get::<PeerCertificate>().is_some();
+        self.tokens.is_none() || (self.anonymous && !has_credentials)
+    }
+
+    /// The grant of a caller that is not limited to some topics, and acts in this role.
+    fn default_grant(&self, role: Role) -> Option<TopicGrant> {
+        let hides_record = self.access_record.is_some() && role != Role::Submit;
+        hides_record.then_some(TopicGrant::AllExcept(RECORD_TOPICS))
+    }
+
+    /// Returns the response to a write while the ledger must take none.
+    fn write_refusal(&self, method: &Method) -> Option<ApiError> {
+        if method.is_safe() {
+            return None;
+        }
+        let Some(command) = &self.unsaved_key else {
+            return self.fence.as_ref()?.refusal(method);
         };
-        let (mut head, body) = response.into_parts();
-        let body = to_bytes(body, STATUS_BYTES).await.unwrap_or_default();
-        let Ok(serde_json::Value::Object(mut status)) = serde_json::from_slice(&body) else {
-            return ApiError::internal("the status is not a JSON object").into_response();
-        };
-        status.insert("warnings".to_owned(), tokens.warnings.clone().into());
-        head.headers.remove(header::CONTENT_LENGTH);
-        Response::from_parts(head, Body::from(serde_json::Value::Object(status).to_string()))
+
+        let detail = format!("this ledger takes no writes until `{command}` has saved its key");
+        let error = ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "key_not_saved", detail);
+        let fix = "keep the event, and send it again once the ledger's owner has run that command";
+        Some(error.fix(fix).retry_after_ms(UNSAVED_KEY_RETRY_MS))
     }
 
     /// Applies the rate limit, or leaves that to the admission queue for an intake request.
@@ -183,7 +197,7 @@ impl Guard {
             None => RateKey::Address(address(request)),
         };
         let (now, exceeded) = (Instant::now(), |wait| rates.exceeded(wait));
-        if is_intake_path(path) && (holder.is_some() || self.tokens.is_none()) {
+        if is_intake_path(path) && (holder.is_some() || self.is_anonymous(request)) {
             let account = IntakeAccount::open(Arc::clone(rates), who, now).map_err(exceeded)?;
             request.extensions_mut().insert(Arc::new(account));
             return Ok(());
@@ -212,14 +226,20 @@ impl Guard {
             request.extensions_mut().insert(self.keys.sign_in_providers(&tokens.get().providers));
         }
         let path = request.uri().path();
-        if self.tokens.is_none() || is_open(path) || is_hec_probe(request.method(), path) {
+        if is_open(path) || is_hec_probe(request.method(), path) {
+            return Ok(());
+        }
+        let roles = Role::permitting(request.method(), path);
+        if self.is_anonymous(request) {
+            if let Some(grant) = roles.first().and_then(|role| self.default_grant(*role)) {
+                request.extensions_mut().insert(grant);
+            }
             return Ok(());
         }
         let Some((holder, shown)) = holder.zip(shown) else {
             return Err(self.reject(request, no_token()));
         };
         let holder = holder.map_err(|rejection| self.reject(request, rejection))?;
-        let roles = Role::permitting(request.method(), request.uri().path());
         let Some(&role) = roles.iter().find(|role| holder.roles.contains(role)) else {
             let word = roles.first().map_or("", |role| role.as_str());
             let detail = format!("{:?} does not have the role {word}", &*holder.name);
@@ -239,9 +259,7 @@ impl Guard {
                 now.is_ok_and(|now| now.roles.contains(&role) && now.topics == topics)
             })));
         }
-        let hides_record = self.access_record.is_some() && role != Role::Submit;
-        let default = hides_record.then_some(TopicGrant::AllExcept(RECORD_TOPICS));
-        if let Some(grant) = holder.topics.or(default) {
+        if let Some(grant) = holder.topics.or_else(|| self.default_grant(role)) {
             let is_confined = matches!(grant, TopicGrant::Only { .. });
             request.extensions_mut().insert(grant);
             // The end of a scan's page tells how many entries of all topics its records have.
@@ -277,8 +295,8 @@ async fn admit_and_serve(
     let is_admitted = admitted.is_ok();
     let charge = request.extensions_mut().remove::<Arc<BatchCharge>>();
     let account = request.extensions().get::<Arc<IntakeAccount>>().cloned();
-    let fenced = || guard.fence.as_ref()?.refusal(request.method());
-    let mut response = match admitted.err().or(form_error).or_else(fenced) {
+    let write_refusal = || guard.write_refusal(request.method());
+    let mut response = match admitted.err().or(form_error).or_else(write_refusal) {
         None => api.answer(request).await,
         Some(error) => {
             let error = uncached(error);
@@ -320,14 +338,10 @@ pub(crate) async fn guard(guard: Arc<Guard>, api: Layered, mut request: Request)
     let origin = guard.cors.as_ref().map(|cors| cors.allowed_origin(&request));
     let preflight = guard.cors.as_ref().and_then(|cors| cors.preflight(&request));
     let is_write = request.method() == Method::POST;
-    let is_status = request.method() == Method::GET && request.uri().path() == "/v1/status";
     let mut response = match preflight {
         Some(response) => response,
         None => admit_and_serve(&guard, api, request, form_error).await,
     };
-    if is_status {
-        response = guard.with_warnings(response).await;
-    }
     if let Some(origin) = origin {
         Cors::decorate(response.headers_mut(), origin);
     }

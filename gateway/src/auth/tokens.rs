@@ -119,8 +119,6 @@ pub(crate) struct Tokens {
     pub(crate) retiring: Retiring,
     pub(crate) providers: Vec<Provider>,
     pub(crate) certificates: Certificates,
-    /// Entries that are valid but probably admit more callers than intended.
-    pub(crate) warnings: Vec<String>,
 }
 
 /// The fault in the file, with its line. The whole error prints that line, and its message may
@@ -226,7 +224,6 @@ impl Tokens {
                 ensure!(other.is_none(), "token {name:?} has the sha256 of another one");
             }
         }
-        let mut warnings = Vec::new();
         let providers = file.oidc.into_iter().map(|entry| {
             let ProviderEntry {
                 issuer,
@@ -249,7 +246,9 @@ impl Tokens {
                  begins with https://"
             );
             let claims = Rules::parse(&claims).with_context(|| format!("issuer {issuer:?}"))?;
-            warnings.extend(claims.shared_issuer_warning(&issuer).filter(|_| !allow_any_subject));
+            if !allow_any_subject {
+                claims.check_shared_issuer(&issuer)?;
+            }
             let topic_claim = TopicClaim::parse(topic_claim, topic_template.as_deref())
                 .with_context(|| format!("issuer {issuer:?}"))?;
             ensure!(
@@ -283,10 +282,10 @@ impl Tokens {
         });
         let certificates = certificates.collect::<Result<_>>()?;
         let certificates = Certificates::new(file.authorities.as_deref(), certificates)?;
-        for warning in warnings.iter().chain(&oddities(&text, &names)) {
+        for warning in oddities(&text, &names) {
             tracing::warn!("{warning}");
         }
-        Ok(Self { hashes, retiring, providers, certificates, warnings })
+        Ok(Self { hashes, retiring, providers, certificates })
     }
 
     /// The holder of one of the file's own tokens.
@@ -359,6 +358,17 @@ mod tests {
         let utf16 = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
         for file in [text.into_bytes(), utf16] {
             assert!(Tokens::parse(&[file]).unwrap().holder("secret").is_some());
+        }
+    }
+
+    #[test]
+    fn shared_issuer_needs_an_identifying_claim_or_a_confirmation() {
+        let entry = "[[oidc]]\nissuer = 'https://gitlab.com'\naudience = 'a'\nroles = ['read']";
+        let error = parse(entry).unwrap_err().to_string();
+        assert!(error.contains("project_id") && error.contains("allow_any_subject"), "{error}");
+
+        for line in ["claims = { project_id = 7 }", "allow_any_subject = true"] {
+            assert_eq!(parse(&format!("{entry}\n{line}")).unwrap().providers.len(), 1, "{line}");
         }
     }
 

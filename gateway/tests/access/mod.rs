@@ -19,6 +19,10 @@ use tempfile::TempDir;
 const LIMIT: Duration = Duration::from_secs(60);
 
 async fn setup(manner: Manner, mode: &str) -> (World, Gateway, TempDir) {
+    setup_with(manner, mode, &[]).await
+}
+
+async fn setup_with(manner: Manner, mode: &str, more: &[&str]) -> (World, Gateway, TempDir) {
     let world = World::closed([manner; 4], key(9).public_key().clone()).await;
     (0..3).for_each(|number| world.decide(number));
     let directory = tempfile::tempdir().unwrap();
@@ -29,7 +33,7 @@ async fn setup(manner: Manner, mode: &str) -> (World, Gateway, TempDir) {
     let tokens = file("tokens", token("ada", "roles = ['read', 'submit']").as_bytes());
     let (key, mode) = (file("key", &[9; 32]), format!("--access-record={mode}"));
     let flags = [&tokens, &key, &mode, "--stop-grace-ms=0", "--reload-interval-ms=50"];
-    let (_, gateway) = gateway(&world, &flags).await;
+    let (_, gateway) = gateway(&world, &[&flags[..], more].concat()).await;
     (world, gateway, directory)
 }
 
@@ -201,4 +205,78 @@ async fn record_does_not_forbid_scans() {
     let (_world, gateway, _directory) = setup(Honest, "required").await;
     // The route itself refuses the limit.
     assert_eq!(get(&gateway, "ada", "/v1/scan?limit=0").await.status, 400);
+}
+
+/// The status of a write to the topic `audit`.
+async fn write_status(caller: &Server) -> u16 {
+    let response = caller.post("/v1/intake/audit", b"x".to_vec(), 1 << 16, LIMIT).await;
+    response.unwrap().status.as_u16()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn anonymous_beside_tokens_admits_no_token_but_refuses_a_wrong_one() {
+    let (world, gateway, _directory) = setup_with(Honest, "required", &["--anonymous"]).await;
+    assert_eq!(write_status(&server(gateway.clients)).await, 200);
+    assert_eq!(write_status(&caller(&gateway, "ada")).await, 200);
+    assert_eq!(write_status(&caller(&gateway, "revoked")).await, 401);
+
+    let sender = |payload: Payload| match cretoai_entry::read(&payload.data) {
+        Some(Stored::Entry(entry)) => entry.sender.to_string(),
+        other => panic!("{other:?}"),
+    };
+    let senders: Vec<_> = payloads(&world, "audit").into_iter().map(sender).collect();
+    assert_eq!(senders, [cretoai_entry::ANONYMOUS, "ada"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn anonymous_read_is_recorded_and_cannot_reach_the_record() {
+    let world = World::new([Honest; 4]).await;
+    world.decide(0);
+    let (_, without_tokens) = gateway(&world, &["--access-record=required"]).await;
+    let (closed, beside_tokens, _directory) =
+        setup_with(Honest, "required", &["--anonymous"]).await;
+
+    for (world, gateway) in [(world, without_tokens), (closed, beside_tokens)] {
+        let anonymous = server(gateway.clients);
+        assert_eq!(anonymous.get("/v1/records/1", LIMIT).await.unwrap().status, 200);
+        assert_eq!(events(&world, "creto.access")[0]["path"], "/v1/records/1");
+
+        for topic in ["creto.access", "creto.admin"] {
+            let read = anonymous.get(&format!("/v1/records?topic={topic}"), LIMIT).await;
+            assert_eq!(read.unwrap().status, 403, "{topic}");
+            let path = format!("/v1/intake/{topic}");
+            let write = anonymous.post(&path, b"x".to_vec(), 1 << 16, LIMIT).await;
+            assert_eq!(write.unwrap().status, 403, "{topic}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn unsaved_key_refuses_every_write_of_a_client_but_no_read() {
+    let flags = ["--anonymous", "--unsaved-key=kubectl creto recovery-file prod"];
+    let (world, gateway, _directory) = setup_with(Honest, "required", &flags).await;
+    let anonymous = server(gateway.clients);
+    for path in [
+        "/v1/payloads?topic=audit",
+        "/v1/payloads:batch",
+        "/v1/periods:close",
+        "/v1/intake/audit",
+        "/v1/intake/audit/batch",
+    ] {
+        let response = anonymous.post(path, b"x".to_vec(), 1 << 16, LIMIT).await.unwrap();
+        let problem = response.problem().unwrap();
+        assert_eq!((problem.status, &*problem.code), (503, "key_not_saved"), "{path}");
+        assert!(problem.detail.contains("kubectl creto recovery-file prod"), "{problem:?}");
+    }
+    // These shippers get the refusal in their own formats.
+    for path in ["/v1/intake/audit/v1/logs", "/services/collector/event"] {
+        let response = anonymous.post(path, b"x".to_vec(), 1 << 16, LIMIT).await.unwrap();
+        assert_eq!(response.status, 503, "{path}");
+    }
+    assert_eq!(write_status(&caller(&gateway, "ada")).await, 503);
+    assert!(payloads(&world, "audit").is_empty());
+
+    assert_eq!(server(gateway.metrics).get("/ready", LIMIT).await.unwrap().status, 200);
+    assert_eq!(get(&gateway, "ada", "/v1/records/1").await.status, 200);
+    assert_eq!(events(&world, "creto.access")[0]["actor"], "ada");
 }

@@ -377,26 +377,6 @@ async fn rejected_token_names_the_failed_check_in_response_and_metric() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn unrestricted_shared_issuer_is_reported_in_status_unless_confirmed() {
-    let world = World::new([Manner::Honest; 4]).await;
-    for (confirmation, warnings) in [("", 1), ("allow_any_subject = true", 0)] {
-        // An unusable CA keeps the gateway from connecting to the issuer.
-        let text = format!(
-            "{}[[oidc]]\nissuer = 'https://token.actions.githubusercontent.com'\n\
-             audience = 'ledger'\nroles = ['read']\nauthorities = ''\n{confirmation}\n",
-            token("admin", "roles = ['read']")
-        );
-        let (gateway, _directory) = gateway_with_tokens(&world, &text, &[]).await;
-        let response = get_with(&gateway, "/v1/status", "admin".into()).await;
-        let status: Value = response.json().unwrap();
-        assert_eq!(status["warnings"].as_array().map_or(0, Vec::len), warnings, "{status}");
-        assert!(serde_json::from_value::<cretoai_client::api::NodeStatus>(status).unwrap().ready);
-        let series = format!("cretoai_api_config_warnings {warnings}\n");
-        assert!(metrics(&gateway).await.contains(&series));
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cors_is_off_by_default_and_admits_only_listed_origins() {
     const APP: &str = "https://app.example.com";
     const ALLOW_ORIGIN: &str = "access-control-allow-origin";

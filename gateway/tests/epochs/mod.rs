@@ -133,6 +133,7 @@ async fn restarted_gateway_remembers_the_epoch_that_it_proved() {
     bytes[40] ^= 1;
     std::fs::write(&file, bytes).unwrap();
     let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_cretoai-api"));
+    command.arg("--listen=127.0.0.1:0");
     let output = command.args(split.real.arguments(directory.path())).args(arguments).output();
     assert!(String::from_utf8_lossy(&output.unwrap().stderr).contains("is damaged"));
 }

@@ -1040,10 +1040,6 @@ class NodeStatus(TypedDict):
     """
     The view that the node wants. If it is above `view`, the node suspects the leader.
     """
-    warnings: NotRequired[list[str]]
-    """
-    Risks in a gateway's token configuration. Absent if there are none, and at a node.
-    """
 
 
 class OrderedPayload(TypedDict):
