@@ -4,6 +4,7 @@ mod commands {
     pub mod archive;
     pub mod bundle;
     pub mod create;
+    pub mod encryption;
     pub mod export_tail;
     pub mod extract;
     pub mod inventory;
@@ -60,8 +61,9 @@ use std::{
 /// identity or EKS Pod Identity. Azure: AZURE_STORAGE_ACCOUNT with AZURE_STORAGE_KEY,
 /// AZURE_STORAGE_SAS_TOKEN or workload identity. Google: GOOGLE_SERVICE_ACCOUNT_KEY or
 /// GOOGLE_APPLICATION_CREDENTIALS. The instance metadata service is used only with
-/// CRETO_BACKUP_INSTANCE_METADATA=true. With CRETO_BACKUP_KEY, 64 hexadecimal digits, backups are
-/// encrypted before the upload. CRETO_BACKUP_OLD_KEYS lists earlier keys, which only decrypt.
+/// CRETO_BACKUP_INSTANCE_METADATA=true. CRETO_BACKUP_KEY, 64 hexadecimal digits, encrypts backups
+/// before the upload; a new archive needs it, or --unencrypted. CRETO_BACKUP_OLD_KEYS lists earlier
+/// keys, which only decrypt.
 /// CRETO_TRASH_DELAY sets how long removed objects stay in the trash; the default is 7d.
 #[derive(Parser)]
 #[command(version)]
@@ -199,6 +201,8 @@ enum Command {
     Import {
         #[command(flatten)]
         bucket: Bucket,
+        #[command(flatten)]
+        encryption: commands::encryption::Encryption,
         /// The file.
         file: PathBuf,
     },
@@ -496,9 +500,11 @@ async fn run(command: Command) -> Result<Value> {
         }
         Command::ExportTail(arguments) => commands::export_tail::run(arguments).await?,
         Command::Proxy(arguments) => commands::proxy::run(arguments).await?,
-        Command::Import { bucket, file } => {
+        Command::Import { bucket, encryption, file } => {
             let (_, manifest) = file::inspect(&file)?;
-            let id = file::import(&repository(&bucket, manifest.chain_id)?, &file).await?;
+            let destination = repository(&bucket, manifest.chain_id)?;
+            encryption.check(&destination).await?;
+            let id = file::import(&destination, &file).await?;
             json!({ "id": id, "chainId": manifest.chain_id.to_string() })
         }
         Command::Request { cluster, name, job } => {

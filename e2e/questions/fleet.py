@@ -214,7 +214,7 @@ def lasting_bytes(chain: FleetChain) -> tuple[int, int]:
     bucket.mkdir()
     node = request("GET", f"http://{host}:8080/v1/status", {}).json()
     flags = [f"--bucket=file://{bucket}", f"--chain-id={node['chainId']}", "--open"]
-    flags += [f"--node={host}:9000", f"--node-key={node['keyFingerprint']}"]
+    flags += [f"--node={host}:9000", f"--node-key={node['keyFingerprint']}", "--unencrypted"]
     chain.run("cretoai-backup", "create", *flags, f"--reader={chain.chain}/control/control.key")
     seal(chain)
     # RocksDB's other files have a size that does not grow with the chain.

@@ -1,6 +1,6 @@
 //! `cretoai-backup archive`.
 
-use super::{source::Source, witnesses::Witnesses};
+use super::{encryption::Encryption, source::Source, witnesses::Witnesses};
 use crate::{Place, key};
 use anyhow::Result;
 use clap::Args;
@@ -22,6 +22,8 @@ const EXPIRY_DELAY: Duration = Duration::from_hours(6);
 pub struct Arguments {
     #[command(flatten)]
     place: Place,
+    #[command(flatten)]
+    encryption: Encryption,
     /// A node's port 9000. Name all validators; a host name stands for all its addresses.
     #[arg(long = "node", value_name = "HOST:PORT", required = true, value_delimiter = ',',
         value_parser = host)]
@@ -73,6 +75,7 @@ fn max_lag(text: &str) -> Result<Duration, &'static str> {
 pub async fn run(arguments: Arguments) -> Result<Value> {
     let Arguments {
         place,
+        encryption,
         nodes,
         reader,
         max_lag,
@@ -87,6 +90,7 @@ pub async fn run(arguments: Arguments) -> Result<Value> {
     } = arguments;
     let nodes = Addresses { hosts: nodes, key: key(&reader)? };
     let (repository, interval) = (place.open()?, anchoring.anchor_interval);
+    encryption.check(&repository).await?;
     let anchorer = match anchoring.anchorer(&repository) {
         // Where a status can report it, a mistyped witness must not stop archiving.
         Err(error) if listen.is_some() => {

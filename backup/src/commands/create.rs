@@ -1,6 +1,9 @@
 //! `cretoai-backup create`.
 
-use super::survivors::{ChainDirectory, Survivor};
+use super::{
+    encryption::Encryption,
+    survivors::{ChainDirectory, Survivor},
+};
 use crate::{Place, client_list, key};
 use anyhow::{Context, Result, ensure};
 use clap::{Args, builder::ArgPredicate};
@@ -33,6 +36,8 @@ fn optional_with_directory(flag: clap::Arg) -> clap::Arg {
 pub struct Arguments {
     #[command(flatten)]
     place: Place,
+    #[command(flatten)]
+    encryption: Encryption,
     /// The directory that `cretoai-node init` made. It names the chain, the control key and the
     /// nodes. Of those that respond, as many are read as it takes to get all their records.
     #[arg(long = "dir", value_name = "DIR")]
@@ -83,6 +88,7 @@ pub async fn run(mut arguments: Arguments) -> Result<Value> {
         );
     }
     let repository = arguments.place.open()?;
+    arguments.encryption.check(&repository).await?;
     let mut result = match &chain {
         Some(chain) => from_survivors(&arguments, &repository, chain).await?,
         None => json!(from_named_node(&arguments, &repository).await?),

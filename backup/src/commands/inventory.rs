@@ -1,7 +1,7 @@
 //! The commands for the whole ledger in a bucket: `check`, `repair`, `rebuild`, `accept-loss`,
 //! `copy`, `forget-order`, `adopt` and `anchors`.
 
-use super::{source::Source, witnesses::optional_anchor_key};
+use super::{encryption::Encryption, source::Source, witnesses::optional_anchor_key};
 use crate::Place;
 use anyhow::{Context, Result, ensure};
 use clap::Subcommand;
@@ -90,6 +90,8 @@ pub enum Command {
         #[command(flatten)]
         place: Place,
         #[command(flatten)]
+        encryption: Encryption,
+        #[command(flatten)]
         source: Source,
     },
     /// Let the nodes prune against this archive, although it has not received the history of the
@@ -148,8 +150,11 @@ pub async fn run(command: Command) -> Result<Value> {
         Command::ForgetOrder { place, sequence } => {
             json!({ "forgotten": forget_order(&place.open()?, sequence).await? })
         }
-        Command::Copy { place, source } => {
-            json!(jobs::copy(&source.open(&place)?, &place.open()?).await?)
+        Command::Copy { place, encryption, source } => {
+            let source = source.open(&place)?;
+            let destination = place.open()?;
+            encryption.check(&destination).await?;
+            json!(jobs::copy(&source, &destination).await?)
         }
         Command::Adopt { place, ids } => {
             let repository = place.open()?;

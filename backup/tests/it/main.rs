@@ -11,6 +11,7 @@ mod destinations;
 mod directory;
 mod drill;
 mod empty_trash;
+mod encryption;
 mod erasure;
 mod expired_trash;
 mod expiry;

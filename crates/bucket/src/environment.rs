@@ -52,7 +52,10 @@ impl Environment {
     }
 
     /// A variable that is `true` or `false`, which is the default.
-    pub(crate) fn flag(&self, name: &str) -> Result<bool, BackupError> {
+    ///
+    /// # Errors
+    /// [`BackupError::Settings`] if it has another value.
+    pub fn flag(&self, name: &str) -> Result<bool, BackupError> {
         self.get(name).map_or(Ok(false), |text| {
             let invalid = || format!("{name} is {text:?}; set it to true or false");
             text.parse().map_err(|_| BackupError::Settings(invalid()))

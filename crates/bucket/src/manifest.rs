@@ -86,7 +86,8 @@ impl Object {
     }
 
     /// Parses a [`Self::name`]. The sizes are unknown, and are set to 0.
-    pub(crate) fn parse_name(name: &str) -> Option<Self> {
+    #[must_use]
+    pub fn parse_name(name: &str) -> Option<Self> {
         let (hash, key) =
             name.split_once('.').map_or((name, None), |(hash, key)| (hash, Some(key)));
         let key = key.map(|id| KeyId::try_from(id.to_owned())).transpose().ok()?;

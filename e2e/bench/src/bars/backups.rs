@@ -48,6 +48,7 @@ impl<'a> Bucket<'a> {
             .env("AWS_SECRET_ACCESS_KEY", SECRET_KEY)
             .env("CRETO_CHAIN_ID", nodes.chain_id()?.to_string())
             .env("CRETO_BACKUP_BUCKET", BUCKET)
+            .env("CRETO_BACKUP_UNENCRYPTED", "true")
             .env("CRETO_BACKUP_ENDPOINT", format!("http://{}", self.s3.address))
             .kill_on_drop(true);
         Ok(command)
