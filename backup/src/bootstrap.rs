@@ -9,16 +9,15 @@ use cretoai_control::{
     api::decode_base64,
     archive::ArchiveClient,
     bootstrap::{
-        ADMIN_KEY, CONTROL_KEY, GENESIS_FILE, PENDING_FILE, PendingRestore, RESTORE_FILE,
-        agreed_origin, genesis_protocol,
+        ADMIN_KEY, CONTROL_KEY, GENESIS_FILE, PendingRestore, RESTORE_FILE, agreed_origin,
+        genesis_protocol,
     },
     client::ControlClient,
     clock::unix_ms,
     files::sync_directory,
     keys::{MlDsa87, SecretKey},
-    upgrade::raise_up_to,
 };
-use cretoai_types::{DEFAULT_PROTOCOL, Genesis, Hash, REMEMBERED_MS, SignedGenesis, decode};
+use cretoai_types::{Genesis, Hash, REMEMBERED_MS, SignedGenesis, decode};
 use serde_json::Value;
 use std::{
     fs,
@@ -31,6 +30,8 @@ use tokio::time::{Instant, sleep};
 
 /// Has the request and the result of the restore that the genesis continues.
 const RESULT_FILE: &str = "restored.json";
+/// Exists once all nodes have run the chain.
+const STARTED_FILE: &str = "started";
 /// How long the nodes may take to start, and to form a quorum.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -207,7 +208,7 @@ impl NewChain {
         let save = || -> std::io::Result<()> {
             let mut file = tempfile::NamedTempFile::new_in(&self.directory)?;
             file.write_all(content)?;
-            // Neither file is secret, and a gateway reads the genesis.
+            // None of these files is secret, and a gateway reads the genesis.
             #[cfg(unix)]
             file.as_file().set_permissions(std::os::unix::fs::PermissionsExt::from_mode(0o644))?;
             file.as_file().sync_all()?;
@@ -217,31 +218,42 @@ impl NewChain {
         save().with_context(|| format!("writing {}", path.display()))
     }
 
-    /// Gives every node the genesis, and raises the new chain to the default protocol version.
+    /// Gives every node the genesis, and waits until all of them run the chain.
     ///
     /// # Errors
     /// If a node refuses the genesis, or the chain does not start in time.
     pub async fn start(&self, signed: &SignedGenesis) -> Result<()> {
-        let pending = self.directory.join(PENDING_FILE);
-        if !pending.try_exists()? {
+        if self.directory.join(STARTED_FILE).try_exists()? {
             // An earlier run has finished, and the validators may have changed since.
             return Ok(());
         }
-        let (client, addresses) = (ControlClient::new(&self.control)?, self.addresses().await?);
+
+        let client = ControlClient::new(&self.control)?;
+        let addresses = self.addresses().await?;
         for (address, member) in addresses.iter().zip(&self.draft.members) {
             let sent = client.put_genesis(*address, &member.key, signed).await;
             sent.with_context(|| format!("sending the genesis to {}", member.name))?;
         }
-        raise_up_to(
-            &self.control,
-            &self.admin,
-            &signed.genesis,
-            &addresses,
-            DEFAULT_PROTOCOL,
-            START_TIMEOUT,
-        )
-        .await
-        .context("the nodes have the genesis; run this again to raise the protocol version")?;
-        fs::remove_file(&pending).with_context(|| format!("removing {}", pending.display()))
+
+        let deadline = Instant::now() + START_TIMEOUT;
+        for (address, member) in addresses.iter().zip(&self.draft.members) {
+            await_ready(&client, *address, deadline).await.with_context(|| {
+                format!("{} has the genesis, but is not ready; run this again", member.name)
+            })?;
+        }
+        self.save(STARTED_FILE, b"", true)
+    }
+}
+
+/// Waits until a node is ready. One that only lacks disk space runs the chain too.
+async fn await_ready(client: &ControlClient, address: SocketAddr, deadline: Instant) -> Result<()> {
+    loop {
+        let reason = match client.identify(address).await {
+            Ok((_, status)) if status.ready || status.storage_low => return Ok(()),
+            Ok((_, status)) => status.waiting_for,
+            Err(error) => error.to_string(),
+        };
+        ensure!(Instant::now() < deadline, reason);
+        sleep(POLL_INTERVAL).await;
     }
 }

@@ -67,7 +67,8 @@ class Lab(ProcessGroup):
     def init(self, nodes: int = 1, first_host: int = 1) -> None:
         self.hosts = [f"127.0.80.{first_host + nth}" for nth in range(nodes)]
         hosts = ",".join(self.hosts)
-        self.run("cretoai-node", "init", f"--nodes={nodes}", f"--host={hosts}", "chain")
+        flags = "--anonymous", f"--nodes={nodes}", f"--host={hosts}"
+        self.run("cretoai-node", "init", *flags, "chain")
         for nth in range(nodes):
             file = Path(f"chain/node-{nth}/node.toml")
             configure_node(file.parent, "network", discovery='"static"')
@@ -195,5 +196,7 @@ def bucket(tmp_path_factory):
 @pytest.fixture
 def lab(bucket, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
+    # A test that sets no backup key has an unencrypted archive.
+    monkeypatch.setenv("CRETO_BACKUP_UNENCRYPTED", "true")
     with ExitStack() as stack:
         yield Lab(stack, bucket)

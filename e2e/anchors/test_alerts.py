@@ -148,7 +148,6 @@ def test_window_forgets_a_hidden_entry_and_the_total_counts_nothing_twice(lab: L
     for name, port in PORTS.items():
         lab.spawn(name, "cretoai-api", *gateway_flags(port))
     wait_for("current counts", lambda: metric("up", "logins") == [1, 1])
-    lab.run("cretoai-node", "protocol", "3", "--dir=chain")
     log("login ada", "login bob")
     wait_for("the counts", lambda: metric("recent_matches", "logins") == [2, 2])
     server = f"--server=http://{HOST}:8080"

@@ -144,7 +144,6 @@ def test_monitor_whose_clock_went_back_says_so_at_that_poll(lab):
 def test_both_kinds_of_bundle_prove_an_order_from_after_the_period(lab):
     lab.init()
     lab.start()
-    lab.run("cretoai-node", "protocol", "3", "--dir=chain")
     lab.start_witnesses()
     lab.observe()
     lab.await_anchors(lab.log("before the period"))
@@ -177,7 +176,6 @@ def test_both_kinds_of_bundle_prove_an_order_from_after_the_period(lab):
 def test_backup_with_a_hidden_entry_is_exported_only_on_request(lab):
     lab.init()
     lab.start()
-    lab.run("cretoai-node", "protocol", "3", "--dir=chain")
     lab.log("password hunter2")
     lab.start_witnesses()
     lab.start_archiver()

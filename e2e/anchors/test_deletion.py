@@ -85,8 +85,7 @@ def test_expiry_keeps_to_its_age_and_its_chain_and_can_be_withdrawn(lab: Lab) ->
     preloadable("clock.c", Path.cwd())
     old, new = Region(lab, "old", "127.0.80.1", 243 * 3600), Region(lab, "new", "127.0.80.2", 0)
     new.bucket, new.env["CRETO_BACKUP_BUCKET"] = old.bucket, old.env["CRETO_BACKUP_BUCKET"]
-    old.init()
-    old.run("cretoai-node", "protocol", "2", "--dir=old")
+    old.init("--protocol=2")
     ends = []
     for hours in (242, 241, 239, 238):
         old.stop("node")

@@ -56,8 +56,11 @@ class Region:
         return json.loads(get(f"http://{self.host}:{port}{path}") or "{}")
 
     def init(self, *flags: str) -> None:
-        self.run("cretoai-node", "init", "--nodes=1", f"--host={self.host}", *flags, self.name)
+        flags += ("--anonymous", "--nodes=1", f"--host={self.host}")
+        self.run("cretoai-node", "init", *flags, self.name)
         self.start_node()
+        if "--restore" not in flags:
+            wait_for("a ready node", lambda: bool(get(f"http://{self.host}:9090/ready")))
 
     def start_node(self) -> None:
         flags = f"--config={self.name}/node-0/node.toml", f"--api-listen={self.host}:8080"
@@ -183,7 +186,6 @@ def test_plugin_drills_an_empty_ledger_and_stops_at_a_hole_or_at_unreadable_orde
     other.env["CRETO_BACKUP_KEY"] = "7c" * 32
     for region in (own, other):
         region.init()
-        region.run("cretoai-node", "protocol", "3", f"--dir={region.name}")
         region.start_archiver()
         region.await_archive()
     other.stop()
@@ -243,7 +245,6 @@ def test_restore_stops_at_a_fork_and_names_both_ends(
         return end
 
     east.init()
-    east.run("cretoai-node", "protocol", "3", "--dir=east")
     archive_an_event(east)
     east.replicate_to(west)
     west.init("--restore")
@@ -277,7 +278,6 @@ def test_failover_fences_the_old_region_and_a_switchover_loses_nothing(
         east = Region(lab, "east", "127.0.80.41", 400)
         west = Region(lab, "west", "127.0.80.42", 200)
         east.init()
-        east.run("cretoai-node", "protocol", "3", "--dir=east")
         east.start_services()
         # Random bytes do not compress, so a restore of 1 MiB leaves some of them in the bucket.
         kept = [east.write(b64encode(os.urandom(450_000))) for _ in range(4)]

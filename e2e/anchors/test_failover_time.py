@@ -48,7 +48,6 @@ def archived_ledger(lab: Lab, mib: int) -> Region:
     """A backup, and then increments. A restore takes whole objects, and a backup's have 16 MiB."""
     region = Region(lab, f"ledger-{mib}", "127.0.80.45", 3600)
     region.init()
-    region.run("cretoai-node", "protocol", "3", f"--dir={region.name}")
     write(region, mib - NEWEST_MIB - 1)
     region.start_archiver()
     deadline = time.monotonic() + 900

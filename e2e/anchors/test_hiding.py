@@ -35,7 +35,6 @@ def plan(lab: Lab, *arguments: str) -> str:
 def test_plan_names_what_it_could_not_match_and_other_topics_notice_no_order(lab: Lab) -> None:
     lab.init()
     start(lab)
-    lab.run("cretoai-node", "protocol", "3", "--dir=chain")
     store("app", {"password": "hunter2"})
     store("other", {"user": "ada"})
     assert plan(lab, "contains:hunter2", "--topic=app", "--topic=other") == ""
@@ -136,7 +135,6 @@ def test_plan_puts_its_query_into_a_url_only_after_a_warning(lab: Lab) -> None:
 def test_person_stays_hidden_by_their_own_order_after_an_undo_and_an_import(lab: Lab) -> None:
     lab.init()
     start(lab)
-    lab.run("cretoai-node", "protocol", "3", "--dir=chain")
     server = f"--server={NODE}"
 
     def download(days: int, *flags: str) -> None:
@@ -163,7 +161,6 @@ def test_person_stays_hidden_by_their_own_order_after_an_undo_and_an_import(lab:
 def test_plan_selects_a_password_that_its_source_has_encoded(lab: Lab) -> None:
     lab.init()
     start(lab)
-    lab.run("cretoai-node", "protocol", "3", "--dir=chain")
     command = b"psql --password hunter2\r"
     lines = [
         f"type=PROCTITLE msg=audit(1709294400.000:7): proctitle={command.hex().upper()}",
@@ -186,7 +183,6 @@ def test_lost_segment_keeps_no_intact_entry_from_being_hidden(lab: Lab) -> None:
     sizes = "[storage]\nseal_records = 16\nsegment_mb = 1\n"
     file.write_text(file.read_text().replace("[storage]\n", sizes))
     start(lab)
-    lab.run("cretoai-node", "protocol", "3", "--dir=chain")
     store("app", {"password": "early"})
     # Segments end at multiples of 64 records, and small ones would be merged.
     for _ in range(130):

@@ -128,7 +128,6 @@ def start_drill(lab) -> None:
 
 def test_rotation_scaling_kills_and_a_drill_are_witnessed_and_only_a_hibernation_is_not(lab):
     since = begin(lab, 4)
-    lab.run("cretoai-node", "protocol", "2", "--dir=chain")
     admin.rotate(lab, 1)
     admin.scale_up(lab)
     lab.await_anchors(lab.log("with five validators", 4))

@@ -74,7 +74,6 @@ class Disaster:
             Path(f"chain/node-{nth}/gateway").write_text(fingerprint.findall(log.read_text())[0])
             lab.start_node(nth)
         wait_for("the nodes", lambda: all(status(host).get("ready") for host in lab.hosts))
-        lab.run("cretoai-node", "protocol", "3", "--dir=chain")
         wait_for("the gateway", lambda: bool(get(f"http://{HOST}:8001/ready")))
 
     def start_gateway(self, directory: str, hosts: list[str]) -> None:
@@ -142,7 +141,8 @@ class Disaster:
         init, _, restore, resubmit = commands("Restore without Kubernetes", **known)
         # All nodes share this machine, so each keeps its data in its own directory. They stay open,
         # so that a test can ask each one.
-        self.lab.run(*(word for word in init if not word.startswith(("--data-dir", "--like"))))
+        init = [word for word in init if not word.startswith(("--data-dir", "--like"))]
+        self.lab.run(*init, "--anonymous")
         for nth in range(4):
             self.start_new_node(nth)
         return json.loads(self.lab.run(*restore)), resubmit

@@ -35,7 +35,6 @@ def start(lab: Lab, hours_ago: int = 0) -> Region:
     region = Region(lab, "chain", HOST, hours_ago * 3600)
     region.env |= {"CRETO_SERVER": NODE, "CRETO_HOME": "home"}
     region.init()
-    region.run("cretoai-node", "protocol", "3", "--dir=chain")
     return region
 
 
@@ -126,9 +125,10 @@ def test_collector_passes_on_no_canary(lab: Lab, key: str) -> None:
         text = (ROOT / "config/samples/shippers" / name).read_text()
         text = text.replace("https://ledger.example.com", NODE).replace("localhost", HOST)
         # The queue is among the files that are searched.
-        text = text.replace("/var/lib/otelcol", "chain")
+        text = text.replace("/var/lib/otelcol", "chain").replace("/etc/creto/token", "token")
         Path(name).write_text(re.sub(r" *tls:\n.*\n", "", text))
-    lab.launch("collector", [collector, *flags], {"MASK_KEY": key, "CRETO_TOKEN": "none"})
+    Path("token").write_text("none")
+    lab.launch("collector", [collector, *flags], {"MASK_KEY": key})
 
     def is_listening() -> bool:
         with socket.socket() as probe:

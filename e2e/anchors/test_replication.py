@@ -125,7 +125,6 @@ def test_standby_and_auditor_agree_with_the_acknowledgements(
     story = Story(lab, cloud)
     east, west = story.region("east", 0, 200), story.region("west", 1, 100)
     east.init()
-    east.run("cretoai-node", "protocol", "3", "--dir=east")
     east_key = Signer(f"cretoai.io/anchors/{east.chain_id}", 1, "log").text
     story.start_witness(east_key)
     story.start(east)

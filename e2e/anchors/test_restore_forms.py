@@ -19,7 +19,6 @@ def test_each_form_names_the_chain_that_it_leaves_out(lab: Lab, tmp_path: Path) 
 
     old, later = Region(lab, "old", "127.0.80.47", 400), Region(lab, "later", "127.0.80.48", 200)
     old.init()
-    old.run("cretoai-node", "protocol", "3", "--dir=old")
     archive(old)
     old.stop()
     old.replicate_to(later)

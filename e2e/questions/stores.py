@@ -145,7 +145,8 @@ class Creto(Store):
         self.register_token("bench", ["submit", "read", "extract"])
         (self.directory / "key").write_bytes(secrets.token_bytes(32))
         self.run_servers()
-        said = self.administer("protocol", "--if-new", f"--dir={self.chain}")
+        # The chain of an earlier release begins with protocol 1.
+        said = self.administer("protocol", "3", f"--dir={self.chain}")
         self.protocol = max(map(int, re.findall(r"runs protocol version (\d+)", said)), default=1)
         if self.protocol < 2:
             raise RuntimeError(f"{self.name}'s chain would never seal: {said}")

@@ -81,11 +81,11 @@ class Cluster(ProcessGroup):
         self.initialize_nodes()
 
     def initialize_nodes(self, *flags: str) -> None:
-        self.run("cretoai-node", "init", f"--host={','.join(NODES.values())}", *flags, "chain")
+        flags += ("--anonymous", f"--host={','.join(NODES.values())}")
+        self.run("cretoai-node", "init", *flags, "chain")
         for node in NODES:
             self.configure(node, "network", discovery='"static"')
             self.configure(node, "storage", retention_mb=1, seal_records=64)
-            self.configure(node, "storage", require_archived="true")
 
     @contextmanager
     def running(self) -> Iterator[None]:

@@ -96,8 +96,6 @@ def write_history(cluster: Cluster) -> Model:
         cluster.bucket.create()
         cluster.start(*NODES, "gateway")
         cluster.await_nodes("the nodes", lambda status: status.get("ready"))
-        hosts = ",".join(f"{host}:9000" for host in NODES.values())
-        cluster.run("cretoai-node", "protocol", "--if-new", "--dir=chain", f"--node={hosts}")
         save_lagging_copy(cluster)
         for _ in range(4):
             traffic.write(1, LARGE)

@@ -103,7 +103,7 @@ async function until(what, holds) {
 
 // A node with intake rules, as in the shared chain, takes no entries from a gateway.
 const [{ CRETO_NODE }, config] = [process.env, `${work}/chain/node-0/node.toml`];
-execFileSync(CRETO_NODE, ["init", "--nodes=1", `--host=${host}`, `${work}/chain`]);
+execFileSync(CRETO_NODE, ["init", "--anonymous", "--nodes=1", `--host=${host}`, `${work}/chain`]);
 const settings = readFileSync(config, "utf8");
 writeFileSync(config, settings.replace("[network]", '[network]\ndiscovery = "static"'));
 start(CRETO_NODE, "run", `--config=${config}`, `--api-listen=${host}:8080`);

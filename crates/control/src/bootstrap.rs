@@ -1,7 +1,7 @@
 //! The start of a chain that continues a backup, and the directory that `cretoai-node init` makes.
 
 use crate::{api::decode_base64, archive::Restored};
-use cretoai_types::{GENESIS_PROTOCOL, Hash, Origin, PROTOCOL_4, REMEMBERED_MS, decode};
+use cretoai_types::{DEFAULT_PROTOCOL, Hash, Origin, PROTOCOL_4, REMEMBERED_MS, decode};
 use serde::{Deserialize, Serialize};
 
 /// The signed genesis, in the directory of the chain and in the data directory of each node.
@@ -10,9 +10,6 @@ pub const GENESIS_FILE: &str = "genesis";
 pub const ADMIN_KEY: &str = "admin/admin.key";
 /// The control key, in the directory of the chain.
 pub const CONTROL_KEY: &str = "control/control.key";
-/// Marks the directory of a new chain until it is raised, and holds the version to raise it to.
-/// Earlier releases never wrote it, so their chains are raised only on request.
-pub const PENDING_FILE: &str = "pending-protocol";
 /// The [`PendingRestore`] in a directory that `init --restore` made, as JSON.
 pub const RESTORE_FILE: &str = "restore.json";
 
@@ -52,12 +49,35 @@ pub fn agreed_origin(nodes: &[Option<Restored>], chain_id: Hash) -> Option<Origi
 /// The protocol version for the genesis of the chain that continues an [`agreed_origin`].
 ///
 /// A restored chain takes the quorum of its origin from its first record on. Six validators that
-/// survived the loss of a zone before the restore must also survive it afterwards.
+/// survived the loss of a zone before the restore must also survive it afterwards. Versions 1
+/// to 3 have the same quorum, so their successors get the newest of them.
 #[must_use]
 pub fn genesis_protocol(nodes: &[Option<Restored>]) -> u32 {
-    nodes.iter().flatten().next().map_or(GENESIS_PROTOCOL, inherited_protocol)
+    nodes.iter().flatten().next().map_or(DEFAULT_PROTOCOL, inherited_protocol)
 }
 
 fn inherited_protocol(node: &Restored) -> u32 {
-    if node.protocol >= Some(PROTOCOL_4) { PROTOCOL_4 } else { GENESIS_PROTOCOL }
+    if node.protocol >= Some(PROTOCOL_4) { PROTOCOL_4 } else { DEFAULT_PROTOCOL }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn restored_chain_gets_the_newest_protocol_with_the_quorum_of_its_origin() {
+        for (origin, expected) in
+            [(None, 3), (Some(1), 3), (Some(2), 3), (Some(3), 3), (Some(4), 4)]
+        {
+            let restored = Restored {
+                chain_id: String::new(),
+                sequence: 1,
+                chain_hash: String::new(),
+                time_ms: 1,
+                checkpoint: None,
+                protocol: origin,
+            };
+            assert_eq!(genesis_protocol(&[Some(restored)]), expected, "{origin:?}");
+        }
+    }
 }

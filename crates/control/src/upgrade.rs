@@ -119,26 +119,6 @@ pub async fn raise(
     }
 }
 
-/// Like [`raise`], to the highest version up to `protocol` that every validator supports.
-///
-/// # Errors
-/// Those of [`raise`].
-pub async fn raise_up_to(
-    control: &SecretKey,
-    admin: &SecretKey,
-    genesis: &Genesis,
-    addresses: &[SocketAddr],
-    mut protocol: u32,
-    timeout: Duration,
-) -> Result<Raised, UpgradeError> {
-    loop {
-        match raise(control, admin, genesis, addresses, protocol, timeout).await {
-            Err(UpgradeError::Unsupported { newest, .. }) => protocol = newest,
-            raised => return raised,
-        }
-    }
-}
-
 struct Upgrade {
     client: ControlClient,
     chain_id: Hash,

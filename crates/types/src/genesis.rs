@@ -150,7 +150,8 @@ pub enum GenesisError {
 }
 
 impl Genesis {
-    /// A new chain with [`GENESIS_PROTOCOL`], the usual intervals and no origin.
+    /// A genesis with the usual intervals and no origin. It names [`GENESIS_PROTOCOL`], so a caller
+    /// that starts a chain sets `protocol`.
     #[must_use]
     pub fn new(
         chain_name: impl Into<String>,

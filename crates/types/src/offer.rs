@@ -8,6 +8,7 @@ use crate::{
     crypto::{PublicKey, Verifier},
     genesis::{Genesis, GenesisError, GenesisMember},
     quorum::{FaultModel, Quorum},
+    validators::PROTOCOL,
     version::Version,
 };
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -93,7 +94,7 @@ impl Genesis {
         names.collect::<BTreeSet<&str>>().into_iter().zip(&self.admins.keys)
     }
 
-    /// Makes the genesis of a chain of several owners.
+    /// Makes the genesis of a chain of several owners, which names the newest protocol.
     ///
     /// # Errors
     /// An offer does not fit the others, or the genesis would not be valid.
@@ -127,7 +128,8 @@ impl Genesis {
             AdminPolicy::of_owners(owners.values().map(|offer| offer.admin.clone()).collect());
         let members = owners.values().flat_map(|offer| offer.members.iter().cloned());
         let created_ms = offers.iter().map(|offer| offer.made_ms).min().unwrap_or_default();
-        let genesis = Self::new(chain, admins, members.collect(), created_ms);
+        let genesis =
+            Self { protocol: PROTOCOL, ..Self::new(chain, admins, members.collect(), created_ms) };
         genesis.validate(verifier)?;
         Ok(genesis)
     }

@@ -12,16 +12,18 @@ use crate::{
 };
 use borsh::{BorshDeserialize, BorshSerialize};
 
-/// The newest version of the protocol that this release speaks. A node that follows a chain of a
-/// higher one stops, because it could not read what its members agree on.
+/// The newest version of the protocol that this release speaks, which the genesis of a new chain
+/// names. A node that follows a chain of a higher one stops, because it could not read what its
+/// members agree on.
 pub const PROTOCOL: u32 = PROTOCOL_4;
 
-/// The highest version that a chain gets, or is advised to get, unless its owner asks for more.
-/// [`PROTOCOL_4`] changes which faults a chain tolerates and which verifiers accept its receipts.
+/// The highest version that an older chain gets by a raise or a restore, unless its owner asks for
+/// more. [`PROTOCOL_4`] changes which faults a chain tolerates and which verifiers accept its
+/// receipts.
 pub const DEFAULT_PROTOCOL: u32 = PROTOCOL_3;
 
-/// The protocol version that the genesis of a new chain names. Verifiers and images of 0.1 reject
-/// any other, so a chain is raised to [`DEFAULT_PROTOCOL`] by a reconfiguration.
+/// The oldest protocol version that a genesis may name, and the one that `Genesis::new` starts
+/// from.
 pub const GENESIS_PROTOCOL: u32 = 1;
 
 /// The first protocol version in which validators drop the signatures of certified vertices.

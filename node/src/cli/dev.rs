@@ -4,21 +4,21 @@
 //! Only the process is shared.
 
 use super::{
-    init::{self, ADMIN_KEY, CONTROL_KEY, Host, Layout},
+    init::{self, ADMIN_KEY, CONTROL_KEY, Host, Layout, Plan},
     print, probe, protocol,
 };
 use crate::{
     config::Config,
-    http::{ServeError, server_state::Identification},
+    http::{ServeError, door::Door, server_state::Identification},
     run::{KILLED, Options, run_with_intake, shut_down},
     runtime::NodeRuntime,
 };
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use clap::Args;
 use cretoai_client::{API_PORT, Client, Credentials, api::NodeStatus};
 use cretoai_control::{keys::SecretKey, upgrade::raise};
 use cretoai_intake::{IntakeArguments, Rules};
-use cretoai_types::{FaultModel, SignedGenesis};
+use cretoai_types::{PROTOCOL, SignedGenesis};
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
@@ -48,6 +48,10 @@ pub struct DevArguments {
     /// The address that all nodes listen on. A chain that is already in --dir keeps its address.
     #[arg(long, value_name = "ADDRESS", default_value_t = IpAddr::V4(Ipv4Addr::LOCALHOST))]
     pub host: IpAddr,
+    /// Allow an address that other machines can reach. Anybody there can then read and write,
+    /// without TLS.
+    #[arg(long)]
+    pub anonymous: bool,
     /// The first node's port for clients. Its other ports are 920, 921 and 1010 higher, and each
     /// further node's are 100 higher. A chain that is already in --dir keeps its ports [default:
     /// 8080].
@@ -57,8 +61,8 @@ pub struct DevArguments {
     /// address.
     #[arg(long = "allowed-host", value_name = "NAME")]
     pub allowed_hosts: Vec<String>,
-    /// Raise the chain to this protocol version, which is irreversible [default: version 3 for
-    /// a new chain; a chain that is already in --dir keeps its version].
+    /// The protocol version of a new chain [default: the newest]. A chain that is already in --dir
+    /// is raised to it, which is irreversible.
     #[arg(long, value_name = "VERSION", value_parser = protocol::version)]
     pub protocol: Option<u32>,
     /// The rules of intake topics.
@@ -90,10 +94,16 @@ pub fn run(arguments: &DevArguments) -> anyhow::Result<()> {
     let genesis = match init::read_genesis(folder)? {
         Some(genesis) => genesis,
         None => {
+            ensure!(
+                arguments.anonymous || arguments.host.to_canonical().is_loopback(),
+                "anybody who reaches --host {} could read and write; use a loopback address, or \
+                 pass --anonymous",
+                arguments.host
+            );
             let host = Host::Address(arguments.host);
             let layout = Layout::new(folder, arguments.nodes, &[host], None)?;
             let layout = layout.starting_at(arguments.port.unwrap_or(API_PORT))?;
-            init::make(folder, &layout, FaultModel::Byzantine, None)?
+            init::make(folder, &layout, &Plan::open(arguments.protocol.unwrap_or(PROTOCOL)))?
         }
     };
     let port = init::api_address(init::load_config(folder, 0)?.network.listen_addr)?.port();
@@ -104,6 +114,14 @@ pub fn run(arguments: &DevArguments) -> anyhow::Result<()> {
             folder.display()
         );
     }
+    if !arguments.anonymous {
+        for index in 0..genesis.genesis.members.len() {
+            let config = init::load_config(folder, index)?;
+            let clients = init::api_address(config.network.listen_addr)?;
+            Door::open(&config.node.data_dir)?.check_exposure(clients)?;
+        }
+    }
+
     let runtime = cretoai_serve::threads::runtime().build().context("starting the runtime")?;
     let ended = runtime.block_on(run_all(folder, &genesis, arguments, &rules, began));
     shut_down(runtime);
@@ -253,7 +271,10 @@ async fn serve(
     for place in places {
         ready(place, began + PATIENCE).await?;
     }
-    raise_protocol(places, genesis, folder, arguments.protocol).await?;
+    if let Some(version) = arguments.protocol.filter(|version| *version > genesis.genesis.protocol)
+    {
+        raise_protocol(places, genesis, folder, version).await?;
+    }
     // The genesis does not show what a raise or a reconfiguration has made of the quorum.
     let quorum = status(places).await?.quorum.context("the nodes report no quorum")?;
     let mut text = format!(
@@ -269,7 +290,9 @@ async fn serve(
         let (clients, metrics) = (url(*clients), url(*metrics));
         text += &format!("{name:<8}  API {clients}   metrics {metrics}/metrics\n");
     }
-    if let Some(first) = places.first() {
+    if let Some(gateway) = Door::open(&folder.join(init::node_name(0)))?.gateway() {
+        text += &format!("\nThe nodes serve only the gateway {gateway}.\n");
+    } else if let Some(first) = places.first() {
         text += &format!(
             "\nWatch the ledger, and read the API:\n  {0}/\n  {0}/docs/\n\n\
              Submit a payload:\n  curl -s -H 'Content-Type: application/octet-stream' \
@@ -293,29 +316,19 @@ async fn serve(
     }
 }
 
-/// Raises the chain to the `requested` version, or a new chain to the default one if its admin key
-/// is still in `directory`.
+/// Raises the chain to at least `version`.
 async fn raise_protocol(
     places: &[Place],
     genesis: &SignedGenesis,
     directory: &Path,
-    requested: Option<u32>,
+    version: u32,
 ) -> anyhow::Result<()> {
-    let (admin, control) = (directory.join(ADMIN_KEY), directory.join(CONTROL_KEY));
-    let pending = protocol::pending(directory)?.filter(|_| admin.exists() && control.exists());
-    let Some(version) = requested.or(pending) else { return Ok(()) };
-    let (admin, control) = (SecretKey::load(admin)?, SecretKey::load(control)?);
+    let admin = SecretKey::load(directory.join(ADMIN_KEY))?;
+    let control = SecretKey::load(directory.join(CONTROL_KEY))?;
     let addresses: Vec<SocketAddr> = places.iter().map(|place| place.control).collect();
+
     let raised = raise(&control, &admin, &genesis.genesis, &addresses, version, PATIENCE).await;
-    let current = raised.context("raising the protocol version")?.protocol;
-    if requested.is_some_and(|requested| current > requested) {
-        bail!(
-            "--protocol {version}: the chain in {} runs version {current}, which cannot be \
-             lowered; leave --protocol out, or name an empty --dir",
-            directory.display()
-        );
-    }
-    protocol::clear_pending(directory);
+    raised.context("raising the protocol version")?;
     Ok(())
 }
 

@@ -6,8 +6,7 @@
 //!
 //! A setting is taken over if all nodes have the same value. Otherwise the new node has the
 //! default: if one node keeps all records and the others prune, their limit must not spread to it.
-//! The exception is `storage.require_archived`, which only prevents deletions, so one node
-//! suffices.
+//! The default of `storage.require_archived` only prevents deletions, so it needs no warning.
 
 use super::chain::{CONFIG_FILE, ChainArguments};
 use crate::http::door::Door;
@@ -72,12 +71,9 @@ impl Inherited {
     fn of_settings(all: &[Settings]) -> Self {
         let mut inherited = Self::default();
         for (name, value) in all.iter().flatten() {
-            let is_safeguard = is_named(name, REQUIRE_ARCHIVED);
-            if all.iter().all(|other| other.get(name) == Some(value))
-                || (is_safeguard && value.as_bool() == Some(true))
-            {
+            if all.iter().all(|other| other.get(name) == Some(value)) {
                 inherited.settings.insert(name.clone(), value.clone());
-            } else if !is_safeguard {
+            } else if !is_named(name, REQUIRE_ARCHIVED) {
                 inherited.left_out.insert(name.clone());
             }
         }
@@ -143,9 +139,10 @@ impl Inherited {
 }
 
 /// Says that a new node has no gateway, and how to give it one.
-pub(super) const OPEN_WARNING: &str = "Warning: no gateway is known, so a new node is open: anyone \
+const OPEN_WARNING: &str = "Warning: no gateway is known, so a new node is open: anyone \
     who reaches its port 8080 can read and write. To close it, write the fingerprint that your \
-    gateway logs to the file `gateway` in the node's directory before you start it.\n";
+    gateway logs to the file `gateway` in the node's directory before you start it. Otherwise it \
+    needs --anonymous, unless it listens at a loopback address.\n";
 
 fn is_named((section, key): &(String, String), name: (&str, &str)) -> bool {
     (section.as_str(), key.as_str()) == name
@@ -200,10 +197,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_safeguard_is_taken_over_from_some_of_the_nodes() {
+    fn opt_out_of_only_some_nodes_is_not_taken_over() {
         let directory = tempfile::tempdir().unwrap();
         let all = [
-            "retention_hours = 5\nrequire_archived = true\nreserve_mb = 9\npath = '/a'",
+            "retention_hours = 5\nrequire_archived = false\nreserve_mb = 9\npath = '/a'",
             "retention_hours = 5\nrequire_archived = false\nreserve_mb = 9\npath = '/a'",
             "reserve_mb = 9\npath = '/a'",
         ]
@@ -214,7 +211,7 @@ mod tests {
         });
         let inherited = Inherited::of_settings(&all);
         let merged: Table = inherited.applied_to(String::new()).unwrap().parse().unwrap();
-        assert_eq!(merged, "[storage]\nrequire_archived = true\nreserve_mb = 9".parse().unwrap());
+        assert_eq!(merged, "[storage]\nreserve_mb = 9".parse().unwrap());
         assert_eq!(names(&inherited.left_out), "storage.retention_hours");
     }
 

@@ -14,7 +14,7 @@ mod resubmit;
 
 use crate::{
     config::{Config, reload::ConfigFile},
-    http::server_state::Identification,
+    http::{door::Door, server_state::Identification},
     identity::Identity,
     process::{cpus::half_of_processors, log_level, version::VERSION},
     run::{self, Options},
@@ -57,7 +57,8 @@ pub enum Command {
     #[command(after_help = "Examples:
   cretoai-node run --config chain/node-0/node.toml")]
     Run(RunArguments),
-    /// Make the keys, genesis and configuration of a chain that runs without an operator.
+    /// Make the keys, genesis and configuration of a chain that runs without an operator, and the
+    /// key, tokens and certificate of its gateway.
     #[command(after_help = "Examples:
   cretoai-node init --nodes 4 --host 10.0.0.1,10.0.0.2,10.0.0.3,10.0.0.4 chain")]
     Init(InitArguments),
@@ -123,6 +124,10 @@ pub struct RunArguments {
     /// The address for clients [default: port 8080 on the address of network.listen_addr].
     #[arg(long, value_name = "ADDRESS", env = "CRETO_API_LISTEN")]
     pub api_listen: Option<SocketAddr>,
+    /// Start although the node has no gateway and other machines can reach its address for clients.
+    /// Anybody there can then read and write, without TLS.
+    #[arg(long, env = "CRETO_ANONYMOUS")]
+    pub anonymous: bool,
     /// Another host name under which clients may reach a node that listens at a loopback address,
     /// such as that of a proxy on the same machine.
     #[arg(
@@ -301,13 +306,19 @@ fn run(arguments: RunArguments) -> anyhow::Result<()> {
         }
         (control, _) => control,
     };
+    let default_listen = SocketAddr::new(config.network.listen_addr.ip(), API_PORT);
+    let api_listen = arguments.api_listen.unwrap_or(default_listen);
+    // The operator tells the nodes of a CretoCluster whom they serve before they get a genesis.
+    let has_operator = !arguments.cluster_uid.is_empty();
+    if !arguments.anonymous && !has_operator {
+        Door::open(&config.node.data_dir)?.check_exposure(api_listen)?;
+    }
+
     // In a folder that `init` made, the genesis file replaces the operator's.
     let genesis = init::read_genesis(&config.node.data_dir)?;
     let options = Options {
         stop_grace: Duration::from_millis(arguments.stop_grace_ms),
-        api_listen: arguments
-            .api_listen
-            .unwrap_or_else(|| SocketAddr::new(config.network.listen_addr.ip(), API_PORT)),
+        api_listen,
         allowed_hosts: arguments.allowed_hosts,
         identification: Identification {
             name: config.node.id.clone(),

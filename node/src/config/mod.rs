@@ -479,7 +479,7 @@ fn storage(mut section: Section, data_dir: &Path) -> Result<StorageSection, Conf
             age_ms: limit(section.number("retention_hours", 0, 0..=876_000)?, 3_600_000),
             bytes: limit(section.number("retention_mb", 0, 0..=1 << 30)?, 1 << 20),
         },
-        require_archived: section.flag("require_archived", false)?,
+        require_archived: section.flag("require_archived", true)?,
         max_replay: limit(section.number("max_replay", 0, 0..=1_000_000_000)?, 1),
         seal_records: section.number("seal_records", 1_024, 1..=1_000_000_000)?,
         seal_after_secs: section.number("seal_after_secs", 3_600, 0..=1_000_000_000)?,

@@ -5,7 +5,7 @@
 
 use super::{ApiError, ServerState};
 use crate::sync::lock;
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use axum::{
     extract::Request,
     http::{HeaderValue, Method, StatusCode, header},
@@ -19,7 +19,7 @@ use cretoai_types::{Hash, PublicKey};
 use std::{
     fs::{self, File},
     io,
-    net::IpAddr,
+    net::{IpAddr, SocketAddr},
     path::{Path, PathBuf},
     sync::{Arc, Mutex},
 };
@@ -65,6 +65,21 @@ impl Door {
     /// The only key that is served, if there is one.
     pub fn gateway(&self) -> Option<Hash> {
         *lock(&self.gateway)
+    }
+
+    /// Checks that no other machine is served without a gateway.
+    ///
+    /// # Errors
+    /// When there is no gateway, and `listen` is not a loopback address.
+    pub fn check_exposure(&self, listen: SocketAddr) -> anyhow::Result<()> {
+        ensure!(
+            self.gateway().is_some() || listen.ip().to_canonical().is_loopback(),
+            "this node has no gateway, so anybody who reaches {listen} could read and write; write \
+             the fingerprint of a gateway's key to {}, serve clients at a loopback address, or \
+             pass --anonymous",
+            self.folder.join(FILE).display()
+        );
+        Ok(())
     }
 
     /// Serves only the holder of this key from now on, or everybody. Writes the disk.
@@ -150,7 +165,7 @@ pub(super) async fn guard(
     // A client whose connection is from before the gateway comes back through the Service.
     let detail = "this node serves only the gateway of its cluster";
     ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "gateway_only", detail)
-        .fix("reconnect to the Service NAME-api, which routes to the gateway")
+        .fix("connect to the gateway; on Kubernetes, reconnect to the Service NAME-api")
         .retry_after_ms(1_000)
         .header(header::CONNECTION, HeaderValue::from_static("close"))
         .into_response()
@@ -177,6 +192,20 @@ mod tests {
         let (tell, told) = mpsc::channel();
         thread::spawn(move || tell.send(door.gateway()));
         assert_eq!(told.recv_timeout(Duration::from_secs(10)), Ok(None));
+    }
+
+    #[test]
+    fn other_machines_are_served_only_through_a_gateway() {
+        let folder = tempfile::tempdir().unwrap();
+        let door = Door::open(folder.path()).unwrap();
+        let is_allowed = |listen: &str| door.check_exposure(listen.parse().unwrap()).is_ok();
+        let exposed = ["0.0.0.0:8080", "[::]:8080", "192.0.2.1:8080"];
+
+        assert_eq!(["127.0.3.1:8080", "[::1]:8080"].map(is_allowed), [true; 2]);
+        assert_eq!(exposed.map(is_allowed), [false; 3]);
+
+        door.admit(Some(Hash([7; 32]))).unwrap();
+        assert_eq!(exposed.map(is_allowed), [true; 3]);
     }
 
     #[test]

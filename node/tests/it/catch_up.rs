@@ -29,7 +29,7 @@ async fn old_volume_replays_compacted_epochs_of_both_protocols_and_is_stale() {
     let volume = tempfile::tempdir().unwrap();
     let directory = volume.path().join("chain");
     let hosts = [1, 2, 3, 4].map(|node| host(23, node));
-    assert!(init(&directory, &["--host", &hosts.join(",")]).status.success());
+    assert!(init(&directory, &["--protocol=1", "--host", &hosts.join(",")]).status.success());
     let clients: [SocketAddr; 4] = hosts.map(|host| format!("{host}:8080").parse().unwrap());
     let home = |node: usize| directory.join(format!("node-{node}"));
     let decide = async |numbers: std::ops::Range<usize>| {

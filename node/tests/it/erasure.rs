@@ -50,7 +50,7 @@ pub(crate) fn assert_says((is_success, text): (bool, String), succeeds: bool, wo
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn entry_stays_hidden_on_a_restarted_and_a_replaced_validator_until_it_is_shown() {
     let (volume, bucket) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let mut chain = Chain::start(volume.path().join("chain"), (26, 4), &[]);
+    let mut chain = Chain::start(volume.path().join("chain"), (26, 4), &["--protocol=1"]);
     chain.command(&["protocol", "2"]).await.unwrap();
     crate::init::finalised(chain.address(0, 8080), b"ready").await;
     let (lines, valid_until_ms) = ("login\npassword hunter2\nlogout", now_ms() + 10_000);

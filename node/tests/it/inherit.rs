@@ -3,7 +3,7 @@
 use crate::{
     cluster::{try_http, until},
     host,
-    init::{init, run},
+    init::{init_as_typed, run},
     members::Chain,
 };
 use cretoai_node::init::load_config;
@@ -19,7 +19,7 @@ fn configure(directory: &Path, node: usize) {
     let home = directory.join(format!("node-{node}"));
     fs::write(home.join("gateway"), GATEWAY.to_string()).unwrap();
     let text = fs::read_to_string(home.join("node.toml")).unwrap();
-    let text = text.replace("[storage]", "[storage]\nrequire_archived = true");
+    let text = text.replace("[storage]", "[storage]\nrequire_archived = false");
     let text = text.replace("[network]", "[network]\ndiscovery = 'static'");
     fs::write(home.join("node.toml"), text).unwrap();
 }
@@ -27,12 +27,12 @@ fn configure(directory: &Path, node: usize) {
 fn assert_inherited(directory: &Path, node: usize) {
     let gateway = fs::read_to_string(directory.join(format!("node-{node}/gateway"))).unwrap();
     assert_eq!(gateway.trim(), GATEWAY.to_string());
-    assert!(load_config(directory, node).unwrap().storage.require_archived);
+    assert!(!load_config(directory, node).unwrap().storage.require_archived);
 }
 
 /// Returns the warnings of `init --restore`.
 fn init_restore(directory: &Path, flags: &[&str]) -> String {
-    let made = init(directory, &[&["--restore", "--nodes=1"], flags].concat());
+    let made = init_as_typed(directory, &[&["--restore", "--nodes=1"], flags].concat());
     let warnings = String::from_utf8(made.stderr).unwrap();
     assert!(made.status.success(), "{warnings}");
     warnings
@@ -43,7 +43,7 @@ fn restore_inherits_from_the_directory_or_says_that_the_nodes_are_open() {
     let volume = tempfile::tempdir().unwrap();
     let old = Chain::prepare(volume.path().join("old"), (TEST, 1), &[]).directory;
     let like = format!("--like={}", old.display());
-    assert!(init_restore(&volume.path().join("plain"), &[]).contains("is open"));
+    assert!(init_restore(&volume.path().join("plain"), &[]).contains("Without --like"));
     assert!(init_restore(&volume.path().join("open"), &[&like]).contains("is open"));
 
     configure(&old, 0);
@@ -53,7 +53,7 @@ fn restore_inherits_from_the_directory_or_says_that_the_nodes_are_open() {
     assert_inherited(&new, 0);
 
     let refused = volume.path().join("refused");
-    assert!(!init(&refused, &["--restore", "--like=/nonexistent"]).status.success());
+    assert!(!init_as_typed(&refused, &["--restore", "--like=/nonexistent"]).status.success());
     assert!(!refused.exists());
 }
 

@@ -43,16 +43,26 @@ impl Drop for Process {
 
 pub(crate) fn command() -> Command {
     let mut command = Command::new(BINARY);
-    for variable in
-        ["POD_NAME", "POD_UID", "CRETO_CONTROL_KEY", "CRETO_CLUSTER_UID", "CRETO_API_LISTEN"]
-    {
+    for variable in [
+        "POD_NAME",
+        "POD_UID",
+        "CRETO_CONTROL_KEY",
+        "CRETO_CLUSTER_UID",
+        "CRETO_API_LISTEN",
+        "CRETO_ANONYMOUS",
+    ] {
         command.env_remove(variable);
     }
     command.stdin(Stdio::null());
     command
 }
 
+/// Runs `init` for nodes that a test can call without a gateway.
 pub(crate) fn init(folder: &Path, arguments: &[&str]) -> Output {
+    init_as_typed(folder, &[&["--anonymous"], arguments].concat())
+}
+
+pub(crate) fn init_as_typed(folder: &Path, arguments: &[&str]) -> Output {
     command().arg("init").args(arguments).arg(folder).output().unwrap()
 }
 
@@ -268,6 +278,56 @@ async fn a_machine_joins_by_what_it_prints_and_an_order_that_a_member_passes_on(
 }
 
 #[test]
+fn init_closes_every_node_for_a_gateway_whose_secrets_only_their_owner_reads() {
+    for flags in [&[][..], &["--restore"]] {
+        let volume = tempfile::tempdir().unwrap();
+        let folder = volume.path();
+        assert!(init_as_typed(folder, flags).status.success());
+
+        let seed = fs::read(folder.join("gateway/gateway.key")).unwrap();
+        let key = SecretKey::from_seed(&seed.try_into().unwrap()).unwrap();
+        for node in 0..4 {
+            let served = fs::read_to_string(folder.join(format!("node-{node}/gateway"))).unwrap();
+            assert_eq!(served.trim(), key.public_key().fingerprint().to_string());
+        }
+        for secret in ["gateway/gateway.key", "gateway/tls.key", "clients/shipper.token"] {
+            let mode = fs::metadata(folder.join(secret)).unwrap().permissions().mode();
+            assert_eq!(mode & 0o777, 0o600, "{secret}");
+        }
+    }
+}
+
+/// No machine has this address, so a node that is allowed to serve there fails to bind it.
+const FOREIGN_ADDRESS: &str = "192.0.2.1";
+
+#[test]
+fn node_without_a_gateway_serves_other_machines_only_on_request() {
+    let volume = tempfile::tempdir().unwrap();
+    let host = format!("--host={FOREIGN_ADDRESS}");
+    let (open, closed) = (volume.path().join("open"), volume.path().join("closed"));
+    let printed = String::from_utf8(init(&open, &["--nodes=1", &host]).stdout).unwrap();
+    assert!(printed.contains("node.toml --anonymous\n"), "{printed}");
+    assert!(init_as_typed(&closed, &["--nodes=1", &host]).status.success());
+
+    let run = |chain: &Path| format!("run --config={}/node-0/node.toml", chain.display());
+    let dev = format!("dev --dir={}", open.display());
+    for (line, is_refused) in [
+        (run(&open), true),
+        (run(&open) + " --anonymous", false),
+        (run(&open) + " --cluster-uid=of-the-operator", false),
+        (run(&closed), false),
+        (dev.clone(), true),
+        (dev + " --anonymous", false),
+        (format!("dev --nodes=1 {host}"), true),
+    ] {
+        let ended = command().args(line.split(' ')).output().unwrap();
+        let error = String::from_utf8(ended.stderr).unwrap();
+        let expected = if is_refused { "pass --anonymous" } else { "metrics.port" };
+        assert!(!ended.status.success() && error.contains(expected), "{line}: {error}");
+    }
+}
+
+#[test]
 fn init_never_overwrites() {
     let volume = tempfile::tempdir().unwrap();
     let folder = volume.path().join("chain");
@@ -326,7 +386,7 @@ fn init_fills_volumes_that_are_mounted_and_gives_them_to_the_nodes_user() {
     let me = fs::metadata(folder).unwrap();
     let (user, group) = if me.uid() == 0 { (65532, 65533) } else { (me.uid(), me.gid()) };
     let owner = format!("{user}:{group}");
-    let made = init(folder, &["--nodes", "1", "--owner", &owner]);
+    let made = init_as_typed(folder, &["--nodes", "1", "--owner", &owner]);
     assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
     let owner_of = |path: &str| {
         let file = fs::metadata(folder.join(path)).unwrap();
@@ -335,6 +395,10 @@ fn init_fills_volumes_that_are_mounted_and_gives_them_to_the_nodes_user() {
     for path in ["node-0", "node-0/keys", "node-0/keys/identity.key", "node-0/node.toml"] {
         assert_eq!(owner_of(path), (user, group), "{path}");
     }
+    for path in ["gateway", "gateway/gateway.key", "gateway/tokens.toml", "gateway/tls.key"] {
+        assert_eq!(owner_of(path), (user, group), "{path}");
+    }
+    assert_eq!(owner_of("clients/auditor.token").0, me.uid(), "no server reads a token");
     assert_eq!(owner_of("admin/admin.key").0, me.uid(), "no node reads the admin key");
 
     let used = volume.path().join("used");

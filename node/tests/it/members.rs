@@ -138,8 +138,7 @@ impl Chain {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn validators_change_without_a_loss_and_a_backup_restores_into_new_nodes() {
     let (volume, bucket) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let mut chain = Chain::start(volume.path().join("old"), (27, 4), &[]);
-    chain.command(&["protocol", "--if-new"]).await.unwrap();
+    let mut chain = Chain::start(volume.path().join("old"), (27, 4), &["--protocol=2"]);
     let mut ids = vec![chain.submit(0, "backed up").await];
     let (old, repository) = chain.back_up(bucket.path()).await;
 
@@ -214,7 +213,13 @@ async fn validators_change_without_a_loss_and_a_backup_restores_into_new_nodes()
     new.sign(&nodes, (old, &restored)).await.expect_err("a second genesis was saved");
     assert_eq!(new.saved_genesis(old).unwrap().as_ref(), Some(&signed));
     new.saved_genesis(Hash::ZERO).unwrap_err();
+    assert_eq!(signed.genesis.protocol, 3, "the newest version with the quorum of the origin");
     new.start(&signed).await.unwrap();
     chain.holds(2, &ids[..1]).await;
     chain.submit(1, "after the restore").await;
+
+    // A repeated restore needs none of the first validators.
+    let Chain { nodes, .. } = chain;
+    drop(nodes);
+    new.start(&signed).await.unwrap();
 }

@@ -10,7 +10,7 @@ use cretoai_control::{
     report::NodeReport,
 };
 use cretoai_node::init::read_genesis;
-use cretoai_types::Receipt;
+use cretoai_types::{PROTOCOL, Receipt};
 use std::{fs, net::SocketAddr, path::Path};
 
 async fn report(at: SocketAddr) -> NodeReport {
@@ -57,9 +57,7 @@ async fn protocol_raises_a_running_chain_once_every_validator_consents() {
     let volume = tempfile::tempdir().unwrap();
     let directory = volume.path().join("chain");
     let hosts = [1, 2, 3, 4].map(|node| host(20, node));
-    let made = init(&directory, &["--host", &hosts.join(",")]);
-    let hint = format!("cretoai-node protocol 3 --dir {}\n", directory.display());
-    assert!(String::from_utf8(made.stdout).unwrap().contains(&hint));
+    assert!(init(&directory, &["--protocol=1", "--host", &hosts.join(",")]).status.success());
     let clients = hosts.each_ref().map(|host| format!("{host}:8080").parse().unwrap());
     let mut nodes: Vec<Process> = (0..3).map(|node| run(&directory, node)).collect();
     for client in &clients[..3] {
@@ -76,10 +74,7 @@ async fn protocol_raises_a_running_chain_once_every_validator_consents() {
     let other = volume.path().join("other.key");
     SecretKey::create(&other).unwrap();
     assert!(refusal(&["2", "--admin-key", other.to_str().unwrap()]).contains("cannot sign"));
-    // A directory of an earlier release has no marker.
-    fs::remove_file(directory.join("pending-protocol")).unwrap();
     nodes.push(run(&directory, 3));
-    assert!(protocol(&directory, &["--if-new"]).unwrap().contains("unchanged"));
     assert_eq!(report(clients[0]).await.chain_protocol, Some(1));
 
     assert_eq!(protocol(&directory, &["2"]).unwrap(), "the chain now runs protocol version 2\n");
@@ -91,7 +86,10 @@ async fn protocol_raises_a_running_chain_once_every_validator_consents() {
     receipt_follows_fast_decision(clients[3], &directory).await;
     let node = format!("{}:9000", hosts[1]);
     assert!(protocol(&directory, &["2", "--node", &node]).unwrap().contains("already runs"));
-    assert!(refusal(&["1"]).contains("cannot be lowered"));
+    assert_eq!(
+        protocol(&directory, &["1"]).unwrap(),
+        "the chain already runs protocol version 2\n"
+    );
 
     let storage = report(clients[0]).await.storage.unwrap();
     assert!(storage.used_bytes > 0, "{storage:?}");
@@ -99,17 +97,22 @@ async fn protocol_raises_a_running_chain_once_every_validator_consents() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn if_new_raises_a_new_chain_whose_nodes_are_still_starting() {
+async fn new_chain_runs_the_newest_protocol_from_its_genesis_on() {
     let volume = tempfile::tempdir().unwrap();
     let address = host(20, 5);
     assert!(init(volume.path(), &["--nodes", "1", "--host", &address]).status.success());
     let _node = run(volume.path(), 0);
-    assert!(protocol(volume.path(), &["--if-new"]).unwrap().contains("now runs"));
-    assert!(protocol(volume.path(), &["--if-new"]).unwrap().contains("not new"));
+    let client = format!("{address}:8080").parse().unwrap();
+    finalised(client, b"first").await;
+
+    let already = format!("the chain already runs protocol version {PROTOCOL}\n");
+    assert_eq!(protocol(volume.path(), &["3"]).unwrap(), already);
+    let report = report(client).await;
+    assert_eq!((report.chain_protocol, report.status.epoch), (Some(PROTOCOL), 0));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn dev_raises_a_new_chain_and_an_existing_one_only_on_request() {
+async fn dev_starts_at_the_newest_protocol_and_raises_an_existing_chain_only_on_request() {
     let volume = tempfile::tempdir().unwrap();
     let (address, log) = (host(20, 6), volume.path().join("log"));
     let version = async |directory: &str, arguments: &[&str]| {
@@ -122,9 +125,10 @@ async fn dev_raises_a_new_chain_and_an_existing_one_only_on_request() {
         .await;
         report(format!("{address}:8080").parse().unwrap()).await.chain_protocol
     };
-    assert_eq!(version("new", &[]).await, Some(3));
+    assert_eq!(version("new", &[]).await, Some(PROTOCOL));
     assert_eq!(version("kept", &["--protocol", "1"]).await, Some(1));
     assert_eq!(version("kept", &[]).await, Some(1));
     assert_eq!(version("kept", &["--protocol", "2"]).await, Some(2));
     assert_eq!(version("kept", &[]).await, Some(2));
+    assert_eq!(version("kept", &["--protocol", "1"]).await, Some(2));
 }

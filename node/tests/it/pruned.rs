@@ -10,6 +10,9 @@ use cretoai_store_harness::{Cluster, admin, decide, genesis, payload, topic};
 use cretoai_types::{Genesis, Payload, SignedGenesis};
 use std::{path::Path, time::Duration};
 
+/// These nodes prune without a backup.
+const UNGUARDED_LIMIT: &str = "retention_mb = 1\nrequire_archived = false";
+
 /// A chain of ten minutes ago in the volumes of the first three of four members. The fourth has
 /// nothing but its key. Returns the keys, the genesis and the oldest payload.
 pub(crate) fn inherited(volume: &Path) -> (Vec<SecretKey>, SignedGenesis, Payload) {
@@ -59,7 +62,7 @@ async fn an_empty_member_and_a_new_node_join_others_that_deleted_the_beginning()
     let all = addresses(5);
     let control = process::admin();
     let start = |n, storage| start_member(n, volume.path(), &all, &control, storage);
-    let mut running: Vec<Process> = (0..3).map(|n| start(n, "retention_mb = 1")).collect();
+    let mut running: Vec<Process> = (0..3).map(|n| start(n, UNGUARDED_LIMIT)).collect();
     for process in &running {
         process.ready().await;
     }
@@ -134,7 +137,7 @@ async fn waits_and_rejoins(by_request: bool) {
         let body = http(all[n].clients, "GET /v1/status", b"").await.1;
         serde_json::from_slice::<serde_json::Value>(&body).unwrap_or_default()
     };
-    let pruning: Vec<Process> = (0..3).map(|n| start(n, "retention_mb = 1")).collect();
+    let pruning: Vec<Process> = (0..3).map(|n| start(n, UNGUARDED_LIMIT)).collect();
     for process in &pruning {
         process.ready().await;
     }
@@ -183,7 +186,7 @@ async fn empty_node_votes_first_and_backfills_from_the_last_copy_after_a_kill() 
     let report = async |n: usize| Some(client.report(all[n].control).await.ok()?.1);
     let post =
         async |n: usize| http(all[n].clients, "POST /v1/payloads?wait=20000", b"new").await.0;
-    let (archive, pruning) = (start(0, ""), [1, 2].map(|n| start(n, "retention_mb = 1")));
+    let (archive, pruning) = (start(0, ""), [1, 2].map(|n| start(n, UNGUARDED_LIMIT)));
     for process in pruning.iter().chain([&archive]) {
         process.ready().await;
     }

@@ -34,6 +34,7 @@ fn four() -> Vec<Offer> {
 fn all_owners_make_the_same_genesis_and_three_of_four_have_to_sign() {
     let mut offers = four();
     let genesis = Genesis::of_owners(&offers, &Check).unwrap();
+    assert_eq!(genesis.protocol, cretoai_types::PROTOCOL);
     offers.rotate_left(2);
     let read: Vec<Offer> = offers.iter().map(|offer| decode(&encode(offer)).unwrap()).collect();
     assert_eq!(Genesis::of_owners(&read, &Check).unwrap().chain_id(), genesis.chain_id());

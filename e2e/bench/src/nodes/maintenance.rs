@@ -25,7 +25,7 @@ impl<'a> Nodes<'a> {
             return Ok(());
         }
         let (key, nodes) = (&self.admin, self.addresses(CONTROL_PORT));
-        upgrade::raise_up_to(key, key, self.genesis()?, &nodes, DEFAULT_PROTOCOL, TIMEOUT).await?;
+        upgrade::raise(key, key, self.genesis()?, &nodes, DEFAULT_PROTOCOL, TIMEOUT).await?;
         self.ready().await
     }
 

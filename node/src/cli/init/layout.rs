@@ -60,7 +60,7 @@ impl fmt::Display for Host {
 }
 
 impl Host {
-    fn listen(&self) -> IpAddr {
+    pub(super) fn listen(&self) -> IpAddr {
         match self {
             Self::Address(address) => *address,
             Self::Name(_) => Ipv4Addr::UNSPECIFIED.into(),
@@ -222,6 +222,11 @@ impl Layout {
         let address =
             |place: &Place| format!("{}:{}", place.host.dialled(), place.port(CONTROL_PORT));
         self.nodes.iter().map(address).collect()
+    }
+
+    /// The host of the node.
+    pub(super) fn host(&self, index: usize) -> Option<&Host> {
+        self.nodes.get(index).map(|place| &place.host)
     }
 
     /// The command that starts the node on its host.

@@ -5,32 +5,33 @@
 //! written last, or `restore.json`. The user who runs `init` holds all private keys for that
 //! moment. In Kubernetes each node makes its own key instead.
 
+mod gateway;
 mod layout;
 
 use super::{
     chain::{CONFIG_FILE, ChainArguments},
-    inherit::{Inherited, OPEN_WARNING},
+    inherit::Inherited,
+    protocol,
 };
 use crate::config::Config;
 use anyhow::{Context, bail};
 use clap::{Args, ValueEnum};
 pub use cretoai_control::bootstrap::GENESIS_FILE;
-pub(super) use cretoai_control::bootstrap::{ADMIN_KEY, CONTROL_KEY, PENDING_FILE};
+pub(super) use cretoai_control::bootstrap::{ADMIN_KEY, CONTROL_KEY};
 use cretoai_control::{
     api::encode_base64,
     bootstrap::{PendingRestore, RESTORE_FILE},
     keys::{MlDsa87, SecretKey},
 };
 use cretoai_types::{
-    AdminPolicy, DEFAULT_PROTOCOL, FaultModel, Genesis, GenesisMember, MAX_MEMBERS, SignedGenesis,
-    encode,
+    AdminPolicy, FaultModel, Genesis, GenesisMember, MAX_MEMBERS, PROTOCOL, SignedGenesis, encode,
 };
+use gateway::Gateway;
 pub use layout::{Host, Layout, api_address, node_name};
 use std::{
-    fmt::Write as _,
     fs::{self, DirBuilder, File, OpenOptions},
     io::{self, Read, Write},
-    os::unix::fs::{DirBuilderExt, fchown},
+    os::unix::fs::{DirBuilderExt, OpenOptionsExt, fchown},
     path::{Path, PathBuf},
     str::FromStr,
     time::{SystemTime, UNIX_EPOCH},
@@ -57,6 +58,18 @@ pub struct InitArguments {
     /// [default: the directory that init makes].
     #[arg(long, value_name = "PATH")]
     pub data_dir: Option<PathBuf>,
+    /// The addresses or DNS names under which clients reach the gateway. Its certificate is valid
+    /// for them, and for localhost [default: the host of the first node].
+    #[arg(long = "gateway-host", value_name = "HOST", value_delimiter = ',')]
+    #[arg(conflicts_with_all = ["anonymous", "like"])]
+    pub gateway_hosts: Vec<Host>,
+    /// Make no gateway. Anybody who reaches a node can then read and write, without TLS.
+    #[arg(long, conflicts_with = "like")]
+    pub anonymous: bool,
+    /// The protocol version. Choose an older one only for auditors whose verifiers need it.
+    #[arg(long, value_name = "VERSION", default_value_t = PROTOCOL)]
+    #[arg(value_parser = protocol::version, conflicts_with = "restore")]
+    pub protocol: u32,
     /// The faults that the chain tolerates. `crash` is for at most 3 nodes.
     #[arg(long, value_enum, default_value_t = Faults::Byzantine)]
     pub fault_model: Faults,
@@ -64,8 +77,9 @@ pub struct InitArguments {
     /// nodes already.
     #[arg(long)]
     pub if_missing: bool,
-    /// The user that the nodes run as. Their directories belong to this user, but the admin key
-    /// does not [default: the user who runs this command]. Needs root.
+    /// The user that the nodes and the gateway run as. Their directories belong to this user, but
+    /// the admin key and the clients' tokens do not [default: the user who runs this command].
+    /// Needs root.
     #[arg(long, value_name = "UID:GID")]
     pub owner: Option<Owner>,
     /// Write no genesis, so that the nodes wait for `cretoai-backup restore --dir DIR`.
@@ -113,6 +127,31 @@ impl From<Faults> for FaultModel {
     }
 }
 
+/// What [`make`] needs to know beside the places of the nodes.
+#[derive(Debug)]
+pub(super) struct Plan {
+    fault_model: FaultModel,
+    protocol: u32,
+    /// The new gateway that the nodes serve. Without it, they serve whom the layout inherits.
+    gateway: Option<Gateway>,
+    owner: Option<Owner>,
+    /// For a restore, the genesis is only a draft, and no node gets it.
+    is_restore: bool,
+}
+
+impl Plan {
+    /// A new chain whose nodes serve every caller.
+    pub(super) const fn open(protocol: u32) -> Self {
+        Self {
+            fault_model: FaultModel::Byzantine,
+            protocol,
+            gateway: None,
+            owner: None,
+            is_restore: false,
+        }
+    }
+}
+
 /// Makes the folder, and prints the next commands.
 ///
 /// # Errors
@@ -141,20 +180,30 @@ pub fn run(arguments: &InitArguments) -> anyhow::Result<()> {
     }
     let layout =
         Layout::new(folder, arguments.nodes, &arguments.hosts, arguments.data_dir.as_deref())?;
+    let has_new_gateway = !arguments.anonymous && arguments.like.is_none();
+    let plan = Plan {
+        fault_model: arguments.fault_model.into(),
+        protocol: arguments.protocol,
+        gateway: has_new_gateway.then(|| Gateway::new(&arguments.gateway_hosts, &layout)),
+        owner: arguments.owner,
+        is_restore: arguments.restore,
+    };
     if arguments.restore {
-        return prepare_restore(arguments, layout);
+        return prepare_restore(arguments, layout, &plan);
     }
-    let genesis = make(folder, &layout, arguments.fault_model.into(), arguments.owner)?;
-    say(&next_steps(folder, &layout, &genesis)?)
+
+    let genesis = make(folder, &layout, &plan)?;
+    say(&next_steps(arguments, &layout, &plan, &genesis))
 }
 
 /// Makes the directory of nodes that wait for a backup, and prints the next commands.
-fn prepare_restore(arguments: &InitArguments, mut layout: Layout) -> anyhow::Result<()> {
+fn prepare_restore(
+    arguments: &InitArguments,
+    mut layout: Layout,
+    plan: &Plan,
+) -> anyhow::Result<()> {
+    let folder = &arguments.folder;
     let mut old_chain = "ID".to_owned();
-    let mut access = format!(
-        "{OPEN_WARNING}With --like, this command takes the gateway and the settings from the \
-         directory of the old chain.\n"
-    );
     if let Some(directory) = &arguments.like {
         let old = ChainArguments::in_directory(directory.clone());
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -163,46 +212,34 @@ fn prepare_restore(arguments: &InitArguments, mut layout: Layout) -> anyhow::Res
         })?;
         layout = layout.inheriting(inherited)?;
         old_chain = old.genesis()?.genesis.chain_id().to_string();
-        access = layout.inherited.describe(directory);
     }
-    create(&arguments.folder, &layout, arguments.fault_model.into(), arguments.owner, true)?;
-    eprint!("{access}");
+    make(folder, &layout, plan)?;
+
+    match &arguments.like {
+        Some(directory) => eprint!("{}", layout.inherited.describe(directory)),
+        None => eprintln!(
+            "Without --like, the nodes have neither the gateway nor the settings of the old chain."
+        ),
+    }
+    let gateway_steps = plan.gateway.as_ref().map(|gateway| gateway.next_steps(folder, &layout));
     say(&format!(
         "{0} holds {1} nodes that wait for a backup\n\n{2}\nThen restore it, which starts the \
          chain:\n  cretoai-backup restore latest --bucket BUCKET --chain-id {old_chain} \
-         --dir {0}\n",
-        arguments.folder.display(),
+         --dir {0}\n{3}",
+        folder.display(),
         layout.nodes(),
-        start_commands(&layout)
+        start_commands(&layout, arguments.anonymous),
+        gateway_steps.unwrap_or_default()
     ))
 }
 
-/// Writes all files of a chain into `folder`, and gives the nodes' folders to `owner`.
-///
-/// # Errors
-/// As [`run`].
-pub fn make(
-    folder: &Path,
-    layout: &Layout,
-    model: FaultModel,
-    owner: Option<Owner>,
-) -> anyhow::Result<SignedGenesis> {
-    create(folder, layout, model, owner, false)
-}
-
-/// As [`make`]. For a restore, the genesis is only a draft, and no node gets it.
-fn create(
-    folder: &Path,
-    layout: &Layout,
-    model: FaultModel,
-    owner: Option<Owner>,
-    is_restore: bool,
-) -> anyhow::Result<SignedGenesis> {
+/// Writes all files of a chain into `folder`.
+pub(super) fn make(folder: &Path, layout: &Layout, plan: &Plan) -> anyhow::Result<SignedGenesis> {
     let nodes = layout.nodes();
     if nodes == 0 || nodes == 2 || nodes > MAX_MEMBERS {
         bail!("--nodes {nodes} is refused: a chain has 1 or 3 to {MAX_MEMBERS} nodes");
     }
-    if model == FaultModel::Crash && nodes > 3 {
+    if plan.fault_model == FaultModel::Crash && nodes > 3 {
         bail!(
             "--fault-model crash is refused with --nodes {nodes}: it is for at most 3 nodes; write \
              byzantine"
@@ -211,32 +248,26 @@ fn create(
     check_empty(folder)?;
     let unfinished =
         || format!("{} is incomplete; empty it and run the command again", folder.display());
-    write_all(folder, layout, model, owner, is_restore).with_context(unfinished)
+    write_all(folder, layout, plan).with_context(unfinished)
 }
 
-fn write_all(
-    folder: &Path,
-    layout: &Layout,
-    model: FaultModel,
-    owner: Option<Owner>,
-    is_restore: bool,
-) -> anyhow::Result<SignedGenesis> {
+fn write_all(folder: &Path, layout: &Layout, plan: &Plan) -> anyhow::Result<SignedGenesis> {
     // The admin key comes first. Its file is never overwritten, so one of two concurrent `init`
     // stops here.
     let admin = SecretKey::create(folder.join(ADMIN_KEY))?;
     let control = SecretKey::create(folder.join(CONTROL_KEY))?;
-    let layout = &layout.controlled_by(control.public_key().fingerprint());
+    let mut layout = layout.controlled_by(control.public_key().fingerprint());
+    if let Some(gateway) = &plan.gateway {
+        layout.inherited.gateway = Some(gateway.write(folder, plan.owner)?);
+    }
+
     let chain_name = format!("init-{}", hex::encode(rand::random::<[u8; 8]>()));
     let mut members = Vec::new();
     for index in 0..layout.nodes() {
         let name = node_name(index);
         let home = folder.join(&name);
         // Other users of the machine could read every payload in the database.
-        DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(&home)
-            .with_context(|| format!("making {}", home.display()))?;
+        make_private_directory(&home)?;
         let key = SecretKey::create(home.join("keys").join(crate::identity::KEY_FILE))?;
         let proof = key.sign(&Genesis::possession_message(&chain_name, &name));
         members.push(GenesisMember { name, key: key.public_key().clone(), proof });
@@ -248,23 +279,25 @@ fn write_all(
         .context("the clock of this machine shows a time before 1970; set it")?;
     let created_ms = u64::try_from(now.as_millis()).context("the clock of this machine is off")?;
     let admins = AdminPolicy::one(admin.public_key().clone());
-    let genesis =
-        Genesis { fault_model: model, ..Genesis::new(chain_name, admins, members, created_ms) };
+    let genesis = Genesis {
+        fault_model: plan.fault_model,
+        protocol: plan.protocol,
+        ..Genesis::new(chain_name, admins, members, created_ms)
+    };
     let signed = SignedGenesis::sign(genesis, &[&admin]);
     signed.verify(&MlDsa87).context("the genesis that was just made does not verify")?;
     for index in 0..layout.nodes() {
         let config = layout.config(index)?;
-        config.check_quorum(signed.genesis.quorum(), model)?;
+        config.check_quorum(signed.genesis.quorum(), plan.fault_model)?;
         let home = folder.join(node_name(index));
-        if !is_restore {
+        if !plan.is_restore {
             write_new(&home.join(GENESIS_FILE), &signed.encode())?;
         }
-        if let Some(owner) = owner {
+        if let Some(owner) = plan.owner {
             give(&home, owner)?;
         }
     }
-    write_new(&folder.join(PENDING_FILE), format!("{DEFAULT_PROTOCOL}\n").as_bytes())?;
-    if is_restore {
+    if plan.is_restore {
         let draft = encode_base64(&encode(&signed.genesis));
         let pending = PendingRestore { draft, addresses: layout.control_addresses() };
         write_new(&folder.join(RESTORE_FILE), &serde_json::to_vec_pretty(&pending)?)?;
@@ -298,7 +331,7 @@ pub fn read_genesis(folder: &Path) -> anyhow::Result<Option<SignedGenesis>> {
     Ok(Some(signed))
 }
 
-/// The configuration of a node of a folder that [`make`] wrote. Its paths lead to where the
+/// The configuration of a node of a folder that `init` wrote. Its paths lead to where the
 /// folder is now: it may be a copy, and the chain that it was copied from stays as it is.
 ///
 /// # Errors
@@ -362,10 +395,24 @@ fn check_empty(folder: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
+fn make_private_directory(path: &Path) -> anyhow::Result<()> {
+    let made = DirBuilder::new().recursive(true).mode(0o700).create(path);
+    made.with_context(|| format!("making {}", path.display()))
+}
+
 /// Writes a file that is not there yet, durably.
 fn write_new(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
+    write_with_mode(path, bytes, 0o666)
+}
+
+/// As [`write_new`], for a file that only its owner may read.
+fn write_secret(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
+    write_with_mode(path, bytes, 0o600)
+}
+
+fn write_with_mode(path: &Path, bytes: &[u8], mode: u32) -> anyhow::Result<()> {
     let write = || -> io::Result<()> {
-        let mut file = OpenOptions::new().write(true).create_new(true).open(path)?;
+        let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?;
         file.write_all(bytes)?;
         file.sync_all()?;
         match path.parent() {
@@ -376,40 +423,49 @@ fn write_new(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
     write().with_context(|| format!("writing {}", path.display()))
 }
 
-fn start_commands(layout: &Layout) -> String {
-    let commands = (0..layout.nodes()).map(|index| format!("  {}\n", layout.start_command(index)));
-    format!("Start each node where its directory is:\n{}", String::from_iter(commands))
+fn start_commands(layout: &Layout, is_anonymous: bool) -> String {
+    let mut text = "Start each node where its directory is:\n".to_owned();
+    for index in 0..layout.nodes() {
+        let is_local = layout.host(index).is_some_and(|host| host.listen().is_loopback());
+        let flag = if is_anonymous && !is_local { " --anonymous" } else { "" };
+        text += &format!("  {}{flag}\n", layout.start_command(index));
+    }
+    text
 }
 
-fn next_steps(folder: &Path, layout: &Layout, signed: &SignedGenesis) -> anyhow::Result<String> {
+fn next_steps(
+    arguments: &InitArguments,
+    layout: &Layout,
+    plan: &Plan,
+    signed: &SignedGenesis,
+) -> String {
+    let folder = &arguments.folder;
+    let first_request = match &plan.gateway {
+        Some(gateway) => gateway.next_steps(folder, layout),
+        None => format!(
+            "\nThen submit a payload:\n  curl -s -H 'Content-Type: application/octet-stream' \
+             --data-binary hello http://{}/v1/payloads\n",
+            layout.client_address(0)
+        ),
+    };
+
     let quorum = signed.genesis.quorum();
-    let mut text = format!(
+    format!(
         "{} holds a chain of {} nodes; a decision needs {} of them, and {} may be faulty\n\
-         chain id  {}\n\n{}",
-        folder.display(),
-        quorum.n,
-        quorum.q,
-        quorum.f,
-        signed.genesis.chain_id(),
-        start_commands(layout)
-    );
-    write!(
-        text,
-        "\nOnce all of them run, raise the protocol version, which lets them store far less:\n  \
-         cretoai-node protocol {DEFAULT_PROTOCOL} --dir {}\n\n\
-         Then submit a payload:\n  curl -s -H 'Content-Type: application/octet-stream' \
-         --data-binary hello http://{}/v1/payloads\n\n\
+         chain id  {}\n\n{}{first_request}\n\
          {} signs changes to the chain: move it away from the nodes.\n\
          {} gives access to their control ports: only the operators of the nodes should have it.\n\
          Never restore a node's directory from a copy after the node has run: its key would vote \
          twice.\n",
         folder.display(),
-        layout.client_address(0),
+        quorum.n,
+        quorum.q,
+        quorum.f,
+        signed.genesis.chain_id(),
+        start_commands(layout, arguments.anonymous),
         folder.join(ADMIN_KEY).display(),
         folder.join(CONTROL_KEY).display()
     )
-    .unwrap_or_default();
-    Ok(text)
 }
 
 fn say(text: &str) -> anyhow::Result<()> {

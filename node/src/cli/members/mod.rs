@@ -33,7 +33,8 @@ enum Command {
     Add(AddArguments),
     /// Remove a validator, if the others remain a quorum.
     Remove(Target),
-    /// Give a validator's place to a node of the same name that started with only its node.toml.
+    /// Give a validator's place to a node of the same name that started with only the files
+    /// `node.toml` and `gateway`.
     Replace {
         #[command(flatten)]
         target: Target,

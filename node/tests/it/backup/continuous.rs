@@ -66,7 +66,7 @@ async fn chain_that_loses_all_volumes_under_load_is_restored_up_to_the_reported_
     let volumes = tempfile::tempdir().unwrap();
     let directory = volumes.path().join("chain");
     let hosts = [1, 2, 3, 4].map(|node| host(29, node));
-    assert!(init(&directory, &["--host", &hosts.join(",")]).status.success());
+    assert!(init(&directory, &["--protocol=1", "--host", &hosts.join(",")]).status.success());
     let mut nodes: Vec<Process> = (0..4).map(|node| run(&directory, node)).collect();
     let s3 = S3::start().await;
     let raised = command().args(["protocol", "2", "--dir"]).arg(&directory).output().unwrap();

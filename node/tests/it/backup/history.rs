@@ -307,7 +307,7 @@ async fn gateway_serves_pruned_records_across_a_restore_and_a_new_backup_key() {
     let expected = node.read_all(&old, &signed.genesis).await;
     drop(nodes);
 
-    let _nodes = start("retention_mb = 1").await;
+    let _nodes = start("retention_mb = 1\nrequire_archived = false").await;
     for node in all[..3].iter().map(|it| Client::new(it.clients, "root")) {
         until("pruning", async || {
             node.json("/v1/status").await["first"].as_u64().filter(|it| *it > 256)

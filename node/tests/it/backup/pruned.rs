@@ -42,7 +42,8 @@ async fn backups_go_on_after_the_nodes_deleted_the_records_of_the_last_one() {
     let running = start("").await;
     let first = backup(1).await;
     drop(running);
-    let guarded = "retention_mb = 1\nrequire_archived = true";
+    // The guard is the default.
+    let guarded = "retention_mb = 1";
     let running = start(guarded).await;
     // With a record of today a snapshot is old enough for the records before it to go.
     let posted = http(all[0].clients, "POST /v1/payloads?wait=20000", b"today").await;
