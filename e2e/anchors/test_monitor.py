@@ -19,7 +19,7 @@ def shipped_arguments() -> list[str]:
     """Returns the arguments of the sample unit, with this test's files and without TLS."""
     unit = (ROOT / "config/samples/monitor.service").read_text().replace("\\\n", "")
     [command] = re.findall(r"(?m)^ExecStart=(.*)", unit)
-    command = command.replace("${CREDENTIALS_DIRECTORY}/", "").replace("=genesis", "=chain/genesis")
+    command = command.replace("/etc/creto-monitor/", "").replace("=genesis", "=chain/genesis")
     command = command.replace("%S/creto-monitor", ".").replace("127.0.0.1", HOST)
     return [word for word in shlex.split(command)[1:] if not word.startswith("--ca=")]
 

@@ -5,6 +5,7 @@ import (
 	"log"
 
 	"github.com/open-telemetry/opentelemetry-collector-contrib/exporter/splunkhecexporter"
+	"github.com/open-telemetry/opentelemetry-collector-contrib/extension/bearertokenauthextension"
 	"github.com/open-telemetry/opentelemetry-collector-contrib/extension/storage/filestorage"
 	"github.com/open-telemetry/opentelemetry-collector-contrib/processor/transformprocessor"
 	"go.opentelemetry.io/collector/component"
@@ -22,7 +23,9 @@ func components() (all otelcol.Factories, err error) {
 	if all.Receivers, err = otelcol.MakeFactoryMap(otlpreceiver.NewFactory()); err != nil {
 		return all, err
 	}
-	if all.Extensions, err = otelcol.MakeFactoryMap(filestorage.NewFactory()); err != nil {
+	all.Extensions, err = otelcol.MakeFactoryMap(
+		bearertokenauthextension.NewFactory(), filestorage.NewFactory())
+	if err != nil {
 		return all, err
 	}
 	if all.Processors, err = otelcol.MakeFactoryMap(transformprocessor.NewFactory()); err != nil {

@@ -46,8 +46,20 @@ fetch() { curl --silent --fail --max-time 10 "$@"; }
 search() { "$binaries/cretoai" --token "$(cat "$work/auditor.token")" -o json search "$@"; }
 from_sample() { # FILE NAME-OF-TOKEN-AND-TOPIC
     sed "s|https://ledger.example.com|$CRETO_SERVER|; s|/etc/creto/token|$work/$2.token|
-        s|/etc/creto|$work|; s|/run/|$work/|; s|/var/lib/otelcol|$work|
+        s|/etc/creto|$work|; s|/run/|$work/|; s|/var/lib/[a-z-]*|$work|
         s|localhost:|$host:|; s|/v1/intake/audit|/v1/intake/$2|" "$samples/$1" >"$work/$1"
+}
+# Gives a client a new token, and revokes the old one without an overlap.
+rotate_token() { # CLIENT
+    local old new
+    old=$(sha256sum <"$work/$1.token" | cut -d' ' -f1)
+    openssl rand -hex 32 | tr -d '\n' >"$work/$1.token"
+    new=$(sha256sum <"$work/$1.token" | cut -d' ' -f1)
+    grep -rl "$old" "$work"/gateway-*/ | xargs sed -i "s/$old/$new/"
+}
+is_revoked() { # TOKEN
+    [ "$(curl --silent --max-time 10 --cacert "$CRETO_CA" --output /dev/null --write-out '%{http_code}' \
+        --oauth2-bearer "$1" "$CRETO_SERVER/v1/status")" = 401 ]
 }
 
 start_pod() { start "$1" "$work/$1/run"; } # NAME
@@ -60,7 +72,7 @@ start_chain() { # CLIENTS-AND-THEIR-TOPICS [FIELDS-TO-SCALE]
     (use_python_packages clients && use_harness &&
         python -m harness.production "$work" "$network" "$binaries" --shippers "$1" --scale "$scale")
     for pod in bucket node-{0..3}; do start_pod "$pod"; done
-    eventually "$binaries/cretoai-node" protocol --if-new --dir "$work/chain" >/dev/null
+    eventually fetch --output /dev/null "http://$network.10:9090/ready"
     for pod in "$work"/{archiver,history-*,gateway-*}/run; do
         pod=${pod%/run} && start_pod "${pod##*/}"
     done

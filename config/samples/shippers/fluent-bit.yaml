@@ -1,6 +1,11 @@
-# Fluent Bit. Not tested.
+# Fluent Bit 4.2 or later. Not tested. Keep the log files until their lines are in the ledger,
+# because no setting rules out the two losses that are named below.
 service:
   storage.path: /var/lib/fluent-bit
+  # A power failure then spares all chunks but the open one, whose lines may be skipped.
+  storage.sync: full
+  # A chunk that gets 401 is never retried. This keeps it in /var/lib/fluent-bit/rejected.
+  storage.keep.rejected: "on"
 parsers:
   - name: event
     format: json
@@ -27,10 +32,9 @@ pipeline:
       format: json_lines
       json_date_key: "false"
       compress: gzip
-      # Restart Fluent Bit after a token rotation.
+      # Restart Fluent Bit after a token rotation, before the old token expires.
       header: Authorization Bearer ${CRETO_TOKEN}
       tls: "on"
       tls.verify_hostname: "on"
       tls.ca_file: /etc/creto/ca.crt
-      # This does not cover 401: rotate tokens with an overlap.
       retry_limit: no_limits

@@ -2,7 +2,9 @@
 #   --audit-policy-file=kubernetes-audit-policy.yaml
 #   --audit-webhook-config-file=kubernetes-audit-webhook.yaml
 #   --audit-webhook-batch-max-wait=2s
-# The API server drops a batch after five attempts, and counts it in apiserver_audit_error_total.
+#   --audit-log-path=/var/log/kubernetes/audit.log
+# The webhook queues in memory. It drops a batch after five attempts, and counts it in
+# apiserver_audit_error_total. The log file then still has those events.
 apiVersion: v1
 kind: Config
 clusters:
@@ -14,6 +16,7 @@ clusters:
 users:
   - name: kube-apiserver
     user:
+      # The API server reads this file again every minute, so a rotation needs no restart.
       tokenFile: /etc/creto/token
 contexts:
   - name: audit

@@ -1,8 +1,9 @@
-# An OpenTelemetry Collector for the ledger of production.yaml. Pods of its namespace send their logs
-# to http://collector:4318. It queues them on disk until the ledger has acknowledged them.
+# Two OpenTelemetry Collectors in different zones, for the ledger of production.yaml. Pods of their
+# namespace send logs to http://collector:4318. Each Collector queues them on its disk until the
+# ledger has acknowledged them.
 #
-# It needs the Secret prod-client-shipper. In another namespace than the ledger's, first create a
-# Secret of that name with the same url, token and ca.crt.
+# They need the Secret prod-client-shipper. In another namespace than the ledger's, first create a
+# Secret of that name with the same url, token and ca.crt, and update it when the token is rotated.
 apiVersion: v1
 kind: ConfigMap
 metadata: {name: collector}
@@ -16,12 +17,20 @@ data:
     extensions:
       file_storage:
         directory: /var/lib/otelcol
+        # A record is on the disk before its sender gets a response, and so survives a power failure.
+        fsync: true
+      # The exporter drops a batch after a 401. This reads a rotated token without a restart.
+      bearertokenauth:
+        filename: /etc/creto/token
+        # Otherwise a start sends the queue before it has read the token.
+        wait_for_token_file: true
+        retry_on_failure: {enabled: true, interval: 1s, max_retries: 0}
     exporters:
       otlp_http/creto:
         # The exporter appends /v1/logs.
         endpoint: ${env:CRETO_URL}/v1/intake/audit
-        headers:
-          Authorization: Bearer ${env:CRETO_TOKEN}
+        auth:
+          authenticator: bearertokenauth
         tls:
           ca_file: /etc/creto/ca.crt
         retry_on_failure:
@@ -31,7 +40,7 @@ data:
           queue_size: 1000000
           batch: {flush_timeout: 200ms, sizer: bytes, min_size: 262144}
     service:
-      extensions: [file_storage]
+      extensions: [bearertokenauth, file_storage]
       pipelines:
         logs:
           receivers: [otlp]
@@ -42,6 +51,9 @@ kind: StatefulSet
 metadata: {name: collector}
 spec:
   serviceName: collector
+  replicas: 2
+  # Otherwise a pod in a lost zone would keep the other one from being replaced.
+  podManagementPolicy: Parallel
   selector:
     matchLabels: {app.kubernetes.io/name: collector}
   template:
@@ -49,6 +61,21 @@ spec:
       labels: {app.kubernetes.io/name: collector}
     spec:
       automountServiceAccountToken: false
+      affinity:
+        podAntiAffinity:
+          # A volume ties its pod to a zone for good, so a preference would not do. If all your Nodes
+          # are in one zone, write kubernetes.io/hostname here.
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: topology.kubernetes.io/zone
+              labelSelector:
+                matchLabels: {app.kubernetes.io/name: collector}
+          # This separates the pods on Nodes that have no zone.
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: {app.kubernetes.io/name: collector}
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001
@@ -63,9 +90,6 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - name: CRETO_URL
               valueFrom: {secretKeyRef: {name: prod-client-shipper, key: url}}
-            # After a token's rotation, run: kubectl rollout restart statefulset collector
-            - name: CRETO_TOKEN
-              valueFrom: {secretKeyRef: {name: prod-client-shipper, key: token}}
           ports:
             - {name: otlp-http, containerPort: 4318}
           readinessProbe:
@@ -83,16 +107,22 @@ spec:
             - {name: queue, mountPath: /var/lib/otelcol}
       volumes:
         - {name: config, configMap: {name: collector}}
-        - name: creto
-          secret:
-            secretName: prod-client-shipper
-            items: [{key: ca.crt, path: ca.crt}]
+        # The kubelet updates these files when the Secret changes. It would not do so with a subPath.
+        - {name: creto, secret: {secretName: prod-client-shipper}}
   volumeClaimTemplates:
     - metadata: {name: queue}
       spec:
         accessModes: [ReadWriteOnce]
         # An outage needs at least 1.1 GB an hour, at 1,000 events of 300 bytes a second.
         resources: {requests: {storage: 10Gi}}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: {name: collector}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app.kubernetes.io/name: collector}
 ---
 apiVersion: v1
 kind: Service

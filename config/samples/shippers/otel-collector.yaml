@@ -5,17 +5,26 @@ receivers:
       http:
         endpoint: localhost:4318
 extensions:
-  # It is in the contrib distribution, and its directory must exist.
+  # Both are in the contrib distribution.
   file_storage:
+    # The directory must exist.
     directory: /var/lib/otelcol
+    # A record is on the disk before its sender gets a response, and so survives a power failure.
+    fsync: true
+  # The exporter drops a batch after a 401. This reads the file again whenever it changes, so write
+  # a rotated token there before the old one expires.
+  bearertokenauth:
+    filename: /etc/creto/token
+    # Otherwise a start sends the queue before it has read the token.
+    wait_for_token_file: true
+    retry_on_failure: { enabled: true, interval: 1s, max_retries: 0 }
 exporters:
   # Before Collector 0.144 its name is otlphttp.
   otlp_http/creto:
     # The exporter appends /v1/logs.
     endpoint: https://ledger.example.com/v1/intake/audit
-    headers:
-      # Restart the Collector after a token rotation.
-      Authorization: Bearer ${env:CRETO_TOKEN}
+    auth:
+      authenticator: bearertokenauth
     tls:
       ca_file: /etc/creto/ca.crt
     retry_on_failure:
@@ -26,7 +35,7 @@ exporters:
       queue_size: 1000000
       batch: { flush_timeout: 200ms, sizer: bytes, min_size: 262144 }
 service:
-  extensions: [file_storage]
+  extensions: [bearertokenauth, file_storage]
   pipelines:
     logs:
       receivers: [otlp]

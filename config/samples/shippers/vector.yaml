@@ -8,7 +8,8 @@ secret:
 sources:
   audit:
     type: file
-    include: [/var/log/app/audit.log]
+    # After a restart, the lines that the ledger lacks may be in a rotated file.
+    include: ["/var/log/app/audit.log*"]
     # Longer lines are discarded. The default is 100 KiB.
     max_line_bytes: 8388608
 sinks:
@@ -28,12 +29,11 @@ sinks:
     compression: zstd
     auth:
       strategy: bearer
-      # Restart Vector after a token rotation.
+      # Restart Vector after a token rotation. Until then it retries, and loses nothing.
       token: SECRET[creto.token]
     tls:
       ca_file: /etc/creto/ca.crt
+    # The log file is the queue: Vector advances in it only after the ledger's 200. Add no disk
+    # buffer, because that acknowledges a line before it has synced it.
     acknowledgements:
       enabled: true
-    buffer:
-      type: disk
-      max_size: 1073741824
