@@ -1,19 +1,18 @@
-# A chain in Docker: three nodes, a gateway and Prometheus; with the profile `four`, four nodes. It needs Docker Engine 25 and
-# Compose 2.24 or later.
+# A ledger in Docker: four nodes, of which one may be faulty, a gateway with TLS and tokens, and Prometheus. It needs
+# Docker Engine 25 and Compose 2.24 or later. docs/how-to/without-kubernetes/compose.md has all steps.
 #
-#   docker compose -f config/compose.yaml up -d                  three nodes; the first time builds the images (about 25 minutes)
-#   docker compose -f config/compose.yaml --profile four up -d   four nodes
-#   docker compose -f config/compose.yaml --profile four down -v removes everything, including the chain
+#   docker compose -f config/compose.yaml up -d                     the first time builds the images (about 25 minutes)
+#   docker compose -f config/compose.yaml cp init:/chain/clients .  copies the tokens and the gateway's CA
+#   docker compose -f config/compose.yaml down -v                   removes everything, including the chain
 #
-# Three nodes tolerate no faults (f = 0): while one is down, nothing is lost or forked, but nothing
-# is finalized. Four tolerate one. A chain keeps the node count that it was created with: run
-# `down -v` before changing it.
+# A chain keeps the number of nodes that it was created with. compose.three-nodes.yaml makes one with three.
 #
 # `make docker-demo` runs a demonstration with this file. Environment variables:
 #   CRETO_NODE_IMAGE        a node image to use instead of building one
 #   CRETO_API_IMAGE         likewise for the gateway
 #   CRETO_PROMETHEUS_IMAGE  the Prometheus image
 #   CRETO_BACKUPS           an absolute path for the backups, instead of the volume `backups`
+#   CRETO_BACKUP_KEY        the key that encrypts them, 64 hex digits; no first backup is made without it
 #   CRETO_CLIENT_PORT       the gateway's host port (8080); if empty, a free port that `docker compose port` prints
 #   CRETO_PROMETHEUS_PORT   likewise for Prometheus (9090)
 name: creto
@@ -28,14 +27,7 @@ x-program: &program
   image: ${CRETO_NODE_IMAGE:-cretoai-node}
   build: {context: .., dockerfile: images/Containerfile, target: node}
 
-# Generates the keys, genesis and configuration, with one volume per node, unless they exist. Root's
-# only capability here is CHOWN, to give each node's directory to the user that the node runs as.
-x-init: &init
-  <<: *program
-  user: "0:0"
-  cap_add: [CHOWN]
-  network_mode: none
-
+# A node serves only the gateway, so it publishes no port.
 x-node: &node
   <<: *program
   command: [run, --config, /data/node.toml]
@@ -52,35 +44,27 @@ x-node: &node
     retries: 3
     start_period: 60s
     start_interval: 1s
-  ports: ["127.0.0.1::8080"]
 
 services:
-  # Runs before `init`, which then finds an existing four-node chain.
-  init-four:
-    <<: *init
-    profiles: [four]
-    command: [init, --if-missing, --nodes, "4", --host, "node-0,node-1,node-2,node-3", --data-dir, /data, --owner, "65532:65532", /chain]
+  # Generates the keys, tokens, genesis and configuration, unless they exist. Root's only capability
+  # here is CHOWN, to give the directories of the nodes and the gateway to the user that they run as.
+  init:
+    <<: *program
+    user: "0:0"
+    cap_add: [CHOWN]
+    network_mode: none
+    entrypoint: [/usr/bin/cretoai-node, init, --nodes, "4", --host, "node-0,node-1,node-2,node-3", --data-dir, /data, --owner, "65532:65532", /chain]
+    command: [--if-missing]
     volumes:
       - chain:/chain
       - admin:/chain/admin
       - control:/chain/control
+      - gateway:/chain/gateway
+      - clients:/chain/clients
       - node-0:/chain/node-0
       - node-1:/chain/node-1
       - node-2:/chain/node-2
       - node-3:/chain/node-3
-
-  init:
-    <<: *init
-    command: [init, --if-missing, --nodes, "3", --host, "node-0,node-1,node-2", --data-dir, /data, --owner, "65532:65532", /chain]
-    volumes:
-      - chain:/chain
-      - admin:/chain/admin
-      - control:/chain/control
-      - node-0:/chain/node-0
-      - node-1:/chain/node-1
-      - node-2:/chain/node-2
-    depends_on:
-      init-four: {condition: service_completed_successfully, required: false}
 
   node-0:
     <<: *node
@@ -96,24 +80,9 @@ services:
 
   node-3:
     <<: *node
-    profiles: [four]
     volumes: ["node-3:/data"]
 
-  # Raises the protocol version of a new chain once its nodes are ready, and leaves any other chain
-  # as it is. To raise that: docker compose -f config/compose.yaml run --rm protocol 3
-  protocol:
-    <<: *program
-    user: "0:0"
-    entrypoint: [/usr/bin/cretoai-node, protocol, --dir, /chain, --node, "{name}:9000"]
-    command: [--if-new]
-    volumes: ["chain:/chain", "admin:/chain/admin:ro", "control:/chain/control:ro"]
-    depends_on:
-      node-0: {condition: service_started}
-      node-1: {condition: service_started}
-      node-2: {condition: service_started}
-      node-3: {condition: service_started, required: false}
-
-  # Runs cretoai-backup with a directory as its bucket; docs/how-to/without-kubernetes.md has the steps.
+  # Runs cretoai-backup with a directory as its bucket.
   backup:
     <<: *program
     profiles: [backup]
@@ -132,13 +101,18 @@ services:
     build: {context: .., dockerfile: images/Containerfile, target: api}
     environment:
       CRETO_GENESIS: /chain/genesis
-      CRETO_NODE_ADDRESS: http://{name}:8080
+      CRETO_NODE_ADDRESS: https://{name}:8080
+      CRETO_KEY: /gateway/gateway.key
+      CRETO_TOKENS: /gateway/tokens.toml
+      CRETO_TLS_CERTIFICATE: /gateway/tls.crt
+      CRETO_TLS_KEY: /gateway/tls.key
+      CRETO_ACCESS_RECORD: bestEffort
+      CRETO_STATE_DIR: /gateway/state
     restart: unless-stopped
     stop_grace_period: 20s
     depends_on:
       init: {condition: service_completed_successfully}
-      protocol: {condition: service_completed_successfully, required: false}
-    volumes: ["chain:/chain:ro"]
+    volumes: ["chain:/chain:ro", "gateway:/gateway"]
     ports: ["127.0.0.1:${CRETO_CLIENT_PORT-8080}:8080"]
 
   # Evaluates the Helm chart's alerts; `docs/runbooks` explains them.
@@ -165,9 +139,13 @@ configs:
 volumes:
   # The signed genesis.
   chain:
-  # The admin key and the control key, which only `init`, `protocol` and `backup` mount.
+  # The admin key and the control key, which only `init` and `backup` mount.
   admin:
   control:
+  # The gateway's keys, the digests of the tokens, and the epochs that it has proved.
+  gateway:
+  # The tokens and the CA, which only `init` mounts.
+  clients:
   backups:
   node-0:
   node-1:
