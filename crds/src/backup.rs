@@ -23,8 +23,7 @@ pub const MAX_DESTINATIONS: usize = 32;
 #[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Backup {
-    /// When backups are made, in the form of cron, such as "0 2 * * *". Without it they are made
-    /// only when somebody creates a CretoBackup.
+    /// When backups are made, in the form of cron. The default is "0 2 * * *", which is daily.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 100))]
     #[x_kube(validation = crate::rules::schedule("spec.backup.schedule"))]
@@ -33,20 +32,23 @@ pub struct Backup {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
     pub time_zone: Option<String>,
-    /// Whether the schedule is suspended.
+    /// Whether the schedule is suspended. Backups are then made only when somebody creates a
+    /// CretoBackup.
     #[serde(default)]
     pub suspend: bool,
     /// Location of the backups.
     #[x_kube(validation = s3_bucket_rule())]
     #[x_kube(validation = s3_endpoint_rule())]
     pub destination: Destination,
-    /// Generate the encryption key if its Secret is missing; `encryptionSecret` then defaults to
-    /// `NAME-backup-key`. Nothing is pruned until `kubectl creto recovery-file` has saved the key.
+    /// Generate the encryption key if its Secret is missing. The default is true, unless
+    /// `destination.encryptionSecret` is named. The key is not used, and a new ledger refuses
+    /// writes, until `kubectl creto recovery-file` has saved it. With false and no Secret, backups
+    /// are not encrypted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub generate_key: Option<bool>,
     /// Start no empty chain while the destination has a ledger of this namespace and name, or
-    /// cannot be read; wait for `kubectl creto restore` instead. Otherwise such a chain starts, and
-    /// is Degraded. Needs a node image of 0.4.0 or later.
+    /// cannot be read; wait for `kubectl creto restore` instead. The default is true. With false,
+    /// such a chain starts, and is Degraded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait_for_restore: Option<bool>,
     /// Makes the cluster a standby for another region: it starts no chain, is healthy while it
@@ -78,8 +80,7 @@ pub struct Backup {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1_073_741_824))]
     pub reread_limit_mb: Option<i32>,
-    /// Archives certified records to the destination between backups. `{}` enables it with the
-    /// defaults. Needs a node image of 0.2.0 or later.
+    /// Archives certified records to the destination between backups. It is on by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub continuous: Option<Continuous>,
     /// Expiry of the oldest records in the bucket. Without it, all records are kept.
@@ -96,15 +97,6 @@ pub struct Backup {
 }
 
 impl Backup {
-    /// Applies the default of `encryptionSecret`, which depends on the cluster's name.
-    pub fn resolve_key(&mut self, cluster: &str) {
-        if self.generate_key == Some(true) {
-            self.destination
-                .encryption_secret
-                .get_or_insert_with(|| format!("{cluster}-backup-key"));
-        }
-    }
-
     /// Returns `continuous.anchoring`.
     #[must_use]
     pub fn anchoring(&self) -> Option<&crate::Anchoring> {
@@ -129,7 +121,7 @@ impl Backup {
 #[serde(rename_all = "camelCase")]
 pub struct BackupRecords {
     /// Records older than this are deleted from the bucket for good, unless a backup is held. Needs
-    /// `continuous`, and images of 0.3.0 or later.
+    /// continuous archiving.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 36_500))]
     pub max_age_days: Option<i32>,
@@ -143,6 +135,9 @@ pub struct BackupRecords {
 #[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct Continuous {
+    /// Run no archiver. A disaster then costs all events since the last backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disabled: Option<bool>,
     /// Seconds within which a certified record reaches the bucket.
     #[serde(default = "default_max_lag")]
     #[schemars(range(min = 10, max = 3600))]
@@ -151,15 +146,27 @@ pub struct Continuous {
     /// history. Needs images of 0.3.0 or later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub anchoring: Option<Anchoring>,
-    /// Has the gateway serve pruned records from the bucket. Needs `spec.api`, and node and gateway
-    /// images of 0.3.0 or later.
+    /// Has the gateway serve pruned records from the bucket. It is on by default if
+    /// `spec.storage.records` has a limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<crate::History>,
     /// Has the gateway refuse writes with 503 once the destination has a restored chain of this
     /// namespace and name that continues this one, under the same backup key. The fence is
-    /// advisory: a region that cannot see that chain goes on writing. Needs images of 0.6.0.
+    /// advisory: a region that cannot see that chain goes on writing. The default is true.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fence: Option<bool>,
+}
+
+impl Default for Continuous {
+    fn default() -> Self {
+        Self {
+            disabled: None,
+            max_lag_seconds: default_max_lag(),
+            anchoring: None,
+            history: None,
+            fence: None,
+        }
+    }
 }
 
 const fn default_max_lag() -> i32 {

@@ -3,6 +3,8 @@
 //! A token is derived from the cluster's seed and a random nonce. The list thus holds no token, and
 //! a recovery file with the seed also restores clients that were added or rotated later.
 //!
+//! The list also carries the cluster's [settings](crate::stored_settings).
+//!
 //! The encoding is a line `REVISION MAC`, and then JSON.
 
 use crate::ApiClient;
@@ -39,6 +41,12 @@ pub struct ClientList {
     pub clients: Vec<Issued>,
     /// The content of `spec.api.tokens`.
     pub tokens_file: Option<ByteString>,
+    /// The topics that store only digests, for a restore that cannot decrypt `settings`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub digest_topics: Vec<String>,
+    /// The encrypted [settings](crate::stored_settings::StoredSettings) of a cluster with backups.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub settings: Option<ByteString>,
 }
 
 /// A client and its tokens.

@@ -20,8 +20,8 @@ pub struct Destination {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gcs: Option<Gcs>,
     /// Secret in this namespace whose key CRETO_BACKUP_KEY holds 64 hexadecimal digits. Backups are
-    /// encrypted with it before the upload, and cannot be read without it. By default they are not
-    /// encrypted.
+    /// encrypted with it before the upload, and cannot be read without it. For `spec.backup`, the
+    /// default is `NAME-backup-key`, which the operator generates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub encryption_secret: Option<String>,

@@ -62,6 +62,9 @@ pub fn crd() -> Result<CustomResourceDefinition> {
         .pointer_mut("/spec/versions/0/schema/openAPIV3Schema")
         .context("the CRD has no schema")?;
     narrow(schema);
+    let rules =
+        schema["x-kubernetes-validations"].as_array_mut().context("the CRD has no rules")?;
+    rules.extend(crate::safeguards::omission_rules().iter().map(|rule| json!(rule)));
     begin_unseen(&mut crd)?;
     serde_json::from_value(crd).context("the CRD does not read back")
 }

@@ -21,6 +21,12 @@ pub struct History {
     pub service_account_name: Option<String>,
 }
 
+impl Default for History {
+    fn default() -> Self {
+        Self { replicas: default_replicas(), credentials_secret: None, service_account_name: None }
+    }
+}
+
 const fn default_replicas() -> i32 {
     1
 }

@@ -27,8 +27,10 @@ pub mod recovery_file;
 pub mod replacement;
 mod resources;
 mod rules;
+pub mod safeguards;
 mod spec;
 mod status;
+pub mod stored_settings;
 
 pub use admin::{Admin, AdminSigner};
 pub use anchoring::{Anchoring, Witness};
@@ -61,7 +63,7 @@ pub use status::{
     StorageStatus, Summary,
 };
 
-/// The annotation of a CretoCluster by which a person asks for a higher protocol version.
+/// The annotation of a CretoCluster that pins its protocol version. A running chain is raised to it.
 pub const PROTOCOL_VERSION: &str = "cretoai.io/protocol-version";
 
 /// The annotation of a node's pod that lets it rejoin from a snapshot. Its value is the node's

@@ -1,7 +1,11 @@
 //! What a recovery file has to hold. The plugin saves it, and the operator tells when it changes.
+//!
+//! A file is current while it opens the bucket: it needs the address, the credentials and the keys.
+//! The bucket has the [other settings](crate::stored_settings).
 
 use crate::{Backup, CretoClusterSpec, client_list::seed_secret};
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
+use kube::ResourceExt;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,6 +15,17 @@ pub const ANNOTATION: &str = "cretoai.io/recovery-file";
 /// Annotation on a Secret that the operator has rebuilt, and on its copy: the UID of the original.
 pub const ORIGINAL_UID: &str = "cretoai.io/original-uid";
 
+/// The key of `encryptionSecret` with the backup key in use.
+pub const BACKUP_KEY: &str = "CRETO_BACKUP_KEY";
+/// The key of `encryptionSecret` with a generated backup key that waits for a recovery file.
+pub const NEXT_BACKUP_KEY: &str = "CRETO_BACKUP_NEXT_KEY";
+
+/// The part of the [`Digests`] that covers the bucket's address and the way to it.
+pub const DESTINATION: &str = "spec.backup.destination";
+
+/// A digest for [`DESTINATION`], and one for each `Secret NAME` and `ConfigMap NAME`.
+pub type Digests = BTreeMap<String, String>;
+
 /// Returns the UID that salts the digest of a Secret. It stays the same when the Secret is rebuilt.
 #[must_use]
 pub fn original_uid(secret: &Secret) -> Option<&String> {
@@ -18,53 +33,20 @@ pub fn original_uid(secret: &Secret) -> Option<&String> {
     metadata.annotations.as_ref().and_then(|all| all.get(ORIGINAL_UID)).or(metadata.uid.as_ref())
 }
 
-/// A digest for `SPEC`, `SETTINGS` and `UNLABELLED`, and one for each `Secret NAME` and `ConfigMap
-/// NAME`.
-pub type Digests = BTreeMap<String, String>;
+/// Returns `secret` as it is once it is saved: a backup key that waited is the one in use.
+#[must_use]
+pub fn with_next_key(secret: &Secret) -> Secret {
+    let mut secret = secret.clone();
+    if let Some(data) = &mut secret.data
+        && let Some(next) = data.remove(NEXT_BACKUP_KEY)
+        && !next.0.is_empty()
+    {
+        data.insert(BACKUP_KEY.to_owned(), next);
+    }
+    secret
+}
 
-/// The part that covers the whole spec. Releases before 0.4 know no other.
-const SPEC: &str = "spec";
-/// The part that covers the fields of the spec that a recovery depends on.
-const SETTINGS: &str = "settings";
-/// The same without the values of the inherited labels, one of which may name the release. Their
-/// keys count, because an admission policy may require them. Releases before 0.6 lack this part.
-const UNLABELLED: &str = "unlabelled";
-
-/// The fields of the spec that only size, place, schedule or tune the cluster. A restore with older
-/// values loses no record and locks out no client.
-const TUNING: [&str; 29] = [
-    "/replicas",
-    "/imagePullPolicy",
-    "/resources",
-    "/affinity",
-    "/topologySpreadConstraints",
-    "/podTemplate",
-    "/placement",
-    "/storage/size",
-    "/storage/autoExpand",
-    "/remediation",
-    "/consensus",
-    "/tuning",
-    "/preflight",
-    "/monitoring",
-    "/maintenanceWindows",
-    "/members",
-    "/api/replicas",
-    "/api/image",
-    "/api/resources",
-    "/api/requestsPerSecond",
-    "/backup/schedule",
-    "/backup/timeZone",
-    "/backup/suspend",
-    "/backup/resources",
-    "/backup/rereadWithinDays",
-    "/backup/rereadLimitMb",
-    "/backup/continuous/maxLagSeconds",
-    "/backup/continuous/history/replicas",
-    "/backup/continuous/fence",
-];
-
-/// The objects that a cluster depends on, by name.
+/// Objects that a cluster depends on, by name.
 #[derive(Debug, Default)]
 pub struct References {
     /// The Secrets, without the tokens file, which the client list holds.
@@ -74,19 +56,45 @@ pub struct References {
 }
 
 impl References {
-    /// Those that the spec of `cluster` names, and the generated ones.
+    /// Returns the objects that the portable `spec` of `cluster` names, and the generated ones.
     #[must_use]
     pub fn of(cluster: &str, spec: &CretoClusterSpec) -> Self {
+        let mut spec = lasting(spec).effective(cluster);
+        let mut found = Self::of_bucket(cluster, &spec);
+        if let Some(api) = &mut spec.api {
+            api.tokens = None;
+            api.clients = None;
+            found.secrets.extend(api.tls.as_ref().and_then(|tls| tls.ca_secret(cluster)));
+        }
+        found.collect("", &json!(spec));
+        found
+    }
+
+    /// Returns the objects that open the bucket and its settings. They are never stored there.
+    #[must_use]
+    pub fn of_bucket(cluster: &str, spec: &CretoClusterSpec) -> Self {
         let mut found = Self::default();
-        found.collect("", &lasting(spec));
-        if spec.backup.iter().any(|it| it.destination.encryption_secret.is_some()) {
+        let Some(backup) = &spec.backup else {
+            return found;
+        };
+
+        found.collect("", &bucket_access(backup));
+        found.secrets.insert(seed_secret(cluster));
+        if backup.destination.encryption_secret.is_some() {
             found.secrets.insert(Backup::key_ring(cluster));
         }
-        if let Some(api) = &spec.api {
-            found.secrets.extend(api.tls.as_ref().and_then(|tls| tls.ca_secret(cluster)));
-            found.secrets.extend(api.authenticates().then(|| seed_secret(cluster)));
-        }
         found
+    }
+
+    /// Returns the objects that the bucket keeps.
+    #[must_use]
+    pub fn stored(cluster: &str, spec: &CretoClusterSpec) -> Self {
+        let all = Self::of(cluster, spec);
+        let of_bucket = Self::of_bucket(cluster, spec);
+        Self {
+            secrets: &all.secrets - &of_bucket.secrets,
+            config_maps: &all.config_maps - &of_bucket.config_maps,
+        }
     }
 
     /// Follows the naming conventions of the spec, so that new fields are covered.
@@ -108,77 +116,73 @@ impl References {
     }
 }
 
-/// The spec without one-time requests, and without what the client list holds.
-fn lasting(spec: &CretoClusterSpec) -> Value {
+/// Returns the spec without one-time requests, and without what only describes this installation.
+#[must_use]
+pub fn lasting(spec: &CretoClusterSpec) -> CretoClusterSpec {
     let mut spec = spec.clone();
-    (spec.bootstrap, spec.paused, spec.hibernate) = (None, false, false);
-    spec.keys.rotation = crate::Rotation::default();
+    spec.bootstrap = None;
+    spec.paused = false;
+    spec.hibernate = false;
+    spec.keys.rotation.requested_at = None;
+    spec.keys.rotation.pods.clear();
     if let Some(backup) = &mut spec.backup {
         backup.take_over_anchors(None);
-        (backup.wait_for_restore, backup.abandoned_chains) = (None, Vec::new());
-        backup.abandoned_destinations.clear();
         backup.standby = None;
-    }
-    if let Some(api) = &mut spec.api {
-        (api.clients, api.tokens) = (None, None);
-    }
-    json!(spec)
-}
-
-/// The spec without [`TUNING`].
-fn settings(spec: &CretoClusterSpec) -> Value {
-    let mut spec = lasting(spec);
-    for (parent, field) in TUNING.iter().filter_map(|pointer| pointer.rsplit_once('/')) {
-        if let Some(parent) = spec.pointer_mut(parent).and_then(Value::as_object_mut) {
-            parent.remove(field);
-        }
     }
     spec
 }
 
-fn unlabelled(spec: &CretoClusterSpec) -> Value {
-    let mut spec = spec.clone();
-    spec.inherited_metadata.labels.values_mut().for_each(String::clear);
-    settings(&spec)
+/// Returns the fields with which the cluster's pods reach the bucket.
+fn bucket_access(backup: &Backup) -> Value {
+    let history = backup.continuous.as_ref().and_then(|continuous| continuous.history.as_ref());
+    json!({
+        "destination": backup.destination,
+        "env": backup.env,
+        "readerSecret": history.and_then(|history| history.credentials_secret.as_ref()),
+        "readerAccount": history.and_then(|history| history.service_account_name.as_ref()),
+    })
 }
 
-/// The parts of `current` that a recovery needs, and that the `saved` file lacks.
+fn digest(mut value: Value) -> String {
+    value.sort_all_objects();
+    blake3::hash(value.to_string().as_bytes()).to_string().chars().take(16).collect()
+}
+
+/// Returns the digest for [`DESTINATION`].
+pub(crate) fn destination_digest(backup: &Backup) -> String {
+    digest(bucket_access(backup))
+}
+
+/// Returns the digests of what opens the bucket of `cluster`, which has the portable `spec`. Other
+/// objects among `secrets` and `config_maps` are ignored.
+///
+/// A Secret's UID salts its digest, so reading the CretoCluster does not allow guessing a password.
+#[must_use]
+pub fn digests(
+    cluster: &str,
+    spec: &CretoClusterSpec,
+    secrets: &[Secret],
+    config_maps: &[ConfigMap],
+) -> Digests {
+    let needed = References::of_bucket(cluster, spec);
+    let mut digests = Digests::new();
+    if let Some(backup) = &spec.backup {
+        digests.insert(DESTINATION.to_owned(), destination_digest(backup));
+    }
+    for secret in secrets.iter().filter(|secret| needed.secrets.contains(&secret.name_any())) {
+        let content = json!([original_uid(secret), with_next_key(secret).data]);
+        digests.insert(format!("Secret {}", secret.name_any()), digest(content));
+    }
+    for map in config_maps.iter().filter(|map| needed.config_maps.contains(&map.name_any())) {
+        let content = json!([map.data, map.binary_data]);
+        digests.insert(format!("ConfigMap {}", map.name_any()), digest(content));
+    }
+    digests
+}
+
+/// Returns the parts of `current` that the `saved` file lacks.
 #[must_use]
 pub fn outdated(saved: &Digests, current: &Digests) -> Vec<String> {
-    let differs = |part: &str| saved.get(part) != current.get(part);
-    let is_outdated = |part: &&String| match part.as_str() {
-        SPEC => differs(SPEC) && differs(SETTINGS) && differs(UNLABELLED),
-        SETTINGS | UNLABELLED => false,
-        object => differs(object),
-    };
-    current.keys().filter(is_outdated).cloned().collect()
-}
-
-/// The digests of a spec and its objects. A Secret's UID salts its digest, so that reading the
-/// CretoCluster does not allow guessing a password.
-#[must_use]
-pub fn digests(spec: &CretoClusterSpec, secrets: &[Secret], config_maps: &[ConfigMap]) -> Digests {
-    let config_maps =
-        config_maps.iter().map(|ConfigMap { metadata, data, binary_data, .. }| {
-            (
-                format!("ConfigMap {}", metadata.name.as_deref().unwrap_or_default()),
-                json!([data, binary_data]),
-            )
-        });
-    let secrets = secrets.iter().map(|secret @ Secret { metadata, data, .. }| {
-        (
-            format!("Secret {}", metadata.name.as_deref().unwrap_or_default()),
-            json!([original_uid(secret), data]),
-        )
-    });
-    let digest = |mut value: Value| {
-        value.sort_all_objects();
-        blake3::hash(value.to_string().as_bytes()).to_string().chars().take(16).collect()
-    };
-    secrets
-        .chain(config_maps)
-        .chain([(SPEC.to_owned(), lasting(spec)), (SETTINGS.to_owned(), settings(spec))])
-        .chain([(UNLABELLED.to_owned(), unlabelled(spec))])
-        .map(|(part, it)| (part, digest(it)))
-        .collect()
+    let changed = current.iter().filter(|(part, digest)| saved.get(*part) != Some(*digest));
+    changed.map(|(part, _)| part.clone()).collect()
 }

@@ -4,7 +4,7 @@ use crate::{
     admin::{Admin, AdminSigner},
     backup::{Backup, Bootstrap},
     destination::Destination,
-    gateway::Gateway,
+    gateway::{Gateway, intake::IntakeTopic},
     members::{ExternalMember, Members},
     platform::{InheritedMetadata, Placements},
     resources::Resources,
@@ -96,7 +96,8 @@ use std::collections::BTreeMap;
             tolerates one faulty node")
         .field_path(".spec.replicas"),
     validation = Rule::new("!has(self.spec.members) || !has(self.spec.members.chain) || \
-        (!has(self.spec.api) && !has(self.spec.bootstrap) && (!has(self.spec.keys) || \
+        ((!has(self.spec.api) || (has(self.spec.api.disabled) && self.spec.api.disabled)) && \
+        !has(self.spec.bootstrap) && (!has(self.spec.keys) || \
         !has(self.spec.keys.admin) || (!has(self.spec.keys.admin.replaces) && \
         !has(self.spec.keys.admin.replacesSigner))))")
         .message("spec.members.chain cannot be combined with spec.api, spec.bootstrap, \
@@ -171,8 +172,16 @@ pub struct CretoClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub affinity: Option<Affinity>,
 
+    /// Number of zones that the validators must spread over. A new validator waits for a Node in a
+    /// zone that has none yet, which makes an autoscaler add one. The default is the zones that
+    /// have a Node at that time. `topologySpreadConstraints` takes its place.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 31))]
+    pub zones: Option<i32>,
+
     /// Constraints on how the pods spread. If omitted, the pods spread over hosts and zones where
-    /// there are several. Under protocol 4, an even spread over the zones is then required.
+    /// there are several. An even spread over the zones is then required if `zones` is 2 or more,
+    /// or if there are six validators or more.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8))]
     pub topology_spread_constraints: Vec<TopologySpreadConstraint>,
@@ -210,15 +219,17 @@ pub struct CretoClusterSpec {
     #[serde(default)]
     pub tuning: Tuning,
 
-    /// The gateway, to which clients connect. If omitted, they connect to the nodes directly.
+    /// The gateway, to which clients connect. By default it has TLS, and admits three clients by
+    /// their tokens. A chain of several owners has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub api: Option<Gateway>,
 
     /// Backups of the chain. If omitted, there are none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = (
-        "!has(self.records) || !has(self.records.maxAgeDays) || has(self.continuous)",
-        "spec.backup.records.maxAgeDays needs the archiver; set spec.backup.continuous to {}"
+        "!has(self.records) || !has(self.records.maxAgeDays) || !has(self.continuous) || \
+         !has(self.continuous.disabled) || !self.continuous.disabled",
+        "spec.backup.records.maxAgeDays needs the archiver; remove spec.backup.continuous.disabled"
     ))]
     pub backup: Option<Backup>,
 
@@ -277,7 +288,27 @@ impl CretoClusterSpec {
         self.members.as_ref().filter(|members| members.chain.is_some())
     }
 
-    /// Whether a history reader serves the records in `source`, which a short restore leaves there.
+    /// Whether the nodes have a retention limit.
+    #[must_use]
+    pub fn limits_records(&self) -> bool {
+        let records = self.storage.records.as_ref();
+        records.is_some_and(|kept| kept.max_age_hours.or(kept.max_size_mb).is_some())
+    }
+
+    /// The topics of `api.intake`.
+    pub fn intake_topics(&self) -> impl Iterator<Item = &IntakeTopic> {
+        self.api.iter().flat_map(|api| &api.intake).flat_map(|intake| &intake.topics)
+    }
+
+    /// The names of the topics that store only digests.
+    #[must_use]
+    pub fn digest_topics(&self) -> Vec<String> {
+        let topics = self.intake_topics().filter(|topic| topic.digest_only == Some(true));
+        topics.map(|topic| topic.name.clone()).collect()
+    }
+
+    /// Whether a history reader of this effective spec serves the records in `source`, which a
+    /// short restore leaves there.
     #[must_use]
     pub fn reads_history_from(&self, source: &Destination) -> bool {
         let backup = self.backup.as_ref().filter(|it| it.destination.place() == source.place());
@@ -524,8 +555,8 @@ pub struct KeptRecords {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1_073_741_824))]
     pub max_size_mb: Option<i32>,
-    /// Delete only records that a verified backup holds. With `spec.backup`, the default is true
-    /// for a chain that was bootstrapped with 0.3 or later. Older nodes then delete nothing.
+    /// Delete only records that a verified backup holds. The default is true, so without
+    /// `spec.backup` nothing is deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub require_archived: Option<bool>,
 }

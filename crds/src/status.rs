@@ -19,7 +19,7 @@ pub struct CretoClusterStatus {
     /// Whether the chain is bootstrapped. It never becomes false again.
     #[serde(default)]
     pub bootstrapped: bool,
-    /// Version of the nodes that bootstrapped the chain, from 0.3 on. It selects defaults.
+    /// Version of the nodes that bootstrapped the chain, from 0.3 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bootstrap_version: Option<String>,
     /// Hash of the genesis, which identifies the chain: 64 hexadecimal digits.
@@ -131,6 +131,9 @@ pub struct CretoClusterStatus {
     /// The gateway's pods, if there is a gateway.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub api: Option<GatewayStatus>,
+    /// The protections that are in force, which a later spec may not give up by leaving a field out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub safeguards: Option<crate::safeguards::Safeguards>,
     /// Human-readable summary: the columns of `kubectl get`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<Summary>,

@@ -1,7 +1,7 @@
 //! The way to the API server, by the same flags and files as kubectl.
 
 use crate::{error::Error, proxy};
-use cretoai_crds::CretoCluster;
+use cretoai_crds::{CretoCluster, CretoClusterSpec, safeguards::resolve};
 use http::{Request, Uri, header};
 use k8s_openapi::jiff::Timestamp;
 use kube::{
@@ -144,12 +144,18 @@ impl Scope {
         Api::namespaced(self.client.clone(), &self.namespace)
     }
 
-    /// The CretoCluster `name`. If there is none, the error names those that there are.
+    /// The spec of the CretoCluster `name` as it is in effect, with its defaults.
+    pub async fn effective_spec(&self, name: &str) -> Result<CretoClusterSpec, Error> {
+        Ok(resolve(&self.cluster(name).await?).effective)
+    }
+
+    /// The CretoCluster `name`, with its portable spec. If there is none, the error names those
+    /// that there are.
     pub async fn cluster(&self, name: &str) -> Result<CretoCluster, Error> {
         let api = self.api::<CretoCluster>();
         let what = format!("reading CretoCluster {name}");
         if let Some(mut cluster) = limited(&what, api.get_opt(name)).await? {
-            cluster.spec.backup.iter_mut().for_each(|backup| backup.resolve_key(name));
+            cluster.spec = resolve(&cluster).portable;
             return Ok(cluster);
         }
         let all = clusters(api.list_metadata(&ListParams::default())).await?;

@@ -23,7 +23,7 @@ const WAIT_SECONDS: u32 = 150;
 pub struct Connect {
     /// The CretoCluster.
     pub name: String,
-    /// A name from spec.api.clients.
+    /// A name from spec.api.clients, or by default shipper, auditor or monitor.
     #[arg(long, value_name = "NAME")]
     pub client: String,
     /// The local port. The default is a free one.
@@ -37,7 +37,7 @@ pub struct Connect {
 
 /// Waits for the Secret of a declared client, and for a ready gateway.
 pub async fn client_secret(scope: &Scope, wanted: &Connect) -> Result<Secret, Error> {
-    let declared = scope.cluster(&wanted.name).await?.spec.api.and_then(|api| api.clients);
+    let declared = scope.effective_spec(&wanted.name).await?.api.and_then(|api| api.clients);
     let names: Vec<String> = declared.into_iter().flatten().map(|client| client.name).collect();
     if !names.contains(&wanted.client) {
         return Err(Error::Connect(format!(

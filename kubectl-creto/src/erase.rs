@@ -17,6 +17,7 @@ use cretoai_erasure_cli::{
 };
 use cretoai_import::command::ResubmitArguments;
 use cretoai_types::{Genesis, PublicKey, SignedGenesis};
+use k8s_openapi::ByteString;
 use k8s_openapi::{
     api::core::v1::{ConfigMap, Pod, Secret},
     jiff::SignedDuration,
@@ -218,12 +219,16 @@ impl Deployment for Cluster<'_> {
         if let (Some(url), None) = (&arguments.server, client) {
             return arguments.server_at(url);
         }
-        let Some(api) = self.scope.cluster(self.name).await?.spec.api else {
+        let Some(api) = self.scope.effective_spec(self.name).await?.api else {
             let nodes = self.pods("name=cretoai-node", API_PORT).await?;
             return arguments
                 .server_at(&format!("http://{}", nodes.first().context("no node runs")?.address));
         };
         let mut data = BTreeMap::new();
+        if let Some(tls) = api.tls.as_ref().filter(|_| client.is_none() && api.admits_anonymous()) {
+            let ca = self.secret(&tls.secret(self.name), "ca.crt").await?;
+            data.insert("ca.crt".to_owned(), ByteString(ca));
+        }
         if let Some(client) = client {
             let wanted = Connect {
                 name: self.name.into(),
@@ -234,23 +239,19 @@ impl Deployment for Cluster<'_> {
             data.extend(client_secret(self.scope, &wanted).await?.data.into_iter().flatten());
         }
         ensure!(
-            client.is_some() || !api.authenticates(),
+            client.is_some() || api.admits_anonymous(),
             "the gateway needs credentials; pass --client NAME, or --server and --token-file"
         );
         let pod = ready_pod(self.scope, self.name).await?.context("no gateway pod is ready")?;
         let mut value = |key: &str| data.remove(key).map(|it| it.0).filter(|it| !it.is_empty());
-        let scheme = if value("url").is_some_and(|url| url.starts_with(b"https:")) {
-            "https"
-        } else {
-            "http"
-        };
+        let scheme = if api.tls.is_some() { "https" } else { "http" };
         let token = value("token").map(String::from_utf8).transpose()?;
         let url = format!("{scheme}://{}", self.forward(pod, API_PORT).await?.address);
         Ok(Server::new(&url, &Credentials { token, authorities: value("ca.crt") })?)
     }
 
     async fn back_up(&self) -> Result<()> {
-        let spec = self.scope.cluster(self.name).await?.spec;
+        let spec = self.scope.effective_spec(self.name).await?;
         if spec.backup.is_some_and(|backup| backup.continuous.is_none()) {
             let wanted = Backup {
                 name: self.name.into(),

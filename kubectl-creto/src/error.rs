@@ -67,14 +67,6 @@ pub enum Error {
         /// Where it was looked for.
         namespace: String,
     },
-    /// The protocol version is below the one in force.
-    #[error("the chain runs protocol version {current}, which cannot be lowered to {wanted}")]
-    ProtocolLowered {
-        /// The version in force.
-        current: i64,
-        /// The version that was given.
-        wanted: u32,
-    },
     /// The chain would pause.
     #[error(
         "{pod} is not restarted, because the chain may pause: {why}; use --force to restart it \

@@ -50,7 +50,8 @@ pub type Known<T> = Result<T, String>;
 pub fn disputes_cutoff(cluster: &CretoCluster) -> bool {
     let Some(status) = &cluster.status else { return false };
     let has_unsaved_key = status.conditions.iter().any(|condition| {
-        condition.type_ == kind::RECOVERY_FILE && condition.reason == "KeyNotSaved"
+        condition.type_ == kind::RECOVERY_FILE
+            && condition.reason == cretoai_crds::conditions::KEY_NOT_SAVED
     });
     let mut problems = status.archive.iter().flat_map(|archive| &archive.problems);
     !has_unsaved_key && problems.any(|code| code == CUTOFF_DISPUTED)

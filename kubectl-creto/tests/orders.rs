@@ -607,7 +607,7 @@ async fn proxy_variables_do_not_divert_a_server_in_no_proxy() {
 async fn a_higher_protocol_version_is_asked_for_after_a_warning() {
     let world = whole().await;
     assert!(world.refused(&["protocol", "prod", "2"]).await.contains("no way back"));
-    assert!(world.refused(&["protocol", "prod", "0", "--yes"]).await.contains("cannot be lowered"));
+    assert!(world.done(&["protocol", "prod", "0"]).await.contains("already runs"));
     assert_eq!(world.writes(), []);
     world.done(&["protocol", "prod", "2", "--yes"]).await;
     let writes = world.writes();

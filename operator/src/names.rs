@@ -35,9 +35,9 @@ pub const IMAGE: &str = "cretoai.io/image";
 /// On the Deployment of a gateway with maintenance windows: the default image that it was given.
 /// The template cannot tell that, because an edit or a webhook may have changed its image.
 pub const DEFAULT_IMAGE: &str = "cretoai.io/default-image";
-/// Annotation on the genesis of a new chain: the protocol version that the operator raises it to
-/// without a request. It is created with the genesis, so no existing chain ever gets it.
-pub const BOOTSTRAP_PROTOCOL: &str = "cretoai.io/bootstrap-protocol-version";
+/// Annotation on the genesis: `status.safeguards` as JSON. It binds a later CretoCluster that
+/// adopts the chain.
+pub const SAFEGUARDS: &str = "cretoai.io/safeguards";
 /// Annotation on the genesis: the version of the nodes that bootstrapped the chain, from 0.3 on.
 pub const BOOTSTRAP_VERSION: &str = "cretoai.io/bootstrap-version";
 /// Annotation on the genesis of a restored chain: the backup and the point that were requested.

@@ -58,6 +58,7 @@ pub fn objects(
     resource.status = Some(serde_json::from_value(json!({
         "bootstrapped": true, "bootstrapVersion": version, "version": version,
         "chainId": chain_id, "protocolVersion": 3, "conditions": [saved],
+        "safeguards": { "acceptsWrites": true, "backups": "Encrypted" },
     }))?);
     let cluster = Cluster::new(&resource)?;
     let mut objects = nodes_and_gateway(&cluster, &settings, genesis, gateway_key);
@@ -100,6 +101,7 @@ fn nodes_and_gateway(
         running_config: None,
         nodes_reload: true,
         requires_zone_spread: false,
+        min_zones: None,
     };
     resources::all(&blueprint).into_iter().map(|wanted| wanted.object).collect()
 }

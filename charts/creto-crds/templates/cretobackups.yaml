@@ -223,8 +223,8 @@ spec:
                   encryptionSecret:
                     description: |-
                       Secret in this namespace whose key CRETO_BACKUP_KEY holds 64 hexadecimal digits. Backups are
-                      encrypted with it before the upload, and cannot be read without it. By default they are not
-                      encrypted.
+                      encrypted with it before the upload, and cannot be read without it. For `spec.backup`, the
+                      default is `NAME-backup-key`, which the operator generates.
                     maxLength: 253
                     minLength: 1
                     nullable: true

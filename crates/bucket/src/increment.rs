@@ -114,6 +114,19 @@ impl Repository {
         Ok(IncrementName { object: self.write_at(path, name.object, content).await?, ..name })
     }
 
+    /// Returns the last sequence that the archiver has stored, and the time of that increment.
+    ///
+    /// # Errors
+    /// Those of [`Self::get`].
+    pub async fn last_increment(&self) -> Result<Option<(u64, Timestamp)>, BackupError> {
+        let names = self.readable_increments().await?;
+        let Some(name) = names.iter().max_by_key(|name| name.last) else {
+            return Ok(None);
+        };
+        let (time, _) = self.increment(name).await?;
+        Ok(Some((name.last, time)))
+    }
+
     /// Reads an increment and its time. Its records are not verified yet.
     pub(crate) async fn increment(
         &self,

@@ -17,6 +17,9 @@ use crate::CretoClusterStatus;
 use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Condition, jiff::Timestamp};
 use serde::Serialize;
 
+/// The reason of several conditions while no recovery file has a generated backup key.
+pub const KEY_NOT_SAVED: &str = "KeyNotSaved";
+
 /// How serious a condition is. The most serious one sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub enum Severity {

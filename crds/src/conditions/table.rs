@@ -237,8 +237,8 @@ pub const RULES: &[Rule] = &[
     },
     Rule {
         kind: kind::RECOVERY_FILE,
-        meaning: "the last [recovery file](../how-to/disaster-recovery.md) has all that a restore \
-            needs",
+        meaning: "the last [recovery file](../how-to/disaster-recovery.md) has the bucket's \
+            address, its credentials and all keys",
         healthy: "True",
         severity: Warning,
         deadline_minutes: 0,
@@ -370,7 +370,7 @@ pub const RULES: &[Rule] = &[
     },
     Rule {
         kind: kind::READY,
-        meaning: "the chain accepts payloads; absent on a standby, and optionally once \
+        meaning: "the chain accepts payloads; absent on a standby, and once \
             [hibernated](../how-to/scaling.md#hibernate)",
         healthy: "True",
         severity: Degraded,

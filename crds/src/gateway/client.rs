@@ -5,13 +5,17 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// A caller of the gateway.
-#[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
+#[derive(KubeSchema, Clone, Debug, Default, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 // An older operator, plugin or CRD drops `topicPrefixes`. With `topics`, that grants less, not all.
 #[x_kube(validation = Rule::new("has(self.topicPrefixes) ? has(self.topics) : \
     (!has(self.topics) || self.topics.size() > 0)")
     .message("spec.api.clients[].topicPrefixes needs topics, which may then be []; without \
-        topicPrefixes, list a topic, or remove topics to grant all").field_path(".topics"))]
+        topicPrefixes, list a topic, or set topics to [\"*\"] to grant all").field_path(".topics"))]
+#[x_kube(validation = Rule::new("!has(self.topics) || self.topics.size() == 1 || \
+    !('*' in self.topics)")
+    .message("spec.api.clients[].topics must have * alone, which grants all topics")
+    .field_path(".topics"))]
 pub struct ApiClient {
     /// Name of the client, which entries show as their sender.
     #[schemars(length(min = 1, max = 63), regex(pattern = r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"))]
@@ -20,10 +24,11 @@ pub struct ApiClient {
     #[schemars(length(min = 1, max = 8))]
     #[schemars(inner(length(max = 16), regex(pattern = r"^(submit|read|extract|monitor)$")))]
     pub roles: Vec<String>,
-    /// Topics that the roles apply to. The default is all.
+    /// Topics that the roles apply to. ["*"] is all topics but the reserved ones, which is also the
+    /// default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
-    #[schemars(inner(length(min = 1, max = 64), regex(pattern = r"^[-A-Za-z0-9._:/]+$")))]
+    #[schemars(inner(length(min = 1, max = 64), regex(pattern = r"^([-A-Za-z0-9._:/]+|[*])$")))]
     pub topics: Option<Vec<String>>,
     /// The roles also apply to topics that begin with one of these, such as "tenant-". Needs
     /// `topics`, which may be empty, and a gateway of 0.4.0 or later.

@@ -8,23 +8,35 @@ use client::ApiClient;
 use intake::Intake;
 use kube::KubeSchema;
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
+use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// The gateway: pods that clients talk to. They trust no single node.
 #[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq)]
 #[serde(rename_all = "camelCase")]
-#[x_kube(validation = Rule::new("has(self.tokens) || has(self.clients) || !has(self.service) || \
+#[x_kube(validation = Rule::new("!has(self.anonymous) || !self.anonymous || !has(self.service) || \
     (!has(self.service.route) && \
     (!has(self.service.type) || self.service.type == 'ClusterIP'))")
-    .message("spec.api.tokens must name a Secret before spec.api.service.type is NodePort or \
-        LoadBalancer, and before there is a spec.api.service.route: without tokens everybody who \
-        reaches it may submit; spec.api.clients works too").field_path(".tokens"))]
-#[x_kube(validation = Rule::new("has(self.clients) || has(self.tokens) || \
-    !has(oldSelf.clients) || oldSelf.clients.size() == 0")
-    .message("removing spec.api.clients would admit everybody; to revoke the last client, set it \
-        to [], which can then be removed").field_path(".clients"))]
+    .message("spec.api.anonymous cannot be true while spec.api.service.type is NodePort or \
+        LoadBalancer, or there is a spec.api.service.route: everybody who reaches it could submit; \
+        give those callers tokens, in spec.api.clients or spec.api.tokens")
+    .field_path(".anonymous"))]
+#[x_kube(validation = Rule::new("!has(self.disabled) || !self.disabled || \
+    (!has(self.clients) && !has(self.tokens) && !has(self.intake) && \
+    (!has(self.anonymous) || self.anonymous) && (!has(self.tls) || (!has(self.tls.secretName) && \
+    has(self.tls.generate) && !self.tls.generate)))")
+    .message("spec.api.disabled cannot be combined with clients, tokens, intake or TLS, which only \
+        a gateway enforces; remove disabled, or those fields")
+    .field_path(".disabled"))]
 pub struct Gateway {
+    /// Run no gateway. Clients then reach the nodes directly, without tokens or TLS.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disabled: Option<bool>,
+    /// Let callers without a token submit and read. Beside `clients` or `tokens`, it lets writers
+    /// move to their tokens one by one. The default is false.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub anonymous: Option<bool>,
     /// Number of pods. With two, one may be unavailable at any time.
     #[serde(default = "default_replicas")]
     #[schemars(range(min = 1, max = 32))]
@@ -39,14 +51,17 @@ pub struct Gateway {
     /// The Service `NAME-api`, which selects the gateway instead of the nodes.
     #[serde(default)]
     pub service: GatewayService,
-    /// TLS certificate of port 8080. It is reloaded without a restart.
+    /// TLS certificate of port 8080. It is reloaded without a restart. The default is a generated
+    /// one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<GatewayTls>,
-    /// Bearer tokens. Without these and `clients`, every caller may submit and read.
+    /// Bearer tokens and OIDC issuers in a file of yours. With it, there are no default clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tokens: Option<GatewayTokens>,
     /// Callers for which the operator creates the Secret `NAME-client-CLIENT`, with `token`, `url`
-    /// and `ca.crt`. An empty list admits nobody. Needs a gateway of 0.3.0 or later.
+    /// and `ca.crt`. A list replaces the default clients: `shipper` writes the topic audit,
+    /// `auditor` reads that and creto.access, and `monitor` collects anchors. An empty list admits
+    /// nobody.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
@@ -71,8 +86,11 @@ pub struct Gateway {
     /// Log every API request with its caller, URI and status. The default is false.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access_log: Option<bool>,
-    /// Whether the ledger records its own use.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// Store reads and refusals in the topic creto.access, and changes of principals and settings
+    /// in creto.admin. If the ledger takes no writes, `required` refuses reads, and `bestEffort`
+    /// queues their entries. `off` stores none. The default is `bestEffort`.
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "access_record")]
+    #[schemars(schema_with = "access_record_schema")]
     pub access_record: Option<AccessRecord>,
     /// Additional environment variables, such as HTTPS_PROXY and NO_PROXY for fetching OIDC keys.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -81,24 +99,69 @@ pub struct Gateway {
     pub env: Vec<GatewayEnv>,
 }
 
+impl Default for Gateway {
+    fn default() -> Self {
+        Self {
+            disabled: None,
+            anonymous: None,
+            replicas: default_replicas(),
+            image: None,
+            resources: GatewayResources::default(),
+            service: GatewayService::default(),
+            tls: None,
+            tokens: None,
+            clients: None,
+            requests_per_second: None,
+            cors: None,
+            intake: None,
+            queries: None,
+            access_log: None,
+            access_record: None,
+            env: Vec::new(),
+        }
+    }
+}
+
 impl Gateway {
-    /// Whether callers need credentials.
+    /// Whether callers without a token are admitted.
+    #[must_use]
+    pub fn admits_anonymous(&self) -> bool {
+        self.anonymous == Some(true)
+    }
+
+    /// Whether callers can have credentials.
     #[must_use]
     pub const fn authenticates(&self) -> bool {
         self.tokens.is_some() || self.clients.is_some()
     }
 }
 
-/// Store reads and refusals in the topic creto.access, and changes of principals in creto.admin. If
-/// the ledger takes no writes, `required` refuses reads and `bestEffort` queues their entries. The
-/// default is to store none.
-#[derive(JsonSchema, Clone, Copy, Debug, Deserialize, Serialize, PartialEq, Eq)]
+/// What a gateway does with a read that the ledger cannot record at once.
+#[derive(Clone, Copy, Debug, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub enum AccessRecord {
     /// Responds with 503.
     Required,
     /// Serves it, and queues the entry in memory.
     BestEffort,
+    /// Records nothing at any time.
+    Off,
+}
+
+/// Returns the schema of `accessRecord`. kubectl reads an unquoted `off` as false, so the field has
+/// no single type.
+fn access_record_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
+    schemars::json_schema!({
+        "x-kubernetes-preserve-unknown-fields": true,
+        "enum": ["required", "bestEffort", "off", false],
+    })
+}
+
+fn access_record<'de, D: Deserializer<'de>>(input: D) -> Result<Option<AccessRecord>, D::Error> {
+    match Value::deserialize(input)? {
+        Value::Bool(false) => Ok(Some(AccessRecord::Off)),
+        mode => serde_json::from_value(mode).map_err(D::Error::custom),
+    }
 }
 
 /// Cross-origin resource sharing.
@@ -125,7 +188,7 @@ pub struct GatewayEnv {
     #[schemars(length(min = 1, max = 128))]
     #[x_kube(validation = Rule::new("!self.matches('^(POD_NAME|CRETO_(GENESIS|NODE_ADDRESS|KEY|\
         LISTEN|METRICS_LISTEN|TLS_CERTIFICATE|TLS_KEY|TOKENS|REQUESTS_PER_SECOND|\
-        ACCESS_LOG|INTAKE_.*|CORS_ORIGINS))$')")
+        ACCESS_LOG|INTAKE_.*|CORS_ORIGINS|ANONYMOUS|PLAIN_HTTP|UNSAVED_KEY))$')")
         .message("spec.api.env must not set a variable that the operator sets; use the matching \
             field of spec.api"))]
     pub name: String,
@@ -292,16 +355,18 @@ pub enum TrafficPolicy {
 }
 
 /// A certificate.
-#[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
+#[derive(KubeSchema, Clone, Debug, Default, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
-#[x_kube(validation = Rule::new("has(self.secretName) != (has(self.generate) && self.generate)")
-    .message("spec.api.tls needs either secretName or generate: true"))]
+#[x_kube(validation = Rule::new("!has(self.secretName) || !has(self.generate) || !self.generate")
+    .message("spec.api.tls takes either secretName or generate: true; remove one of them"))]
 pub struct GatewayTls {
     /// Name of a Secret of type `kubernetes.io/tls` in the same namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: Option<String>,
-    /// Issue and renew the certificate from the cluster's own CA, in the Secret `NAME-api-ca`.
+    /// Issue and renew the certificate from the cluster's own CA, in the Secret `NAME-api-ca`. The
+    /// default is true, unless `secretName` is named. With false and no Secret, the gateway serves
+    /// plain HTTP.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub generate: Option<bool>,
     /// DNS names or IP addresses for a generated certificate, besides the Service and localhost.

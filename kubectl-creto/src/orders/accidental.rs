@@ -20,7 +20,7 @@ use cretoai_bucket::{
     history::LATEST,
     restore::{Request, run_preflight},
 };
-use cretoai_crds::{Backup, CretoCluster, conditions::kind};
+use cretoai_crds::{Backup, CretoCluster, conditions::kind, safeguards::resolve};
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Secret};
 use kube::{
     Resource, ResourceExt,
@@ -96,7 +96,13 @@ pub(super) fn check(
 }
 
 fn is_archived(cluster: &CretoCluster) -> bool {
-    cluster.spec.backup.as_ref().is_some_and(|backup| backup.continuous.is_some())
+    resolve(cluster).effective.backup.is_some_and(|backup| backup.continuous.is_some())
+}
+
+/// Returns true if the ledger has refused all writes so far, because its key was never saved.
+fn has_no_events(cluster: &CretoCluster) -> bool {
+    let safeguards = cluster.status.as_ref().and_then(|status| status.safeguards.as_ref());
+    safeguards.is_some_and(|safeguards| !safeguards.accepts_writes)
 }
 
 /// The merge patch that removes what [`drain`] adds to `cluster`.
@@ -104,14 +110,17 @@ fn undo_drain(cluster: &CretoCluster) -> Value {
     if is_archived(cluster) {
         json!({ "spec": { "hibernate": null } })
     } else {
-        json!({ "spec": { "hibernate": null, "backup": { "continuous": null } } })
+        json!({ "spec": { "hibernate": null, "backup": { "continuous": { "disabled": true } } } })
     }
 }
 
 /// Hibernates the cluster, which first refuses clients and archives all records.
 async fn drain(scope: &Scope, trial: Trial, cluster: &CretoCluster) -> Result<CretoCluster, Error> {
     let (api, name) = (scope.api::<CretoCluster>(), cluster.name_any());
-    let spec = json!({ "hibernate": true, "backup": { "continuous": {} } });
+    let mut spec = json!({ "hibernate": true });
+    if !is_archived(cluster) {
+        spec["backup"] = json!({ "continuous": { "disabled": false } });
+    }
     let patch = Patch::Merge(json!({ "metadata": { "uid": cluster.uid() }, "spec": spec }));
     limited("hibernating the cluster", api.patch(&name, &trial.restore_patch(), &patch)).await?;
     let (started, mut shown) = (Instant::now(), String::new());
@@ -211,11 +220,15 @@ pub(super) async fn retire(
     if let Some(genesis) = limited("reading the genesis", config_maps.get_opt(&genesis)).await? {
         let secure = async {
             let stopped = drain(scope, trial, cluster).await?;
-            let sequence = confirmed_end(&stopped, chain)?;
+            let end = (!has_no_events(&stopped)).then(|| confirmed_end(&stopped, chain));
+            let end = end.transpose()?;
             let file = RecoveryFile::collect(scope, stopped).await?;
-            verify(&file, sequence, proxy).await.map_err(|why| {
-                failed(format!("chain {chain} is not deleted: its backup does not verify: {why}"))
-            })?;
+            if let Some(sequence) = end {
+                verify(&file, sequence, proxy).await.map_err(|why| {
+                    let what = format!("chain {chain} is not deleted");
+                    failed(format!("{what}: its backup does not verify: {why}"))
+                })?;
+            }
             file.write(&saved, passphrase, true)
         };
         secure.await.inspect_err(|_| {
@@ -244,6 +257,10 @@ pub(super) async fn retire(
     if let Some(key) = admin_key.filter(super::existing::is_generated) {
         delete(scope, trial, &key).await?;
     }
+    if has_no_events(cluster) {
+        eprintln!("Chain {chain} never accepted a write, so it has no backup.");
+        return Ok(());
+    }
     let store = cluster.spec.backup.as_ref().map(|backup| backup.destination.store());
     let store = store.unwrap_or_default();
     let flags = [("prefix", store.prefix), ("endpoint", store.endpoint)];
@@ -267,8 +284,11 @@ mod tests {
 
     #[test]
     fn only_an_unrelated_chain_that_can_be_backed_up_is_replaced() {
-        let backup =
-            json!({ "destination": { "s3": { "bucket": "chains" } }, "abandonedChains": [] });
+        let continuous = json!({ "disabled": true });
+        let backup = json!({
+            "destination": { "s3": { "bucket": "chains" } }, "abandonedChains": [],
+            "continuous": continuous,
+        });
         let empty = json!({
             "metadata": { "name": "prod" },
             "spec": {
@@ -282,7 +302,8 @@ mod tests {
             |cluster, is_copy| check(&parsed(cluster), &["old".into()], ("s3://chains", is_copy));
         assert_eq!(checked(empty.clone(), false).unwrap().0, "new");
         assert!(checked(empty.clone(), true).is_err());
-        let undone = json!({ "spec": { "hibernate": null, "backup": { "continuous": null } } });
+        let undone =
+            json!({ "spec": { "hibernate": null, "backup": { "continuous": continuous } } });
         assert_eq!(undo_drain(&parsed(empty.clone())), undone);
         let restored = json!({ "chainId": "old", "sequence": 9, "time": "2026-01-01T00:00:00Z" });
         for (pointer, value) in [

@@ -141,10 +141,10 @@ pub(super) fn undrained(live: &CretoCluster) -> CretoCluster {
     let mut cluster = live.clone();
     let added_archiver = live.managed_fields().iter().any(|entry| {
         entry.manager.as_deref() == Some(RESTORE_MANAGER)
-            && owns(entry, "/f:spec/f:backup/f:continuous/.")
+            && owns(entry, "/f:spec/f:backup/f:continuous/f:disabled")
     });
     if let Some(backup) = cluster.spec.backup.as_mut().filter(|_| added_archiver) {
-        backup.continuous = None;
+        backup.continuous.get_or_insert_default().disabled = Some(true);
     }
     cluster.spec.hibernate = false;
     cluster

@@ -16,6 +16,7 @@ mod destination;
 mod drill;
 mod establish;
 mod existing;
+mod fence;
 mod inspect;
 mod lost_quorum;
 mod migrate_storage;
@@ -29,6 +30,7 @@ mod replace;
 mod restart;
 mod restore;
 mod rotate;
+mod settings;
 mod source;
 mod temporary_pod;
 

@@ -31,7 +31,8 @@ pub async fn protocol(scope: &Scope, wanted: &Protocol) -> Result<(), Error> {
     let cluster = scope.cluster(name).await?;
     let current = cluster.status.as_ref().and_then(|status| status.protocol_version).unwrap_or(1);
     if current > i64::from(protocol) {
-        return Err(Error::ProtocolLowered { current, wanted: protocol });
+        let what = format!("cretocluster/{name} already runs protocol version {current}");
+        return trial.done(&what, &status_of(scope, name));
     }
     tell_pause(&cluster);
     let risk = format!(

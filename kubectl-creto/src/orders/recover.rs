@@ -3,21 +3,20 @@
 //!
 //! Everything is checked before anything is created, apart from a pod that reads the bucket and
 //! what that needs. The restore request comes last, so a run that fails can be repeated. A
-//! CretoCluster that exists keeps its spec, which its manifest owns.
+//! CretoCluster that exists keeps its spec, which its manifest owns. Otherwise the spec is the
+//! newest one [in the bucket](settings).
 
 use super::{
-    accidental,
-    bucket::Reader,
-    confirm, drill,
+    accidental, confirm, drill,
     establish::{Request, check_waiting, establish, undrained},
-    existing::{
-        check_unchanged, client_list, create_missing, is_regenerated, value, write_secrets,
-    },
+    existing::{check_unchanged, create_missing, is_regenerated, write_secrets},
+    fence,
     inspect::{Inspection, inspect},
     namespace::prepare_namespace,
     restore::{
         Restore, check_reader, continued, continued_in_place, recovery, secret, volume_size,
     },
+    settings,
     source::{Connector, Pods},
     status_of,
 };
@@ -32,9 +31,10 @@ use cretoai_bucket::{
     rollback::Family,
 };
 use cretoai_crds::{
-    Backup, Bootstrap, CretoCluster, GatewayTokens, Recovery,
-    client_list::{ClientList, LIST_KEY, SEED_KEY, TOKENS_KEY, list_secret, seed_secret},
+    Backup, Bootstrap, CretoCluster, Recovery,
+    client_list::{LIST_KEY, SEED_KEY, TOKENS_KEY, list_secret, seed_secret},
     recovery_file::ANNOTATION,
+    safeguards::resolve,
 };
 use cretoai_types::Hash;
 use k8s_openapi::{
@@ -79,92 +79,25 @@ async fn newest_chain(
     Ok(Some(descent.newest))
 }
 
-/// The newest client list among `newest` and those in the backups of `chains`.
-async fn newest_clients(
-    reader: &Reader,
-    mut newest: ClientList,
-    seed: &[u8],
-    chains: &[Hash],
-) -> Result<ClientList, Error> {
-    let unusable = |why: String| {
-        failed(format!(
-            "cannot tell which clients were revoked: {why}; use a newer file, or accept this \
-             one's clients with --clients-from-file"
-        ))
-    };
-    for chain in chains.iter().rev() {
-        let stored = reader.repository(*chain).map_err(failed)?.client_list().await;
-        let Some(text) = stored.map_err(|error| unusable(error.to_string()))? else { continue };
-        if ClientList::decode(&text).is_ok_and(|list| list.revision <= newest.revision) {
-            continue;
-        }
-        let list = ClientList::verify(&text, seed);
-        newest = list.map_err(|error| unusable(error.to_string()))?;
-    }
-    Ok(newest)
-}
-
-/// Makes the file's spec and Secrets admit exactly `list`.
-fn admit(file: &mut RecoveryFile, list: &ClientList) {
-    let Some(api) = &mut file.spec.api else { return };
-    let clients: Vec<_> = list.clients.iter().map(|client| client.spec.clone()).collect();
-    for client in &clients {
-        eprintln!("admits {}: {}", client.name, client.roles.join(", "));
-    }
-    // An empty list keeps the gateway closed.
-    api.clients = (!clients.is_empty() || list.tokens_file.is_none()).then_some(clients);
-    let Some(content) = list.tokens_file.clone() else {
-        api.tokens = None;
-        return;
-    };
-    let GatewayTokens { secret_name, key } = api.tokens.get_or_insert_with(|| GatewayTokens {
-        secret_name: format!("{}-tokens", file.name),
-        key: "tokens.toml".into(),
-    });
-    eprintln!("admits the callers in {key} of Secret {secret_name}:");
-    for line in String::from_utf8_lossy(&content.0).lines() {
-        if line.split_once('=').is_some_and(|(key, _)| ["name", "issuer"].contains(&key.trim())) {
-            eprintln!("  {}", line.trim());
-        }
-    }
-    let mut secret =
-        file.secrets.extract_if(.., |it| it.name_any() == *secret_name).last().unwrap_or_default();
-    secret.metadata.name = Some(secret_name.clone());
-    secret.data.get_or_insert_default().insert(key.clone(), content);
-    file.secrets.push(secret);
-}
-
-/// The client list to restore, which the file's spec and Secrets then admit. `chains` may have
-/// newer lists than the file, and `live` are the Secrets that are kept.
-async fn clients(
+/// Reads the live Secrets of `file`, apart from the `known` ones.
+async fn live_secrets(
     scope: &Scope,
-    wanted: &Restore,
-    file: &mut RecoveryFile,
-    (reader, live): (&Reader, &[Secret]),
-    (chain, chains): (Hash, &[Hash]),
-) -> Result<Option<String>, Error> {
-    if !file.spec.api.iter().any(|api| api.authenticates()) {
-        let repository = reader.repository(chain).map_err(failed)?;
-        if !wanted.clients_from_file && repository.client_list().await.map_err(failed)?.is_some() {
-            return Err(failed(
-                "the recovery file admits everybody, but the cluster has had clients; use a newer \
-                 file, or pass --clients-from-file",
-            ));
-        }
-        eprintln!("admits anonymous clients");
-        return Ok(None);
+    file: &RecoveryFile,
+    known: &[String],
+) -> Result<Vec<Secret>, Error> {
+    let mut live = Vec::new();
+    for name in file.secrets.iter().map(Secret::name_any).filter(|name| !known.contains(name)) {
+        live.extend(limited("reading a Secret", scope.api().get_opt(&name)).await?);
     }
-    let seed = value(&[live, &file.secrets].concat(), &seed_secret(&file.name), SEED_KEY).to_vec();
-    let chains = if wanted.clients_from_file { &[][..] } else { chains };
-    let known = client_list(live, &file.secrets, &file.name).map_err(failed)?;
-    let list = newest_clients(reader, known, &seed, chains).await?;
-    admit(file, &list);
-    let tokens = file.spec.api.as_ref().and_then(|api| api.tokens.clone());
-    if let Some(GatewayTokens { secret_name, key }) = tokens.filter(|_| !wanted.keep_secrets) {
-        let live = limited("reading a Secret", scope.api().get_opt(&secret_name)).await?;
-        check_unchanged(live.as_slice(), &file.secrets, [(secret_name, key)]).map_err(failed)?;
-    }
-    Ok(Some(list.encode(&seed)))
+    Ok(live)
+}
+
+/// Fails if a `kept` Secret has another CA or tokens file than the one to restore.
+fn check_callers(file: &RecoveryFile, kept: &[Secret]) -> Result<(), Error> {
+    let Some(api) = file.spec.effective(&file.name).api else { return Ok(()) };
+    let ca = api.tls.and_then(|tls| tls.ca_secret(&file.name)).map(|ca| (ca, "ca.key".into()));
+    let tokens = api.tokens.map(|tokens| (tokens.secret_name, tokens.key));
+    check_unchanged(kept, &file.secrets, ca.into_iter().chain(tokens)).map_err(failed)
 }
 
 /// The resource for a namespace that has none. Each volume needs `needed` bytes.
@@ -182,7 +115,10 @@ fn from_file(
     new.spec = if is_copy { continued(&new, recovery) } else { continued_in_place(&new, recovery) };
     if wanted.drill {
         new.spec.backup = None;
-        new.spec.storage.records.iter_mut().for_each(|records| records.require_archived = None);
+        // A drill has no backups to wait for, and the original's bucket has what it prunes.
+        if let Some(records) = &mut new.spec.storage.records {
+            records.require_archived = Some(false);
+        }
     } else if is_copy {
         eprintln!("warning: this copy backs up beside the original; for a rehearsal, pass --drill");
     }
@@ -223,9 +159,10 @@ async fn existing(
     file: &RecoveryFile,
 ) -> Result<Option<CretoCluster>, Error> {
     let (api, name) = (scope.api::<CretoCluster>(), &file.name);
-    let Some(live) = limited("reading the CretoCluster", api.get_opt(name)).await? else {
+    let Some(mut live) = limited("reading the CretoCluster", api.get_opt(name)).await? else {
         return Ok(None);
     };
+    live.spec = resolve(&live).portable;
     if wanted.drill || (is_running(&live) && scope.namespace != file.namespace) {
         return Err(failed(format!("CretoCluster {name} exists; delete it, or pass another -n")));
     }
@@ -290,20 +227,16 @@ async fn recover_with(
             "the recovery file is of cluster {name}; for a copy, pass another namespace"
         )));
     }
-    let mut live: Vec<Secret> = Vec::new();
-    for saved in &file.secrets {
-        live.extend(limited("reading a Secret", scope.api().get_opt(&saved.name_any())).await?);
-    }
+    let live = live_secrets(scope, &file, &[]).await?;
     // It is read after the Secrets, so it is known if it has caused any of them.
     let existing = existing(scope, wanted, &file).await?;
-    let (regenerated, kept): (Vec<_>, Vec<_>) = live.into_iter().partition(|secret| {
+    let is_replaced = |secret: &Secret| {
         !wanted.keep_secrets && existing.iter().any(|cluster| is_regenerated(secret, cluster))
-    });
+    };
+    let (regenerated, mut kept): (Vec<_>, Vec<_>) = live.into_iter().partition(is_replaced);
     if !wanted.keep_secrets {
-        let ca = file.spec.api.iter().filter_map(|api| api.tls.as_ref()?.ca_secret(&name));
-        let values =
-            ca.map(|ca| (ca, "ca.key".into())).chain([(seed_secret(&name), SEED_KEY.into())]);
-        check_unchanged(&kept, &file.secrets, values).map_err(failed)?;
+        let seed = [(seed_secret(&name), SEED_KEY.into())];
+        check_unchanged(&kept, &file.secrets, seed).map_err(failed)?;
     }
     let mut config_maps = Vec::new();
     for saved in &file.config_maps {
@@ -334,6 +267,19 @@ async fn recover_with(
     let (route, family) = (connector.route, reader.family().await.map_err(failed)?);
     let [mut chains, claimed] = lineage(&family, &file, scope)?;
     let named = wanted.named_chain().and_then(|id| id.parse::<Hash>().ok());
+
+    // A client list authenticates itself, so a rollback does not undo a revocation.
+    let with_lists = [&chains[..], named.as_slice(), &claimed].concat();
+    let saved_secrets = Vec::from_iter(file.secrets.iter().map(Secret::name_any));
+    let from_file_only = wanted.clients_from_file;
+    let stored = settings::update(&mut file, &reader, &with_lists, &kept, from_file_only).await?;
+    stored.check_rules(existing.as_ref().map_or(&file.spec, |cluster| &cluster.spec))?;
+    let added = live_secrets(scope, &file, &saved_secrets).await?;
+    kept.extend(added.into_iter().filter(|secret| !is_replaced(secret)));
+    if !wanted.keep_secrets {
+        check_callers(&file, &kept)?;
+    }
+
     let backup = existing.as_ref().map_or(&file.spec, |cluster| &cluster.spec).backup.as_ref();
     let abandoned = backup.iter().flat_map(|backup| &backup.abandoned_chains);
     let abandoned: Vec<Hash> = abandoned.filter_map(|id| id.parse().ok()).collect();
@@ -353,7 +299,6 @@ async fn recover_with(
     // A copy must take neither the anchor log nor the address of the original.
     let is_copy = wanted.drill || scope.namespace != file.namespace;
     let replaced = (!is_copy).then(|| newest.to_string());
-    // A client list authenticates itself, so a rollback does not undo a revocation.
     chains.extend(claimed);
 
     let running = existing.as_ref().filter(|cluster| is_running(cluster));
@@ -384,10 +329,9 @@ async fn recover_with(
     let Inspection { bytes: needed, mut questions, has_later_chain, has_tail, .. } =
         inspect(&reader, &recovery, &spec, request, &resubmit).await.map_err(failed)?;
     let overrules = running.is_some() || !abandoned.is_empty() || has_later_chain;
-    let list = clients(scope, wanted, &mut file, (&reader, &kept), (chain, &chains)).await?;
     let (mut new, manifest) = match &existing {
         Some(live) => {
-            eprintln!("CretoCluster {name} exists, so its spec decides which of them stay");
+            eprintln!("CretoCluster {name} exists, so its spec decides, and not the stored one");
             (from_live(live, recovery, needed)?, Manifest::of(live))
         }
         None => {
@@ -410,7 +354,12 @@ async fn recover_with(
              ServiceAccount than the source; check that the first backup succeeds"
         );
     }
-    check_reader(&new.spec).map_err(failed)?;
+    check_reader(&new.spec.effective(&name)).map_err(failed)?;
+    // A switchover has stopped the old chain, and a copy has another name.
+    if !is_copy && wanted.end.is_none() && !wanted.yes && !trial.dry_run {
+        let repository = reader.repository(newest).map_err(failed)?;
+        questions.extend(fence::question(scope, &file.spec.effective(&name), &repository).await?);
+    }
     questions.extend(accident.iter().map(|(_, question)| question.clone()));
     if !questions.is_empty() {
         confirm(wanted.yes, trial, &questions.join("\n"))?;
@@ -447,7 +396,7 @@ async fn recover_with(
         for account in &mut file.service_accounts {
             create_missing(scope, trial, account).await?;
         }
-        if let Some(list) = list.filter(|_| !trial.dry_run) {
+        if let Some(list) = stored.list.filter(|_| !trial.dry_run) {
             // The gateway admits no client until the operator has rendered this list.
             let list = ByteString(list.into());
             let patch = Patch::Merge(json!({ "data": { LIST_KEY: list, TOKENS_KEY: "" } }));

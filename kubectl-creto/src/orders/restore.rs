@@ -8,6 +8,7 @@ use super::{
     namespace::prepare_namespace,
     ownership::hand_over,
     readiness::finish_restore,
+    settings::may_be_digest_only,
     source::{ConnectOptions, Connector, Pods},
     status_of,
 };
@@ -26,6 +27,7 @@ use cretoai_bucket::{
 use cretoai_crds::{
     Bootstrap, CretoBackup, CretoBackupStatus, CretoCluster, CretoClusterSpec, Destination,
     Recovery, Rotation,
+    safeguards::{DEFAULT_TOPIC, default_clients, resolve},
 };
 use k8s_openapi::{
     api::core::v1::Secret,
@@ -43,8 +45,8 @@ pub struct Restore {
     #[arg(required_unless_present_any = ["list", "recovery_file", "lost_quorum"])]
     #[arg(default_value = "", hide_default_value = true)]
     pub new: String,
-    /// Recreate the cluster of this recovery file under its name, with its gateway, clients and
-    /// backups, from the newest chain that continues it. A CretoCluster that waits is filled, and a
+    /// Recreate the cluster of this recovery file under its name, with the newest settings in the
+    /// bucket, from the newest chain that continues it. A CretoCluster that waits is filled, and a
     /// chain that started empty in its place is replaced after a confirmation.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["list", "like"])]
     #[arg(help_heading = "From a recovery file")]
@@ -262,7 +264,9 @@ async fn restore_with(scope: &Scope, wanted: &Restore, pods: &mut Pods) -> Resul
     };
     let present = like.as_ref().and_then(|like| like.spec.backup.as_ref());
     // The bucket may have records after the newest CretoBackup, unless archiving is off.
-    let is_archived = like.is_none() || present.is_some_and(|backup| backup.continuous.is_some());
+    let is_archived = like.as_ref().is_none_or(|like| {
+        resolve(like).effective.backup.is_some_and(|backup| backup.continuous.is_some())
+    });
     let is_latest =
         wanted.from == LATEST && backup.as_ref().is_none_or(|it| it.name_any() != LATEST);
     let status = backup.and_then(|backup| backup.status);
@@ -285,7 +289,7 @@ async fn restore_with(scope: &Scope, wanted: &Restore, pods: &mut Pods) -> Resul
     };
     spec.replicas = wanted.replicas.unwrap_or(spec.replicas);
     let is_partial = recovery.sequence.is_some() || recovery.time.is_some();
-    check_reader(&spec).map_err(failed)?;
+    check_reader(&spec.effective(&wanted.new)).map_err(failed)?;
     let mut connector = Connector::new(scope, wanted.connect_options(), &spec, pods);
     connector.credentials.clone_from(&secret);
     let reader = connector.connect(&recovery.destination.clone().unwrap_or_default()).await?;
@@ -310,6 +314,19 @@ async fn restore_with(scope: &Scope, wanted: &Restore, pods: &mut Pods) -> Resul
     let size = wanted.storage_size.clone().or(like.as_ref().map(|it| it.spec.storage.size.clone()));
     spec.storage.size =
         volume_size(size, needed.unwrap_or_default(), is_partial).map_err(failed)?;
+    // The default settings lack the rules of the lost ones.
+    let chain = recovery.chain_id.as_ref().and_then(|chain| chain.parse().ok());
+    if let Some(chain) = chain.filter(|_| like.is_none())
+        && may_be_digest_only(&reader, chain, DEFAULT_TOPIC).await
+    {
+        let mut readers = default_clients();
+        readers.retain(|client| client.roles.iter().all(|role| role != "submit"));
+        spec.api.get_or_insert_default().clients = Some(readers);
+        eprintln!(
+            "no client may write, because the topic {DEFAULT_TOPIC} may have stored only digests; \
+             add writers to spec.api.clients together with the rules of their topics"
+        );
+    }
     let new = CretoCluster::new(&wanted.new, spec);
     if !prepare_namespace(scope, wanted.trial, secret).await? {
         let what = format!("namespace/{} and cretocluster/{} created", scope.namespace, wanted.new);
@@ -325,14 +342,15 @@ async fn restore_with(scope: &Scope, wanted: &Restore, pods: &mut Pods) -> Resul
     let settings = match &like {
         Some(like) => format!("{} is not touched", like.name_any()),
         None => format!(
-            "it has default settings: {} validators with {} each, no gateway and no backups",
+            "it has default settings: {} validators with {} each, a gateway with new tokens, and \
+             no backups",
             new.spec.replicas, new.spec.storage.size
         ),
     };
     let what = format!("cretocluster/{} created with a new chain ID; {settings}", wanted.new);
     wanted.trial.done(&what, &status_of(scope, &wanted.new))?;
-    if !new.spec.api.iter().any(|api| api.authenticates()) {
-        eprintln!("warning: it admits anonymous clients; --recovery-file restores authentication");
+    if resolve(&new).effective.api.is_none_or(|api| api.admits_anonymous()) {
+        eprintln!("warning: it admits anonymous clients, as the cluster whose settings it has");
     }
     let service = |of: &CretoCluster| of.spec.api.as_ref().map(|api| api.service.clone());
     if let Some(like) = like.filter(|like| service(&new) != service(like)) {
@@ -378,7 +396,8 @@ pub(super) fn secret(
     Ok(Some(Secret { metadata, string_data: Some(variables), ..Secret::default() }))
 }
 
-/// Refuses a short restore if nothing would serve the records that it leaves in the bucket.
+/// Refuses a short restore if nothing in the effective `spec` would serve the records that it
+/// leaves in the bucket.
 pub(super) fn check_reader(spec: &CretoClusterSpec) -> Result<(), String> {
     let recovery = spec.bootstrap.as_ref().map(|bootstrap| &bootstrap.recovery);
     let source =
@@ -386,7 +405,7 @@ pub(super) fn check_reader(spec: &CretoClusterSpec) -> Result<(), String> {
     match source.filter(|source| !spec.reads_history_from(source)) {
         None => Ok(()),
         Some(source) => Err(format!(
-            "--newest needs a history reader for the older records: spec.api, and \
+            "--newest needs a history reader for the older records: a gateway, and \
              spec.backup.continuous.history with {} as the destination",
             source.place()
         )),

@@ -373,6 +373,14 @@ fn about_reason(seen: &Seen, account: &Account, reason: &str) -> Option<Step> {
             format!("kubectl edit creto {name}{flags}"),
             "correct the field that the message names",
         ),
+        "Undecided" => Step::new(
+            format!("kubectl edit creto {name}{flags}"),
+            "state each setting that the message names, in your manifest too",
+        ),
+        "NoBackups" => Step::new(
+            format!("kubectl edit creto {name}{flags}"),
+            "set spec.backup, or spec.storage.records.requireArchived to false",
+        ),
         "OlderLedger" => Step::new(
             format!("kubectl edit creto {name}{flags}"),
             "if the other chains are obsolete, list them in spec.backup.abandonedChains",

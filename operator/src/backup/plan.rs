@@ -130,6 +130,10 @@ pub(super) fn validate(
             "the chain of CretoCluster {name} is not bootstrapped yet"
         )));
     };
+    if cluster.holds_uploads() {
+        let command = cluster.save_command();
+        return Err(suspended(backup, format!("the backup key is not saved; run `{command}`")));
+    }
     if backup.status.iter().flat_map(|status| &status.chain_id).any(|before| *before != chain_id) {
         return Err(Halt::Failed(format!(
             "CretoCluster {name} was made again meanwhile, with another chain; create another \

@@ -41,7 +41,7 @@ impl Protection {
 
 const fn strictness(mode: Option<AccessRecord>) -> u8 {
     match mode {
-        None => 0,
+        None | Some(AccessRecord::Off) => 0,
         Some(AccessRecord::BestEffort) => 1,
         Some(AccessRecord::Required) => 2,
     }

@@ -74,6 +74,7 @@ pub fn objects(
         // If fewer than w nodes report no configuration, all of these may be faulty.
         nodes_reload: view.reports.values().filter(says_nothing).count() < quorum.w,
         requires_zone_spread: zone_spread::is_required(view),
+        min_zones: zone_spread::min_zones(view),
     };
     resources::all(&blueprint)
         .into_iter()

@@ -10,10 +10,14 @@ use cretoai_control::{api::decode_base64, keys::MlDsa87, peer_address::PeerAddre
 use cretoai_crds::{
     AdminSigner, ApiClient, Continuous, CretoCluster, CretoClusterSpec, CretoClusterStatus,
     ExternalMember, Members, PROTOCOL_VERSION,
-    conditions::kind::{CREDENTIALS, EARLIER_LEDGER},
+    conditions::{
+        KEY_NOT_SAVED,
+        kind::{CREDENTIALS, EARLIER_LEDGER, RECOVERY_FILE},
+    },
     ownership,
     recovery_file::{self, Digests},
     replacement::Replacement,
+    safeguards::{self, BackupEncryption, Omission, Resolved, Safeguards},
 };
 use cretoai_roster::budget::ACCEPT_DISRUPTION;
 use cretoai_types::{
@@ -21,10 +25,6 @@ use cretoai_types::{
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use std::net::{IpAddr, SocketAddr, SocketAddrV4};
-
-/// With the value `omit`, a hibernated cluster has no condition Ready. That is not the default,
-/// because scripts may wait for `Ready=False`.
-const READY_WHEN_HIBERNATED: &str = "cretoai.io/ready-when-hibernated";
 
 pub use crate::schedule::{cron as schedule, never_fires as never_comes};
 
@@ -55,8 +55,17 @@ pub struct Cluster {
     pub uid: String,
     /// Generation of its spec.
     pub generation: i64,
-    /// The spec.
+    /// The spec in effect, with its defaults. Here an absent gateway, certificate, key or archiver
+    /// means that there is none.
     pub spec: CretoClusterSpec,
+    /// The spec as a recovery file and the bucket store it.
+    pub portable_spec: CretoClusterSpec,
+    /// The protections that are in force under this spec.
+    pub safeguards: Safeguards,
+    /// The Secret in which the operator generates the backup key, if it does.
+    pub generated_key: Option<String>,
+    /// Whether that key is not used yet, because no recovery file has it.
+    pub key_is_pending: bool,
     /// Validators that are pods of this cluster.
     pub replicas: usize,
     /// Validators on machines outside of Kubernetes, each with a proof that verifies.
@@ -66,8 +75,6 @@ pub struct Cluster {
     /// Whether a person accepts, for this generation of the spec, that the chain pauses while a
     /// node restarts.
     pub accepts_disruption: bool,
-    /// Whether the condition Ready is left out once the cluster has hibernated.
-    pub omits_ready_when_hibernated: bool,
     /// The protocol version that a person asks for.
     pub protocol: Option<u32>,
     /// What the last recovery file holds, if one was saved.
@@ -148,9 +155,9 @@ pub enum Invalid {
     Count(usize),
     /// A gateway that would believe nothing, because it reaches too few validators.
     #[error(
-        "spec.api asks for a gateway, which needs matching responses from {needed} validators, and \
-        reaches only the {pods} pods; raise spec.replicas, or remove spec.api or a part of \
-        spec.members.external"
+        "the gateway needs matching responses from {needed} validators, and reaches only the \
+        {pods} pods; raise spec.replicas, remove a part of spec.members.external, or set \
+        spec.api.disabled to true"
     )]
     Gateway {
         /// How many validators have to report the same.
@@ -163,6 +170,9 @@ pub enum Invalid {
         "spec.placement.{0}.affinity is not valid: {1}; see `kubectl explain pod.spec.affinity`"
     )]
     Affinity(String, String),
+    /// The spec leaves out fields that protect the ledger on its volumes.
+    #[error("{}", Vec::from_iter(.0.iter().map(ToString::to_string)).join("; "))]
+    Omissions(Vec<Omission>),
     /// A name that does not fit its pods.
     #[error("metadata.name {0:?} has more than 40 characters; choose a shorter name")]
     Name(String),
@@ -186,7 +196,11 @@ impl Cluster {
             count @ (1 | 3..=31) => usize::try_from(count).map_err(|_| Invalid::Replicas(count))?,
             other => return Err(Invalid::Replicas(other)),
         };
-        let spec = &cluster.spec;
+        let resolved = safeguards::resolve(cluster);
+        if !resolved.omissions.is_empty() {
+            return Err(Invalid::Omissions(resolved.omissions));
+        }
+        let mut spec = without_pending_key(&resolved);
         let exchanges = spec.keys.replaces_admin();
         if spec.owners().is_some() && (spec.api.is_some() || spec.bootstrap.is_some() || exchanges)
         {
@@ -225,8 +239,6 @@ impl Cluster {
             signer.map(|signer| key_of(signer).ok_or(Invalid::SignerKey)).transpose()?;
         let generation = cluster.metadata.generation.unwrap_or_default();
         let annotation = |name: &str| cluster.metadata.annotations.as_ref()?.get(name);
-        let mut spec = spec.clone();
-        spec.backup.iter_mut().for_each(|backup| backup.resolve_key(&names.cluster));
         let running = cluster.status.as_ref().filter(|status| placement::is_recorded(status));
         let accepted = running.and_then(|status| status.accepted_affinities.as_ref());
         let placement_fault = match placement::keep_accepted(&mut spec, accepted) {
@@ -244,6 +256,10 @@ impl Cluster {
             uid,
             generation,
             spec,
+            portable_spec: resolved.portable,
+            safeguards: resolved.safeguards,
+            generated_key: resolved.generated_key,
+            key_is_pending: resolved.key_is_pending,
             recovery_file: annotation(recovery_file::ANNOTATION)
                 .and_then(|text| serde_json::from_str(text).ok()),
             replacement: Replacement::of(cluster),
@@ -253,8 +269,6 @@ impl Cluster {
             signer_key,
             accepts_disruption: annotation(ACCEPT_DISRUPTION)
                 .is_some_and(|text| text.parse::<i64>() == Ok(generation)),
-            omits_ready_when_hibernated: annotation(READY_WHEN_HIBERNATED)
-                .is_some_and(|text| text == "omit"),
             protocol: annotation(PROTOCOL_VERSION).and_then(|text| text.parse().ok()),
             status: cluster.status.clone().unwrap_or_default(),
         })
@@ -332,11 +346,11 @@ impl Cluster {
         self.status.conditions.iter().find(|condition| condition.type_ == kind)
     }
 
-    /// Whether the client list is maintained. Once authentication is off, one more reconcile
-    /// revokes the clients.
+    /// Whether the client list is maintained. With backups, it also carries the settings. Once
+    /// authentication is off, one more reconcile revokes the clients.
     #[must_use]
     pub fn has_client_list(&self) -> bool {
-        self.authenticates() || self.condition(CREDENTIALS).is_some()
+        self.authenticates() || self.spec.backup.is_some() || self.condition(CREDENTIALS).is_some()
     }
 
     /// `spec.backup.continuous`.
@@ -353,7 +367,7 @@ impl Cluster {
     /// The Secrets with the keys of the backup destination, and of the one to restore from.
     #[must_use]
     pub fn encryption_secrets(&self) -> Vec<String> {
-        let backup = self.spec.backup.iter().map(|backup| &backup.destination);
+        let backup = self.portable_spec.backup.iter().map(|backup| &backup.destination);
         let source =
             self.spec.bootstrap.iter().flat_map(|bootstrap| &bootstrap.recovery.destination);
         backup
@@ -379,46 +393,54 @@ impl Cluster {
         self.is_standby() || (self.waits_for_restore() && !self.status.bootstrapped && may_hold)
     }
 
-    /// Whether clients need credentials.
+    /// Whether clients can have credentials.
     #[must_use]
     pub fn authenticates(&self) -> bool {
         self.spec.api.iter().any(|api| api.authenticates())
     }
 
-    /// Whether the operator generates the backup key.
+    /// Whether a new ledger refuses writes until its generated backup key is saved.
     #[must_use]
-    pub fn generates_backup_key(&self) -> bool {
-        self.spec.backup.iter().any(|backup| backup.generate_key == Some(true))
+    pub const fn holds_writes(&self) -> bool {
+        !self.safeguards.accepts_writes
+    }
+
+    /// Whether no client may reach a node directly, from the node's first start on.
+    #[must_use]
+    pub fn closes_nodes(&self) -> bool {
+        self.authenticates() || self.holds_writes()
+    }
+
+    /// Whether nothing is uploaded, because the ledger's only backup key is not saved.
+    #[must_use]
+    pub const fn holds_uploads(&self) -> bool {
+        self.key_is_pending && self.safeguards.backups.is_none()
     }
 
     /// Whether a generated backup key may exist only in this namespace.
     #[must_use]
     pub fn has_unsaved_key(&self) -> bool {
-        let saved = self.status.conditions.iter().find(|it| it.type_ == "RecoveryFileCurrent");
-        self.generates_backup_key() && saved.is_none_or(|it| it.reason == "KeyNotSaved")
+        let saved = self.condition(RECOVERY_FILE);
+        self.generated_key.is_some() && saved.is_none_or(|found| found.reason == KEY_NOT_SAVED)
     }
 
-    /// Whether backups carry the client list.
+    /// The command that saves the first recovery file.
     #[must_use]
-    pub fn backs_up_clients(&self) -> bool {
-        // The condition survives `kubectl replace`, which drops the annotation.
-        let has_file = self.recovery_file.is_some()
-            || self.status.conditions.iter().any(|it| it.type_ == "RecoveryFileCurrent");
-        self.spec.api.iter().any(|api| api.clients.is_some()) || (self.authenticates() && has_file)
+    pub fn save_command(&self) -> String {
+        format!("kubectl creto recovery-file {} -n {}", self.names.cluster, self.names.namespace)
     }
 
     /// Whether the nodes have a retention limit.
     #[must_use]
     pub fn limits_records(&self) -> bool {
-        self.spec.storage.records.iter().any(|it| it.max_age_hours.or(it.max_size_mb).is_some())
+        self.spec.limits_records()
     }
 
     /// `spec.storage.records.requireArchived`, or its default.
     #[must_use]
     pub fn requires_archived(&self) -> bool {
-        let is_new = self.status.bootstrap_version.is_some() || !self.status.bootstrapped;
-        let explicit = self.spec.storage.records.as_ref().and_then(|it| it.require_archived);
-        explicit.unwrap_or(is_new && self.spec.backup.is_some())
+        let records = self.spec.storage.records.as_ref();
+        records.and_then(|kept| kept.require_archived).unwrap_or(true)
     }
 
     /// Whether every node accepts `storage.require_archived`. An image that is being rolled out may
@@ -467,6 +489,23 @@ impl Cluster {
     pub const fn quorum(&self) -> Quorum {
         Quorum::new(self.replicas + self.external.len(), FaultModel::Byzantine)
     }
+}
+
+/// Returns the effective spec, without any use of a generated key that is not saved yet.
+fn without_pending_key(resolved: &Resolved) -> CretoClusterSpec {
+    let mut spec = resolved.effective.clone();
+    let Some(backup) = spec.backup.as_mut().filter(|_| resolved.key_is_pending) else {
+        return spec;
+    };
+
+    if resolved.safeguards.backups == Some(BackupEncryption::Unencrypted) {
+        // The backups go on as they were, because a gap in them would be worse.
+        backup.destination.encryption_secret = None;
+    } else {
+        backup.suspend = true;
+        backup.continuous = None;
+    }
+    spec
 }
 
 /// The key that a signer has, as the spec says.
@@ -594,8 +633,9 @@ mod tests {
         };
         let with = |replicas: usize, machines: &[Value]| {
             let members = json!({ "external": machines });
-            let cluster =
-                Cluster::new(&resource(json!({ "replicas": replicas, "members": members })));
+            let spec =
+                json!({ "replicas": replicas, "members": members, "api": { "disabled": true } });
+            let cluster = Cluster::new(&resource(spec));
             cluster.map(|cluster| cluster.quorum().n)
         };
         let [one, other, pod] =

@@ -45,8 +45,8 @@ pub struct View {
     pub genesis: GenesisFound,
     /// The restore request that is recorded on the genesis.
     pub restored_from: Option<String>,
-    /// The protocol version that the genesis asks for at bootstrap.
-    pub bootstrap_protocol: Option<u32>,
+    /// The safeguards that are recorded on the genesis, as JSON.
+    pub noted_safeguards: Option<String>,
     /// The version of the nodes at bootstrap, if the genesis records it.
     pub bootstrap_version: Option<String>,
     /// Whether a pod of the gateway is left, even a terminating one, while the cluster drains.
@@ -83,6 +83,8 @@ pub struct View {
     /// Whether the validators' Nodes are known to be in several zones, and none runs on a Node
     /// without a zone. It is read only if [`Self::is_sized_for_zones`].
     pub has_several_zones: bool,
+    /// Whether it is known that no Node at all has a zone. It is read only for `spec.zones`.
+    pub lacks_zones: bool,
     /// The storage class that the spec names, if it is known not to exist.
     pub missing_class: Option<String>,
     /// Whether the last order failed, so that none is in force, and is given again later.
@@ -317,16 +319,19 @@ impl View {
         }
     }
 
-    /// Whether the chain runs or asks for protocol 4, and leaves the spread of its pods to the
-    /// operator. A restored chain takes its protocol from the backup, and so only after its volumes
-    /// are placed. Until then, six validators or more count as that request.
+    /// Whether the ledger is meant to survive the loss of a zone, and leaves the spread of its pods
+    /// to the operator.
+    ///
+    /// That takes six validators under protocol 4. Volumes are placed before the genesis exists, so
+    /// a new chain counts as one of protocol 4 unless it is pinned.
     #[must_use]
     pub fn is_sized_for_zones(&self) -> bool {
-        let Cluster { spec, status, replicas, protocol, .. } = &self.cluster;
-        let is_restoring = spec.bootstrap.is_some() && !status.bootstrapped;
+        let Cluster { spec, status, replicas, protocol: pinned, .. } = &self.cluster;
+        let protocol =
+            if status.bootstrapped { self.protocol() } else { pinned.or(Some(PROTOCOL_4)) };
+        let is_asked_for = spec.zones >= Some(2) || *pinned >= Some(PROTOCOL_4);
         spec.topology_spread_constraints.is_empty()
-            && ((*protocol).max(self.protocol()) >= Some(PROTOCOL_4)
-                || (is_restoring && *replicas >= 6))
+            && (is_asked_for || (*replicas >= 6 && protocol >= Some(PROTOCOL_4)))
     }
 
     /// The image that the nodes of the living chain ran last, and not one that somebody wrote into
@@ -612,6 +617,14 @@ impl<'a> StatefulSet<'a> {
         let mut constraints = constraints.and_then(Value::as_array).into_iter().flatten();
         constraints
             .any(|it| it["topologyKey"] == ZONE && it["whenUnsatisfiable"] == "DoNotSchedule")
+    }
+
+    /// The least number of zones that its pods wait for.
+    #[must_use]
+    pub fn min_zones(self) -> Option<i64> {
+        let constraints = self.0.pointer("/spec/template/spec/topologySpreadConstraints")?;
+        let over_zones = constraints.as_array()?.iter().find(|one| one["topologyKey"] == ZONE)?;
+        over_zones["minDomains"].as_i64()
     }
 
     /// The size in its claim template.

@@ -791,7 +791,7 @@ metadata:
   annotations:
     cretoai.io/node: prod-2
     cretoai.io/place: "{\"encryptionSecret\":\"backup-key\",\"s3\":{\"bucket\":\"chains\",\"caConfigMap\":\"ca\",\"credentialsSecret\":\"bucket\",\"endpoint\":\"https://s3.example\",\"kmsKeyId\":\"alias/chains\",\"prefix\":\"a\",\"region\":\"us-east-1\",\"virtualHosted\":true}}"
-    cretoai.io/revision: 8f7d6eb026d1e3df
+    cretoai.io/revision: 0cf7e51485d25dae
   labels:
     app.kubernetes.io/instance: prod
     app.kubernetes.io/managed-by: creto-operator
@@ -886,6 +886,8 @@ spec:
           value: "true"
         - name: CRETO_BACKUP_KMS_KEY
           value: alias/chains
+        - name: CRETO_BACKUP_CLIENT_LIST
+          value: /etc/clients/list
         image: node:1
         imagePullPolicy: Always
         name: backup
@@ -908,6 +910,9 @@ spec:
           readOnly: true
         - mountPath: /etc/key
           name: key
+          readOnly: true
+        - mountPath: /etc/clients
+          name: clients
           readOnly: true
       enableServiceLinks: false
       imagePullSecrets:
@@ -934,6 +939,11 @@ spec:
         secret:
           defaultMode: 288
           secretName: b-upload-0
+      - name: clients
+        secret:
+          defaultMode: 288
+          optional: true
+          secretName: prod-api-clients
   ttlSecondsAfterFinished: 86400
 ---
 apiVersion: batch/v1
@@ -941,7 +951,7 @@ kind: Job
 metadata:
   annotations:
     cretoai.io/place: "{\"encryptionSecret\":\"backup-key\",\"s3\":{\"bucket\":\"chains\",\"caConfigMap\":\"ca\",\"credentialsSecret\":\"bucket\",\"endpoint\":\"https://s3.example\",\"kmsKeyId\":\"alias/chains\",\"prefix\":\"a\",\"region\":\"us-east-1\",\"virtualHosted\":true}}"
-    cretoai.io/revision: 8f7d6eb026d1e3df
+    cretoai.io/revision: 0cf7e51485d25dae
   labels:
     app.kubernetes.io/instance: prod
     app.kubernetes.io/managed-by: creto-operator
@@ -1035,6 +1045,8 @@ spec:
           value: "true"
         - name: CRETO_BACKUP_KMS_KEY
           value: alias/chains
+        - name: CRETO_BACKUP_CLIENT_LIST
+          value: /etc/clients/list
         - name: CRETO_BACKUP_REREAD_LIMIT
           value: "65536"
         - name: CRETO_BACKUP_REREAD_WITHIN
@@ -1059,6 +1071,9 @@ spec:
         - mountPath: /etc/ca
           name: ca
           readOnly: true
+        - mountPath: /etc/clients
+          name: clients
+          readOnly: true
       enableServiceLinks: false
       imagePullSecrets:
       - name: registry
@@ -1080,6 +1095,11 @@ spec:
       - configMap:
           name: ca
         name: ca
+      - name: clients
+        secret:
+          defaultMode: 288
+          optional: true
+          secretName: prod-api-clients
   ttlSecondsAfterFinished: 86400
 ---
 apiVersion: batch/v1
@@ -1090,7 +1110,7 @@ metadata:
     cretoai.io/restores: >-
       id from
       {"encryptionSecret":"backup-key","s3":{"bucket":"chains","caConfigMap":"ca","credentialsSecret":"bucket","endpoint":"https://s3.example","kmsKeyId":"alias/chains","prefix":"a","region":"us-east-1","virtualHosted":true}}
-    cretoai.io/revision: 8f7d6eb026d1e3df
+    cretoai.io/revision: 0cf7e51485d25dae
   labels:
     app.kubernetes.io/instance: prod
     app.kubernetes.io/managed-by: creto-operator
@@ -1183,6 +1203,8 @@ spec:
           value: "true"
         - name: CRETO_BACKUP_KMS_KEY
           value: alias/chains
+        - name: CRETO_BACKUP_CLIENT_LIST
+          value: /etc/clients/list
         - name: CRETO_RESTORE_CLUSTER
           value: apps/prod
         - name: CRETO_RESTORE_TEST_WRITE
@@ -1210,6 +1232,9 @@ spec:
         - mountPath: /etc/key
           name: key
           readOnly: true
+        - mountPath: /etc/clients
+          name: clients
+          readOnly: true
       enableServiceLinks: false
       imagePullSecrets:
       - name: registry
@@ -1235,4 +1260,9 @@ spec:
         secret:
           defaultMode: 288
           secretName: b-restore
+      - name: clients
+        secret:
+          defaultMode: 288
+          optional: true
+          secretName: prod-api-clients
   ttlSecondsAfterFinished: 86400

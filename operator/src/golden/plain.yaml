@@ -732,7 +732,7 @@ metadata:
   annotations:
     cretoai.io/node: prod-2
     cretoai.io/place: "{\"s3\":{\"bucket\":\"chains\",\"credentialsSecret\":\"bucket\",\"region\":\"us-east-1\",\"virtualHosted\":false}}"
-    cretoai.io/revision: 16ebef602696817f
+    cretoai.io/revision: 1bbd10b62e7f0e20
   labels:
     app.kubernetes.io/instance: prod
     app.kubernetes.io/managed-by: creto-operator
@@ -804,6 +804,8 @@ spec:
           value: us-east-1
         - name: CRETO_BACKUP_ALLOW_PLAINTEXT
           value: "true"
+        - name: CRETO_BACKUP_CLIENT_LIST
+          value: /etc/clients/list
         image: node:1
         imagePullPolicy: IfNotPresent
         name: backup
@@ -822,6 +824,9 @@ spec:
         - mountPath: /etc/key
           name: key
           readOnly: true
+        - mountPath: /etc/clients
+          name: clients
+          readOnly: true
       enableServiceLinks: false
       restartPolicy: Never
       securityContext:
@@ -836,6 +841,11 @@ spec:
         secret:
           defaultMode: 288
           secretName: b-upload-0
+      - name: clients
+        secret:
+          defaultMode: 288
+          optional: true
+          secretName: prod-api-clients
   ttlSecondsAfterFinished: 86400
 ---
 apiVersion: batch/v1
@@ -843,7 +853,7 @@ kind: Job
 metadata:
   annotations:
     cretoai.io/place: "{\"s3\":{\"bucket\":\"chains\",\"credentialsSecret\":\"bucket\",\"region\":\"us-east-1\",\"virtualHosted\":false}}"
-    cretoai.io/revision: 16ebef602696817f
+    cretoai.io/revision: 1bbd10b62e7f0e20
   labels:
     app.kubernetes.io/instance: prod
     app.kubernetes.io/managed-by: creto-operator
@@ -914,6 +924,8 @@ spec:
           value: us-east-1
         - name: CRETO_BACKUP_ALLOW_PLAINTEXT
           value: "true"
+        - name: CRETO_BACKUP_CLIENT_LIST
+          value: /etc/clients/list
         - name: CRETO_BACKUP_REREAD_LIMIT
           value: "65536"
         - name: CRETO_BACKUP_REREAD_WITHIN
@@ -932,7 +944,10 @@ spec:
             - ALL
           readOnlyRootFilesystem: true
           runAsNonRoot: true
-        volumeMounts: []
+        volumeMounts:
+        - mountPath: /etc/clients
+          name: clients
+          readOnly: true
       enableServiceLinks: false
       restartPolicy: Never
       securityContext:
@@ -942,7 +957,12 @@ spec:
         runAsUser: 65532
         seccompProfile:
           type: RuntimeDefault
-      volumes: []
+      volumes:
+      - name: clients
+        secret:
+          defaultMode: 288
+          optional: true
+          secretName: prod-api-clients
   ttlSecondsAfterFinished: 86400
 ---
 apiVersion: batch/v1
@@ -953,7 +973,7 @@ metadata:
     cretoai.io/restores: >-
       id from
       {"s3":{"bucket":"chains","credentialsSecret":"bucket","region":"us-east-1","virtualHosted":false}}
-    cretoai.io/revision: 16ebef602696817f
+    cretoai.io/revision: 1bbd10b62e7f0e20
   labels:
     app.kubernetes.io/instance: prod
     app.kubernetes.io/managed-by: creto-operator
@@ -1023,6 +1043,8 @@ spec:
           value: us-east-1
         - name: CRETO_BACKUP_ALLOW_PLAINTEXT
           value: "true"
+        - name: CRETO_BACKUP_CLIENT_LIST
+          value: /etc/clients/list
         - name: CRETO_RESTORE_CLUSTER
           value: apps/prod
         - name: CRETO_RESTORE_TEST_WRITE
@@ -1045,6 +1067,9 @@ spec:
         - mountPath: /etc/key
           name: key
           readOnly: true
+        - mountPath: /etc/clients
+          name: clients
+          readOnly: true
       enableServiceLinks: false
       restartPolicy: Never
       securityContext:
@@ -1059,4 +1084,9 @@ spec:
         secret:
           defaultMode: 288
           secretName: b-restore
+      - name: clients
+        secret:
+          defaultMode: 288
+          optional: true
+          secretName: prod-api-clients
   ttlSecondsAfterFinished: 86400

@@ -71,9 +71,7 @@ fn text(blueprint: &Blueprint<'_>, spec: &CretoClusterSpec) -> String {
         if is_guarded { !blueprint.cluster.nodes_support_watermarks() } else { unsaved };
     let is_paused = is_paused || blueprint.cluster.has_unsaved_key();
     if let Some(kept) = spec.storage.records.as_ref().filter(|_| !is_paused) {
-        if is_guarded {
-            records.push_str("require_archived = true\n");
-        }
+        writeln!(records, "require_archived = {is_guarded}").unwrap_or_default();
         let limits = [("retention_hours", kept.max_age_hours), ("retention_mb", kept.max_size_mb)];
         for (key, limit) in limits {
             if let Some(limit) = limit {

@@ -1,5 +1,5 @@
-//! The gateway's objects: Deployment, PodDisruptionBudget and NetworkPolicy. They are there while
-//! `spec.api` is.
+//! The gateway's objects: Deployment, PodDisruptionBudget and NetworkPolicy. They are there unless
+//! the gateway is disabled.
 
 use super::{
     Blueprint, Key, Kind, Owner, owner_of,
@@ -42,6 +42,10 @@ use std::{collections::BTreeMap, net::SocketAddr};
 const GATEWAY: &str = "cretoai-api";
 /// The gateway serves on for 5 s after it was told to stop, and has 10 s for requests at work.
 const STOP_SECONDS: i64 = 30;
+/// The variable that admits callers without a token.
+const ANONYMOUS: &str = "CRETO_ANONYMOUS";
+/// The variable that refuses writes. Its value is the command that ends that.
+const UNSAVED_KEY: &str = "CRETO_UNSAVED_KEY";
 /// Kubernetes gives pods this time during a rollout. After one it waits for ever.
 const PATIENCE_MS: u64 = 600_000;
 
@@ -155,8 +159,23 @@ pub fn is_guarded(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> bool {
         live_deployment(cluster, live).and_then(|live| live.pointer("/spec/template/spec/volumes"));
     let mut volumes = volumes.and_then(Value::as_array).into_iter().flatten();
     volumes.any(|volume| matches!(volume["name"].as_str(), Some("tokens" | "clients")))
+        && !has_variable(cluster, live, ANONYMOUS)
         && is_rolled_out(cluster, live)
         && leads_to_it(cluster, live)
+}
+
+/// Whether the newest pod template refuses writes for an unsaved backup key.
+#[must_use]
+pub fn holds_writes(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> bool {
+    has_variable(cluster, live, UNSAVED_KEY)
+}
+
+fn has_variable(cluster: &Cluster, live: &BTreeMap<Key, Value>, name: &str) -> bool {
+    let containers = live_deployment(cluster, live)
+        .and_then(|live| live.pointer("/spec/template/spec/containers")?.as_array());
+    let lists =
+        containers.into_iter().flatten().filter_map(|container| container["env"].as_array());
+    lists.flatten().any(|variable| variable["name"] == name)
 }
 
 /// Whether the type of the Service for clients lets them in from outside.
@@ -189,7 +208,7 @@ pub fn serves(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> bool {
     let has_clients = cluster.status.bootstrapped
         && live.contains_key(&Key { kind: Kind::Service, name: cluster.names.api() });
     cluster.spec.api.is_some()
-        && ((cluster.authenticates() && !has_clients)
+        && ((cluster.closes_nodes() && !has_clients)
             || number(live, cluster, "/status/readyReplicas") > 0
             || leads_to_it(cluster, live))
 }
@@ -368,6 +387,14 @@ fn container(blueprint: &Blueprint<'_>, gateway: &Gateway) -> Container {
     if gateway.tls.is_some() {
         env.push(variable("CRETO_TLS_CERTIFICATE", "/etc/cretoai/tls/tls.crt"));
         env.push(variable("CRETO_TLS_KEY", "/etc/cretoai/tls/tls.key"));
+    } else {
+        env.push(variable("CRETO_PLAIN_HTTP", "true"));
+    }
+    if gateway.admits_anonymous() {
+        env.push(variable(ANONYMOUS, "true"));
+    }
+    if blueprint.cluster.holds_writes() {
+        env.push(variable(UNSAVED_KEY, blueprint.cluster.save_command()));
     }
     // Older images ignore the second variable, so the first one is always set.
     let tokens = gateway.tokens.iter().map(|it| format!("/etc/cretoai/tokens/{}", it.key));

@@ -24,6 +24,7 @@ pub(crate) fn variables(gateway: &Gateway) -> Vec<EnvVar> {
     let record = gateway.access_record.map_or("", |mode| match mode {
         AccessRecord::Required => "required",
         AccessRecord::BestEffort => "bestEffort",
+        AccessRecord::Off => "",
     });
     let profiles = gateway.intake.as_ref().and_then(|intake| intake.profiles.as_deref());
     let values = [

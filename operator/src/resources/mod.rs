@@ -32,10 +32,11 @@ use kube::api::ObjectMeta;
 use serde_json::{Value, json};
 
 pub use gateway::{
-    Unready, has as gateway_has, is_exposed, is_guarded as gateway_is_guarded,
-    is_settled as gateway_is_settled, keys as gateway_keys, leads_to_it as leads_to_gateway,
-    pods as gateway_pods, serves as gateway_serves, status as gateway_status, unexposed, unready,
-    way_of_clients, working_image as working_gateway_image,
+    Unready, has as gateway_has, holds_writes as gateway_holds_writes, is_exposed,
+    is_guarded as gateway_is_guarded, is_settled as gateway_is_settled, keys as gateway_keys,
+    leads_to_it as leads_to_gateway, pods as gateway_pods, serves as gateway_serves,
+    status as gateway_status, unexposed, unready, way_of_clients,
+    working_image as working_gateway_image,
 };
 pub(crate) use gateway::{
     managed_selector as gateway_managed_selector, selector as gateway_selector,
@@ -96,6 +97,8 @@ pub struct Blueprint<'a> {
     pub nodes_reload: bool,
     /// Whether the default spread of the validators over zones is required, and not only preferred.
     pub requires_zone_spread: bool,
+    /// The least number of zones that a required spread counts.
+    pub min_zones: Option<i32>,
 }
 
 /// The ConfigMap key for the pin of a chain. It has the chain ID, so that a later chain under the

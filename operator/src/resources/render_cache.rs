@@ -39,9 +39,10 @@ fn key_of(blueprint: &Blueprint<'_>) -> CacheKey {
         running_config,
         nodes_reload,
         requires_zone_spread,
+        min_zones,
     } = *blueprint;
     let small = (
-        (places, quorum, others, foreign_pods, requires_zone_spread),
+        (places, quorum, others, foreign_pods, requires_zone_spread, min_zones),
         (gateway_key, gateway_pin, gateway_serves, service_waits, numeric_target_port),
         (running_image, kept_image, kept_gateway_image, claim_size, running_config, nodes_reload),
     );

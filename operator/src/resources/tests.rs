@@ -356,7 +356,7 @@ fn a_restored_chain_keeps_its_old_records_until_its_first_backup() {
     let destination = json!({ "s3": { "bucket": "chains", "credentialsSecret": "bucket" } });
     let mut restored = cluster(json!({
         "replicas": 4,
-        "storage": { "records": { "maxAgeHours": 720 } },
+        "storage": { "records": { "maxAgeHours": 720, "requireArchived": false } },
         "backup": { "schedule": "0 2 * * *", "destination": destination },
         "bootstrap": { "recovery": { "backup": "last-night" } },
     }));
@@ -443,6 +443,7 @@ fn the_operators_labels_win() {
         running_config: None,
         nodes_reload: true,
         requires_zone_spread: false,
+        min_zones: None,
     };
     let set = all(&blueprint)
         .into_iter()

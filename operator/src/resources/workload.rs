@@ -185,6 +185,7 @@ fn constraints(blueprint: &Blueprint<'_>) -> Vec<TopologySpreadConstraint> {
             // The tainted Nodes of a lost zone must not count as an empty zone, or no validator
             // could start in the others.
             constraint.node_taints_policy = Some("Honor".into());
+            constraint.min_domains = blueprint.min_zones;
         }
     }
     for constraint in &mut constraints {

@@ -23,7 +23,10 @@ use cretoai_control::{
     api::{NodeStatus, PeerStatus, RecentRecord, Role},
     keys::SecretKey,
 };
-use cretoai_crds::{CretoCluster, CretoClusterSpec};
+use cretoai_crds::{
+    AccessRecord, Continuous, CretoCluster, CretoClusterSpec, Gateway,
+    safeguards::state_implied_opt_outs,
+};
 use cretoai_roster::epoch::ProvenEpoch;
 use cretoai_types::{Genesis, GenesisMember, Hash, Offer, SignedGenesis, Version};
 use k8s_openapi::jiff::Timestamp;
@@ -57,8 +60,27 @@ pub(crate) fn resource(spec: Value) -> CretoCluster {
     resource
 }
 
+/// Returns `resource` with everything turned off that its spec does not mention.
+///
+/// Most tests are about one part of a cluster, and would otherwise have to run all the others.
+pub(crate) fn opted_out(resource: &CretoCluster) -> CretoCluster {
+    let mut resource = resource.clone();
+    let spec = &mut resource.spec;
+    state_implied_opt_outs(spec);
+    let api =
+        spec.api.get_or_insert_with(|| Gateway { disabled: Some(true), ..Gateway::default() });
+    api.access_record.get_or_insert(AccessRecord::Off);
+    if let Some(backup) = &mut spec.backup {
+        backup.suspend |= backup.schedule.is_none();
+        backup.wait_for_restore.get_or_insert(false);
+        let disabled = Continuous { disabled: Some(true), ..Continuous::default() };
+        backup.continuous.get_or_insert(disabled).fence.get_or_insert(false);
+    }
+    resource
+}
+
 pub(crate) fn cluster(spec: Value) -> Cluster {
-    Cluster::new(&resource(spec)).unwrap()
+    Cluster::new(&opted_out(&resource(spec))).unwrap()
 }
 
 /// The common part of the Jobs of backup `b`, at the place that the spec names.
@@ -183,6 +205,8 @@ pub(crate) struct World {
     pub(crate) noted: Option<BTreeSet<usize>>,
     /// The image that is noted there.
     noted_image: Option<String>,
+    /// The safeguards that are noted there.
+    noted_safeguards: Option<String>,
     /// Keys that may copy the chain.
     pub(crate) admitted: BTreeSet<Hash>,
     /// Keys against which the chain holds proof.
@@ -215,6 +239,7 @@ impl World {
             epochs: Vec::new(),
             noted: None,
             noted_image: None,
+            noted_safeguards: None,
             admitted: BTreeSet::new(),
             accused: BTreeSet::new(),
             ceremony: Ceremony::default(),
@@ -249,6 +274,10 @@ impl World {
             &Default::default(),
             now,
         ));
+    }
+
+    fn cluster(&self) -> Cluster {
+        Cluster::new(&opted_out(&self.resource)).unwrap()
     }
 
     pub(crate) fn now(&self) -> Timestamp {
@@ -339,6 +368,7 @@ pub(crate) fn objects_of(cluster: &Cluster) -> BTreeMap<Key, Value> {
         running_config: None,
         nodes_reload: true,
         requires_zone_spread: false,
+        min_zones: None,
     };
     resources::all(&blueprint).into_iter().map(|wanted| (wanted.key, wanted.object)).collect()
 }

@@ -2,10 +2,7 @@
 
 use super::{Running, World, key};
 use crate::{
-    cluster::{
-        plan::{Order, Ordered, Part, Removal, Step, initial_key, policy_with, share_of},
-        validate::Cluster,
-    },
+    cluster::plan::{Order, Ordered, Part, Removal, Step, initial_key, policy_with, share_of},
     names::ADMITTED,
     resources::{self, Key, Kind},
 };
@@ -95,10 +92,8 @@ impl World {
             Step::Remove { key, .. } => {
                 self.live.remove(key);
             }
-            Step::StampPod { .. }
-            | Step::RetryPods { .. }
-            | Step::RestoreGenesis { .. }
-            | Step::KeepProtocol(_) => {}
+            Step::StampPod { .. } | Step::RetryPods { .. } | Step::RestoreGenesis { .. } => {}
+            Step::NoteSafeguards(json) => self.noted_safeguards = Some(json.clone()),
             Step::CreateGenesis(genesis) => {
                 let admin = &self.admin.as_ref().unwrap().0;
                 if self.genesis.is_some() {
@@ -180,7 +175,7 @@ impl World {
     /// Begins the chain. Checks that our nodes have the keys of the genesis, and empty volumes.
     fn found(&mut self, signed: SignedGenesis) {
         signed.verify(&MlDsa87).expect("a valid genesis");
-        let names = Cluster::new(&self.resource).unwrap().names;
+        let names = self.cluster().names;
         for member in &signed.genesis.members {
             let Some(ordinal) = names.ordinal(&member.name) else { continue };
             assert_eq!(

@@ -2,10 +2,7 @@
 
 use super::{Running, World, peer, report};
 use crate::{
-    cluster::{
-        validate::Cluster,
-        view::{AdminKey, Attested, GenesisFound, Newcomer, Pod, Report, View, Volume},
-    },
+    cluster::view::{AdminKey, Attested, GenesisFound, Newcomer, Pod, Report, View, Volume},
     resources::{GATEWAY_API, Key, Kind, MONITORING_API},
 };
 use cretoai_control::api::{Role, config_hash};
@@ -26,7 +23,7 @@ impl World {
     }
 
     pub(crate) fn view(&self) -> View {
-        let cluster = Cluster::new(&self.resource).unwrap();
+        let cluster = self.cluster();
         let revision = self.revision();
         let voters = self.voters();
         let enough = self.participating() >= self.quorum().q;
@@ -171,7 +168,7 @@ impl World {
             pods: pods.collect(),
             foreign_pods: Vec::new(),
             restored_from: None,
-            bootstrap_protocol: None,
+            noted_safeguards: self.noted_safeguards.clone(),
             bootstrap_version: None,
             gateway_remains: false,
             storage: BTreeMap::new(),
@@ -183,6 +180,7 @@ impl World {
             gateway_is_outdated: None,
             before_protocol_4: Vec::new(),
             has_several_zones: false,
+            lacks_zones: false,
             missing_class: None,
             unordered: false,
             awaits_client_list: false,

@@ -474,9 +474,9 @@ spec:
                     type: object
                 type: object
               api:
-                description: >-
-                  The gateway, to which clients connect. If omitted, they connect to the nodes
-                  directly.
+                description: |-
+                  The gateway, to which clients connect. By default it has TLS, and admits three clients by
+                  their tokens. A chain of several owners has none.
                 nullable: true
                 properties:
                   accessLog:
@@ -485,18 +485,27 @@ spec:
                     type: boolean
                   accessRecord:
                     description: |-
-                      Store reads and refusals in the topic creto.access, and changes of principals in creto.admin. If
-                      the ledger takes no writes, `required` refuses reads and `bestEffort` queues their entries. The
-                      default is to store none.
+                      Store reads and refusals in the topic creto.access, and changes of principals and settings
+                      in creto.admin. If the ledger takes no writes, `required` refuses reads, and `bestEffort`
+                      queues their entries. `off` stores none. The default is `bestEffort`.
                     enum:
                     - required
                     - bestEffort
+                    - "off"
+                    - false
+                    x-kubernetes-preserve-unknown-fields: true
+                  anonymous:
+                    description: |-
+                      Let callers without a token submit and read. Beside `clients` or `tokens`, it lets writers
+                      move to their tokens one by one. The default is false.
                     nullable: true
-                    type: string
+                    type: boolean
                   clients:
                     description: |-
                       Callers for which the operator creates the Secret `NAME-client-CLIENT`, with `token`, `url`
-                      and `ca.crt`. An empty list admits nobody. Needs a gateway of 0.3.0 or later.
+                      and `ca.crt`. A list replaces the default clients: `shipper` writes the topic audit,
+                      `auditor` reads that and creto.access, and `monitor` collects anchors. An empty list admits
+                      nobody.
                     items:
                       description: A caller of the gateway.
                       properties:
@@ -563,11 +572,13 @@ spec:
                               name those in topics
                             rule: self.all(prefix, !prefix.startsWith('creto.') && !'creto.'.startsWith(prefix))
                         topics:
-                          description: Topics that the roles apply to. The default is all.
+                          description: |-
+                            Topics that the roles apply to. ["*"] is all topics but the reserved ones, which is also the
+                            default.
                           items:
                             maxLength: 64
                             minLength: 1
-                            pattern: ^[-A-Za-z0-9._:/]+$
+                            pattern: ^([-A-Za-z0-9._:/]+|[*])$
                             type: string
                           maxItems: 64
                           nullable: true
@@ -580,8 +591,11 @@ spec:
                       - fieldPath: .topics
                         message: >-
                           spec.api.clients[].topicPrefixes needs topics, which may then be []; without
-                          topicPrefixes, list a topic, or remove topics to grant all
+                          topicPrefixes, list a topic, or set topics to ["*"] to grant all
                         rule: "has(self.topicPrefixes) ? has(self.topics) : (!has(self.topics) || self.topics.size() > 0)"
+                      - fieldPath: .topics
+                        message: spec.api.clients[].topics must have * alone, which grants all topics
+                        rule: "!has(self.topics) || self.topics.size() == 1 || !('*' in self.topics)"
                     maxItems: 64
                     nullable: true
                     type: array
@@ -610,6 +624,10 @@ spec:
                             self.all(origin, (origin == '*' && self.size() == 1) ||
                             origin.matches('^https?://([-a-z0-9.]+|\\[[0-9a-f:]+\\])(:[0-9]{1,5})?$'))
                     type: object
+                  disabled:
+                    description: Run no gateway. Clients then reach the nodes directly, without tokens or TLS.
+                    nullable: true
+                    type: boolean
                   env:
                     description: >-
                       Additional environment variables, such as HTTPS_PROXY and NO_PROXY for fetching
@@ -626,7 +644,7 @@ spec:
                           - message: >-
                               spec.api.env must not set a variable that the operator sets; use the matching
                               field of spec.api
-                            rule: "!self.matches('^(POD_NAME|CRETO_(GENESIS|NODE_ADDRESS|KEY|LISTEN|METRICS_LISTEN|TLS_CERTIFICATE|TLS_KEY|TOKENS|REQUESTS_PER_SECOND|ACCESS_LOG|INTAKE_.*|CORS_ORIGINS))$')"
+                            rule: "!self.matches('^(POD_NAME|CRETO_(GENESIS|NODE_ADDRESS|KEY|LISTEN|METRICS_LISTEN|TLS_CERTIFICATE|TLS_KEY|TOKENS|REQUESTS_PER_SECOND|ACCESS_LOG|INTAKE_.*|CORS_ORIGINS|ANONYMOUS|PLAIN_HTTP|UNSAVED_KEY))$')"
                         value:
                           description: Literal value.
                           maxLength: 4096
@@ -1041,13 +1059,16 @@ spec:
                         set the type to ClusterIP, wait until the load balancer is deleted, then set both
                       rule: "self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || (has(self.loadBalancerClass) ? self.loadBalancerClass : '') == (has(oldSelf.loadBalancerClass) ? oldSelf.loadBalancerClass : '')"
                   tls:
-                    description: TLS certificate of port 8080. It is reloaded without a restart.
+                    description: |-
+                      TLS certificate of port 8080. It is reloaded without a restart. The default is a generated
+                      one.
                     nullable: true
                     properties:
                       generate:
-                        description: >-
-                          Issue and renew the certificate from the cluster's own CA, in the Secret
-                          `NAME-api-ca`.
+                        description: |-
+                          Issue and renew the certificate from the cluster's own CA, in the Secret `NAME-api-ca`. The
+                          default is true, unless `secretName` is named. With false and no Secret, the gateway serves
+                          plain HTTP.
                         nullable: true
                         type: boolean
                       hosts:
@@ -1069,10 +1090,12 @@ spec:
                         type: string
                     type: object
                     x-kubernetes-validations:
-                    - message: "spec.api.tls needs either secretName or generate: true"
-                      rule: has(self.secretName) != (has(self.generate) && self.generate)
+                    - message: "spec.api.tls takes either secretName or generate: true; remove one of them"
+                      rule: "!has(self.secretName) || !has(self.generate) || !self.generate"
                   tokens:
-                    description: Bearer tokens. Without these and `clients`, every caller may submit and read.
+                    description: >-
+                      Bearer tokens and OIDC issuers in a file of yours. With it, there are no
+                      default clients.
                     nullable: true
                     properties:
                       key:
@@ -1091,18 +1114,14 @@ spec:
                     type: object
                 type: object
                 x-kubernetes-validations:
-                - fieldPath: .tokens
-                  message: "spec.api.tokens must name a Secret before spec.api.service.type is NodePort or LoadBalancer, and before there is a spec.api.service.route: without tokens everybody who reaches it may submit; spec.api.clients works too"
-                  rule: >-
-                    has(self.tokens) || has(self.clients) || !has(self.service) ||
-                    (!has(self.service.route) && (!has(self.service.type) || self.service.type == 'ClusterIP'))
-                - fieldPath: .clients
+                - fieldPath: .anonymous
+                  message: "spec.api.anonymous cannot be true while spec.api.service.type is NodePort or LoadBalancer, or there is a spec.api.service.route: everybody who reaches it could submit; give those callers tokens, in spec.api.clients or spec.api.tokens"
+                  rule: "!has(self.anonymous) || !self.anonymous || !has(self.service) || (!has(self.service.route) && (!has(self.service.type) || self.service.type == 'ClusterIP'))"
+                - fieldPath: .disabled
                   message: >-
-                    removing spec.api.clients would admit everybody; to revoke the last client, set
-                    it to [], which can then be removed
-                  rule: >-
-                    has(self.clients) || has(self.tokens) || !has(oldSelf.clients) ||
-                    oldSelf.clients.size() == 0
+                    spec.api.disabled cannot be combined with clients, tokens, intake or TLS, which
+                    only a gateway enforces; remove disabled, or those fields
+                  rule: "!has(self.disabled) || !self.disabled || (!has(self.clients) && !has(self.tokens) && !has(self.intake) && (!has(self.anonymous) || self.anonymous) && (!has(self.tls) || (!has(self.tls.secretName) && has(self.tls.generate) && !self.tls.generate)))"
               backup:
                 description: Backups of the chain. If omitted, there are none.
                 nullable: true
@@ -1129,9 +1148,9 @@ spec:
                     maxItems: 32
                     type: array
                   continuous:
-                    description: |-
-                      Archives certified records to the destination between backups. `{}` enables it with the
-                      defaults. Needs a node image of 0.2.0 or later.
+                    description: >-
+                      Archives certified records to the destination between backups. It is on by
+                      default.
                     nullable: true
                     properties:
                       anchoring:
@@ -1209,17 +1228,21 @@ spec:
                         - keySecret
                         - witnesses
                         type: object
+                      disabled:
+                        description: Run no archiver. A disaster then costs all events since the last backup.
+                        nullable: true
+                        type: boolean
                       fence:
                         description: |-
                           Has the gateway refuse writes with 503 once the destination has a restored chain of this
                           namespace and name that continues this one, under the same backup key. The fence is
-                          advisory: a region that cannot see that chain goes on writing. Needs images of 0.6.0.
+                          advisory: a region that cannot see that chain goes on writing. The default is true.
                         nullable: true
                         type: boolean
                       history:
                         description: |-
-                          Has the gateway serve pruned records from the bucket. Needs `spec.api`, and node and gateway
-                          images of 0.3.0 or later.
+                          Has the gateway serve pruned records from the bucket. It is on by default if
+                          `spec.storage.records` has a limit.
                         nullable: true
                         properties:
                           credentialsSecret:
@@ -1315,8 +1338,8 @@ spec:
                       encryptionSecret:
                         description: |-
                           Secret in this namespace whose key CRETO_BACKUP_KEY holds 64 hexadecimal digits. Backups are
-                          encrypted with it before the upload, and cannot be read without it. By default they are not
-                          encrypted.
+                          encrypted with it before the upload, and cannot be read without it. For `spec.backup`, the
+                          default is `NAME-backup-key`, which the operator generates.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -1511,8 +1534,10 @@ spec:
                     type: array
                   generateKey:
                     description: |-
-                      Generate the encryption key if its Secret is missing; `encryptionSecret` then defaults to
-                      `NAME-backup-key`. Nothing is pruned until `kubectl creto recovery-file` has saved the key.
+                      Generate the encryption key if its Secret is missing. The default is true, unless
+                      `destination.encryptionSecret` is named. The key is not used, and a new ledger refuses
+                      writes, until `kubectl creto recovery-file` has saved it. With false and no Secret, backups
+                      are not encrypted.
                     nullable: true
                     type: boolean
                   records:
@@ -1528,7 +1553,7 @@ spec:
                       maxAgeDays:
                         description: |-
                           Records older than this are deleted from the bucket for good, unless a backup is held. Needs
-                          `continuous`, and images of 0.3.0 or later.
+                          continuous archiving.
                         format: int32
                         maximum: 36500.0
                         minimum: 1.0
@@ -1613,9 +1638,9 @@ spec:
                           rule: self.matches('^[1-9][0-9]*[hd]$')
                     type: object
                   schedule:
-                    description: |-
-                      When backups are made, in the form of cron, such as "0 2 * * *". Without it they are made
-                      only when somebody creates a CretoBackup.
+                    description: >-
+                      When backups are made, in the form of cron. The default is "0 2 * * *", which
+                      is daily.
                     maxLength: 100
                     minLength: 1
                     nullable: true
@@ -1648,7 +1673,9 @@ spec:
                     type: object
                   suspend:
                     default: false
-                    description: Whether the schedule is suspended.
+                    description: |-
+                      Whether the schedule is suspended. Backups are then made only when somebody creates a
+                      CretoBackup.
                     type: boolean
                   timeZone:
                     description: Time zone of the schedule, such as "Europe/Berlin". The default is UTC.
@@ -1659,8 +1686,8 @@ spec:
                   waitForRestore:
                     description: |-
                       Start no empty chain while the destination has a ledger of this namespace and name, or
-                      cannot be read; wait for `kubectl creto restore` instead. Otherwise such a chain starts, and
-                      is Degraded. Needs a node image of 0.4.0 or later.
+                      cannot be read; wait for `kubectl creto restore` instead. The default is true. With false,
+                      such a chain starts, and is Degraded.
                     nullable: true
                     type: boolean
                 required:
@@ -1668,9 +1695,9 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - message: >-
-                    spec.backup.records.maxAgeDays needs the archiver; set spec.backup.continuous
-                    to {}
-                  rule: "!has(self.records) || !has(self.records.maxAgeDays) || has(self.continuous)"
+                    spec.backup.records.maxAgeDays needs the archiver; remove
+                    spec.backup.continuous.disabled
+                  rule: "!has(self.records) || !has(self.records.maxAgeDays) || !has(self.continuous) || !has(self.continuous.disabled) || !self.continuous.disabled"
               bootstrap:
                 description: |-
                   How the chain is bootstrapped. The default is an empty chain. Once the chain exists, this
@@ -1768,8 +1795,8 @@ spec:
                           encryptionSecret:
                             description: |-
                               Secret in this namespace whose key CRETO_BACKUP_KEY holds 64 hexadecimal digits. Backups are
-                              encrypted with it before the upload, and cannot be read without it. By default they are not
-                              encrypted.
+                              encrypted with it before the upload, and cannot be read without it. For `spec.backup`, the
+                              default is `NAME-backup-key`, which the operator generates.
                             maxLength: 253
                             minLength: 1
                             nullable: true
@@ -2811,8 +2838,8 @@ spec:
                         type: integer
                       requireArchived:
                         description: |-
-                          Delete only records that a verified backup holds. With `spec.backup`, the default is true
-                          for a chain that was bootstrapped with 0.3 or later. Older nodes then delete nothing.
+                          Delete only records that a verified backup holds. The default is true, so without
+                          `spec.backup` nothing is deleted.
                         nullable: true
                         type: boolean
                     type: object
@@ -2853,7 +2880,8 @@ spec:
               topologySpreadConstraints:
                 description: |-
                   Constraints on how the pods spread. If omitted, the pods spread over hosts and zones where
-                  there are several. Under protocol 4, an even spread over the zones is then required.
+                  there are several. An even spread over the zones is then required if `zones` is 2 or more,
+                  or if there are six validators or more.
                 items:
                   properties:
                     labelSelector:
@@ -2940,6 +2968,16 @@ spec:
                     minimum: 8.0
                     type: integer
                 type: object
+              zones:
+                description: |-
+                  Number of zones that the validators must spread over. A new validator waits for a Node in a
+                  zone that has none yet, which makes an autoscaler add one. The default is the zones that
+                  have a Node at that time. `topologySpreadConstraints` takes its place.
+                format: int32
+                maximum: 31.0
+                minimum: 1.0
+                nullable: true
+                type: integer
             required:
             - replicas
             type: object
@@ -3065,9 +3103,7 @@ spec:
                 - place
                 type: object
               bootstrapVersion:
-                description: >-
-                  Version of the nodes that bootstrapped the chain, from 0.3 on. It selects
-                  defaults.
+                description: Version of the nodes that bootstrapped the chain, from 0.3 on.
                 nullable: true
                 type: string
               bootstrapped:
@@ -3391,6 +3427,85 @@ spec:
                 - sequence
                 - time
                 type: object
+              safeguards:
+                description: >-
+                  The protections that are in force, which a later spec may not give up by
+                  leaving a field out.
+                nullable: true
+                properties:
+                  acceptsWrites:
+                    default: false
+                    description: |-
+                      Whether the ledger has been opened for writes. A new one with a generated backup key waits
+                      for its recovery file.
+                    type: boolean
+                  backupKeyId:
+                    description: ID of the backup key in use.
+                    nullable: true
+                    type: string
+                  backups:
+                    description: How backups are stored.
+                    enum:
+                    - Encrypted
+                    - Unencrypted
+                    nullable: true
+                    type: string
+                  digestTopics:
+                    description: Topics that store only digests.
+                    items:
+                      type: string
+                    maxItems: 128
+                    type: array
+                  limitedClients:
+                    description: Clients that are limited to some topics.
+                    items:
+                      type: string
+                    maxItems: 64
+                    type: array
+                  protectedFields:
+                    description: Fields that the spec may change, but not leave out.
+                    items:
+                      description: A field of the spec whose present value protects the ledger.
+                      enum:
+                      - Callers
+                      - Certificate
+                      - SourceRanges
+                      - Backup
+                      - EncryptionSecret
+                      type: string
+                    maxItems: 8
+                    type: array
+                  requiresAccessRecord:
+                    description: >-
+                      Whether `api.accessRecord` is `required`. That stays in force if the field is
+                      left out.
+                    type: boolean
+                  savedDestination:
+                    description: >-
+                      Digest of the backup destination, for a recovery file that was saved without
+                      one.
+                    nullable: true
+                    type: string
+                  undecided:
+                    description: |-
+                      Settings that an upgrade has kept, because their default would have done harm. Each stays
+                      until the spec states it.
+                    items:
+                      description: >-
+                        A setting that is off only because an upgraded ledger's spec has never stated
+                        it.
+                      enum:
+                      - Gateway
+                      - Tokens
+                      - Tls
+                      - Encryption
+                      - Schedule
+                      - Fence
+                      - Pruning
+                      type: string
+                    maxItems: 8
+                    type: array
+                type: object
               selector:
                 description: Selector of the nodes' pods, for `kubectl scale` and autoscalers.
                 nullable: true
@@ -3579,7 +3694,7 @@ spec:
             31) || (self.spec.replicas == 2 && has(self.spec.members))
         - fieldPath: .spec.members
           message: "spec.members.chain cannot be combined with spec.api, spec.bootstrap, spec.keys.admin.replaces or replacesSigner: a gateway compares more nodes than one owner has, and one owner alone can neither restore a chain nor replace an admin key; remove the other field"
-          rule: "!has(self.spec.members) || !has(self.spec.members.chain) || (!has(self.spec.api) && !has(self.spec.bootstrap) && (!has(self.spec.keys) || !has(self.spec.keys.admin) || (!has(self.spec.keys.admin.replaces) && !has(self.spec.keys.admin.replacesSigner))))"
+          rule: "!has(self.spec.members) || !has(self.spec.members.chain) || ((!has(self.spec.api) || (has(self.spec.api.disabled) && self.spec.api.disabled)) && !has(self.spec.bootstrap) && (!has(self.spec.keys) || !has(self.spec.keys.admin) || (!has(self.spec.keys.admin.replaces) && !has(self.spec.keys.admin.replacesSigner))))"
         - fieldPath: .spec.members.address
           message: >-
             spec.members.address can name only one validator, but spec.replicas is above 1;
@@ -3605,6 +3720,39 @@ spec:
             would be OOM-killed; lower the cache size or raise the limit
           optionalOldSelf: true
           rule: "!has(self.spec.tuning) || self.spec.tuning.cacheSizeMb <= 128 || !has(self.spec.resources) || !has(self.spec.resources.limits) || !('memory' in self.spec.resources.limits) || type(self.spec.resources.limits['memory']) == int || !isQuantity(self.spec.resources.limits['memory']) || quantity(self.spec.resources.limits['memory']).asApproximateFloat() >= double(self.spec.tuning.cacheSizeMb) * 1048576.0 || (oldSelf.hasValue() && oldSelf.value().spec.tuning.cacheSizeMb == self.spec.tuning.cacheSizeMb && oldSelf.value().spec.resources.limits == self.spec.resources.limits)"
+        - message: >-
+            leaving out spec.api.clients and spec.api.tokens would replace this ledger's
+            callers by the default clients; keep them, or set spec.api.anonymous to false to
+            ask for the default clients
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.bootstrapped) && oldSelf.status.bootstrapped && ((has(oldSelf.spec.api) && has(oldSelf.spec.api.clients)) || (has(oldSelf.spec.api) && has(oldSelf.spec.api.tokens))) && !((has(self.spec.api) && has(self.spec.api.disabled)) && self.spec.api.disabled) && !(has(self.spec.api) && has(self.spec.api.clients)) && !(has(self.spec.api) && has(self.spec.api.tokens)) && !(has(self.spec.api) && has(self.spec.api.anonymous)))"
+        - message: >-
+            leaving out spec.api.tls.secretName would replace the certificate that clients
+            trust; keep it, or set spec.api.tls.generate to true
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.bootstrapped) && oldSelf.status.bootstrapped && ((has(oldSelf.spec.api) && has(oldSelf.spec.api.tls) && has(oldSelf.spec.api.tls.secretName))) && !((has(self.spec.api) && has(self.spec.api.disabled)) && self.spec.api.disabled) && !(has(self.spec.api) && has(self.spec.api.tls) && has(self.spec.api.tls.secretName)) && !(has(self.spec.api) && has(self.spec.api.tls) && has(self.spec.api.tls.generate)))"
+        - message: >-
+            leaving out spec.api.service.loadBalancerSourceRanges would admit every
+            address; keep them, or list 0.0.0.0/0
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.bootstrapped) && oldSelf.status.bootstrapped && (((has(oldSelf.spec.api) && has(oldSelf.spec.api.service) && has(oldSelf.spec.api.service.type)) && oldSelf.spec.api.service.type == 'LoadBalancer') && ((has(oldSelf.spec.api) && has(oldSelf.spec.api.service) && has(oldSelf.spec.api.service.loadBalancerSourceRanges)) && oldSelf.spec.api.service.loadBalancerSourceRanges.size() > 0)) && ((has(self.spec.api) && has(self.spec.api.service) && has(self.spec.api.service.type)) && self.spec.api.service.type == 'LoadBalancer') && !((has(self.spec.api) && has(self.spec.api.service) && has(self.spec.api.service.loadBalancerSourceRanges)) && self.spec.api.service.loadBalancerSourceRanges.size() > 0))"
+        - message: >-
+            leaving out spec.backup would end this ledger's backups; keep it, or first set
+            spec.backup.suspend and spec.backup.continuous.disabled to true
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.bootstrapped) && oldSelf.status.bootstrapped && ((has(oldSelf.spec.backup)) && !(((has(oldSelf.spec.backup) && has(oldSelf.spec.backup.suspend)) && oldSelf.spec.backup.suspend) && ((has(oldSelf.spec.backup) && has(oldSelf.spec.backup.continuous) && has(oldSelf.spec.backup.continuous.disabled)) && oldSelf.spec.backup.continuous.disabled))) && !(has(self.spec.backup)))"
+        - message: >-
+            leaving out spec.backup.destination.encryptionSecret would change the backup
+            key; keep it, or set spec.backup.generateKey to true
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.bootstrapped) && oldSelf.status.bootstrapped && ((has(oldSelf.spec.backup) && has(oldSelf.spec.backup.destination) && has(oldSelf.spec.backup.destination.encryptionSecret)) && !((has(oldSelf.spec.backup) && has(oldSelf.spec.backup.generateKey)) && oldSelf.spec.backup.generateKey)) && (has(self.spec.backup)) && !(has(self.spec.backup) && has(self.spec.backup.destination) && has(self.spec.backup.destination.encryptionSecret)) && !(has(self.spec.backup) && has(self.spec.backup.generateKey)))"
+        - message: >-
+            leaving out topics of a client in spec.api.clients would grant it all topics;
+            keep them, or set topics to ["*"]
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.bootstrapped) && oldSelf.status.bootstrapped && (has(oldSelf.spec.api) && has(oldSelf.spec.api.clients)) && (has(self.spec.api) && has(self.spec.api.clients)) && self.spec.api.clients.exists(client, !has(client.topics) && oldSelf.spec.api.clients.exists(old, old.name == client.name && has(old.topics) && !('*' in old.topics))))"
+        - message: >-
+            leaving out digestOnly in spec.api.intake.topics would store that topic's
+            events in the clear; keep the rule, or set it to false
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.bootstrapped) && oldSelf.status.bootstrapped && (has(oldSelf.spec.api) && has(oldSelf.spec.api.intake) && has(oldSelf.spec.api.intake.topics)) && oldSelf.spec.api.intake.topics.exists(old, has(old.digestOnly) && old.digestOnly && !((has(self.spec.api) && has(self.spec.api.intake) && has(self.spec.api.intake.topics)) && self.spec.api.intake.topics.exists(topic, topic.name == old.name && has(topic.digestOnly)))))"
+        - message: >-
+            spec.api.tls.generate and spec.backup.generateKey may be left out once
+            status.safeguards exists; upgrade the operator first
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.bootstrapped) && oldSelf.status.bootstrapped && !has(oldSelf.status.safeguards) && ((((has(oldSelf.spec.api) && has(oldSelf.spec.api.tls) && has(oldSelf.spec.api.tls.generate)) && oldSelf.spec.api.tls.generate) && !(has(self.spec.api) && has(self.spec.api.tls)) && !((has(self.spec.api) && has(self.spec.api.disabled)) && self.spec.api.disabled)) || (((has(oldSelf.spec.backup) && has(oldSelf.spec.backup.generateKey)) && oldSelf.spec.backup.generateKey) && !(has(self.spec.backup) && has(self.spec.backup.generateKey)) && !(has(self.spec.backup) && has(self.spec.backup.destination) && has(self.spec.backup.destination.encryptionSecret)))))"
     served: true
     storage: true
     subresources:

@@ -2,6 +2,7 @@
 //! them again in the e2e.
 
 mod mistakes;
+mod safeguards;
 
 use cretoai_crds::{
     CretoBackup, CretoBackupSpec, CretoCluster, CretoClusterSpec, backup_crd, crd, files,
@@ -328,6 +329,7 @@ fn every_field_of_the_spec_has_a_description_and_no_other_kind_of_field_exists()
         "storage",
         "topologySpreadConstraints",
         "tuning",
+        "zones",
     ];
     assert_eq!(names, documented);
     for name in names {
@@ -343,7 +345,9 @@ fn every_field_of_the_spec_has_a_description_and_no_other_kind_of_field_exists()
     }
     // The status records the last valid ones.
     assert_eq!(schema["properties"]["status"]["properties"]["acceptedAffinities"][open], true);
-    assert_eq!(serde_json::to_string(&schema).unwrap().matches(open).count(), 5);
+    // This one is a word, or the false that YAML makes of an unquoted off.
+    assert_eq!(spec["api"]["properties"]["accessRecord"][open], true);
+    assert_eq!(serde_json::to_string(&schema).unwrap().matches(open).count(), 6);
 }
 
 #[test]
@@ -475,8 +479,9 @@ fn a_gateway_that_others_reach_needs_tokens() {
         json!({ "type": "LoadBalancer" }),
         json!({ "route": route }),
     ] {
-        let open = with(json!({ "service": service }));
-        refused(&open, None, &["spec.api.tokens", "Secret", "spec.api.service.route"]);
+        assert_eq!(refusal(&with(json!({ "service": service })), None), None, "default clients");
+        let open = with(json!({ "service": service, "anonymous": true, "tokens": tokens }));
+        refused(&open, None, &["spec.api.anonymous", "spec.api.tokens", "spec.api.service.route"]);
     }
 }
 
@@ -547,12 +552,30 @@ fn an_admin_key_is_brought_in_a_secret_or_behind_a_signer() {
 }
 
 #[test]
-fn revoking_the_last_client_does_not_open_the_gateway() {
-    let with = |api| cluster("prod", json!({ "replicas": 4, "api": api }));
+fn revoking_the_last_client_does_not_bring_the_default_clients() {
+    let with = |api| {
+        let mut running = cluster("prod", json!({ "replicas": 4, "api": api }));
+        running["status"] = json!({ "bootstrapped": true });
+        running
+    };
     let one = with(json!({ "clients": [{ "name": "shipper", "roles": ["submit"] }] }));
-    let (none, open) = (with(json!({ "clients": [] })), with(json!({})));
-    refused(&open, Some(&one), &["admit everybody"]);
-    assert_eq!((refusal(&none, Some(&one)), refusal(&open, Some(&none))), (None, None));
+    let none = with(json!({ "clients": [] }));
+    assert_eq!(refusal(&none, Some(&one)), None);
+    for old in [&one, &none] {
+        refused(&with(json!({})), Some(old), &["default clients"]);
+        assert_eq!(refusal(&with(json!({ "anonymous": false })), Some(old)), None);
+    }
+}
+
+#[test]
+fn disabled_gateway_cannot_have_what_only_a_gateway_enforces() {
+    let with = |field: &str, value: Value| {
+        cluster("prod", json!({ "replicas": 4, "api": { "disabled": true, field: value } }))
+    };
+    assert_eq!(refusal(&with("tls", json!({ "generate": false })), None), None);
+    for (field, value) in [("clients", json!([])), ("intake", json!({})), ("tls", json!({}))] {
+        refused(&with(field, value), None, &["spec.api.disabled"]);
+    }
 }
 
 #[test]
@@ -574,7 +597,7 @@ fn expiry_needs_the_archiver() {
     let destination = json!({ "s3": { "bucket": "chains", "credentialsSecret": "bucket" } });
     let backup = json!({ "destination": destination, "records": { "maxAgeDays": 400 } });
     let mut new = cluster("prod", json!({ "replicas": 4, "backup": backup }));
-    refused(&new, None, &["spec.backup.continuous"]);
-    new["spec"]["backup"]["continuous"] = json!({});
     assert_eq!(refusal(&new, None), None);
+    new["spec"]["backup"]["continuous"] = json!({ "disabled": true });
+    refused(&new, None, &["spec.backup.continuous"]);
 }

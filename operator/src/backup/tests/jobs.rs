@@ -122,7 +122,7 @@ fn archiver_has_the_credentials_and_its_own_key() {
     assert!(variables(deployment).contains(&"AWS_SECRET_ACCESS_KEY<bucket".to_owned()));
     let volumes = pod["spec"]["volumes"].as_array().unwrap();
     let secrets = volumes.iter().filter_map(|volume| volume["secret"]["secretName"].as_str());
-    assert_eq!(secrets.collect::<Vec<_>>(), ["prod-archiver"]);
+    assert_eq!(secrets.collect::<Vec<_>>(), ["prod-archiver", "prod-api-clients"]);
     assert!(variables(deployment).contains(&"CRETO_ANCHOR_KEY<log".to_owned()));
     let number = json!({ "name": "CRETO_ORIGIN_NUMBER", "value": "2" });
     assert!(pod["spec"]["containers"][0]["env"].as_array().unwrap().contains(&number));

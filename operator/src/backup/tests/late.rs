@@ -216,7 +216,8 @@ async fn archiver_whose_pod_is_refused_is_unavailable_and_its_metric_is_overdue(
         _ = components::reconcile(&context, &cluster, &mut status, Timestamp::now()) => {}
         () = responses => unreachable!(),
     }
-    let condition = &status.conditions[0];
+    let mut conditions = status.conditions.iter();
+    let condition = conditions.find(|found| found.type_ == "ContinuousArchiving").unwrap();
     assert_eq!((&*condition.status, &*condition.reason), ("False", "ArchiverUnavailable"));
     assert!(condition.message.contains("exceeded quota"), "{condition:?}");
     context.checks.count(&context.metrics);

@@ -215,7 +215,7 @@ fn no_job_gets_a_key_of_the_cluster() {
         let volumes = pod["volumes"].as_array().unwrap().iter();
         let mounted: Vec<&str> =
             volumes.filter_map(|volume| volume["secret"]["secretName"].as_str()).collect();
-        assert_eq!(mounted, secrets);
+        assert_eq!(mounted, [secrets, vec!["prod-api-clients"]].concat());
         let environment = pod["containers"][0]["env"].as_array().unwrap().iter();
         let read = environment.filter_map(|it| {
             let secret = &it["valueFrom"]["secretKeyRef"];

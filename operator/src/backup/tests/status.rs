@@ -304,7 +304,10 @@ async fn a_backup_begins_anew_once_the_spec_names_a_secret_that_exists() {
     };
     assert!(message(|_| ()).await.contains("no such Secret"));
     let edits: [fn(&mut CretoCluster); 2] = [
-        |cluster| cluster.spec.backup.as_mut().unwrap().destination.encryption_secret = None,
+        |cluster| {
+            let destination = &mut cluster.spec.backup.as_mut().unwrap().destination;
+            destination.encryption_secret = Some("another".into());
+        },
         |cluster| cluster.spec.pod_template.node_selector = [("a".into(), "b".into())].into(),
     ];
     for edit in edits {

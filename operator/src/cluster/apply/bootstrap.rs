@@ -10,14 +10,13 @@ use crate::{
         view::{AdminKey, GenesisFound, Report, View},
     },
     names::{
-        BOOTSTRAP_PROTOCOL, BOOTSTRAP_VERSION, CLUSTER_UID, GENESIS_KEY, IMAGE, RESTORED_FROM,
-        SEED_KEY,
+        BOOTSTRAP_VERSION, CLUSTER_UID, GENESIS_KEY, IMAGE, RESTORED_FROM, SAFEGUARDS, SEED_KEY,
     },
     resources::{metadata::retained, parts::owner},
     version,
 };
 use cretoai_control::keys::{MlDsa87, SecretKey};
-use cretoai_types::{DEFAULT_PROTOCOL, Genesis, Hash, SignedGenesis};
+use cretoai_types::{Genesis, Hash, SignedGenesis};
 use k8s_openapi::{
     ByteString,
     api::core::v1::{ConfigMap, PersistentVolumeClaim, Secret},
@@ -192,10 +191,7 @@ async fn store_genesis(
     {
         annotations.insert(RESTORED_FROM.to_string(), request);
     }
-    // Several owners raise the version together, and one who joins stores an existing genesis.
-    if view.genesis == GenesisFound::Missing && view.cluster.spec.owners().is_none() {
-        annotations.insert(BOOTSTRAP_PROTOCOL.to_string(), DEFAULT_PROTOCOL.to_string());
-    }
+    annotations.insert(SAFEGUARDS.to_string(), json!(view.cluster.safeguards).to_string());
     let attested = view.reports.values().find_map(|report| match report {
         Report::Attested(node) if version::at_least(&node.version, (0, 3)) => Some(&node.version),
         _ => None,

@@ -21,7 +21,7 @@ use crate::{
         plan::{Removal, Step},
     },
     failure::Failure,
-    names::{BOOTSTRAP_PROTOCOL, IMAGE, MANAGER, RETRY},
+    names::{IMAGE, MANAGER, RETRY, SAFEGUARDS},
     nodes::NodeError,
     resources::{Key, Kind},
 };
@@ -263,8 +263,8 @@ pub async fn apply(
             note_validators(client, &seen.view.cluster, ordinals).await?;
             Ok(None)
         }
-        Step::KeepProtocol(version) => {
-            note(client, &seen.view.cluster, BOOTSTRAP_PROTOCOL, &version.to_string()).await?;
+        Step::NoteSafeguards(json) => {
+            note(client, &seen.view.cluster, SAFEGUARDS, json).await?;
             Ok(None)
         }
         Step::NoteImage(image) => {

@@ -65,7 +65,7 @@ fn dependencies(
                 .extend(cluster.clients().map(|client| ApiClient::secret_name(name, &client.name)));
         }
         if cluster.spec.backup.is_some() {
-            let references = References::of(name, &cluster.spec);
+            let references = References::of(name, &cluster.portable_spec);
             secrets.extend(references.secrets);
             keys.extend(references.config_maps.into_iter().map(config_map));
         }

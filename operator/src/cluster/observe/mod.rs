@@ -12,11 +12,13 @@ mod nodes;
 mod objects;
 mod protocol;
 pub(crate) mod restore;
+mod safeguards;
 mod zones;
 
 pub use events::{hindrances, newest_refusal, pods_refused, unprovisioned};
 pub use nodes::{KnownEpoch, Unproven, check_claims, check_token};
 pub use objects::{read_ceremony, read_genesis, read_key};
+pub use safeguards::retained_safeguards;
 
 use crate::{
     clock::Clock,
@@ -25,7 +27,7 @@ use crate::{
         view::{AdminKey, Ceremony, GenesisFound, View, Volume},
     },
     failure::Failure,
-    names::{BOOTSTRAP_PROTOCOL, BOOTSTRAP_VERSION, CLUSTER_UID, RESTORED_FROM, label_selector},
+    names::{BOOTSTRAP_VERSION, CLUSTER_UID, RESTORED_FROM, SAFEGUARDS, label_selector},
     nodes::{Connector, NodeClient},
     resources::{self, Key},
 };
@@ -124,8 +126,8 @@ pub async fn observe(
     }
     let restored_from =
         genesis.as_ref().and_then(|it| it.annotations().get(RESTORED_FROM).cloned());
-    let bootstrap_protocol =
-        genesis.as_ref().and_then(|it| it.annotations().get(BOOTSTRAP_PROTOCOL)?.parse().ok());
+    let noted_safeguards =
+        genesis.as_ref().and_then(|genesis| genesis.annotations().get(SAFEGUARDS).cloned());
     let bootstrap_version =
         genesis.as_ref().and_then(|it| it.annotations().get(BOOTSTRAP_VERSION).cloned());
     let genesis = read_genesis(genesis.as_ref(), &cluster.uid);
@@ -143,7 +145,7 @@ pub async fn observe(
         },
         genesis,
         restored_from,
-        bootstrap_protocol,
+        noted_safeguards,
         bootstrap_version,
         gateway_remains: gateway::remains(client, &cluster, now).await?,
         recovery_backup: recovery_backup(client, &cluster).await?,
@@ -160,6 +162,7 @@ pub async fn observe(
         gateway_is_outdated: None,
         before_protocol_4: Vec::new(),
         has_several_zones: false,
+        lacks_zones: false,
         missing_class: missing_class(client, &cluster).await?,
         unordered: false,
         awaits_client_list: false,

@@ -19,6 +19,10 @@ pub(super) async fn observe(client: &Client, view: &mut View) -> Result<(), kube
         Ok::<_, kube::Error>(())
     });
     try_join_all(reads.collect::<Vec<_>>()).await?;
+    let has_zone = view.pods.values().any(|pod| pod.zone.is_some());
+    if view.cluster.spec.zones.is_some() && !has_zone {
+        view.lacks_zones = lacks_zones(nodes).await?;
+    }
     if view.is_sized_for_zones() {
         let scheduled = view.pods.values().filter(|pod| pod.host.is_some());
         let used: BTreeSet<_> = scheduled.map(|pod| &pod.zone).collect();
@@ -27,6 +31,15 @@ pub(super) async fn observe(client: &Client, view: &mut View) -> Result<(), kube
             !used.contains(&None) && (used.len() > 1 || has_several_zones(nodes, pool).await?);
     }
     Ok(())
+}
+
+/// Returns true if the operator may list the Nodes, and none of them has a zone.
+async fn lacks_zones(nodes: &Api<Node>) -> Result<bool, kube::Error> {
+    match nodes.list_metadata(&ListParams::default().limit(1)).await {
+        Err(kube::Error::Api(status)) if status.is_forbidden() => Ok(false),
+        Err(error) => Err(error),
+        Ok(_) => Ok(any_zone(nodes, ZONE).await?.is_none()),
+    }
 }
 
 /// Whether the Nodes that have the labels of `pool` are in several zones.

@@ -157,6 +157,8 @@ pub struct Assessment {
     pub gateway: Option<GatewayStatus>,
     /// Why the gateway does not serve clients as the spec asks.
     pub unready: Option<Unready>,
+    /// Whether the gateway's newest pod template refuses writes for an unsaved backup key.
+    pub gateway_holds_writes: bool,
     /// How many OIDC entries of the gateway admit every customer of a shared issuer, if known.
     pub gateway_warnings: Option<u32>,
     /// As in the view.
@@ -261,6 +263,7 @@ impl Assessment {
                 now_ms,
             )
             .filter(|_| !view.cluster.is_being_replaced()),
+            gateway_holds_writes: resources::gateway_holds_writes(&view.cluster, &view.live),
             gateway_warnings: view.gateway_warnings,
             gateway_is_outdated: view.gateway_is_outdated,
             service_waits: resources::unexposed(&view.cluster, &view.live),

@@ -1,6 +1,7 @@
 //! Whom port 8080 of the nodes serves: everybody, or the gateway alone.
 //!
-//! A cluster that starts with authentication is closed from the start, and no node of it opens.
+//! A cluster that starts with authentication is closed from the start, and no node of it opens. So
+//! is any other one, until its generated backup key is saved.
 //!
 //! Otherwise clients always have a way in. The nodes serve the gateway alone only after clients
 //! are led to it and all of its pods have its key. Clients are led back to the nodes only after
@@ -13,6 +14,7 @@ use crate::{
     nodes::Contact,
     resources::{self, Key, Kind, Owner},
 };
+use cretoai_crds::Gateway;
 use cretoai_roster::epoch::ProvenEpoch;
 use cretoai_types::Hash;
 
@@ -31,8 +33,11 @@ fn served<'a>(view: &'a View, epoch: &ProvenEpoch) -> Vec<(Contact, Option<&'a s
 
 /// The only key that a node may serve once it has the genesis, if the cluster is closed.
 pub(crate) fn initial_key(view: &View) -> Option<Hash> {
+    if view.cluster.spec.api.is_none() {
+        return view.cluster.holds_writes().then_some(NOBODY);
+    }
     let is_closed =
-        view.cluster.authenticates() && resources::gateway_serves(&view.cluster, &view.live);
+        view.cluster.closes_nodes() && resources::gateway_serves(&view.cluster, &view.live);
     is_closed.then(|| view.gateway_key.unwrap_or(NOBODY))
 }
 
@@ -42,7 +47,7 @@ fn is_routed(view: &View) -> bool {
     route.is_some_and(|live| resources::owner_of(live, &view.cluster) != Owner::Foreign)
 }
 
-/// Whether the gateway has to go on although `spec.api` is gone: clients have no other way in yet,
+/// Whether the gateway has to go on although it is disabled: clients have no other way in yet,
 /// or a route still leads clients from outside to the Service.
 pub(super) fn is_still_needed(view: &View) -> bool {
     let is_led = resources::leads_to_gateway(&view.cluster, &view.live);
@@ -68,7 +73,7 @@ pub(super) fn is_unguarded(view: &View, step: &Step) -> bool {
     let makes_pods =
         matches!(step, Step::Apply { wanted, .. } if wanted.key.kind == Kind::Deployment);
     makes_pods
-        && view.cluster.spec.api.as_ref().is_some_and(|api| !api.authenticates())
+        && view.cluster.spec.api.as_ref().is_some_and(Gateway::admits_anonymous)
         && (is_routed(view) || resources::is_exposed(&view.cluster, &view.live))
 }
 
@@ -99,7 +104,7 @@ pub(super) fn steps(view: &View, epoch: &ProvenEpoch) -> Vec<Step> {
         || key.is_some_and(|key| resources::gateway_has(&view.cluster, &view.live, key));
     let text = key.map(|key| key.to_string());
     let told = served(view, epoch).into_iter().filter_map(|(to, only)| {
-        let is_held = key.is_none() && view.cluster.authenticates();
+        let is_held = key.is_none() && view.cluster.closes_nodes();
         let stays = only == text.as_deref() || is_held;
         let key = key.filter(|_| known);
         (!stays && (key.is_some() || only.is_some())).then_some(Step::AdmitGateway { to, key })

@@ -52,7 +52,7 @@ use bootstrap::{Unborn, attested, pushes};
 use cretoai_roster::budget::Budget;
 use cretoai_types::{AdminPolicy, Genesis};
 use rollout::{behind, next_replacement, returning, shared};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::sync::Arc;
 
 /// The result of planning. Nothing changes it afterwards: [`super::apply::Applied`] has what came
@@ -135,9 +135,9 @@ fn taken(view: &View, foreign: &[(&Key, &Value)]) -> Option<Refusal> {
     let of_gateway = resources::gateway_keys(&view.cluster);
     let of_gateway = foreign.iter().all(|(key, _)| of_gateway.contains(key));
     let ways_out = match (view.cluster.status.bootstrapped, of_gateway) {
-        (true, true) => "delete it, or remove spec.api",
+        (true, true) => "delete it, or set spec.api.disabled",
         (true, false) => "delete it",
-        (false, true) => "delete it, remove spec.api, or choose another metadata.name",
+        (false, true) => "delete it, set spec.api.disabled, or choose another metadata.name",
         (false, false) => "delete it, or choose another metadata.name",
     };
     let message = format!(
@@ -180,6 +180,12 @@ fn with_identity(
     {
         plan.steps.push(Step::NoteImage(image.clone()));
     }
+    let safeguards = json!(view.cluster.safeguards).to_string();
+    if matches!(view.genesis, GenesisFound::Present { stored: true, .. })
+        && view.noted_safeguards.as_ref() != Some(&safeguards)
+    {
+        plan.steps.push(Step::NoteSafeguards(safeguards));
+    }
     let retention = volumes::retention(view, identity);
     // No node takes payloads before its volume outlives the CretoCluster, if it is to.
     let released =
@@ -215,7 +221,6 @@ fn with_identity(
         other => matches!(other, Step::RecreateStatefulSet { .. } | Step::StampPod { .. }),
     });
     if let Some(epoch) = &view.epoch {
-        plan.steps.extend(protocol::cancel(view, epoch));
         plan.steps.extend(gateway_access::steps(view, epoch));
     }
     if let Some(signed) = &identity.born {
@@ -327,7 +332,10 @@ fn with_identity(
                         members.extend(view.cluster.external.iter().cloned());
                     }
                     let admins = AdminPolicy::one(admin);
-                    let genesis = Genesis::new(view.cluster.chain(), admins, members, now_ms);
+                    let genesis = Genesis {
+                        protocol: protocol::of_new_chain(view),
+                        ..Genesis::new(view.cluster.chain(), admins, members, now_ms)
+                    };
                     plan.steps.push(Step::CreateGenesis(Box::new(genesis)));
                     Stage::Bootstrapping(
                         "all nodes are attested, the genesis is being created".to_string(),

@@ -1,12 +1,28 @@
-//! The protocol version. No older release can run the chain once it has risen, so it rises only at
-//! bootstrap or on request, and only once all validators support the higher one. Neither the
-//! bootstrap nor any advice goes beyond [`DEFAULT_PROTOCOL`].
+//! Decides the protocol version of a chain.
+//!
+//! A new chain names the newest one in its genesis. An older chain of one owner is raised to
+//! [`DEFAULT_PROTOCOL`] once all its validators support that. The version after it changes the
+//! quorum of six validators, and cannot be undone, so only the owner asks for it. The annotation
+//! [`PROTOCOL_VERSION`] pins a chain, and raises it if it is below.
 
-use super::step::{Ordered, Step};
-use crate::cluster::view::{Pod, View};
+use super::step::Ordered;
+use crate::{
+    cluster::view::{Pod, Report, View},
+    version,
+};
 use cretoai_crds::PROTOCOL_VERSION;
 use cretoai_roster::epoch::ProvenEpoch;
-use cretoai_types::{Change, DEFAULT_PROTOCOL, PROTOCOL_4};
+use cretoai_types::{Change, DEFAULT_PROTOCOL, GENESIS_PROTOCOL, PROTOCOL, PROTOCOL_4};
+
+/// Returns the version for the genesis of a new chain.
+pub(super) fn of_new_chain(view: &View) -> u32 {
+    // A genesis cannot be changed, so it must not name a version that `spec.image` cannot run.
+    let is_too_old = |report: &Report| matches!(report, Report::Attested(node) if !version::at_least(&node.version, (0, 9)));
+    if view.reports.values().any(is_too_old) {
+        return GENESIS_PROTOCOL;
+    }
+    view.cluster.protocol.map_or(PROTOCOL, |pinned| pinned.clamp(GENESIS_PROTOCOL, PROTOCOL))
+}
 
 /// The validators, and the newest protocol version that each speaks, if it answers. Other owners
 /// ask theirs.
@@ -44,7 +60,7 @@ pub(super) fn obstacle(view: &View, epoch: &ProvenEpoch, protocol: u32) -> Optio
 }
 
 /// Whether only gateways or backup pods hold up the version that is asked for. That is no fault,
-/// because it is the state of every new cluster until its gateways have started.
+/// because a rollout of these pods ends it.
 pub(super) fn waits_only_for_pods(view: &View, epoch: &ProvenEpoch) -> bool {
     !view.before_protocol_4.is_empty()
         && view.cluster.protocol >= Some(PROTOCOL_4)
@@ -64,61 +80,36 @@ pub(super) fn told(protocol: u32) -> String {
     )
 }
 
-/// The version that a new chain is still to be raised to: the highest that all validators support.
-fn pending(view: &View, epoch: &ProvenEpoch) -> Option<u32> {
-    let supported = spoken(view, epoch).filter_map(|(_, newest)| newest);
-    Some(supported.fold(view.bootstrap_protocol?, u32::min))
-        .filter(|pending| *pending > epoch.validators.protocol)
-}
-
-/// Limits the raise at bootstrap to what an older release supports, and cancels it for an external
-/// validator or a pinned version. It is an existing chain by the time that any of these changes.
-pub(super) fn cancel(view: &View, epoch: &ProvenEpoch) -> Option<Step> {
-    let (recorded, present) = (view.bootstrap_protocol?, epoch.validators.protocol);
-    let cancels = view.cluster.protocol.is_some_and(|pinned| pinned < recorded)
-        || spoken(view, epoch).any(|(name, _)| view.cluster.names.ordinal(name).is_none());
-    let limit = pending(view, epoch).filter(|_| !cancels).unwrap_or(present);
-    (limit < recorded).then_some(Step::KeepProtocol(limit))
-}
-
-/// The higher protocol version that a user asks for, or that a new chain can get now. `decides` is
-/// whether the chain has a quorum.
+/// The higher protocol version that the chain is to get now. `decides` is whether it has a quorum.
 ///
 /// # Errors
-/// The reason why the change waits.
+/// The reason why a change that a user has asked for waits.
 pub(super) fn wanted(
     view: &View,
     epoch: &ProvenEpoch,
     decides: bool,
 ) -> Result<Option<(String, Ordered)>, String> {
-    // A rollout may be on its way back to an older release.
-    let is_newest = |pod: &Pod| pod.revision.as_deref() == view.revision();
-    // A new chain waits silently for a late validator.
-    let is_possible = |protocol: &u32| decides && obstacle(view, epoch, *protocol).is_none();
-    let at_bootstrap = pending(view, epoch).filter(is_possible);
-    // A new chain that asks for more does not stay at version 1 while its gateways start.
-    let asked = match view.cluster.protocol {
-        Some(asked) if !is_possible(&asked) => {
-            at_bootstrap.filter(|it| *it < asked).or(Some(asked))
-        }
-        asked => asked.or(at_bootstrap),
-    };
-    let asked = asked.filter(|asked| *asked > epoch.validators.protocol);
-    let Some(protocol) = asked.filter(|_| view.pods.values().all(is_newest)) else {
+    // Nobody has asked for this raise, so a validator that is away or too old is no fault.
+    let is_raised_unasked = decides
+        && view.cluster.spec.owners().is_none()
+        && obstacle(view, epoch, DEFAULT_PROTOCOL).is_none();
+    let wanted = view.cluster.protocol.or(is_raised_unasked.then_some(DEFAULT_PROTOCOL));
+    let Some(protocol) = wanted.filter(|wanted| *wanted > epoch.validators.protocol) else {
         return Ok(None);
     };
+
+    // A rollout may be on its way back to an older release.
+    let is_newest = |pod: &Pod| pod.revision.as_deref() == view.revision();
+    if !view.pods.values().all(is_newest) {
+        return Ok(None);
+    }
     if let Some(why) = obstacle(view, epoch, protocol) {
         return Err(format!("{why}, or remove the annotation {PROTOCOL_VERSION}"));
     }
-    let message = if view.bootstrap_protocol >= Some(protocol) {
-        format!("the new chain starts with protocol version {protocol}")
-    } else {
-        told(protocol)
-    };
-    Ok(Some((message, Ordered::Change(Change::Upgrade { protocol }))))
+    Ok(Some((told(protocol), Ordered::Change(Change::Upgrade { protocol }))))
 }
 
-/// The way to a higher protocol version, if all validators speak one.
+/// The way to a higher protocol version for a chain that is pinned, or has several owners.
 pub(super) fn offer(view: &View, epoch: &ProvenEpoch) -> Option<String> {
     let newest =
         spoken(view, epoch).map(|(_, newest)| newest).min().flatten()?.min(DEFAULT_PROTOCOL);

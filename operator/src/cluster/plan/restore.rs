@@ -117,7 +117,7 @@ pub(crate) enum Pending {
     /// Nothing would serve the records that a short restore leaves in the bucket.
     #[error(
         "spec.bootstrap.recovery.newestMb needs a history reader for the older records; set \
-         spec.api and spec.backup.continuous.history, with the backup's location as the destination"
+         spec.backup.continuous.history, with the backup's location as the destination"
     )]
     NoReader,
     /// Only a verified backup is restored.
@@ -535,7 +535,7 @@ mod tests {
             agreed_origin(answers, Hash([1; 32])).map(|_| genesis_protocol(answers))
         };
         assert_eq!(protocol(&[of(Some(4)), of(Some(4))]), Some(4));
-        assert_eq!(protocol(&[of(Some(3)), of(None)]), Some(1));
+        assert_eq!(protocol(&[of(Some(3)), of(None)]), Some(3));
         assert_eq!(protocol(&[of(Some(4)), of(Some(3))]), None);
         assert_eq!(protocol(&[of(None), of(Some(4))]), None);
     }

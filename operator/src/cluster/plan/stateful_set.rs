@@ -70,7 +70,8 @@ pub(in crate::cluster) fn instead_of_apply(
     }
     let of_pods = |set: &Value| {
         let metadata = InheritedMetadata::of(&metadata_of(&set["spec"]["template"]));
-        (metadata, StatefulSet::new(set).requires_zone_spread())
+        let set = StatefulSet::new(set);
+        (metadata, set.requires_zone_spread(), set.min_zones())
     };
     if let Some(base) = desired.object["metadata"]["annotations"][BASE_TEMPLATE].as_str()
         && of_pods(live) != of_pods(&desired.object)

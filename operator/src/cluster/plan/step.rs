@@ -116,8 +116,8 @@ pub enum Step {
     NoteValidators(BTreeSet<usize>),
     /// Note on the genesis which image all nodes run.
     NoteImage(String),
-    /// Record on the genesis that the chain keeps this protocol version until a user raises it.
-    KeepProtocol(u32),
+    /// Record the safeguards on the genesis, as this JSON.
+    NoteSafeguards(String),
     /// Mark the volume of a validator that left, or take the mark away from one that joined.
     MarkVolume {
         /// Name of the claim.
@@ -268,7 +268,7 @@ impl Step {
             Self::AskOwners(_) => "ask_owners",
             Self::SignOrder(_) => "sign_order",
             Self::NoteValidators(_) => "note_validators",
-            Self::KeepProtocol(_) => "keep_protocol",
+            Self::NoteSafeguards(_) => "note_safeguards",
             Self::NoteImage(_) => "note_image",
             Self::MarkVolume { .. } => "mark_volume",
             Self::ExpandVolume { .. } => "expand_volume",
@@ -312,7 +312,7 @@ impl std::fmt::Display for Step {
             }
             Self::AskOwners(order) => write!(f, "ask the other owners: {}", order.told),
             Self::NoteValidators(ordinals) => write!(f, "note {} validators", ordinals.len()),
-            Self::KeepProtocol(version) => write!(f, "keep protocol version {version}"),
+            Self::NoteSafeguards(_) => write!(f, "record the safeguards on the genesis"),
             Self::NoteImage(image) => write!(f, "note that all nodes run {image}"),
             Self::MarkVolume { claim, retired: Some(epoch) } => {
                 write!(f, "mark {claim} as retired in epoch {epoch}")

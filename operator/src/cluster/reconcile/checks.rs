@@ -36,6 +36,8 @@ pub(crate) struct LastChecks {
     /// Namespace and name.
     pub(crate) cluster: [String; 2],
     pub(crate) generation: i64,
+    /// The effective spec changes without a new generation once a pending key is saved.
+    key_was_pending: bool,
     used_at: Option<Instant>,
     pub(crate) credentials_at: Option<Instant>,
     pub(crate) credentials_inputs: Value,
@@ -58,7 +60,9 @@ impl LastChecks {
     ) -> Due {
         let (spec, CheckResults { health, failed, lag, .. }) = (&cluster.spec, &self.results);
         let is_edited =
-            std::mem::replace(&mut self.generation, cluster.generation) != cluster.generation;
+            self.generation != cluster.generation || self.key_was_pending != cluster.key_is_pending;
+        self.generation = cluster.generation;
+        self.key_was_pending = cluster.key_is_pending;
         let start = |last: &mut Option<Instant>, interval: Duration, is_urgent: bool| {
             let is_due =
                 is_edited || is_urgent || last.is_none_or(|last| last.elapsed() >= interval);
@@ -89,7 +93,7 @@ impl LastChecks {
             || *failed
             || self.results.metadata_error.is_some()
             || inherits
-            || cluster.requires_archived()
+            || cluster.limits_records()
             || admin_record::is_enabled(cluster)
             || !self.recorded.is_empty();
         let interval = if is_polled { timing.check_backups } else { Duration::MAX };

@@ -18,7 +18,7 @@ use crate::{
         observe::{self, Observation, observe},
         plan::{Assessment, Plan, Stage, Step, plan, restore},
         status::{self, Reason, condition},
-        validate::Cluster,
+        validate::{Cluster, Invalid},
     },
     context::{Context, ReconcileError, contained},
     failure::Failure,
@@ -26,7 +26,7 @@ use crate::{
     subresource::apply_status,
     timing::Timing,
 };
-use cretoai_crds::{CretoCluster, CretoClusterStatus};
+use cretoai_crds::{CretoCluster, CretoClusterStatus, safeguards::BackupEncryption};
 use k8s_openapi::{api::core::v1::ObjectReference, jiff::Timestamp};
 use kube::{
     Api, Client, Resource,
@@ -224,7 +224,7 @@ async fn reconcile_cluster(place: &Place, context: &Context) -> Result<Done, Rec
     };
     let place = &Place::of(&resource.metadata);
     let previous = resource.status.clone().unwrap_or_default();
-    let cluster = match Cluster::new(&resource) {
+    let cluster = match validate(&context.client, &resource).await? {
         Ok(cluster) => cluster,
         Err(invalid) => {
             let (generation, why) = (resource.metadata.generation, invalid.to_string());
@@ -237,10 +237,10 @@ async fn reconcile_cluster(place: &Place, context: &Context) -> Result<Done, Rec
     });
     let mut outcome = reconcile_chain(context, place, cluster).await;
     if outcome.as_ref().is_ok_and(|round| round.plan.assessment.is_discarded) {
-        return forget_chain(context, place).await;
+        return forget_chain(context, place, &previous).await;
     }
     let now = context.clock.now();
-    let (mut status, done) = match &outcome {
+    let (mut status, mut done) = match &outcome {
         Ok(round) => (
             status::derive(&round.cluster, &round.plan.assessment, &round.applied, now),
             Done {
@@ -273,6 +273,14 @@ async fn reconcile_cluster(place: &Place, context: &Context) -> Result<Done, Rec
         }
         Err(_) => Vec::new(),
     };
+    let has_saved_key = outcome.as_ref().is_ok_and(|round| {
+        let backups = status.safeguards.as_ref().and_then(|safeguards| safeguards.backups);
+        round.cluster.key_is_pending && backups == Some(BackupEncryption::Encrypted)
+    });
+    if has_saved_key {
+        // The next reconcile resolves the spec with that key, and lets the writers in.
+        done.action = Action::requeue(Duration::ZERO);
+    }
     let assessment = outcome.as_ref().ok().map(|round| &round.plan.assessment);
     let told = context.memories.of(&place.uid, |memory| memory.told(&previous));
     let changes = status::transitions(&place.uid, &told, &status, assessment);
@@ -296,10 +304,17 @@ async fn reconcile_cluster(place: &Place, context: &Context) -> Result<Done, Rec
 }
 
 /// Clears the status and all that is cached of a chain whose restore is to take its place.
-async fn forget_chain(context: &Context, place: &Place) -> Result<Done, ReconcileError> {
+///
+/// The safeguards stay, because the clients and the bucket do.
+async fn forget_chain(
+    context: &Context,
+    place: &Place,
+    previous: &CretoClusterStatus,
+) -> Result<Done, ReconcileError> {
     context.memories.forget(&place.uid);
     context.checks.of(&place.uid, |last| *last = checks::LastChecks::default());
-    let status = CretoClusterStatus::default();
+    let safeguards = previous.safeguards.clone();
+    let status = CretoClusterStatus { safeguards, ..CretoClusterStatus::default() };
     let written = apply_status::<CretoCluster>(&context.client, &place.metadata(), &status).await;
     written.map_err(ReconcileError::of_status)?;
     info!(cluster = place.name, namespace = place.namespace, "the replaced chain is gone");
@@ -379,7 +394,7 @@ async fn reconcile_chain(
         let mut seen = observe(&context.client, connector, clock, cluster, &known).await?;
         seen.view.unordered =
             context.memories.of(&place.uid, |memory| memory.unordered(Instant::now()));
-        seen.view.awaits_client_list = seen.view.cluster.backs_up_clients()
+        seen.view.awaits_client_list = seen.view.cluster.spec.backup.is_some()
             && !context.checks.of(&place.uid, |last| last.results.has_current_archiver);
         let plan = plan_round(context, &seen, earlier.take()).await;
         let applied = apply_steps(context, place, &seen, &plan).await?;
@@ -437,7 +452,28 @@ async fn reconcile_restore(
 /// The CretoCluster as it is now, if it is still this one and still valid.
 async fn newest(context: &Context, place: &Place) -> Result<Option<Cluster>, kube::Error> {
     let Found::Here(resource) = find(&context.client, place).await? else { return Ok(None) };
-    Ok(Cluster::new(&resource).ok().filter(|cluster| cluster.uid == place.uid))
+    let cluster = validate(&context.client, &resource).await?;
+    Ok(cluster.ok().filter(|cluster| cluster.uid == place.uid))
+}
+
+/// Validates `resource`. A new one that adopts a retained chain is bound by that chain's safeguards.
+async fn validate(
+    client: &Client,
+    resource: &CretoCluster,
+) -> Result<Result<Cluster, Invalid>, kube::Error> {
+    let status = resource.status.as_ref();
+    if status.is_some_and(|status| status.bootstrapped || status.safeguards.is_some()) {
+        return Ok(Cluster::new(resource));
+    }
+
+    let mut adopter = resource.clone();
+    adopter.status.get_or_insert_default().safeguards =
+        observe::retained_safeguards(client, resource).await?;
+    // They enter the status only with the chain, which a person may still delete.
+    Ok(Cluster::new(&adopter).map(|mut cluster| {
+        cluster.status.safeguards = None;
+        cluster
+    }))
 }
 
 /// Whether a step cannot be taken back, so that it needs the newest spec.

@@ -5,6 +5,7 @@ mod birth;
 mod changes;
 mod crashes;
 mod decade;
+mod defaults;
 mod edits;
 mod failover;
 mod faults;
@@ -29,7 +30,7 @@ use crate::{
     metrics::Metrics,
     names::MANAGER,
     nodes::{Connector, NodeClient, NodeError},
-    testing::{resource, settings},
+    testing::{opted_out, resource, settings},
 };
 use cretoai_control::keys::SecretKey;
 use http::{Method, Request, Response, StatusCode};
@@ -57,6 +58,8 @@ struct Server {
     required_label: Option<&'static str>,
     /// Whether a list of the gateway's pods is empty. Otherwise lists ignore their selector.
     has_no_gateway: bool,
+    /// Whether the operator gets the CretoCluster as it is, and not with [`opted_out`].
+    has_defaults: bool,
     version: u64,
     /// Kills the operator after one of its writes.
     fuse: Arc<Fuse>,
@@ -74,6 +77,15 @@ fn failure(status: StatusCode, reason: &str, message: &str) -> Response<Body> {
         "code": status.as_u16(), "message": message,
     });
     answer(status, &body)
+}
+
+/// Applies [`opted_out`] to a CretoCluster, unless a test has made it unreadable.
+fn with_opt_outs(object: &Value) -> Value {
+    let mut object = object.clone();
+    if let Ok(resource) = serde_json::from_value(object.clone()) {
+        object["spec"] = json!(opted_out(&resource).spec);
+    }
+    object
 }
 
 fn merge(into: &mut Value, patch: &Value) {
@@ -218,6 +230,9 @@ impl Server {
             .any(|key| key.rsplit_once('/').is_some_and(|(folder, _)| folder == path));
         match *method {
             Method::GET => match self.objects.get(path) {
+                Some(object) if path == CLUSTER && !self.has_defaults => {
+                    answer(StatusCode::OK, &with_opt_outs(object))
+                }
                 Some(object) => answer(StatusCode::OK, object),
                 None if collection
                     || path.ends_with("/pods")

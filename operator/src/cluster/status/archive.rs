@@ -121,7 +121,7 @@ fn history(cluster: &Cluster, snapshot: &Snapshot, outcome: &Outcome<'_>) -> Opt
         }
         _ if !is_wanted => return None,
         _ if cluster.spec.api.is_none() => {
-            ("False", "NoGateway", "only a gateway serves history; set spec.api".into())
+            ("False", "NoGateway", "only a gateway serves history; remove spec.api.disabled".into())
         }
         _ if !cluster.serves_history() => {
             ("False", "ImageTooOld", "waiting for nodes of 0.3.0 or later".into())

@@ -148,7 +148,7 @@ pub fn judge(
         ("False", "DestinationChanged", why)
     } else if spec.schedule.is_none() || spec.suspend {
         let message = "no backup exists and no schedule is active; create a CretoBackup, or set \
-            spec.backup.schedule";
+            spec.backup.suspend to false";
         ("Unknown", "NoSchedule", message.to_owned())
     } else {
         ("Unknown", "NotDueYet", "the first backup is not due yet, or is in progress".to_owned())

@@ -8,7 +8,7 @@ use super::{
     lag::Lag,
     missed_backup,
     outcome::Outcome,
-    pruning, set, successors,
+    pruning, safeguards, set, successors,
 };
 use crate::{
     cluster::{
@@ -75,6 +75,7 @@ pub(crate) fn derive(
     superseded(cluster, snapshot, last, status);
     if due.credentials {
         credentials::derive(cluster, snapshot, outcome, status);
+        safeguards::note_key(cluster, outcome, status);
     }
     if due.archive || cluster.continuous().is_none() {
         last.lag = archive::assess(cluster, snapshot, outcome, last.lag.as_ref());
@@ -122,7 +123,8 @@ pub(crate) fn derive(
         }
     }
     if let Some(health) = last.health.clone() {
-        set(status, condition::BACKUP, health.finding, now);
+        let finding = safeguards::with_unsaved_key(health.finding, status);
+        set(status, condition::BACKUP, finding, now);
         set(status, condition::PRUNING, last.pruning.clone(), now);
         status.last_backup = health.last;
     }

@@ -9,7 +9,10 @@ use crate::cluster::{
     snapshot::{LostHosts, Snapshot},
     validate::Cluster,
 };
-use cretoai_crds::{CretoClusterStatus, conditions::out_of_service_command};
+use cretoai_crds::{
+    CretoClusterStatus,
+    conditions::{KEY_NOT_SAVED, out_of_service_command},
+};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
@@ -73,7 +76,7 @@ pub(super) fn derive(
     };
     let credentials = failure(Component::Clients).or(cluster.authenticates().then_some(loaded));
     let recovery = recovery_file::check(cluster, snapshot, outcome).unwrap_or_else(|error| {
-        let reason = if cluster.has_unsaved_key() { "KeyNotSaved" } else { "ReconcileFailed" };
+        let reason = if cluster.has_unsaved_key() { KEY_NOT_SAVED } else { "ReconcileFailed" };
         Some(("Unknown", reason, format!("{error:#}")))
     });
     set(status, condition::CERTIFICATE, certificate, now);

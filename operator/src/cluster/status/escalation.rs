@@ -47,7 +47,8 @@ fn has_reason(condition: &Condition, reasons: &[Reason]) -> bool {
 fn yields_to(general: &Condition, cause: &Condition) -> bool {
     let is_symptom = has_reason(general, &[Reason::MembersAbsent, Reason::GatewayNotReady]);
     (is_symptom && cause.type_ == condition::HOSTS)
-        || (has_reason(general, &[Reason::BootstrapUnguarded]) && cause.type_ != general.type_)
+        || (has_reason(general, &[Reason::Undecided, Reason::OpenAccess])
+            && cause.type_ != general.type_)
 }
 
 /// Starts the deadline of a condition that had the same status for a harmless reason until now,

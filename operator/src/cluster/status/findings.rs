@@ -10,7 +10,7 @@ use super::{
     quorum::quorum,
     ready::{fenced, ready, steady},
     reason::{Finding, Reason, condition, truth},
-    spec,
+    safeguards, spec,
 };
 use crate::{
     cluster::{apply::Applied, plan::Assessment, preflight::Preflight, validate::Cluster},
@@ -30,6 +30,7 @@ pub(super) fn findings(
     let quorum = steady(quorum(assessment), &assessment.roll, &cluster.status, now);
     let fenced = fenced(cluster, assessment, after);
     let ready = fenced.clone().unwrap_or_else(|| ready(assessment, &quorum));
+    let ready = safeguards::hold_ready(cluster, assessment, ready);
     let paused = Finding {
         kind: condition::PAUSED,
         status: truth(cluster.spec.paused),
@@ -47,6 +48,7 @@ pub(super) fn findings(
         None => progressing(cluster, assessment, applied, after, now),
     };
     let degraded = degraded(assessment, applied, &suspicion, &progressing);
+    let degraded = safeguards::report_undecided(cluster, degraded);
     let [reconciling, stalled] = for_tools(&progressing);
     let preflight = assessment.preflight.as_ref().map(|found| Finding {
         kind: condition::PREFLIGHT,

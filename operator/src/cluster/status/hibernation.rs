@@ -68,7 +68,8 @@ fn describe(cluster: &Cluster, obstacle: DrainObstacle) -> String {
     };
     format!(
         "hibernation waits until {cause}; see `{command} -n {namespace}`. Set spec.hibernate to \
-         false to admit clients again, or remove spec.backup.continuous to stop without a chainEnd"
+         false to admit clients again, or spec.backup.continuous.disabled to true to stop without \
+         a chainEnd"
     )
 }
 

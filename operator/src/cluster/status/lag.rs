@@ -242,10 +242,7 @@ mod tests {
 
         fn check_json(&mut self, second: i64, reports: serde_json::Value) -> (&str, &str) {
             let reports = serde_json::from_value(reports).unwrap();
-            let spec = (
-                &Continuous { max_lag_seconds: 60, anchoring: None, history: None, fence: None },
-                self.place.to_owned(),
-            );
+            let spec = (&Continuous::default(), self.place.to_owned());
             let (observed, now) = (
                 Observed { reports, ..Observed::default() },
                 Timestamp::from_second(second).unwrap(),

@@ -30,6 +30,7 @@ mod ready;
 mod reason;
 mod recovery_file;
 pub(crate) mod rereads;
+mod safeguards;
 mod spec;
 mod storage;
 mod successors;
@@ -114,6 +115,9 @@ pub fn derive(
         status.chain_id = Some(genesis.genesis.chain_id().to_string());
         status.restored = genesis.genesis.origin.as_ref().and_then(restored);
     }
+    if status.bootstrapped {
+        status.safeguards = Some(cluster.safeguards.clone());
+    }
     take_facts(&mut status, roll, now);
     let count = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
     let mut quorum = QuorumStatus {
@@ -192,7 +196,7 @@ pub fn derive(
     status.conditions = conditions(&previous.conditions, findings, cluster.generation, now);
     hibernation::start_deadline(cluster, &mut status.conditions, now);
     let is_hibernated = assessment.hibernation == Some(0) && applied.errors.is_empty();
-    if assessment.is_standing_by || (is_hibernated && cluster.omits_ready_when_hibernated) {
+    if assessment.is_standing_by || is_hibernated {
         // Helm and Flux take a resource for unfinished unless Ready is True or absent.
         set(&mut status, condition::READY, None, now);
     }

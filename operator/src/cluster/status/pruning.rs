@@ -2,6 +2,7 @@
 
 use crate::cluster::{Finding, plan::components::watermark, validate::Cluster};
 use cretoai_control::archiver::PruningStatus;
+use cretoai_crds::conditions::KEY_NOT_SAVED;
 
 /// `error` says why the watermark was not sent.
 pub(super) fn finding(
@@ -12,9 +13,14 @@ pub(super) fn finding(
     if !watermark::is_required(cluster) {
         return None;
     }
+    if cluster.spec.backup.is_none() {
+        let why = "nothing is pruned, because no backup has the records; set spec.backup, or set \
+                   spec.storage.records.requireArchived to false to delete them for good";
+        return Some(("True", "NoBackups", why.to_owned()));
+    }
     if cluster.has_unsaved_key() {
         let why = "nothing is pruned until `kubectl creto recovery-file` has saved the backup key";
-        return Some(("True", "KeyNotSaved", why.to_owned()));
+        return Some(("True", KEY_NOT_SAVED, why.to_owned()));
     }
     if !cluster.nodes_support_watermarks() {
         let why = "nothing is pruned until all nodes run the same image of 0.3.0 or later, because \

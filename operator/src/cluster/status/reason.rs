@@ -108,8 +108,10 @@ pub enum Reason {
     RestoreFailed,
     /// `spec.hibernate` is true, and the archive lacks the last records.
     WaitingForArchive,
-    /// Nodes may delete records that no backup has.
-    PruningUnguarded,
+    /// A new ledger refuses writes until a recovery file has its generated backup key.
+    KeyNotSaved,
+    /// An upgrade has kept unsafe settings that the spec does not state.
+    Undecided,
     /// `spec.hibernate` is true, and pods are still stopping.
     Hibernating,
     /// The pods are stopping, although no quorum has confirmed the last record.
@@ -142,8 +144,8 @@ pub enum Reason {
     Standby,
     /// No StorageClass has the name in `spec.storage.storageClassName`.
     StorageClassMissing,
-    /// `spec.backup.waitForRestore` is not set.
-    BootstrapUnguarded,
+    /// A chain of several owners has no gateway, so its nodes serve everybody who reaches them.
+    OpenAccess,
     /// The restore could not write to the cluster's destination.
     DestinationUnwritable,
     /// The restore has tested no write to the cluster's destination.
@@ -218,7 +220,8 @@ impl Reason {
             Self::ForeignPods => "ForeignPods",
             Self::RestoreFailed => "RestoreFailed",
             Self::WaitingForArchive => "WaitingForArchive",
-            Self::PruningUnguarded => "PruningUnguarded",
+            Self::KeyNotSaved => cretoai_crds::conditions::KEY_NOT_SAVED,
+            Self::Undecided => "Undecided",
             Self::Hibernating => "Hibernating",
             Self::HibernatingWithoutEnd => "HibernatingWithoutEnd",
             Self::Hibernated => "Hibernated",
@@ -235,7 +238,7 @@ impl Reason {
             Self::WaitingForRestore => "WaitingForRestore",
             Self::Standby => "Standby",
             Self::StorageClassMissing => "StorageClassMissing",
-            Self::BootstrapUnguarded => "BootstrapUnguarded",
+            Self::OpenAccess => "OpenAccess",
             Self::DestinationUnwritable => "DestinationUnwritable",
             Self::DestinationUntested => "DestinationUntested",
             Self::FenceWithoutKey => "FenceWithoutKey",

@@ -66,7 +66,7 @@ fn restore_warning(cluster: &Cluster, assessment: &Assessment) -> Option<(Reason
 fn failover_warnings(cluster: &Cluster, status: &CretoClusterStatus) -> Vec<(Reason, String)> {
     let mut warnings = Vec::new();
     let Some(backup) = &cluster.spec.backup else { return warnings };
-    if cluster.fences() && backup.destination.encryption_secret.is_none() {
+    if cluster.fences() && cluster.encryption_secrets().is_empty() {
         let message = "spec.backup.continuous.fence never closes without a backup key, because any \
                        writer of the bucket could claim a successor; set spec.backup.generateKey";
         warnings.push((Reason::FenceWithoutKey, message.to_owned()));
@@ -149,27 +149,10 @@ pub(super) fn warning(
         warnings.push((Reason::BootstrapLeft, message));
     }
     warnings.extend(failover_warnings(cluster, status));
-    let is_unset = cluster.spec.storage.records.iter().all(|it| it.require_archived.is_none());
-    if cluster.limits_records()
-        && cluster.spec.backup.is_some()
-        && is_unset
-        && !cluster.requires_archived()
-    {
-        let message = "nodes delete old records even if no backup has them; set \
-                       spec.storage.records.requireArchived to true, or to false to accept that";
-        warnings.push((Reason::PruningUnguarded, message.to_owned()));
-    }
-    if cluster
-        .spec
-        .backup
-        .iter()
-        .any(|backup| backup.wait_for_restore.is_none() && backup.standby.is_none())
-        && cluster.spec.owners().is_none()
-    {
-        let message = "after the loss of the namespace, this manifest would start an empty ledger \
-                       beside the backups; set spec.backup.waitForRestore to true, or to false to \
-                       accept that";
-        warnings.push((Reason::BootstrapUnguarded, message.to_owned()));
+    if cluster.spec.owners().is_some() && cluster.portable_spec.api.is_none() {
+        let message = "a chain of several owners has no gateway, so every pod of this namespace may \
+                       read and write it, in the clear; set spec.api.disabled to true to accept that";
+        warnings.push((Reason::OpenAccess, message.to_owned()));
     }
     let kind = condition::CONFIG_WARNING;
     let Some(reason) = warnings.first().map(|(reason, _)| *reason) else {

@@ -16,7 +16,7 @@ use k8s_openapi::api::core::v1::{
 };
 
 /// The variable, and the key of `encryptionSecret`, with the key that encrypts.
-pub(crate) const KEY: &str = "CRETO_BACKUP_KEY";
+pub(crate) const KEY: &str = cretoai_crds::recovery_file::BACKUP_KEY;
 
 /// The variable, and the key of the ring's Secret, with the keys that decrypt.
 pub(crate) const OLD_KEYS: &str = "CRETO_BACKUP_OLD_KEYS";
@@ -70,7 +70,7 @@ pub(crate) fn variables(
         ("CRETO_BACKUP_VIRTUAL_HOSTED", flag(s3.is_some_and(|s3| s3.virtual_hosted))),
         ("CRETO_BACKUP_KMS_KEY", s3.and_then(|s3| s3.kms_key_id.as_deref())),
         ("CRETO_BACKUP_INSTANCE_METADATA", flag(destination.instance_metadata == Some(true))),
-        // A spec without a key is a decision, unlike a forgotten variable.
+        // The effective spec lacks a key only if it has opted out.
         ("CRETO_BACKUP_ALLOW_PLAINTEXT", flag(destination.encryption_secret.is_none())),
         ("AZURE_STORAGE_ACCOUNT", destination.azure.as_ref().map(|azure| azure.account.as_str())),
     ];

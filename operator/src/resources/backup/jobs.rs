@@ -493,7 +493,7 @@ impl<'a> JobBuilder<'a> {
             mounts.push(read_only("key", "/etc/key"));
         }
         let mut env = variables(&self.cluster.names, destination, self.chain_id, extra);
-        if self.cluster.backs_up_clients() {
+        if self.cluster.spec.backup.is_some() {
             let mut volume = secret_volume("clients", &list_secret(&self.cluster.names.cluster));
             volume.secret.iter_mut().for_each(|secret| secret.optional = Some(true));
             volumes.push(volume);

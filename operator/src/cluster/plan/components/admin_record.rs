@@ -1,5 +1,5 @@
 //! Stores changes of retention, holds, destination, intake rules and restores in `creto.admin`,
-//! while `spec.api.accessRecord` is set.
+//! unless `spec.api.accessRecord` is off.
 //!
 //! Only the operator's memory knows what it has recorded, so each start records all settings again.
 //! A change that could not be stored stays due, and is tried again at the next check.

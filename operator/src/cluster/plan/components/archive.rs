@@ -108,9 +108,7 @@ fn inputs(planner: &Planner<'_>, builder: &JobBuilder<'_>, salt: &[u8]) -> Resul
     for source in deployments::secret_inputs(cluster, builder.destination) {
         values.push(text(snapshot.secret(&source.name)?, &source.key));
     }
-    if cluster.backs_up_clients() {
-        values.push(text(snapshot.secret(&list_secret(&cluster.names.cluster))?, LIST_KEY));
-    }
+    values.push(text(snapshot.secret(&list_secret(&cluster.names.cluster))?, LIST_KEY));
     if let Some(name) = builder.destination.store().ca_config_map {
         let ca = snapshot.object(&Key { kind: Kind::ConfigMap, name: name.into() })?;
         values.extend(ca.map(|ca| ca["data"]["ca.crt"].to_string()));

@@ -3,9 +3,9 @@
 //! Invariant: a client's Secret shows only a token that every gateway admits. A new token is
 //! published once all gateways have loaded it, and the old one expires an overlap after that. The
 //! tokens file has only the grants that [need not wait](crate::cluster::protection) for a rule. The
-//! list also has those that wait, because a restore takes `spec.api.clients` from it.
+//! list also has those that wait, so that their tokens survive a restore.
 
-use super::{Planner, secrets::Secrets};
+use super::{Planner, secrets::Secrets, stored_settings};
 use crate::{
     cluster::{
         protection::{MissingRules, has_no_topic},
@@ -213,8 +213,12 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
         waiting.extend(narrowed.as_ref().map(|client| client.name.clone()));
         Issued { narrowed, ..advance(spec, before, &seed, now.as_second(), nonce) }
     });
-    let mut list =
-        ClientList { revision: before.revision, clients: clients.collect(), tokens_file: None };
+    let mut list = ClientList {
+        revision: before.revision,
+        clients: clients.collect(),
+        digest_topics: cluster.spec.digest_topics(),
+        ..ClientList::default()
+    };
 
     // Only a failure to read may delay a revocation; others are reported after it is written.
     let (mut sources, mut hashes, mut result) = (Vec::new(), Vec::new(), Ok(()));
@@ -229,6 +233,11 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
         });
         // So does a restore.
         list.tokens_file = list.tokens_file.or_else(|| before.tokens_file.clone());
+    }
+    if cluster.spec.backup.is_some() {
+        let collected = stored_settings::collect(cluster, snapshot, &before, &seed)?;
+        list.settings = Some(collected.encrypted);
+        result = result.and(collected.problem.map_or(Ok(()), Err));
     }
     let mut file = tokens_file(&list.clients);
     let by_name = tokens_file(&list.clients.iter().map(without_prefixes).collect::<Vec<_>>());

@@ -1,36 +1,90 @@
-//! Remembers each backup key, so that replacing one in its Secret strands no history.
+//! Generates the backup key, and remembers each one, so that replacing it strands no history.
+//!
+//! Invariant: a running ledger encrypts with a generated key only once a recovery file has it. A
+//! key that replaces a deleted one therefore waits in its Secret as [`NEXT_BACKUP_KEY`].
 
-use super::{Planner, secrets::SecretWrite};
+use super::{
+    Planner,
+    secrets::{SecretWrite, Secrets},
+};
 use crate::{
-    cluster::snapshot::text,
+    cluster::{snapshot::text, validate::Cluster},
     resources::backup::environment::{KEY, OLD_KEYS},
 };
 use anyhow::Result;
 use cretoai_control::archiver::backup_key_id;
-use cretoai_crds::recovery_file::ANNOTATION;
+use cretoai_crds::{
+    recovery_file::{ANNOTATION, NEXT_BACKUP_KEY, digests, outdated},
+    safeguards::BackupEncryption,
+};
 use cretoai_types::Hash;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use serde_json::json;
+use std::slice;
 
 fn parse(text: &str) -> impl Iterator<Item = Hash> {
     text.split(|letter: char| !letter.is_ascii_hexdigit()).filter_map(|key| key.parse().ok())
 }
 
+fn key_id(key: &Hash) -> String {
+    format!("{:016x}", backup_key_id(&key.0))
+}
+
+/// Creates the Secret `name` if it is missing, and puts its next key to use once that is saved.
+fn generate(secrets: &mut Secrets<'_>, cluster: &Cluster, name: &str, ring: &[Hash]) -> Result<()> {
+    let Some(live) = secrets.get(name)? else {
+        let new_key = secrets.random(name);
+        let is_in_use = cluster.status.bootstrapped
+            && cluster.safeguards.backups == Some(BackupEncryption::Encrypted)
+            && cluster.safeguards.backup_key_id.is_some();
+        if !is_in_use {
+            return secrets.put(name, &[(KEY, &new_key)]);
+        }
+
+        // If the key in use is lost too, new pods wait for the next one, and running ones go on.
+        let in_use = ring.iter().find(|key| Some(key_id(key)) == cluster.safeguards.backup_key_id);
+        let in_use = in_use.map(Hash::to_string);
+        let mut data = vec![(NEXT_BACKUP_KEY, new_key.as_str())];
+        data.extend(in_use.as_deref().map(|key| (KEY, key)));
+        return secrets.put(name, &data);
+    };
+
+    let next_key = text(Some(live), NEXT_BACKUP_KEY);
+    if !next_key.is_empty() && is_saved(cluster, live) {
+        secrets.put(name, &[(KEY, &next_key), (NEXT_BACKUP_KEY, "")])?;
+    }
+    Ok(())
+}
+
+/// Returns true if the last recovery file has the newest key in `secret`.
+fn is_saved(cluster: &Cluster, secret: &Secret) -> bool {
+    let Some(saved) = &cluster.recovery_file else {
+        return false;
+    };
+    let current =
+        digests(&cluster.names.cluster, &cluster.portable_spec, slice::from_ref(secret), &[]);
+    !outdated(saved, &current).contains(&format!("Secret {}", secret.name_any()))
+}
+
 /// Generates a backup key if the spec asks for that, and adds all keys in use to the ring.
 pub(super) fn plan(Planner { cluster, secrets, plan, .. }: &mut Planner<'_>) -> Result<()> {
-    let (name, sources) = (cluster.names.key_ring(), cluster.encryption_secrets());
-    let Some(own) = sources.first() else { return Ok(()) };
-    if cluster.generates_backup_key()
-        && !cluster.awaits_destination()
-        && secrets.get(own)?.is_none()
-    {
-        secrets.put(own, &[(KEY, &secrets.random(own))])?;
+    let name = cluster.names.key_ring();
+    let sources = cluster.encryption_secrets();
+    if sources.is_empty() {
+        return Ok(());
     }
+
     let mut ring: Vec<Hash> = parse(&text(secrets.get_or_copy(&name)?, OLD_KEYS)).collect();
+    if let Some(generated) =
+        cluster.generated_key.as_ref().filter(|_| !cluster.awaits_destination())
+    {
+        generate(secrets, cluster, generated, &ring)?;
+    }
     for source in &sources {
         let secret = secrets.get(source)?;
-        for key in parse(&[OLD_KEYS, KEY].map(|key| text(secret, key)).join("\n")) {
+        for key in parse(&[OLD_KEYS, KEY, NEXT_BACKUP_KEY].map(|key| text(secret, key)).join("\n"))
+        {
             if !ring.contains(&key) {
                 ring.push(key);
             }
@@ -51,9 +105,11 @@ pub(super) fn plan(Planner { cluster, secrets, plan, .. }: &mut Planner<'_>) -> 
             drop(secrets.write(&name, SecretWrite::Put(patch)));
         }
     }
-    if cluster.spec.backup.iter().any(|backup| backup.destination.encryption_secret.is_some()) {
-        plan.assessment.key_ids =
-            ring.iter().map(|key| format!("{:016x}", backup_key_id(&key.0))).collect();
+    let destination = cluster.spec.backup.as_ref().map(|backup| &backup.destination);
+    if let Some(own) = destination.and_then(|destination| destination.encryption_secret.as_ref()) {
+        plan.assessment.key_ids = ring.iter().map(key_id).collect();
+        plan.assessment.key_in_use =
+            parse(&text(secrets.get(own)?, KEY)).next().as_ref().map(key_id);
     }
     Ok(())
 }

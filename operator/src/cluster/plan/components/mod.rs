@@ -13,6 +13,7 @@ pub(crate) mod metadata;
 pub(crate) mod schedule;
 pub(crate) mod secrets;
 mod standby;
+mod stored_settings;
 pub(crate) mod watermark;
 
 use crate::{
@@ -98,6 +99,8 @@ pub(crate) struct Assessment {
     pub(crate) token_files: TokenFiles,
     /// The IDs of the backup keys that a new Job gets.
     pub(crate) key_ids: Vec<String>,
+    /// The ID of the key that encrypts, if its Secret was read.
+    pub(crate) key_in_use: Option<String>,
     /// The digest of the Secrets that an up-to-date archiver has read, and that of a reader.
     pub(crate) archiver_inputs: Option<String>,
     pub(crate) history_inputs: Option<String>,

@@ -51,7 +51,7 @@ fn a_name_that_another_cluster_needs_is_told_with_that_cluster() {
     assert_eq!(refusal.reason, RefusalReason::NameTaken);
     let told = "PodDisruptionBudget prod-api of CretoCluster prod-api exists";
     assert!(refusal.message.starts_with(told), "{}", refusal.message);
-    assert!(refusal.message.contains("remove spec.api"), "{}", refusal.message);
+    assert!(refusal.message.contains("set spec.api.disabled"), "{}", refusal.message);
 }
 
 #[test]
@@ -90,7 +90,10 @@ fn a_gateway_whose_name_is_taken_takes_no_clients_from_a_living_chain() {
     let plan = world.plan();
     assert!(plan.assessment.outdated.is_empty());
     let told = &plan.assessment.refusal().unwrap().message;
-    assert!(told.contains("Deployment prod-api") && told.contains("remove spec.api"), "{told}");
+    assert!(
+        told.contains("Deployment prod-api") && told.contains("set spec.api.disabled"),
+        "{told}"
+    );
     let selector = &world.live[&key(Kind::Service)]["spec"]["selector"];
     assert_ne!(selector["app.kubernetes.io/name"], "cretoai-api");
 }

@@ -15,8 +15,11 @@ fn an_upgrade_of_the_operator_alone_restarts_nothing() {
 fn a_setting_that_running_nodes_take_up_restarts_nobody() {
     let mut world = World::alive(4);
     world.resource.spec.tuning.log_level = LogLevel::Debug;
-    let kept =
-        KeptRecords { max_age_hours: Some(720), max_size_mb: Some(50_000), require_archived: None };
+    let kept = KeptRecords {
+        max_age_hours: Some(720),
+        max_size_mb: Some(50_000),
+        require_archived: Some(false),
+    };
     world.resource.spec.storage.records = Some(kept);
     let plan = world.plan();
     let [Step::Apply { wanted, .. }] = plan.steps.as_slice() else { panic!("{:?}", plan.steps) };

@@ -45,6 +45,8 @@ async fn protocol_4_is_never_offered_and_waits_for_every_gateway_and_backup_pod(
     const PODS: &str = "/api/v1/namespaces/apps/pods";
     let (server, nodes, resource, context) = settled().await;
     (*nodes.newer.lock().unwrap(), *nodes.newest.lock().unwrap()) = (4, 4);
+    server.lock().unwrap().objects.get_mut(CLUSTER).unwrap()["metadata"]["annotations"] =
+        json!({ PROTOCOL_VERSION: "1" });
     let progressing = async || {
         for _ in 0..3 {
             reconcile(Arc::clone(&resource), Arc::clone(&context)).await.unwrap();

@@ -121,6 +121,7 @@ async fn witnessed_standby_warns_until_it_has_the_key_of_its_own_origin() {
 #[tokio::test]
 async fn successor_is_not_reported_as_an_earlier_ledger() {
     let (setup, chain) = (Setup::new(Some(false), "0.7.0").await, "5a".repeat(32));
+    setup.save_recovery_file();
     setup.reconcile().await;
     let successors = json!([{ "chainId": chain, "authentic": true }]);
     setup.edit(CLUSTER, &json!({ "status": { "successors": successors } }));
@@ -176,8 +177,10 @@ async fn successor_is_reported_until_it_is_abandoned() {
     let (mut production, next) = (Production::new(), "5a".repeat(32));
     production.install().await;
     let setup = &production.setup;
+    setup.edit_spec(&json!({ "backup": { "continuous": { "fence": false } } }));
+    setup.reconcile().await;
     assert!(!setup.get(GATEWAY).unwrap().to_string().contains("CRETO_FENCE"));
-    setup.edit_spec(&json!({ "backup": { "continuous": { "fence": true } } }));
+    setup.edit_spec(&json!({ "backup": { "continuous": { "fence": null } } }));
     let successor = |authentic| json!([{ "chainId": next, "authentic": authentic }]);
     report(&production, Value::Null, json!({})).await;
     assert_eq!(setup.condition(condition::SUPERSEDED)[..2], ["Unknown", "NoReport"]);

@@ -9,7 +9,7 @@ use cretoai_control::{
 use cretoai_crds::PROTOCOL_VERSION;
 use cretoai_types::{
     AdminPolicy, AdminSignatures, Approval, Change, Epoch, GENESIS_PROTOCOL, Genesis, Hash, NodeId,
-    Offer, Reconfig, SignedGenesis, SignedReconfig, Verifier, decode, encode,
+    Offer, PROTOCOL, Reconfig, SignedGenesis, SignedReconfig, Verifier, decode, encode,
 };
 
 const CEREMONY: &str = "/api/v1/namespaces/apps/configmaps/prod-ceremony";
@@ -35,37 +35,52 @@ fn write(server: &Shared, name: &str, bytes: &[u8]) {
     server.objects.get_mut(CEREMONY).unwrap()["data"][name] = json!(encode_base64(bytes));
 }
 
+/// An owner whose ceremony has its own offer, and those of three others.
+struct Founders {
+    server: Shared,
+    nodes: Nodes,
+    resource: Arc<CretoCluster>,
+    context: Arc<Context>,
+    offers: Vec<Offer>,
+}
+
+impl Founders {
+    async fn new() -> Self {
+        let (server, resource) = begin();
+        ask(&server, 1, json!({ "chain": "trade" }));
+        let resource = Arc::new(resource);
+        let mut nodes = Nodes::new();
+        // The nodes of the others sign for the next epoch, too.
+        nodes.keys.extend([201, 211, 221].map(key));
+        let context = context(&server, &nodes);
+        reconcile(Arc::clone(&resource), Arc::clone(&context)).await.unwrap();
+        start_pod(&server, 0);
+        reconcile(Arc::clone(&resource), Arc::clone(&context)).await.unwrap();
+
+        let mut offers = vec![decode(&read(&server, "prod.offer").expect("an offer")).unwrap()];
+        for (owner, seed) in [("bob", 200), ("carol", 210), ("dave", 220)] {
+            let offer = offer(owner, seed, 1);
+            write(&server, &format!("{owner}.offer"), &encode(&offer));
+            offers.push(offer);
+        }
+        Self { server, nodes, resource, context, offers }
+    }
+}
+
 #[tokio::test]
-async fn an_operator_signs_the_genesis_of_four_owners_and_later_their_orders() {
-    let (server, resource) = begin();
-    let spec = |replicas: u32, sign: Option<&str>| {
-        ask(&server, replicas, json!({ "chain": "trade", "sign": sign }));
-    };
+async fn an_operator_signs_the_genesis_of_four_owners() {
+    let Founders { server, nodes, resource, context, offers } = Founders::new().await;
     let file = |name: &str| read(&server, name);
     let put = |name: &str, bytes: &[u8]| write(&server, name, bytes);
-    spec(1, None);
-    let (mut nodes, resource) = (Nodes::new(), Arc::new(resource));
-    // The nodes of the others sign for the next epoch, too.
-    nodes.keys.extend([201, 211, 221].map(key));
-    let context = context(&server, &nodes);
     let pass = || async {
         reconcile(Arc::clone(&resource), Arc::clone(&context)).await.unwrap();
     };
-    pass().await;
-    start_pod(&server, 0);
-    pass().await;
-    let mut offers: Vec<Offer> = vec![decode(&file("prod.offer").expect("an offer")).unwrap()];
-    for (owner, seed) in [("bob", 200), ("carol", 210), ("dave", 220)] {
-        let offer = offer(owner, seed, 1);
-        put(&format!("{owner}.offer"), &encode(&offer));
-        offers.push(offer);
-    }
     let genesis = Genesis::of_owners(&offers, &MlDsa87).unwrap();
     let id = genesis.chain_id().to_string();
     pass().await;
     assert!(file("prod.signature").is_none(), "nobody approved the chain");
 
-    spec(1, Some(&id));
+    ask(&server, 1, json!({ "chain": "trade", "sign": id }));
     pass().await;
     let ours: AdminSignatures = decode(&file("prod.signature").expect("a signature")).unwrap();
     assert_eq!(ours.len(), 1);
@@ -78,7 +93,27 @@ async fn an_operator_signs_the_genesis_of_four_owners_and_later_their_orders() {
     pass().await;
     assert!(server.lock().unwrap().objects.contains_key(GENESIS));
     let given = nodes.genesis.lock().unwrap().clone().expect("the node has it");
-    assert_eq!(given.genesis, genesis);
+    assert_eq!((&given.genesis, genesis.protocol), (&genesis, PROTOCOL));
+}
+
+#[tokio::test]
+async fn an_operator_signs_the_orders_of_an_older_chain_of_four_owners() {
+    let Founders { server, nodes, resource, context, offers } = Founders::new().await;
+    let spec = |replicas: u32, sign: Option<&str>| {
+        ask(&server, replicas, json!({ "chain": "trade", "sign": sign }));
+    };
+    let file = |name: &str| read(&server, name);
+    let put = |name: &str, bytes: &[u8]| write(&server, name, bytes);
+    let pass = || async {
+        reconcile(Arc::clone(&resource), Arc::clone(&context)).await.unwrap();
+    };
+    let newest = Genesis::of_owners(&offers, &MlDsa87).unwrap();
+    let genesis = Genesis { protocol: GENESIS_PROTOCOL, ..newest };
+    let signed = SignedGenesis::sign(genesis.clone(), &[&key(200), &key(210), &key(220)]);
+    put("bob.genesis", &signed.encode());
+    spec(1, Some(&genesis.chain_id().to_string()));
+    pass().await;
+    pass().await;
 
     // Bob asks for an order, and a person approves it.
     let (chain, policy) = (genesis.chain_id(), &genesis.admins);

@@ -180,6 +180,7 @@ async fn components_have_their_own_placement_and_clients_their_own_annotations()
         })
     };
     let (mut spec, set) = (run.setup.get(CLUSTER).unwrap()["spec"].take(), run.setup.get(SET));
+    spec["api"]["clients"] = json!(cretoai_crds::safeguards::default_clients());
     spec["api"]["clients"][0]["secretAnnotations"] = json!({ "copy-to": "logging" });
     let leaver = json!({ "name": "leaver", "roles": ["read"] });
     spec["api"]["clients"].as_array_mut().unwrap().push(leaver);
@@ -244,9 +245,7 @@ async fn new_storage_class_applies_to_new_claims_and_the_old_ones_are_listed() {
 #[tokio::test]
 async fn refused_object_stalls_and_is_quoted_in_plain_text() {
     let destination = json!({ "s3": { "bucket": "chains" } });
-    let backup = json!({
-        "destination": destination, "schedule": "@daily", "generateKey": true, "continuous": {},
-    });
+    let backup = json!({ "destination": destination, "schedule": "@daily", "continuous": {} });
     for kind in ["/cronjobs", "/roles", "/secrets", "/deployments"] {
         let setup = Setup::settled().await;
         setup.server.lock().unwrap().refuse = Some(kind.into());
@@ -318,12 +317,10 @@ async fn second_operator_is_a_warning_but_a_moved_one_is_not() {
 
 #[tokio::test]
 async fn saved_key_stays_saved_without_the_annotation_until_it_changes() {
-    use cretoai_crds::recovery_file::{ANNOTATION, digests};
     let (setup, path) =
         (Setup::new(Some(false), "0.3.0").await, format!("{SECRETS}/prod-backup-key"));
-    let key = serde_json::from_value(setup.get(&path).unwrap()).unwrap();
-    let saved = json!(digests(&setup.resource.spec, &[key], &[])).to_string();
-    for annotations in [json!({ ANNOTATION: saved }), Value::Null] {
+    setup.save_recovery_file();
+    for annotations in [json!({}), Value::Null] {
         setup.edit(CLUSTER, &json!({ "metadata": { "annotations": annotations } }));
         setup.reconcile().await;
         assert_ne!(setup.condition(condition::RECOVERY_FILE)[1], "KeyNotSaved");

@@ -9,7 +9,7 @@ use cretoai_control::{
     api::{decode_base64, encode_base64},
     gateway::{CONFIG_PATH, LoadedConfig},
 };
-use cretoai_crds::client_list::ClientList;
+use cretoai_crds::{client_list::ClientList, safeguards::default_clients};
 use cretoai_types::Hash;
 
 const MANIFEST: &str = include_str!("../../../../../config/samples/production.yaml");
@@ -36,7 +36,7 @@ pub(super) struct Production {
     /// Every value that each of [`PUBLISHED`] has had.
     values: BTreeMap<(&'static str, &'static str), Vec<String>>,
     /// Those that the user has asked to change.
-    rotated: Vec<(&'static str, &'static str)>,
+    pub(super) rotated: Vec<(&'static str, &'static str)>,
     ring: String,
     /// The rules that the gateway reports.
     rules: Value,
@@ -49,7 +49,12 @@ impl Production {
         let mut manifest: Value = serde_saphyr::from_str(MANIFEST).unwrap();
         // The imitated cluster has four pods.
         manifest["spec"]["replicas"] = json!(4);
-        let (server, resource) = (Shared::default(), Arc::new(resource(manifest["spec"].clone())));
+        Self::with_spec(manifest["spec"].take())
+    }
+
+    pub(super) fn with_spec(spec: Value) -> Self {
+        let (server, resource) = (Shared::default(), Arc::new(resource(spec)));
+        server.lock().unwrap().has_defaults = true;
         server.lock().unwrap().objects.insert(CLUSTER.into(), json!(*resource));
         let fuse = Arc::clone(&server.lock().unwrap().fuse);
         let nodes = Nodes { version: "0.4.0", fuse, ..Nodes::new() };
@@ -65,7 +70,7 @@ impl Production {
         }
     }
 
-    fn text(&self, (secret, key): (&str, &str)) -> Option<String> {
+    pub(super) fn text(&self, (secret, key): (&str, &str)) -> Option<String> {
         let bytes = decode_base64(self.setup.secret(secret)?[key].as_str()?)?;
         Some(String::from_utf8(bytes).unwrap_or_else(|error| hex::encode(error.as_bytes())))
     }
@@ -131,10 +136,16 @@ impl Production {
         }
     }
 
-    pub(super) async fn install(&mut self) {
+    pub(super) async fn bootstrap(&mut self) {
         self.reconcile(1).await;
         start_pods(&self.setup.server);
-        self.reconcile(8).await;
+        self.reconcile(5).await;
+    }
+
+    pub(super) async fn install(&mut self) {
+        self.bootstrap().await;
+        self.setup.save_recovery_file();
+        self.reconcile(4).await;
     }
 
     /// Returns the paths of all objects at the end.
@@ -142,6 +153,7 @@ impl Production {
         self.install().await;
         self.rotated = vec![SHIPPER, BACKUP_KEY];
         let mut spec = self.setup.get(CLUSTER).unwrap()["spec"].take();
+        spec["api"]["clients"] = json!(default_clients());
         spec["api"]["clients"][0]["tokenGeneration"] = json!(1);
         spec["backup"]["destination"]["s3"]["bucket"] = json!("second");
         self.setup.edit_spec(&spec);
@@ -195,6 +207,7 @@ async fn client_of_a_new_digest_topic_waits_for_the_rule_and_no_other_does() {
         "topics": [{ "name": "patients", "digestOnly": true }],
         "saltSecretRef": { "name": "intake", "key": "salt" },
     });
+    api["clients"] = json!(default_clients());
     for (name, topic) in [("clinic", "patients"), ("shop", "orders")] {
         let client = json!({ "name": name, "roles": ["submit"], "topics": [topic] });
         api["clients"].as_array_mut().unwrap().push(client);
@@ -213,7 +226,7 @@ async fn client_of_a_new_digest_topic_waits_for_the_rule_and_no_other_does() {
             [is_granted; 2]
         );
         assert_eq!(production.setup.condition(condition::CREDENTIALS)[1], reason);
-        // A restore takes its `spec.api.clients` from this list.
+        // A restore takes its tokens from this list.
         let list = ClientList::decode(&production.text(("prod-api-clients", "list")).unwrap());
         let clinic = list.unwrap().clients.into_iter().find(|client| client.spec.name == "clinic");
         assert_eq!(json!(clinic.unwrap().spec.topics), json!(["patients"]));

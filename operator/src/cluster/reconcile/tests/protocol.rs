@@ -53,56 +53,60 @@ fn image(name: &str) -> Value {
     json!({ "spec": { "image": name } })
 }
 
-#[tokio::test]
-async fn new_cluster_is_raised_by_the_reconcile_that_reports_it_ready() {
-    let spec = json!({ "spec": { "storage": { "retentionPolicy": "Delete" } } });
-    let mut setup = Setup::new(4, spec).await;
-    *setup.nodes.newest.lock().unwrap() = 3;
-    reconcile(Arc::clone(&setup.resource), Arc::clone(&setup.context)).await.unwrap();
-    let status = setup.server.lock().unwrap().objects[CLUSTER]["status"].clone();
-    assert_eq!((reason(&status, "Ready").0, setup.nodes.protocol()), ("True", 3));
-    assert_eq!(setup.nodes.genesis.lock().unwrap().as_ref().unwrap().genesis.protocol, 1);
-    let status = setup.settle().await;
-    assert_eq!((&status["protocolVersion"], &status["epoch"]), (&json!(3), &json!(1)));
-    assert_eq!(reason(&status, "Progressing"), ("False", "Settled"));
-    let log = setup.server.lock().unwrap().writes();
-    assert!(!log.contains(&(Method::PATCH, GENESIS.into())), "the genesis is written once");
+fn pinned(version: &str) -> Value {
+    json!({ "metadata": { "annotations": { PROTOCOL_VERSION: version } } })
 }
 
 #[tokio::test]
-async fn new_cluster_with_an_image_of_0_4_reaches_version_2_and_keeps_it_after_an_upgrade() {
+async fn new_chain_names_the_newest_version_in_its_genesis_unless_it_is_pinned() {
+    for (change, expected) in [(json!({}), 4), (pinned("3"), 3)] {
+        let mut setup = Setup::new(4, change).await;
+        setup.nodes.version = "0.10.0";
+        *setup.nodes.newest.lock().unwrap() = 4;
+        let status = setup.settle().await;
+        let genesis = setup.nodes.genesis.lock().unwrap().clone().unwrap().genesis;
+        assert_eq!(genesis.protocol, expected);
+        assert_eq!((&status["protocolVersion"], &status["epoch"]), (&json!(expected), &json!(0)));
+        assert_eq!(reason(&status, "Progressing"), ("False", "Settled"));
+        let log = setup.server.lock().unwrap().writes();
+        let patches = log.iter().filter(|write| **write == (Method::PATCH, GENESIS.into()));
+        assert_eq!(patches.count(), 1, "only its retention is set");
+    }
+}
+
+#[tokio::test]
+async fn older_chain_is_raised_to_3_once_its_nodes_support_that_and_never_to_4() {
     let mut setup = Setup::new(4, json!({})).await;
-    assert_eq!(setup.settle().await["protocolVersion"], 2);
-    *setup.nodes.newest.lock().unwrap() = 3;
+    assert_eq!(setup.settle().await["protocolVersion"], 1);
+    *setup.nodes.newest.lock().unwrap() = 4;
+    setup.settle().await;
     let status = setup.settle().await;
-    assert_eq!((setup.nodes.protocol(), reason(&status, "Progressing").1), (2, "ProtocolPending"));
+    assert_eq!((setup.nodes.protocol(), reason(&status, "Progressing").1), (3, "Settled"));
 }
 
 #[tokio::test]
 async fn late_validator_delays_the_raise_and_blocks_nothing() {
     let mut setup = Setup::new(4, json!({})).await;
+    *setup.nodes.newest.lock().unwrap() = 3;
     setup.nodes.opening = Some(3);
     let status = setup.settle().await;
     assert_eq!((reason(&status, "Ready").0, setup.nodes.protocol()), ("True", 1));
     assert_eq!(reason(&status, "Stalled").0, "False");
     setup.nodes.opening = None;
-    assert_eq!(setup.settle().await["protocolVersion"], 2);
+    assert_eq!(setup.settle().await["protocolVersion"], 3);
 }
 
 #[tokio::test]
-async fn existing_chain_is_never_raised_without_a_request() {
-    let pinned = json!({ "metadata": { "annotations": { PROTOCOL_VERSION: "1" } } });
-    for (newer, change) in [(0, json!({})), (4, pinned)] {
-        let mut setup = Setup::new(newer, change).await;
-        assert_eq!(setup.settle().await["protocolVersion"], 1);
-        *setup.nodes.newer.lock().unwrap() = 4;
-        setup.patch(&json!({ "metadata": { "annotations": null } }));
-        assert_eq!(reason(&setup.settle().await, "Progressing").1, "ProtocolPending");
-        setup.server.lock().unwrap().objects.remove(GENESIS);
-        assert_eq!(setup.settle().await["protocolVersion"], 1, "with a recreated genesis");
-        setup.patch(&json!({ "status": null }));
-        assert_eq!(setup.settle().await["protocolVersion"], 1, "after the loss of the status");
-    }
+async fn pinned_chain_is_not_raised_until_the_annotation_is_removed() {
+    let mut setup = Setup::new(4, pinned("1")).await;
+    *setup.nodes.newest.lock().unwrap() = 3;
+    let status = setup.settle().await;
+    assert_eq!((setup.nodes.protocol(), reason(&status, "Progressing").1), (1, "ProtocolPending"));
+    setup.server.lock().unwrap().objects.remove(GENESIS);
+    assert_eq!(setup.settle().await["protocolVersion"], 1, "with a recreated genesis");
+
+    setup.patch(&json!({ "metadata": { "annotations": null } }));
+    assert_eq!(setup.settle().await["protocolVersion"], 3);
 }
 
 #[tokio::test]

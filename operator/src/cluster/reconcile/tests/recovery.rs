@@ -1,6 +1,10 @@
 //! A manifest that is applied after a disaster, a lost Node, and deleted Secrets.
 
 use super::*;
+use cretoai_crds::{
+    recovery_file::{ANNOTATION, Digests, References, digests},
+    safeguards::resolve,
+};
 
 pub(super) const JOB: &str = "/apis/batch/v1/namespaces/apps/jobs/prod-ledgers";
 pub(super) const SECRETS: &str = "/api/v1/namespaces/apps/secrets";
@@ -59,6 +63,20 @@ impl Setup {
 
     pub(super) fn secret(&self, name: &str) -> Option<Value> {
         self.get(&format!("{SECRETS}/{name}")).map(|secret| secret["data"].clone())
+    }
+
+    /// Annotates the CretoCluster as `kubectl creto recovery-file` does.
+    pub(super) fn save_recovery_file(&self) {
+        let annotations = json!({ ANNOTATION: json!(self.digests()).to_string() });
+        self.edit(CLUSTER, &json!({ "metadata": { "annotations": annotations } }));
+    }
+
+    fn digests(&self) -> Digests {
+        let spec = resolve(&serde_json::from_value(self.get(CLUSTER).unwrap()).unwrap()).portable;
+        let names = References::of_bucket("prod", &spec).secrets;
+        let secrets = names.iter().filter_map(|name| self.get(&format!("{SECRETS}/{name}")));
+        let secrets = Vec::from_iter(secrets.map(|secret| serde_json::from_value(secret).unwrap()));
+        digests("prod", &spec, &secrets, &[])
     }
 
     /// The status, reason and message of a condition.
@@ -147,8 +165,8 @@ async fn image_that_cannot_search_gets_no_job() {
 }
 
 #[tokio::test]
-async fn released_manifest_starts_beside_an_earlier_ledger_and_is_degraded() {
-    let (setup, old) = (Setup::new(None, "0.4.0").await, "5a".repeat(32));
+async fn ledger_that_does_not_wait_starts_beside_an_earlier_one_and_is_degraded() {
+    let (setup, old) = (Setup::new(Some(false), "0.4.0").await, "5a".repeat(32));
     assert!(setup.get(GENESIS).is_some());
     setup.finish_search(0, &found(&[&old])).await;
     let [status, _, message] = setup.condition(condition::EARLIER_LEDGER);
@@ -185,21 +203,14 @@ async fn deleted_secrets_are_rebuilt_with_the_same_content() {
         setup.edit(CLUSTER, &json!({ "metadata": { "generation": generation } }));
         setup.reconcile().await;
     };
+    setup.save_recovery_file();
     check_archiver(2).await;
     let names = ["prod-api-seed", "prod-api-ca", "prod-api-clients", "prod-archiver"];
     let before = names.map(|name| setup.secret(name).unwrap());
-    let digests = || {
-        let object = |name| {
-            serde_json::from_value(setup.get(&format!("{SECRETS}/{name}")).unwrap()).unwrap()
-        };
-        let secrets = ["prod-api-seed", "prod-api-ca"].map(object);
-        let spec = serde_json::from_value(json!({ "replicas": 4 })).unwrap();
-        cretoai_crds::recovery_file::digests(&spec, &secrets, &[])
-    };
-    let saved = digests();
+    let saved = setup.digests();
     names.iter().for_each(|name| setup.delete_secret(name));
     check_archiver(3).await;
-    assert_eq!(digests(), saved, "the recovery file is outdated");
+    assert_eq!(setup.digests(), saved, "the recovery file is outdated");
     for (name, before) in names.into_iter().zip(before) {
         let content = |data: Value| {
             if name == "prod-api-clients" { data["clients.toml"].clone() } else { data }

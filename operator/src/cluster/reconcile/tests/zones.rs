@@ -92,3 +92,34 @@ async fn pod_that_its_volume_binds_to_a_crowded_zone_is_scheduled_all_the_same()
     assert!(setup.requires_spread());
     assert_eq!(setup.restarted(), [path]);
 }
+
+#[tokio::test]
+async fn stated_zones_are_the_minimum_only_while_a_validator_has_no_volume() {
+    let setup = Setup::in_zones([Some("a"); 4]).await;
+    let min_zones = || StatefulSet::new(&setup.get(SET).unwrap()).min_zones();
+    setup.edit_spec(&json!({ "zones": 3 }));
+    setup.reconcile().await;
+    assert_eq!(min_zones(), None);
+
+    let claim = "/api/v1/namespaces/apps/persistentvolumeclaims/data-prod-3";
+    for (phase, expected) in [("Pending", Some(3)), ("Bound", None)] {
+        setup.edit(claim, &json!({ "status": { "phase": phase } }));
+        setup.reconcile().await;
+        assert_eq!(min_zones(), expected, "{phase}");
+        assert_eq!(setup.requires_spread(), expected.is_some(), "{phase}");
+    }
+    assert_eq!(setup.restarted(), [""; 0]);
+}
+
+#[tokio::test]
+async fn new_ledger_waits_for_its_zones_unless_no_node_has_one() {
+    for zone in [Some("a"), None] {
+        let (server, resource) = begin();
+        let context = context(&server, &Nodes::new());
+        let setup = Setup { server, resource: Arc::new(resource), context };
+        setup.add_node("only", zone);
+        setup.edit_spec(&json!({ "zones": 3 }));
+        setup.reconcile().await;
+        assert_eq!(StatefulSet::new(&setup.get(SET).unwrap()).min_zones(), zone.map(|_| 3));
+    }
+}

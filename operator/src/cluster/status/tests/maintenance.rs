@@ -27,12 +27,13 @@ fn hibernation_stops_all_pods_quietly_and_resumes_the_same_chain() {
     assert_eq!((world.pods.len(), world.disks.len(), world.plan().steps.len()), (0, 5, 0));
     let asleep = status_now(&world);
     assert_eq!(is(&asleep, condition::HIBERNATED).0, "True");
-    for kind in [condition::READY, condition::DEGRADED, condition::RECONCILING] {
+    assert_eq!(find(&asleep.conditions, condition::READY), None);
+    for kind in [condition::DEGRADED, condition::RECONCILING] {
         assert_eq!(is(&asleep, kind).0, "False", "{kind}");
     }
     assert!(!is_stuck(&asleep));
     assert!(transitions("uid-1", &before, &asleep, None).iter().all(|notice| !notice.warning));
-    assert_eq!(in_argo_cd(&world, asleep).0, "Suspended");
+    assert_eq!(in_argo_cd(&world, asleep).0, "Healthy");
 
     world.resource.spec.hibernate = false;
     for _ in 0..30 {
@@ -233,8 +234,6 @@ fn hibernation_that_cannot_end_is_stalled_with_its_cause() {
 #[test]
 fn states_that_the_spec_asks_for_are_finished_for_gitops_tools() {
     let mut world = with_window();
-    let annotation = ("cretoai.io/ready-when-hibernated".into(), "omit".into());
-    world.resource.metadata.annotations = Some([annotation].into());
     // This change waits for the window.
     world.resource.spec.pod_template.labels.insert("change".into(), "1".into());
     for (paused, hibernate) in
@@ -250,28 +249,27 @@ fn states_that_the_spec_asks_for_are_finished_for_gitops_tools() {
 }
 
 #[test]
-fn pruning_is_guarded_on_new_chains_and_waits_for_capable_nodes() {
+fn pruning_is_guarded_unless_the_spec_opts_out_and_waits_for_capable_nodes() {
     let mut world = World::alive(4);
     let backup = json!({ "destination": { "s3": { "bucket": "chains" } } });
     world.resource.spec.backup = serde_json::from_value(backup).unwrap();
     world.resource.spec.storage.records =
         serde_json::from_value(json!({ "maxSizeMb": 9 })).unwrap();
     run(&mut world, 2);
-    assert_eq!(is(&status_now(&world), condition::CONFIG_WARNING).1, "PruningUnguarded");
-    for (bootstrap, nodes, image, expected) in [
-        (None, "0.3.0", None, [true, false]),
-        (Some("0.3.0"), "0.3.0", None, [true, true]),
-        (Some("0.3.0"), "0.2.0, 0.3.0", None, [false, false]),
-        (Some("0.3.0"), "0.3.0", Some("another"), [false, false]),
+    for (stated, nodes, image, expected) in [
+        (Some(false), "0.3.0", None, [true, false, true]),
+        (None, "0.3.0", None, [true, true, false]),
+        (None, "0.2.0, 0.3.0", None, [false, false, false]),
+        (None, "0.3.0", Some("another"), [false, false, false]),
     ] {
-        let status = world.resource.status.as_mut().unwrap();
-        (status.bootstrap_version, status.version) =
-            (bootstrap.map(Into::into), Some(nodes.into()));
+        world.resource.status.as_mut().unwrap().version = Some(nodes.into());
+        world.resource.spec.storage.records.as_mut().unwrap().require_archived = stated;
         world.resource.spec.image = image.map(Into::into);
         world.plan().steps.iter().for_each(|step| world.take(step));
         let name = world.view().cluster.names.config();
         let config = world.live[&Key { kind: Kind::ConfigMap, name }].to_string();
-        assert_eq!(["retention_mb", "require_archived"].map(|key| config.contains(key)), expected);
+        let lines = ["retention_mb", "require_archived = true", "require_archived = false"];
+        assert_eq!(lines.map(|line| config.contains(line)), expected);
         assert!(config.contains("retention_"), "a node without a limit refuses snapshots");
     }
 }

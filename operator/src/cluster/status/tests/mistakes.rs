@@ -118,12 +118,15 @@ fn rollback_is_a_warning_until_bootstrap_is_removed() {
 }
 
 #[test]
-fn backups_without_a_decision_about_waiting_for_a_restore_get_a_warning() {
-    let mut world = World::alive(4);
-    for (waits, expected) in [(None, "BootstrapUnguarded"), (Some(false), "AsExpected")] {
-        let backup = json!({ "destination": { "s3": { "bucket": "b" } }, "waitForRestore": waits });
-        world.resource.spec.backup = serde_json::from_value(backup).unwrap();
-        assert_eq!(is(&status_now(&world), condition::CONFIG_WARNING).1, expected);
+fn chain_of_several_owners_reports_that_it_is_open_until_the_spec_accepts_that() {
+    let world = World::alive(4);
+    for (api, expected) in
+        [(json!(null), "OpenAccess"), (json!({ "disabled": true }), "AsExpected")]
+    {
+        let spec = json!({ "replicas": 4, "members": { "chain": "trade" }, "api": api });
+        let cluster = Cluster::new(&crate::testing::resource(spec)).unwrap();
+        let status = derive(&cluster, &world.plan().assessment, &Applied::default(), world.now());
+        assert_eq!(is(&status, condition::CONFIG_WARNING).1, expected);
     }
 }
 

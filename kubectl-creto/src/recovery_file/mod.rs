@@ -1,5 +1,9 @@
-//! `kubectl creto recovery-file`: all that a restore needs besides the bucket, as JSON that is
-//! encrypted with a passphrase in the age format.
+//! The recovery file: all that a restore needs besides the bucket, as JSON that is encrypted with a
+//! passphrase in the age format.
+
+mod save;
+
+pub use save::{Save, save};
 
 use crate::{
     access::{Scope, limited},
@@ -12,9 +16,10 @@ use age::{
 use cretoai_control::files::sync_directory;
 use cretoai_crds::{
     CretoCluster, CretoClusterSpec,
-    client_list::list_secret,
+    client_list::{list_secret, seed_secret},
     ownership::{RESTORE_MANAGER, manifest_manager},
-    recovery_file::{ANNOTATION, References, digests},
+    recovery_file::{ANNOTATION, References, digests, with_next_key},
+    safeguards::state_implied_opt_outs,
 };
 use k8s_openapi::{
     api::core::v1::{ConfigMap, Secret, ServiceAccount},
@@ -31,11 +36,14 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fmt::{Debug, Display},
     io::{self, ErrorKind, IsTerminal, Write},
-    path::{Path, PathBuf},
+    path::Path,
 };
 
 const PASSPHRASE: &str = "CRETO_RECOVERY_PASSPHRASE";
-const VERSION: u32 = 1;
+/// The version that is written.
+const VERSION: u32 = 2;
+/// The version in whose spec an absent field means "off", and not the default.
+const VERSION_WITHOUT_DEFAULTS: u32 = 1;
 /// The highest scrypt cost that is accepted, as in the `age` command. The library's default would
 /// refuse the file of a much faster machine.
 const MAX_WORK_FACTOR: u8 = 22;
@@ -45,21 +53,6 @@ const MIN_WORK_FACTOR: u8 = 18;
 /// A passphrase with fewer characters, or fewer distinct ones, gets a warning.
 const ADVISED_LENGTH: usize = 16;
 const ADVISED_DISTINCT: usize = 8;
-
-/// Which cluster, and where to.
-#[derive(clap::Args, Clone, Debug)]
-pub struct Save {
-    /// The CretoCluster.
-    pub name: String,
-    /// The file, by default NAME.recovery.age. The passphrase comes from
-    /// CRETO_RECOVERY_PASSPHRASE, or from the terminal.
-    #[arg(long, value_name = "FILE")]
-    pub file: Option<PathBuf>,
-    /// Replace the file if it exists. Unless the new file has all its keys, the old one is kept as
-    /// FILE.1, FILE.2 and so on.
-    #[arg(long)]
-    pub force: bool,
-}
 
 /// The content of a recovery file.
 #[derive(Deserialize, Serialize)]
@@ -172,21 +165,29 @@ impl RecoveryFile {
         let (name, manifest) = (cluster.name_any(), Manifest::of(&cluster));
         let CretoCluster { spec, status, .. } = cluster;
         let backup = spec.backup.as_ref().ok_or_else(|| Error::NoDestination(name.clone()))?;
+        let is_upgraded = status.as_ref().is_some_and(|status| status.safeguards.is_some());
         let chain_id = status.and_then(|status| status.chain_id);
         let chain_id = chain_id
             .ok_or_else(|| failed("the cluster has no chain yet; wait until it is Ready"))?;
         let references = References::of(&name, &spec);
-        let list = spec.api.iter().any(|api| api.authenticates()).then(|| list_secret(&name));
         let history = backup.continuous.as_ref().and_then(|continuous| continuous.history.as_ref());
         let reader = history.and_then(|history| history.service_account_name.clone());
         let accounts = reader.into_iter().chain(backup.destination.service_account_name.clone());
         let (secrets, admin_key) = (scope.api(), format!("{name}-admin-key"));
         let (config_maps, genesis) = (scope.api(), format!("{name}-genesis"));
+        let mut names = references.secrets;
+        names.insert(list_secret(&name));
+        // People save a file just before they upgrade the operator, when only tokens had a seed.
+        if !is_upgraded && spec.effective(&name).api.is_none_or(|api| !api.authenticates()) {
+            names.remove(&seed_secret(&name));
+            names.remove(&list_secret(&name));
+        }
+        let named: Vec<Secret> = fetch(scope, names).await?;
         Ok(Self {
             version: VERSION,
             namespace: scope.namespace.clone(),
             chain_id,
-            secrets: fetch(scope, references.secrets.into_iter().chain(list)).await?,
+            secrets: named.iter().map(with_next_key).collect(),
             config_maps: fetch(scope, references.config_maps).await?,
             service_accounts: fetch(scope, BTreeSet::from_iter(accounts)).await?,
             genesis: limited("reading the genesis", config_maps.get_opt(&genesis)).await?,
@@ -199,10 +200,8 @@ impl RecoveryFile {
 
     /// The annotation by which the operator tells whether this file is current.
     pub fn annotation(&self) -> Result<String, Error> {
-        let (list, mut secrets) = (list_secret(&self.name), self.secrets.clone());
-        // Backups carry the client list.
-        secrets.retain(|secret| secret.name_any() != list);
-        Ok(serde_json::to_string(&digests(&self.spec, &secrets, &self.config_maps))?)
+        let digests = digests(&self.name, &self.spec, &self.secrets, &self.config_maps);
+        Ok(serde_json::to_string(&digests)?)
     }
 
     /// Encrypts and writes the file. With `replace`, one that has other keys is kept beside it.
@@ -226,10 +225,16 @@ impl RecoveryFile {
         let json = age::decrypt(&identity, encrypted).map_err(|error| {
             failed(format!("{}: {error}; check the file and the passphrase", path.display()))
         })?;
-        let file = serde_json::from_slice::<Self>(&json).ok().filter(|it| it.version == VERSION);
-        file.ok_or_else(|| {
-            failed("this plugin cannot read the recovery file; use the release that saved it")
-        })
+        match serde_json::from_slice::<Self>(&json) {
+            Ok(file) if file.version == VERSION => Ok(file),
+            Ok(mut file) if file.version == VERSION_WITHOUT_DEFAULTS => {
+                state_implied_opt_outs(&mut file.spec);
+                Ok(file)
+            }
+            _ => Err(failed(
+                "this plugin cannot read the recovery file; use the release that saved it",
+            )),
+        }
     }
 
     /// Names what would be lost if this file took the place of `old`.
@@ -337,24 +342,6 @@ impl RecoveryFile {
         limited("annotating the CretoCluster", api.patch(&self.name, &parameters, &patch)).await?;
         Ok(())
     }
-}
-
-/// Runs `kubectl creto recovery-file`.
-pub async fn save(scope: &Scope, wanted: &Save) -> Result<String, Error> {
-    let name = &wanted.name;
-    let path = wanted.file.clone().unwrap_or_else(|| format!("{name}.recovery.age").into());
-    if path.exists() && !wanted.force {
-        return Err(failed(format!("{} exists; pass --force or another --file", path.display())));
-    }
-    let cluster = scope.cluster(name).await?;
-    let uid = cluster.uid();
-    let file = RecoveryFile::collect(scope, cluster).await?;
-    file.store(scope, uid, (&path, &new_passphrase()?), wanted.force).await?;
-    Ok(format!(
-        "saved {0}; keep it and its passphrase away from the cluster and the bucket\n\
-         after a disaster: kubectl creto restore --recovery-file {0}\n",
-        path.display()
-    ))
 }
 
 #[cfg(test)]

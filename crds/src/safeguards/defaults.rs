@@ -1,0 +1,178 @@
+//! Turns the spec that a user wrote into the one that is in effect.
+
+use super::{BackupEncryption, Omission, Safeguards, omissions, upgrade};
+use crate::{AccessRecord, ApiClient, Backup, CretoCluster, CretoClusterSpec, Gateway, History};
+use kube::ResourceExt;
+
+/// The topic that the default clients write and read.
+pub const DEFAULT_TOPIC: &str = "audit";
+const ACCESS_RECORD_TOPIC: &str = "creto.access";
+const DEFAULT_SCHEDULE: &str = "0 2 * * *";
+/// The only entry of a client's `topics` that grants all topics.
+const ALL_TOPICS: &str = "*";
+
+/// A spec with its defaults, and what follows from the protections that were in force.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Resolved {
+    /// The spec in effect. Here `None` means off: no `api` is no gateway, and no `tls` is plain
+    /// HTTP. Never store it in a resource, where `None` means the default.
+    pub effective: CretoClusterSpec,
+    /// The user's spec, in a form that means the same in another resource: it states the settings
+    /// that only the safeguards keep, and names the Secret of a generated key.
+    pub portable: CretoClusterSpec,
+    /// The Secret in which the operator generates the backup key, if it does.
+    pub generated_key: Option<String>,
+    /// Whether that key is not used yet, because no recovery file has it.
+    pub key_is_pending: bool,
+    /// The protecting fields that the spec has left out. Nobody may act on it while there are any.
+    pub omissions: Vec<Omission>,
+    /// The protections that are in force under this spec.
+    pub safeguards: Safeguards,
+}
+
+/// Resolves the spec of `cluster` against the safeguards in its status.
+#[must_use]
+pub fn resolve(cluster: &CretoCluster) -> Resolved {
+    let mut safeguards = in_force(cluster);
+    let omissions = omissions::find(&cluster.spec, &safeguards);
+
+    // Once the spec has stated a setting, leaving it out again gives the default.
+    let mut portable = cluster.spec.clone();
+    safeguards.undecided.retain(|setting| setting.is_unstated(&cluster.spec));
+    for setting in &safeguards.undecided {
+        setting.opt_out(&mut portable);
+    }
+    if safeguards.requires_access_record {
+        portable.api.get_or_insert_default().access_record.get_or_insert(AccessRecord::Required);
+    }
+    let generated_key =
+        portable.backup.as_mut().and_then(|backup| name_generated_key(backup, &cluster.name_any()));
+
+    // A restore must not wait for a person, and a standby has no chain before its restore.
+    let status = cluster.status.as_ref();
+    let is_standby = cluster.spec.backup.as_ref().is_some_and(|backup| backup.standby.is_some())
+        && status.is_none_or(|status| !status.bootstrapped);
+    let is_restored = is_standby
+        || cluster.spec.bootstrap.is_some()
+        || status.is_some_and(|status| status.restored.is_some());
+    let key_is_pending = generated_key.is_some()
+        && safeguards.backups != Some(BackupEncryption::Encrypted)
+        && !is_restored;
+    if !key_is_pending {
+        safeguards.backups = portable.backup.as_ref().map(encryption);
+    }
+    // The nodes of other owners accept writes whatever this one does.
+    safeguards.accepts_writes |= !key_is_pending || portable.owners().is_some();
+
+    let effective = with_defaults(portable.clone());
+    let access_record = effective.api.as_ref().and_then(|api| api.access_record);
+    safeguards.requires_access_record = access_record == Some(AccessRecord::Required);
+    omissions::record(&cluster.spec, &effective, &mut safeguards);
+    Resolved { effective, portable, generated_key, key_is_pending, omissions, safeguards }
+}
+
+impl CretoClusterSpec {
+    /// Returns [`Resolved::effective`] for a new cluster with this name and spec.
+    #[must_use]
+    pub fn effective(&self, name: &str) -> Self {
+        resolve(&CretoCluster::new(name, self.clone())).effective
+    }
+}
+
+/// Returns the recorded safeguards. A running ledger without a record has just been upgraded.
+fn in_force(cluster: &CretoCluster) -> Safeguards {
+    let Some(status) = &cluster.status else {
+        return Safeguards::default();
+    };
+    match &status.safeguards {
+        Some(recorded) => recorded.clone(),
+        None if status.bootstrapped => upgrade::safeguards(cluster, status),
+        None => Safeguards::default(),
+    }
+}
+
+/// States that the key is generated, if it is, and returns the name of its Secret.
+pub(super) fn name_generated_key(backup: &mut Backup, cluster: &str) -> Option<String> {
+    let secret = &mut backup.destination.encryption_secret;
+    if !backup.generate_key.unwrap_or(secret.is_none()) {
+        return None;
+    }
+
+    backup.generate_key = Some(true);
+    Some(secret.get_or_insert_with(|| format!("{cluster}-backup-key")).clone())
+}
+
+const fn encryption(backup: &Backup) -> BackupEncryption {
+    match backup.destination.encryption_secret {
+        Some(_) => BackupEncryption::Encrypted,
+        None => BackupEncryption::Unencrypted,
+    }
+}
+
+fn with_defaults(mut spec: CretoClusterSpec) -> CretoClusterSpec {
+    // A gateway compares more nodes than one of several owners has.
+    let api = spec.api.take().or_else(|| spec.owners().is_none().then(Gateway::default));
+    spec.api = api.filter(|api| api.disabled != Some(true)).map(gateway_with_defaults);
+
+    // The records that the nodes have pruned can only be read from the bucket.
+    let needs_history = spec.limits_records() && spec.api.is_some();
+    if let Some(backup) = &mut spec.backup {
+        apply_backup_defaults(backup, needs_history);
+    }
+    spec
+}
+
+fn gateway_with_defaults(mut api: Gateway) -> Gateway {
+    if !api.authenticates() && !api.admits_anonymous() {
+        api.clients = Some(default_clients());
+    }
+    for client in api.clients.iter_mut().flatten() {
+        if client.topics.as_ref().is_some_and(|topics| topics == &[ALL_TOPICS]) {
+            client.topics = None;
+            client.topic_prefixes = None;
+        }
+    }
+
+    let tls = api.tls.take().unwrap_or_default();
+    let has_certificate = tls.secret_name.is_some() || tls.generate != Some(false);
+    api.tls = has_certificate.then_some(tls);
+
+    let access_record = api.access_record.unwrap_or(AccessRecord::BestEffort);
+    api.access_record = (access_record != AccessRecord::Off).then_some(access_record);
+    api
+}
+
+fn apply_backup_defaults(backup: &mut Backup, needs_history: bool) {
+    if !backup.suspend {
+        backup.schedule.get_or_insert_with(|| DEFAULT_SCHEDULE.to_owned());
+    }
+    backup.wait_for_restore.get_or_insert(true);
+
+    let mut continuous = backup.continuous.take().unwrap_or_default();
+    if continuous.disabled == Some(true) {
+        return;
+    }
+    // Only the backup key can authenticate the successor that closes the fence.
+    continuous.fence.get_or_insert(backup.destination.encryption_secret.is_some());
+    if needs_history {
+        continuous.history.get_or_insert_with(History::default);
+    }
+    backup.continuous = Some(continuous);
+}
+
+/// Returns the clients of a gateway whose spec names no callers.
+#[must_use]
+pub fn default_clients() -> Vec<ApiClient> {
+    let owned = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect();
+    let client = |name: &str, roles: &[&str], topics: Option<&[&str]>| ApiClient {
+        name: name.to_owned(),
+        roles: owned(roles),
+        topics: topics.map(owned),
+        ..ApiClient::default()
+    };
+    vec![
+        client("shipper", &["submit"], Some(&[DEFAULT_TOPIC])),
+        client("auditor", &["read", "extract"], Some(&[DEFAULT_TOPIC, ACCESS_RECORD_TOPIC])),
+        client("monitor", &["monitor"], None),
+    ]
+}

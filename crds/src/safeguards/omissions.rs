@@ -1,0 +1,306 @@
+//! The fields that a running ledger's spec may not leave out, because no default can replace them.
+//!
+//! The API server refuses such an edit by [`rules`]. A resource that is deleted and created again
+//! adopts its volumes without any edit, so the operator checks the same with [`find`].
+
+use super::Safeguards;
+use crate::{CretoClusterSpec, Gateway, IntakeTopic, ServiceType};
+use kube::core::Rule;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+/// A field of the spec whose present value protects the ledger.
+#[derive(JsonSchema, Clone, Copy, Debug, Deserialize, Serialize, PartialEq, Eq)]
+pub enum ProtectedField {
+    /// `api.clients` or `api.tokens`.
+    Callers,
+    /// `api.tls.secretName`.
+    Certificate,
+    /// `api.service.loadBalancerSourceRanges`.
+    SourceRanges,
+    /// `backup`, while it has a schedule or an archiver.
+    Backup,
+    /// `backup.destination.encryptionSecret`.
+    EncryptionSecret,
+}
+
+/// A protecting field that a spec has left out.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Omission {
+    /// A field that a spec has at most once.
+    Field(ProtectedField),
+    /// The `topics` of this client.
+    ClientTopics(String),
+    /// The `digestOnly` rule of this topic.
+    DigestOnly(String),
+}
+
+const CLIENT_TOPICS: &str = "leaving out topics of a client in spec.api.clients would grant it all \
+    topics; keep them, or set topics to [\"*\"]";
+const DIGEST_ONLY: &str = "leaving out digestOnly in spec.api.intake.topics would store that \
+    topic's events in the clear; keep the rule, or set it to false";
+
+impl fmt::Display for Omission {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Field(field) => formatter.write_str(field.message()),
+            Self::ClientTopics(client) => write!(formatter, "{CLIENT_TOPICS} (client {client})"),
+            Self::DigestOnly(topic) => write!(formatter, "{DIGEST_ONLY} (topic {topic})"),
+        }
+    }
+}
+
+impl ProtectedField {
+    const ALL: [Self; 5] = [
+        Self::Callers,
+        Self::Certificate,
+        Self::SourceRanges,
+        Self::Backup,
+        Self::EncryptionSecret,
+    ];
+
+    const fn message(self) -> &'static str {
+        match self {
+            Self::Callers => {
+                "leaving out spec.api.clients and spec.api.tokens would replace this ledger's \
+                 callers by the default clients; keep them, or set spec.api.anonymous to false to \
+                 ask for the default clients"
+            }
+            Self::Certificate => {
+                "leaving out spec.api.tls.secretName would replace the certificate that clients \
+                 trust; keep it, or set spec.api.tls.generate to true"
+            }
+            Self::SourceRanges => {
+                "leaving out spec.api.service.loadBalancerSourceRanges would admit every address; \
+                 keep them, or list 0.0.0.0/0"
+            }
+            Self::Backup => {
+                "leaving out spec.backup would end this ledger's backups; keep it, or first set \
+                 spec.backup.suspend and spec.backup.continuous.disabled to true"
+            }
+            Self::EncryptionSecret => {
+                "leaving out spec.backup.destination.encryptionSecret would change the backup key; \
+                 keep it, or set spec.backup.generateKey to true"
+            }
+        }
+    }
+
+    /// Returns true if `spec` has a value of this field that protects the ledger.
+    fn protects(self, spec: &CretoClusterSpec) -> bool {
+        let api = spec.api.as_ref().filter(|api| api.disabled != Some(true));
+        let backup = spec.backup.as_ref();
+        match self {
+            Self::Callers => api.is_some_and(Gateway::authenticates),
+            Self::Certificate => {
+                api.and_then(|api| api.tls.as_ref()?.secret_name.as_ref()).is_some()
+            }
+            Self::SourceRanges => api.is_some_and(|api| {
+                api.service.kind == ServiceType::LoadBalancer
+                    && !api.service.load_balancer_source_ranges.is_empty()
+            }),
+            Self::Backup => backup.is_some_and(|backup| {
+                let archiver = backup.continuous.as_ref();
+                !backup.suspend || archiver.is_none_or(|archiver| archiver.disabled != Some(true))
+            }),
+            Self::EncryptionSecret => backup.is_some_and(|backup| {
+                backup.destination.encryption_secret.is_some() && backup.generate_key != Some(true)
+            }),
+        }
+    }
+
+    /// Returns true if `spec` has neither this field, nor one that states what replaces it.
+    fn is_left_out(self, spec: &CretoClusterSpec) -> bool {
+        let api = spec.api.clone().unwrap_or_default();
+        let has_gateway = api.disabled != Some(true);
+        match self {
+            Self::Callers => has_gateway && !api.authenticates() && api.anonymous.is_none(),
+            Self::Certificate => {
+                let tls = api.tls.unwrap_or_default();
+                has_gateway && tls.secret_name.is_none() && tls.generate.is_none()
+            }
+            Self::SourceRanges => {
+                api.service.kind == ServiceType::LoadBalancer
+                    && api.service.load_balancer_source_ranges.is_empty()
+            }
+            Self::Backup => spec.backup.is_none(),
+            Self::EncryptionSecret => spec.backup.as_ref().is_some_and(|backup| {
+                backup.destination.encryption_secret.is_none() && backup.generate_key.is_none()
+            }),
+        }
+    }
+
+    /// Returns [`Self::protects`] for `oldSelf` and [`Self::is_left_out`] for `self`, in CEL.
+    fn expressions(self) -> (String, String) {
+        let old = |path: &str| has("oldSelf", path);
+        let new = |path: &str| has("self", path);
+        let has_gateway = has_gateway();
+        match self {
+            Self::Callers => (
+                format!("{} || {}", old("api.clients"), old("api.tokens")),
+                format!(
+                    "{has_gateway} && !{} && !{} && !{}",
+                    new("api.clients"),
+                    new("api.tokens"),
+                    new("api.anonymous")
+                ),
+            ),
+            Self::Certificate => (
+                old("api.tls.secretName"),
+                format!(
+                    "{has_gateway} && !{} && !{}",
+                    new("api.tls.secretName"),
+                    new("api.tls.generate")
+                ),
+            ),
+            Self::SourceRanges => (
+                format!("{} && {}", is_load_balancer("oldSelf"), has_source_ranges("oldSelf")),
+                format!("{} && !{}", is_load_balancer("self"), has_source_ranges("self")),
+            ),
+            Self::Backup => (
+                format!(
+                    "{} && !({} && {})",
+                    old("backup"),
+                    is_true("oldSelf", "backup.suspend"),
+                    is_true("oldSelf", "backup.continuous.disabled")
+                ),
+                format!("!{}", new("backup")),
+            ),
+            Self::EncryptionSecret => (
+                format!(
+                    "{} && !{}",
+                    old("backup.destination.encryptionSecret"),
+                    is_true("oldSelf", "backup.generateKey")
+                ),
+                format!(
+                    "{} && !{} && !{}",
+                    new("backup"),
+                    new("backup.destination.encryptionSecret"),
+                    new("backup.generateKey")
+                ),
+            ),
+        }
+    }
+}
+
+/// Records the protecting fields of `spec`, which resolves to `effective`.
+pub(super) fn record(
+    spec: &CretoClusterSpec,
+    effective: &CretoClusterSpec,
+    safeguards: &mut Safeguards,
+) {
+    let fields = ProtectedField::ALL.into_iter().filter(|field| field.protects(spec));
+    safeguards.protected_fields = fields.collect();
+
+    // A list that replaces the default clients leaves nothing out, whatever it grants them.
+    let states_clients = spec.api.as_ref().is_some_and(|api| api.clients.is_some());
+    let api = effective.api.iter().filter(|_| states_clients);
+    let clients = api.flat_map(|api| api.clients.iter().flatten());
+    let limited = clients.filter(|client| client.topics.is_some());
+    safeguards.limited_clients = limited.map(|client| client.name.clone()).collect();
+    safeguards.digest_topics = spec.digest_topics();
+}
+
+/// Returns what `spec` leaves out of the recorded `safeguards`.
+pub(super) fn find(spec: &CretoClusterSpec, safeguards: &Safeguards) -> Vec<Omission> {
+    let fields = safeguards.protected_fields.iter().filter(|field| field.is_left_out(spec));
+    let mut omissions: Vec<Omission> = fields.copied().map(Omission::Field).collect();
+
+    for client in spec.api.iter().flat_map(|api| api.clients.iter().flatten()) {
+        if client.topics.is_none() && safeguards.limited_clients.contains(&client.name) {
+            omissions.push(Omission::ClientTopics(client.name.clone()));
+        }
+    }
+    omissions.extend(missing_digest_rules(spec, &safeguards.digest_topics));
+    omissions
+}
+
+/// Returns an omission for each of the `digest_topics` whose `digestOnly` is not stated in `spec`.
+#[must_use]
+pub fn missing_digest_rules(spec: &CretoClusterSpec, digest_topics: &[String]) -> Vec<Omission> {
+    let is_stated = |name: &String| {
+        let states = |topic: &IntakeTopic| topic.name == *name && topic.digest_only.is_some();
+        spec.intake_topics().any(states)
+    };
+    let missing = digest_topics.iter().filter(|name| !is_stated(name));
+    missing.cloned().map(Omission::DigestOnly).collect()
+}
+
+/// Returns the rules of the resource's root. A rule further down does not run once its parent is
+/// left out.
+pub(crate) fn rules() -> Vec<Rule> {
+    let mut rules = Vec::new();
+    for field in ProtectedField::ALL {
+        let (protected, left_out) = field.expressions();
+        rules.push(transition(&format!("({protected}) && {left_out}"), field.message()));
+    }
+
+    let had_clients = has("oldSelf", "api.clients");
+    let has_clients = has("self", "api.clients");
+    let widens_a_client = format!(
+        "{had_clients} && {has_clients} && self.spec.api.clients.exists(client, \
+         !has(client.topics) && oldSelf.spec.api.clients.exists(old, old.name == client.name && \
+         has(old.topics) && !('*' in old.topics)))"
+    );
+    rules.push(transition(&widens_a_client, CLIENT_TOPICS));
+
+    let had_topics = has("oldSelf", "api.intake.topics");
+    let has_topics = has("self", "api.intake.topics");
+    let drops_a_digest_rule = format!(
+        "{had_topics} && oldSelf.spec.api.intake.topics.exists(old, has(old.digestOnly) && \
+         old.digestOnly && !({has_topics} && self.spec.api.intake.topics.exists(topic, \
+         topic.name == old.name && has(topic.digestOnly))))"
+    );
+    rules.push(transition(&drops_a_digest_rule, DIGEST_ONLY));
+
+    // An upgraded operator reads from the spec what was in force, so it has to see these first.
+    let drops_a_generated_secret = format!(
+        "!has(oldSelf.status.safeguards) && (({} && !{} && {}) || ({} && !{} && !{}))",
+        is_true("oldSelf", "api.tls.generate"),
+        has("self", "api.tls"),
+        has_gateway(),
+        is_true("oldSelf", "backup.generateKey"),
+        has("self", "backup.generateKey"),
+        has("self", "backup.destination.encryptionSecret"),
+    );
+    rules.push(transition(
+        &drops_a_generated_secret,
+        "spec.api.tls.generate and spec.backup.generateKey may be left out once status.safeguards \
+         exists; upgrade the operator first",
+    ));
+    rules
+}
+
+/// Returns a rule that refuses an edit of a bootstrapped cluster if `is_refused` holds.
+fn transition(is_refused: &str, message: &str) -> Rule {
+    let is_running =
+        "has(oldSelf.status) && has(oldSelf.status.bootstrapped) && oldSelf.status.bootstrapped";
+    Rule::new(format!("!({is_running} && {is_refused})")).message(message)
+}
+
+/// Returns a CEL expression that tests a field of the spec, and each of its parents.
+fn has(root: &str, path: &str) -> String {
+    let mut field = format!("{root}.spec");
+    let tests = path.split('.').map(|name| {
+        field = format!("{field}.{name}");
+        format!("has({field})")
+    });
+    format!("({})", Vec::from_iter(tests).join(" && "))
+}
+
+fn is_true(root: &str, path: &str) -> String {
+    format!("({} && {root}.spec.{path})", has(root, path))
+}
+
+fn has_gateway() -> String {
+    format!("!{}", is_true("self", "api.disabled"))
+}
+
+fn is_load_balancer(root: &str) -> String {
+    format!("({} && {root}.spec.api.service.type == 'LoadBalancer')", has(root, "api.service.type"))
+}
+
+fn has_source_ranges(root: &str) -> String {
+    let path = "api.service.loadBalancerSourceRanges";
+    format!("({} && {root}.spec.{path}.size() > 0)", has(root, path))
+}

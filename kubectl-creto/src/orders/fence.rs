@@ -1,0 +1,92 @@
+//! Tells whether a restore would fence a chain that still runs.
+//!
+//! A restored chain with the same namespace and name makes the gateways of its origin refuse
+//! writes. That is meant after a disaster, and an outage after a rehearsal in another Kubernetes
+//! cluster. The bucket is all that both can see, so this looks at whether records still arrive. An
+//! idle chain archives nothing, and cannot be told from a lost one.
+
+use crate::{access::Scope, error::Error, recovery_file::failed, times::to_kubernetes};
+use cretoai_bucket::repository::Repository;
+use cretoai_crds::CretoClusterSpec;
+use k8s_openapi::jiff::SignedDuration;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// The time beyond `maxLagSeconds` for an upload, and for the difference between two clocks.
+const MARGIN_SECONDS: i64 = 15;
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
+
+/// Returns the question to confirm, if the chain in `repository` has a fence and still archives.
+/// `effective` is the spec that it runs with.
+pub(super) async fn question(
+    scope: &Scope,
+    effective: &CretoClusterSpec,
+    repository: &Repository,
+) -> Result<Option<String>, Error> {
+    let backup = effective.backup.as_ref().filter(|_| effective.api.is_some());
+    let archiver = backup.and_then(|backup| backup.continuous.as_ref());
+    let Some(archiver) = archiver.filter(|archiver| archiver.fence == Some(true)) else {
+        return Ok(None);
+    };
+    let (sequence, time) = match repository.last_increment().await {
+        Ok(Some(last)) => last,
+        // The restore's own check has reported the damage, and a running chain would heal it.
+        Err(error) if error.is_unreadable() => return Ok(None),
+        Ok(None) => return Ok(None),
+        Err(error) => return Err(failed(error)),
+    };
+
+    // A chain that has events stores its next increment within the lag.
+    let period = SignedDuration::from_secs(i64::from(archiver.max_lag_seconds) + MARGIN_SECONDS);
+    let age = scope.now().await?.duration_since(to_kubernetes(time).map_err(failed)?);
+    let remaining = (period - age).clamp(SignedDuration::ZERO, period).unsigned_abs();
+    if remaining.is_zero() {
+        return Ok(None);
+    }
+    eprintln!(
+        "the chain has archived records just now; watching for {} s whether it still runs, which \
+         --yes skips",
+        remaining.as_secs()
+    );
+
+    let newest = async || {
+        let names = repository.readable_increments().await.map_err(failed)?;
+        Ok(names.iter().map(|name| name.last).max())
+    };
+    let question = "The chain that you restore still archives records. Once the restored one has \
+        a backup, the running one refuses all writes, and its newer events are not in the restored \
+        ledger. For a rehearsal, pass --drill.";
+    Ok(grows(sequence, remaining, newest).await?.then(|| question.to_owned()))
+}
+
+/// Returns true if `newest` reports a later sequence than `known` within `period`.
+async fn grows(
+    known: u64,
+    period: Duration,
+    newest: impl AsyncFn() -> Result<Option<u64>, Error>,
+) -> Result<bool, Error> {
+    let deadline = Instant::now() + period;
+    while Instant::now() < deadline {
+        sleep(POLL_INTERVAL.min(deadline - Instant::now())).await;
+        if newest().await? > Some(known) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn chain_runs_only_if_an_increment_arrives_within_the_period() {
+        for (arrival_seconds, runs) in [(0, true), (59, true), (61, false)] {
+            let arrival = Instant::now() + Duration::from_secs(arrival_seconds);
+            let newest = async || Ok(Some(if Instant::now() >= arrival { 10 } else { 9 }));
+            assert_eq!(grows(9, Duration::from_secs(60), newest).await.unwrap(), runs);
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! `kubectl creto recovery-file`: waits for the keys of a new ledger, saves them, and waits until
+//! that ledger accepts writes.
+
+use super::{RecoveryFile, failed, new_passphrase};
+use crate::{
+    access::{Scope, limited},
+    error::Error,
+    status::condition,
+};
+use cretoai_crds::{
+    CretoCluster,
+    client_list::{list_secret, seed_secret},
+    conditions::kind,
+    safeguards::resolve,
+};
+use k8s_openapi::api::core::v1::Secret;
+use kube::ResourceExt;
+use std::{
+    path::PathBuf,
+    time::{Duration, Instant},
+};
+
+const TIMEOUT: Duration = Duration::from_secs(600);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Which cluster, and where to.
+#[derive(clap::Args, Clone, Debug)]
+pub struct Save {
+    /// The CretoCluster.
+    pub name: String,
+    /// The file, by default NAME.recovery.age. The passphrase comes from
+    /// CRETO_RECOVERY_PASSPHRASE, or from the terminal.
+    #[arg(long, value_name = "FILE")]
+    pub file: Option<PathBuf>,
+    /// Replace the file if it exists. Unless the new file has all its keys, the old one is kept as
+    /// FILE.1, FILE.2 and so on.
+    #[arg(long)]
+    pub force: bool,
+}
+
+/// Runs `kubectl creto recovery-file`.
+pub async fn save(scope: &Scope, wanted: &Save) -> Result<String, Error> {
+    let name = &wanted.name;
+    let path = wanted.file.clone().unwrap_or_else(|| format!("{name}.recovery.age").into());
+    if path.exists() && !wanted.force {
+        return Err(failed(format!("{} exists; pass --force or another --file", path.display())));
+    }
+    if scope.cluster(name).await?.spec.backup.is_none() {
+        return Err(Error::NoDestination(name.clone()));
+    }
+    let passphrase = new_passphrase()?;
+
+    let cluster = wait(scope, name, async |cluster| missing_keys(scope, cluster).await).await?;
+    let holds_writes = !resolve(&cluster).safeguards.accepts_writes;
+    let uid = cluster.uid();
+    let file = RecoveryFile::collect(scope, cluster).await?;
+    file.store(scope, uid, (&path, &passphrase), wanted.force).await?;
+
+    // The next command is usually the first write. The file is good even if this wait fails.
+    if holds_writes && let Err(why) = wait(scope, name, async |cluster| Ok(unready(cluster))).await
+    {
+        eprintln!("warning: the ledger does not accept writes yet: {why}");
+    }
+    Ok(format!(
+        "saved {0}; keep it and its passphrase away from the cluster and the bucket\n\
+         after a disaster: kubectl creto restore --recovery-file {0}\n",
+        path.display()
+    ))
+}
+
+/// Returns the cluster once `obstacle` finds none, and prints each obstacle meanwhile.
+async fn wait(
+    scope: &Scope,
+    name: &str,
+    obstacle: impl AsyncFn(&CretoCluster) -> Result<Option<String>, Error>,
+) -> Result<CretoCluster, Error> {
+    let started = Instant::now();
+    let mut shown = String::new();
+    loop {
+        let cluster = scope.cluster(name).await?;
+        let Some(obstacle) = obstacle(&cluster).await? else {
+            return Ok(cluster);
+        };
+        if let Some(why) = needs_a_person(&cluster) {
+            return Err(failed(why));
+        }
+        if started.elapsed() > TIMEOUT {
+            let status = format!("kubectl creto status {name}{}", scope.flags());
+            return Err(failed(format!("still waiting for {obstacle}; see `{status}`")));
+        }
+
+        if obstacle != shown {
+            eprintln!("waiting for {obstacle}");
+            shown = obstacle;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Returns why the operator will not go on by itself, such as for an earlier ledger in the bucket.
+fn needs_a_person(cluster: &CretoCluster) -> Option<String> {
+    let status = cluster.status.as_ref()?;
+    let progressing = condition(status, kind::PROGRESSING)?;
+    let is_stalled = condition(status, kind::STALLED).is_some_and(|found| found.status == "True");
+    let is_stopped = cluster.spec.paused || progressing.reason == "Standby";
+    let is_current = progressing.observed_generation == cluster.metadata.generation;
+    (is_current && (is_stalled || is_stopped)).then(|| progressing.message.clone())
+}
+
+/// Returns what the operator has yet to create for a recovery file.
+async fn missing_keys(scope: &Scope, cluster: &CretoCluster) -> Result<Option<String>, Error> {
+    let Some(status) = cluster.status.as_ref().filter(|status| status.chain_id.is_some()) else {
+        // A wrong bucket delays the chain, and the operator tries again by itself.
+        let search = cluster.status.as_ref().and_then(|own| condition(own, kind::EARLIER_LEDGER));
+        return Ok(Some(match search.filter(|found| found.reason == "CheckFailed") {
+            Some(failure) => format!("the bucket: {}", failure.message),
+            None => "the validators to start".to_owned(),
+        }));
+    };
+    if status.safeguards.is_none() {
+        return Ok(None);
+    }
+
+    let name = cluster.name_any();
+    let resolved = resolve(cluster);
+    let tls = resolved.effective.api.as_ref().and_then(|api| api.tls.as_ref());
+    let mut generated = vec![seed_secret(&name), list_secret(&name)];
+    generated.extend(tls.and_then(|tls| tls.ca_secret(&name)));
+    if let Some(key) = resolved.generated_key {
+        generated.extend([key, cretoai_crds::Backup::key_ring(&name)]);
+    }
+    for secret in generated {
+        if limited("reading a Secret", scope.api::<Secret>().get_opt(&secret)).await?.is_none() {
+            return Ok(Some(format!("Secret {secret}")));
+        }
+    }
+    Ok(None)
+}
+
+fn unready(cluster: &CretoCluster) -> Option<String> {
+    let ready = cluster.status.as_ref().and_then(|status| condition(status, kind::READY));
+    let is_ready = ready.is_some_and(|ready| ready.status == "True");
+    (!is_ready && !cluster.spec.hibernate).then(|| "the ledger to accept writes".to_owned())
+}

@@ -1,0 +1,35 @@
+//! Reads the safeguards that an earlier CretoCluster has left on the genesis.
+
+use crate::names::{Names, SAFEGUARDS};
+use cretoai_crds::{CretoCluster, safeguards::Safeguards};
+use k8s_openapi::api::core::v1::ConfigMap;
+use kube::{Api, Client, ResourceExt};
+
+/// Returns the safeguards of the chain that `resource` is about to adopt, if there is one.
+///
+/// # Errors
+/// If the genesis or its annotation cannot be read. Going on could open a protected ledger.
+pub async fn retained_safeguards(
+    client: &Client,
+    resource: &CretoCluster,
+) -> Result<Option<Safeguards>, kube::Error> {
+    let names = Names::new(resource.namespace().unwrap_or_default(), resource.name_any());
+    let config_maps: Api<ConfigMap> = Api::namespaced(client.clone(), &names.namespace);
+    let Some(genesis) = config_maps.get_opt(&names.genesis()).await? else {
+        return Ok(None);
+    };
+
+    // The garbage collector deletes a genesis that an earlier resource still owns.
+    let mut owners = genesis.owner_references().iter();
+    let is_going = genesis.metadata.deletion_timestamp.is_some()
+        || owners.any(|owner| Some(&owner.uid) != resource.metadata.uid.as_ref());
+    if is_going {
+        return Ok(None);
+    }
+
+    match genesis.annotations().get(SAFEGUARDS) {
+        Some(json) => serde_json::from_str(json).map(Some).map_err(kube::Error::SerdeError),
+        // Nothing is known of this chain but that it has run, so every default applies.
+        None => Ok(Some(Safeguards { accepts_writes: true, ..Safeguards::default() })),
+    }
+}

@@ -1,0 +1,92 @@
+//! Collects the settings that the bucket keeps for a restore.
+
+use crate::{
+    cluster::{snapshot::Snapshot, validate::Cluster},
+    resources::{Key, Kind},
+};
+use anyhow::{Result, anyhow};
+use cretoai_crds::{
+    client_list::ClientList,
+    recovery_file::{References, lasting},
+    stored_settings::StoredSettings,
+};
+use k8s_openapi::{ByteString, api::core::v1::ConfigMap};
+use kube::{Resource, ResourceExt, api::ObjectMeta};
+
+/// The settings share a Secret of 1 MiB with the clients, and grow by a third in it.
+const MAX_BYTES: usize = 600 << 10;
+
+/// The encrypted settings for the next revision of the client list.
+pub(super) struct Collected {
+    pub(super) encrypted: ByteString,
+    /// Why an object is missing from them, or is not current.
+    pub(super) problem: Option<anyhow::Error>,
+}
+
+/// Returns the current spec, and the objects that it names.
+///
+/// An object that is gone or cannot be read keeps the content that the list had `before`. So its
+/// deletion does not cost the only other copy, and no revocation waits for it.
+pub(super) fn collect(
+    cluster: &Cluster,
+    snapshot: &Snapshot,
+    before: &ClientList,
+    seed: &[u8],
+) -> Result<Collected> {
+    let spec = lasting(&cluster.portable_spec);
+    let references = References::stored(&cluster.names.cluster, &spec);
+    let mut settings = StoredSettings { spec, secrets: Vec::new(), config_maps: Vec::new() };
+    // After the loss of the seed, the earlier settings cannot be decrypted any more.
+    let earlier = before.settings.as_ref().and_then(|old| StoredSettings::decrypt(old, seed).ok());
+    let earlier = earlier.unwrap_or_else(|| settings.clone());
+
+    let mut problem = None;
+    for name in references.secrets {
+        let live = snapshot.secret(&name).map(Option::<&_>::cloned);
+        settings.secrets.extend(current(&name, live, &earlier.secrets, &mut problem));
+    }
+    for name in references.config_maps {
+        let live = config_map(snapshot, &name);
+        settings.config_maps.extend(current(&name, live, &earlier.config_maps, &mut problem));
+    }
+
+    let mut encrypted = settings.encrypt(seed)?;
+    if encrypted.0.len() > MAX_BYTES {
+        problem = Some(anyhow!(
+            "the Secrets and ConfigMaps that the spec names are not in the backups, because they \
+             exceed {} KiB together; move unrelated keys out of them",
+            MAX_BYTES >> 10
+        ));
+        settings.secrets.clear();
+        settings.config_maps.clear();
+        encrypted = settings.encrypt(seed)?;
+    }
+    Ok(Collected { encrypted, problem })
+}
+
+fn config_map(snapshot: &Snapshot, name: &str) -> Result<Option<ConfigMap>> {
+    let live = snapshot.object(&Key { kind: Kind::ConfigMap, name: name.to_owned() })?;
+    Ok(live.cloned().map(serde_json::from_value).transpose()?)
+}
+
+/// Returns the `live` object with its name and labels as its only metadata, or else the earlier one.
+///
+/// Other metadata changes without the content, and each change restarts the archiver.
+fn current<K: Resource + Clone>(
+    name: &str,
+    live: Result<Option<K>>,
+    earlier: &[K],
+    problem: &mut Option<anyhow::Error>,
+) -> Option<K> {
+    match live {
+        Ok(Some(mut object)) => {
+            let labels = object.meta_mut().labels.take();
+            *object.meta_mut() =
+                ObjectMeta { name: Some(name.into()), labels, ..Default::default() };
+            return Some(object);
+        }
+        Ok(None) => {}
+        Err(error) => *problem = Some(error),
+    }
+    earlier.iter().find(|object| object.name_any() == name).cloned()
+}
