@@ -12,7 +12,7 @@ from typing import Any
 from unittest.mock import patch
 
 from conftest import Lab, get
-from harness import ROOT, preloadable, request, wait_for
+from harness import ROOT, configure_node, preloadable, request, wait_for
 from test_failover import Region
 
 RENDERED = json.loads((ROOT / "operator/src/golden/deletion.json").read_text())
@@ -116,6 +116,10 @@ def test_directory_syncs_an_object_before_anything_relies_on_it(lab: Lab) -> Non
     library = preloadable("failing_sync.c", Path.cwd())
     region.env |= {"LD_PRELOAD": str(library), "FAILING_SYNC": "no file"}
     region.init()
+    # The nodes would otherwise tell `create` themselves that the archive owes all records.
+    region.stop("node")
+    configure_node(Path("own/node-0"), "storage", require_archived="false")
+    region.start_node()
     write(region, 1)
 
     def succeeds(directory: str, *arguments: str) -> bool:

@@ -121,7 +121,8 @@ class Region:
 
         def is_complete() -> bool:
             pages.append(self.status(8000, "/v1/entries?topic=audit&order=asc&from=1"))
-            return bool(pages[-1].get("complete"))
+            # A busy server may end a page early.
+            return bool(pages[-1].get("complete")) and not pages[-1].get("next")
 
         wait_for("a complete search", is_complete)
         return [entry["id"] for entry in pages[-1]["entries"]]
@@ -141,9 +142,10 @@ class Plugin:
     def __init__(self, bucket: list[str], prefix: str, chain_id: str) -> None:
         self.bucket, self.programs = bucket, Programs(BINARIES, Path("plugin"))
         self.file = f"{prefix}.age"
+        status = {"bootstrapped": True, "chainId": chain_id}
         objects = recovery_file.secrets() | {
             "configmaps/prod-genesis": {"metadata": {"name": "prod-genesis"}},
-            "cretoclusters/prod": self.cluster(prefix) | {"status": {"chainId": chain_id}},
+            "cretoclusters/prod": self.cluster(prefix) | {"status": status},
         }
         command = "recovery-file", "prod", f"--file={self.file}"
         recovery_file.run_plugin(self.programs, objects, *command)

@@ -22,7 +22,8 @@ impl Source {
     async fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let mut chain = Chain::new();
-        let bucket = Bucket { endpoint: None, ..bucket(&url(directory.path()), "") };
+        let bucket =
+            Bucket { endpoint: None, prefix: String::new(), ..bucket(&url(directory.path()), "") };
         let repository = bucket.repository(chain.id).unwrap();
         let id = chain.grow(3, 0).verified_backup(&repository, "prod").await;
 

@@ -221,7 +221,7 @@ async fn anonymous_beside_tokens_admits_no_token_but_refuses_a_wrong_one() {
     assert_eq!(write_status(&caller(&gateway, "revoked")).await, 401);
 
     let sender = |payload: Payload| match cretoai_entry::read(&payload.data) {
-        Some(Stored::Entry(entry)) => entry.sender.to_string(),
+        Some(Stored::Entry(entry)) => entry.metadata.sender,
         other => panic!("{other:?}"),
     };
     let senders: Vec<_> = payloads(&world, "audit").into_iter().map(sender).collect();
@@ -246,7 +246,7 @@ async fn anonymous_read_is_recorded_and_cannot_reach_the_record() {
             assert_eq!(read.unwrap().status, 403, "{topic}");
             let path = format!("/v1/intake/{topic}");
             let write = anonymous.post(&path, b"x".to_vec(), 1 << 16, LIMIT).await;
-            assert_eq!(write.unwrap().status, 403, "{topic}");
+            assert_eq!(write.unwrap().problem().unwrap().code, "reserved_topic", "{topic}");
         }
     }
 }

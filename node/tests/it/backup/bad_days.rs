@@ -162,12 +162,20 @@ async fn a_backup_that_broke_off_goes_on_with_another_node() {
     chain.node.stop().await;
 }
 
+/// A proxy that fails every upload. The archive already has the marker that its first backup writes
+/// before it reads the node.
+async fn refusing_uploads(s3: &S3, chain: &Chain) -> Proxy {
+    s3.repository(chain.id).require_whole_ledger().await.unwrap();
+    let proxy = Proxy::start(s3.address).await;
+    proxy.always("PUT", Some(FAILS));
+    proxy
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_is_read_on_while_the_server_takes_nothing() {
     let (s3, chain) = tokio::join!(S3::start(), Chain::born());
     chain.fill(56).await;
-    let proxy = Proxy::start(s3.address).await;
-    proxy.always("PUT", Some(FAILS));
+    let proxy = refusing_uploads(&s3, &chain).await;
     let repository = proxy.bucket(&s3).repository(chain.id).unwrap();
     let read = async {
         chain.until_read().await;
@@ -185,8 +193,7 @@ async fn a_node_is_read_on_while_the_server_takes_nothing() {
 async fn no_backup_is_restored_to_a_time_at_which_it_was_only_on_its_way() {
     let (s3, chain) = tokio::join!(S3::start(), Chain::born());
     chain.grow(1).await;
-    let proxy = Proxy::start(s3.address).await;
-    proxy.always("PUT", Some(FAILS));
+    let proxy = refusing_uploads(&s3, &chain).await;
     let repository = proxy.bucket(&s3).repository(chain.id).unwrap();
     let meanwhile = async {
         chain.until_read().await;

@@ -105,7 +105,7 @@ async fn protocol_2_serves_blocks_and_increments_without_a_frozen_copy() {
     let start = |n| start_member(n, volumes.directory.path(), &all, &admin(), "");
     let _running: Vec<Process> = (0..3).map(start).collect();
     let reader = reader(all[0]).await;
-    let info = ArchiveInfo { blocks: true, first: 1, end: RECORDS, requires_archived: false };
+    let info = ArchiveInfo { blocks: true, first: 1, end: RECORDS, requires_archived: true };
     assert_eq!(reader.info().await.unwrap(), Some(info));
     assert!(!volumes.database(0).with_extension("frozen").exists());
     let (status, code, message) = refusal(reader.records(1).await);
