@@ -60,8 +60,8 @@ reference: ## regenerate docs/reference/commands from the help screens
 tools: ## install the compilers (other targets do this themselves)
 	@scripts/build/tools
 
-docker-demo: ## config/compose.yaml with NODES=3 or 4; nodes are killed and partitioned, and a backup is restored (2 min)
-	@NODES=$(or $(NODES),3) scripts/demo/docker up
+docker-demo: ## config/compose.yaml with NODES=4 or 3; nodes are killed and partitioned, and a backup is restored (2 min)
+	@NODES=$(or $(NODES),4) scripts/demo/docker up
 
 docker-demo-down: ## remove it, with its volumes
 	@scripts/demo/docker down
@@ -80,8 +80,8 @@ e2e: ## the scenarios on Kubernetes; CRETO_KEEP=1 leaves the cluster up
 clients: ## the Python and JavaScript clients, the web page and the HTTP API against a real chain (5 min)
 	@$(TEST_BINARIES) && scripts/check/clients
 
-compatibility: ## stores, backups, receipts and interfaces of released commits still work (1 min)
-	@$(TEST_BINARIES) && scripts/check/lint rustdoc && scripts/check/compatibility
+compatibility: ## the stores, backups and receipts of every release open, and give the same results
+	@$(TEST_BINARIES) && scripts/check/compatibility
 
 robustness: ## seeded faults of nodes and bucket lose no acknowledged event; SEEDS="1 2" (4 min each)
 	@$(TEST_BINARIES) && SEEDS="$(SEEDS)" scripts/check/robustness -s
@@ -125,8 +125,11 @@ install-test: ## cargo install from git with and without --locked, and a project
 cross-check: ## type-check the CLI for Windows and macOS, and the node for macOS
 	@scripts/long/cross-check
 
-rollback: ## build RELEASE=0.8, the previous one; it takes turns with this commit on one chain
+rollback: ## build RELEASE=0.9, the previous one; it takes turns with this commit on one chain
 	@scripts/long/released rollback $(RELEASE)
+
+upgrade: ## ledgers from both manifests of 0.9 are upgraded on Kubernetes under a writer; needs root (15 min)
+	@scripts/long/upgrade
 
 keycloak: ## OIDC rules and the explorer's sign-in against a real Keycloak; needs Java 25, Maven, Node.js and Chromium (3 min)
 	@$(TEST_BINARIES) && scripts/long/keycloak
@@ -138,7 +141,7 @@ power-loss: ## nodes start from STATES=1000 torn-write states of real stores (10
 	@scripts/build/tools cargo-nextest
 	@CRETO_SEEDS=$(or $(STATES),1000) scripts/cargo nextest run --profile kills -p cretoai-node power_loss::
 
-applications: ## gunicorn with the spool, and slog with the Collector, while the gateway is down (3 min)
+applications: ## gunicorn with the spool, and slog with both Collector samples, while the gateway is down and a token is rotated (3 min)
 	@$(TEST_BINARIES) && scripts/long/applications
 
 import: ## an import of a million events, killed 20 times; its rate and memory

@@ -8,14 +8,15 @@ from history import opened
 from releases import since
 
 
-def pytest_configure(config):
-    config.addinivalue_line("markers", "rustdoc: reads the output of rustdoc in CRETO_RUSTDOC")
-    config.addinivalue_line("markers", "javascript: needs Node.js and the client's packages")
-
-
 @pytest.fixture
 def programs(tmp_path):
     return Programs(Path(os.environ["CRETO_BINARIES"]), tmp_path / "home")
+
+
+@pytest.fixture
+def unencrypted(monkeypatch):
+    """Allows a new archive without a key. Earlier releases ignore the variable."""
+    monkeypatch.setenv("CRETO_BACKUP_UNENCRYPTED", "true")
 
 
 @pytest.fixture(params=since("0.1"))

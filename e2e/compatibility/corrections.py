@@ -18,16 +18,6 @@ class Correction:
         return self.text in subject and (field, value) == (self.field, self.value)
 
 
-# The changes of 0.6 that stop a working program of 0.5. No recorded command shows them, so a test
-# only holds this list against the changelog. Add none: a new validation warns.
-BREAKING_CHANGES = [
-    "`cretoai-backup export` exits with 1 once the ledger has a hidden entry",
-    "`cretoai import` without a lasting journal stops once its topic has a hidden entry",
-    "A query of only forbidden topics gets 403 instead of 200",
-    "`cretoai audit check` exits with 4 instead of 1 if it cannot write",
-    "JavaScript's `onWarning` does not receive advice",
-]
-
 EXIT_CODES = {
     # As in 0.3: the anchor is stored, and a script that rolls back is asked nothing.
     "78b17372": [

@@ -4,7 +4,8 @@
 |---|---|
 | `history` | the bucket of the pruned chain, with its cutoff and anchor log |
 | `plain` | a chain with a merged filter and a damaged object, and the chain restored from it |
-| `interrupted` | an encrypted backup with the notes of its upload and of its verification |
+| `unfinished` | a backup with the note of its upload |
+| `interrupted` | an encrypted backup with the note of its verification; up to 0.8 with both notes |
 """
 
 import json
@@ -17,6 +18,7 @@ from typing import Any
 from unittest.mock import patch
 
 import audit_trail
+import open_chain
 from harness import API, HOST, Programs, background, body_of, preloadable, request, wait_for
 from history import CLUSTER, KEYS
 
@@ -28,10 +30,12 @@ KINDS += [f"*/anchors/*/{kind}" for kind in ("key", "leaves/*", "cosignatures/*"
 LATER_KINDS = [f"*/*/{kind}/*" for kind in ("scrub", "trash", "read")]
 # A filter needs 16 objects before the last, and a backup reuses an object from 1 MiB on.
 OBJECTS, PAYLOADS_PER_OBJECT, PAYLOAD_BYTES = 18, 9, 128 << 10
+POOL = [os.urandom(PAYLOAD_BYTES) for _ in range(2)]
 CHECKPOINT_INTERVAL = 128
 REREAD = "--reread-within=168h"
 # The last shows that pruning has lost nothing.
 COMMANDS = ["list", "check", f"verify latest {REREAD}", "prune --keep=1", "check --quick"]
+ENCRYPTED = ["history", "interrupted"]
 OCTETS = {"Content-Type": "application/octet-stream"}
 
 
@@ -49,7 +53,7 @@ def status() -> Any:
 
 @contextmanager
 def single_node(programs: Programs, chain: Path, *flags: str) -> Iterator[None]:
-    programs.run("cretoai-node", "init", "--nodes=1", f"--host={HOST}", *flags, chain)
+    open_chain.init(programs, "--nodes=1", *flags, chain)
     config = f"--config={chain}/node-0/node.toml"
     with background([programs.directory / "cretoai-node", "run", config, "--stop-grace-ms=0"]):
         wait_for("the node", lambda: body_of(f"http://{HOST}:9090/health") is not None)
@@ -63,14 +67,32 @@ def create(programs: Programs, where: list[str], chain: Path) -> str:
     return backup
 
 
+def submit_object(number: int) -> None:
+    """Submits enough for one object. The data repeats, so that the fixture compresses."""
+    for index in range(PAYLOADS_PER_OBJECT):
+        data = bytes([number, index]) + POOL[index % 2][2:]
+        if (response := request("POST", f"{API}/v1/payloads", OCTETS, data)).status != 200:
+            raise RuntimeError(f"a payload got {response.status}: {response.body!r}")
+
+
+def interrupt_verification(
+    programs: Programs, where: list[str], chain: Path, faults: dict[str, str]
+) -> None:
+    """Its note needs a key and two objects. Encrypted data does not compress, so they are small."""
+    with patch.dict(os.environ, KEYS):
+        submit_object(OBJECTS)
+        create(programs, where, chain)
+        audit_trail.log(["{}"])
+        backup = create(programs, where, chain)
+        os.environ.update(faults, SLOW_READS="1")
+        programs.run("cretoai-backup", "verify", *where, backup, REREAD)
+
+
 def fill(programs: Programs, where: list[str], chain: Path) -> list[str]:
-    """Makes one backup for each object. Their data repeats, so that the fixture compresses."""
-    pool, backups = [os.urandom(PAYLOAD_BYTES) for _ in range(2)], []
+    """Makes one backup for each object."""
+    backups = []
     for number in range(OBJECTS):
-        for index in range(PAYLOADS_PER_OBJECT):
-            data = bytes([number, index]) + pool[index % 2][2:]
-            if (response := request("POST", f"{API}/v1/payloads", OCTETS, data)).status != 200:
-                raise RuntimeError(f"a payload got {response.status}: {response.body!r}")
+        submit_object(number)
         audit_trail.log([json.dumps({"subject": f"order-{number}"})])
         backups.append(create(programs, where, chain))
         programs.run("cretoai-backup", "verify", *where, backups[-1], REREAD)
@@ -84,6 +106,7 @@ def record_ancestor(programs: Programs, bucket: Path, scratch: Path) -> tuple[st
         wait_for("the chain", lambda: bool(status().get("ready")))
         programs.run("cretoai-node", "protocol", 2, "--dir", chain)
         chain_id = status()["chainId"]
+        interrupt_verification(programs, place(bucket, "interrupted", chain_id), chain, faults)
         where = place(bucket, "plain", chain_id)
         backups = fill(programs, where, chain)
         programs.run("cretoai-backup", "hold", *where, backups[1])
@@ -93,13 +116,12 @@ def record_ancestor(programs: Programs, bucket: Path, scratch: Path) -> tuple[st
         programs.run("cretoai-backup", "prune", *where, "--keep=2")
         with patch.dict(os.environ, faults):
             programs.attempt("cretoai-backup", "prune", *where, "--keep=1")
-        # Both notes need two objects, and the first ends at a checkpoint after 16 MiB.
+        # The note of an upload needs two objects, and the first ends at a checkpoint after 16 MiB.
         while status()["sequence"] <= 2 * CHECKPOINT_INTERVAL:
             audit_trail.log(["{}"])
-        with patch.dict(os.environ, faults | KEYS):
-            where = place(bucket, "interrupted", chain_id)
+        with patch.dict(os.environ, faults):
+            where = place(bucket, "unfinished", chain_id)
             backup = create(programs, where, chain)
-            os.environ["SLOW_READS"] = "1"
             programs.run("cretoai-backup", "verify", *where, backup, REREAD)
     return chain_id, backups[1]
 
@@ -139,7 +161,7 @@ def read(programs: Programs, bucket: Path, chains: dict[str, list[str]]) -> dict
     """The exit codes and results of commands that read each chain. They may write, too."""
     results = {}
     for name, (prefix, chain_id) in chains.items():
-        with patch.dict(os.environ, {} if prefix == "plain" else KEYS):
+        with patch.dict(os.environ, KEYS if prefix in ENCRYPTED else {}):
             for command in COMMANDS:
                 where = place(bucket, prefix, chain_id)
                 done = programs.attempt("cretoai-backup", *command.split(), *where)
@@ -165,6 +187,7 @@ def record(programs: Programs, directory: Path, history: Path, scratch: Path) ->
         "the pruned chain": ["history", pruned],
         "the ancestor": ["plain", ancestor],
         "the successor": ["plain", successor],
+        "the unfinished backup": ["unfinished", ancestor],
         "the interrupted backup": ["interrupted", ancestor],
     }
     results = read(programs, shutil.copytree(bucket, scratch / "bucket-copy"), chains)

@@ -8,6 +8,7 @@ import json
 from pathlib import Path
 
 import audit_trail
+import open_chain
 from harness import API, HOST, Programs, now, request, wait_for
 
 TOPIC = "personal"
@@ -58,10 +59,10 @@ def record_undo_and_bundle(programs: Programs, directory: Path, since: str) -> N
 
 def record(programs: Programs, directory: Path) -> None:
     chain = directory / "chain"
-    programs.run("cretoai-node", "init", "--host", HOST, "--data-dir", "/data", chain)
+    open_chain.init(programs, "--data-dir", "/data", chain)
     with programs.chain(chain):
         status = f"{API}/v1/status"
-        wait_for("the raise", lambda: request("GET", status, {}).json()["chainProtocol"] == 3)
+        wait_for("the raise", lambda: request("GET", status, {}).json()["chainProtocol"] >= 3)
         since = now()
         for subject in SUBJECTS:
             audit_trail.log([json.dumps({"subject": subject})], topic=TOPIC)

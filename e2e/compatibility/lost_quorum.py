@@ -7,6 +7,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import audit_trail
+import open_chain
 from directory_bucket import create, place, status
 from harness import API, HOST, Programs, background, body_of, wait_for
 from harness.chain import gateway_arguments, node_arguments
@@ -33,7 +34,7 @@ def fenced_gateway(programs: Programs, directory: Path, *flags: str) -> Iterator
 
 
 def record_tail(programs: Programs, directory: Path, chain: Path) -> None:
-    programs.run("cretoai-node", "init", f"--host={HOST}", chain)
+    open_chain.init(programs, chain)
     with ExitStack() as stack:
         nodes = []
         for number in range(4):

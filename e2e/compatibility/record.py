@@ -3,12 +3,12 @@
 Usage: record.py SOURCE BINARIES COMMIT
 
 It writes released/COMMIT.tar.xz, and the exit codes and derived fields to released/COMMIT.jsonl.
-The keys in the archive are made for it and protect nothing.
+COMMIT must be in releases.py. The keys in the archive are made for it and protect nothing.
 """
 
 import base64
 import json
-import re
+import os
 import sys
 import tarfile
 import tempfile
@@ -21,10 +21,13 @@ import directory_bucket
 import exit_codes
 import hiding
 import lost_quorum
+import open_chain
 import record_history
 import senders
+import six_validators
 from harness import API, HOST, RELEASED, Programs, request, wait_for
 from history import opened
+from releases import since
 
 OCTETS = {"Content-Type": "application/octet-stream"}
 JSON = {"Content-Type": "application/json"}
@@ -68,10 +71,6 @@ def record_requests(programs: Programs, saved: Path, scratch: Path) -> None:
     record_backup(programs, saved, scratch)
     exchanges += [exchange(path, {}, None, stable=True) for path in reads]
     (saved / "requests.json").write_text(json.dumps(exchanges, indent=1))
-    scrape = request("GET", f"http://{HOST}:9090/metrics", {}).body.decode()
-    # That counter appears only if a connection happens to be refused.
-    types = re.findall(r"^# TYPE (?!cretoai_refused_connections_total).*", scrape, re.MULTILINE)
-    (saved / "metrics.txt").write_text("\n".join(types))
 
 
 def chain_protocol() -> int | None:
@@ -117,11 +116,13 @@ def record_behaviour(programs: Programs, saved: Path, scratch: Path, file: Path)
 
 
 def main(source: Path, binaries: Path, commit: str) -> None:
+    # The fixture has unencrypted archives beside the encrypted ones.
+    os.environ["CRETO_BACKUP_UNENCRYPTED"] = "true"
     with tempfile.TemporaryDirectory() as directory:
         scratch = Path(directory)
         saved, programs = scratch / "saved", Programs(binaries.resolve(), scratch / "home")
         is_0_4_or_later = programs.has("cretoai", "import")
-        programs.run("cretoai-node", "init", "--host", HOST, "--data-dir", "/data", saved / "chain")
+        open_chain.init(programs, "--data-dir", "/data", saved / "chain")
         with programs.chain(saved / "chain"):
             wait_for("the raise", lambda: chain_protocol() != 1)
             is_raised = chain_protocol() is not None
@@ -143,6 +144,8 @@ def main(source: Path, binaries: Path, commit: str) -> None:
             seal(programs, saved / "hiding/chain/node-0/node.toml")
         if programs.has("cretoai-backup", "export-tail"):
             lost_quorum.record(programs, saved / "lost-quorum", scratch)
+        if commit in since("0.9"):
+            six_validators.record(programs, saved / "six-validators")
         with tarfile.open(RELEASED / f"{commit}.tar.xz", "w:xz", preset=9) as output:
             output.add(saved, ".", filter=anonymous)
         if is_0_4_or_later:

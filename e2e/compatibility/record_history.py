@@ -10,6 +10,7 @@ from unittest.mock import patch
 
 import audit_trail
 import auditor
+import open_chain
 import recovery_file
 import trash_markers
 from harness import API, HOST, Programs, preloadable, request, wait_for
@@ -36,7 +37,8 @@ def backup(programs: Programs, history: History) -> str:
 
 def write_old_records(programs: Programs, history: History) -> list[str]:
     """Makes two objects. The first needs 1 MiB, or the second backup would extend it."""
-    wait_for("the raise", lambda: request("GET", f"{API}/v1/status", {}).json()["epoch"] > 0)
+    status = f"{API}/v1/status"
+    wait_for("the raise", lambda: request("GET", status, {}).json()["chainProtocol"] > 1)
     audit_trail.log([json.dumps({"expires": b64encode(os.urandom(1_100_000)).decode()})])
     first = backup(programs, history)
     log(OLD_RECORDS // 2)
@@ -101,7 +103,7 @@ def record(binaries: Path, directory: Path, scratch: Path) -> None:
     clock = preloadable("clock.c", scratch)
     past = {"LD_PRELOAD": str(clock), "DAYS_AGO": "3"}
     with patch.dict(os.environ, past):
-        programs.run("cretoai-node", "init", "--host", HOST, "--data-dir", "/data", chain)
+        open_chain.init(programs, "--data-dir", "/data", chain)
     for config in chain.glob("*/node.toml"):
         config.write_text(config.read_text().replace("[storage]\n", SETTINGS))
     (directory / "history.key").write_bytes(os.urandom(32))

@@ -82,7 +82,7 @@ def record(programs: Programs, history: History) -> None:
         "cretoclusters/prod": {
             "metadata": {"name": "prod"},
             "spec": {"replicas": 4, "backup": backup},
-            "status": {"chainId": chain_id},
+            "status": {"bootstrapped": True, "chainId": chain_id},
         },
     }
     run_plugin(programs, objects, "recovery-file", "prod", f"--file={history.directory}/prod.age")

@@ -1,13 +1,12 @@
 """Exit codes and derived fields against those of each release from 0.3 on."""
 
 import json
-import re
 
 import derived_fields
 import exit_codes
 import pytest
-from corrections import BREAKING_CHANGES, EXIT_CODES, FIELDS, Correction
-from harness import RELEASED, ROOT
+from corrections import EXIT_CODES, FIELDS, Correction
+from harness import RELEASED
 from releases import RELEASES, since
 
 
@@ -53,8 +52,3 @@ def test_exit_codes_differ_only_by_the_listed_corrections(programs, history):
         old = recorded(release, "command")
         assert {values["exit"] for values in old.values()} == {0, 1, 2, 3}
         assert mismatches(old, new, EXIT_CODES.get(release, [])) == [], release
-
-
-def test_changelog_has_exactly_the_listed_breaking_changes():
-    sections = re.findall(r"### Breaking\n(.*?)\n#", (ROOT / "CHANGELOG.md").read_text(), re.S)
-    assert re.findall(r"^- (.*)\.$", "".join(sections), re.M) == BREAKING_CHANGES

@@ -4,7 +4,7 @@ import re
 import shlex
 
 import pytest
-from interfaces import PROGRAMS, help_screens
+from help_screens import PROGRAMS, help_screens
 
 
 @pytest.mark.parametrize("program", PROGRAMS)
@@ -13,7 +13,8 @@ def test_help_wraps_and_its_examples_parse(programs, program):
         # clap never wraps the usage.
         lines = [line for line in text.splitlines() if not line.startswith("Usage:")]
         assert max(map(len, lines)) <= 100, name
-        for example in text.partition("Examples:\n")[2].splitlines():
+        examples = text.partition("Examples:\n")[2].replace("\\\n", "")
+        for example in examples.splitlines():
             line = example.replace("kubectl creto", program).replace("$ID", "0" * 64)
             words = shlex.split(line.partition(" -- ")[0])
             assert " ".join(words).startswith(name), example

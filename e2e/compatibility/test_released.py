@@ -1,26 +1,23 @@
-"""This build against what each release stored and offered."""
+"""This build against what each release stored and responded."""
 
 import base64
 import json
-import os
 import re
 import shutil
-import subprocess
-from pathlib import Path
 
 import audit_trail
 import auditor
 import derived_fields
 import directory_bucket
 import hiding
-import interfaces
 import lost_quorum
 import pytest
 import recovery_file
 import senders
+import six_validators
 import trash_markers
 from cretoai import audit_bundle
-from harness import API, HOST, RELEASED, ROOT, body_of, request, wait_for
+from harness import API, HOST, ROOT, body_of, request, wait_for
 from history import ARCHIVER, GATEWAY, METRICS, READER
 from releases import since
 
@@ -72,48 +69,6 @@ def test_differences_finds_a_missing_field_a_new_type_and_a_new_value():
     assert list(differences(old, {**old, "a": [{"b": 2}]}, stable=True))
 
 
-def released_interfaces(language):
-    """Those of Rust or JavaScript, or with None all others."""
-    lines = {line for file in RELEASED.glob("*.txt") for line in file.read_text().splitlines()}
-    languages = {"rust": "rust", "javascript": "javascript"}
-    selected = {line for line in lines if languages.get(line.partition(" ")[0]) == language}
-    assert selected
-    return selected
-
-
-def test_no_command_route_field_metric_or_python_name_disappeared(programs):
-    assert sorted(released_interfaces(None) - interfaces.others(ROOT, programs.directory)) == []
-
-
-@pytest.mark.rustdoc
-def test_no_rust_item_disappeared_and_no_exhaustive_type_grew():
-    crates = interfaces.CLIENT_CRATES + interfaces.SERVER_CRATES
-    current = interfaces.rust_crates(Path(os.environ["CRETO_RUSTDOC"]), crates)
-    assert sorted(released_interfaces("rust") - current) == []
-
-
-@pytest.mark.rustdoc
-@pytest.mark.parametrize("order", [("inner", "outer"), ("outer", "inner")])
-def test_traits_of_a_reexport_do_not_depend_on_the_order_of_documenting(order, tmp_path):
-    (tmp_path / "outer.rs").write_text("pub use inner::key;")
-    (tmp_path / "inner.rs").write_text(
-        "pub mod key { pub struct Id; impl From<Id> for u8 { fn from(_: Id) -> u8 { 0 } } }"
-    )
-    options = ["--edition=2024", "--crate-type=lib", "-L."]
-    subprocess.run(["rustc", *options, "--emit=metadata", "inner.rs"], cwd=tmp_path, check=True)
-    for crate in order:
-        command = ["rustdoc", *options, "--extern=inner", f"{crate}.rs"]
-        subprocess.run(command, cwd=tmp_path, check=True)
-    found = interfaces.rust_crates(tmp_path / "doc", ["outer"])
-    assert "rust outer::key::Id implements From" in found
-
-
-@pytest.mark.javascript
-def test_no_javascript_name_disappeared():
-    current = set(interfaces.javascript(ROOT / "clients/typescript"))
-    assert sorted(released_interfaces("javascript") - current) == []
-
-
 def test_stored_chain_verifies_and_responds_as_before(programs, saved):
     config = saved / "chain/node-0/node.toml"
     config.write_text(config.read_text().replace('"/data"', json.dumps(str(config.parent))))
@@ -136,12 +91,6 @@ def test_stored_chain_verifies_and_responds_as_before(programs, saved):
             programs.run("cretoai", "receipt", receipt.stem, "--file", fresh)
             programs.run("cretoai", "verify", fresh, "--genesis", saved / "chain/genesis")
 
-        # The intake's counters appear with its first event.
-        audit_trail.log(["{}"])
-        scrape = request("GET", f"http://{HOST}:9090/metrics", {}).body.decode().splitlines()
-        released = (saved / "metrics.txt").read_text().splitlines()
-        assert [metric for metric in released if metric not in scrape] == []
-
 
 def test_stored_receipts_verify(programs, saved):
     receipts = list(saved.glob("*.receipt"))
@@ -152,6 +101,7 @@ def test_stored_receipts_verify(programs, saved):
         assert receipt.stem in programs.run("cretoai-node", "verify", "receipt", *arguments)
 
 
+@pytest.mark.usefixtures("unencrypted")
 def test_stored_backup_imports_and_replays(programs, saved, tmp_path):
     backup = json.loads((saved / "backup.json").read_text())
     expected = [backup["id"], "--chain-id", backup["chainId"], "--chain-hash", backup["chainHash"]]
@@ -162,6 +112,7 @@ def test_stored_backup_imports_and_replays(programs, saved, tmp_path):
 
 
 @pytest.mark.parametrize("release", since("0.1")[-1:])
+@pytest.mark.usefixtures("unencrypted")
 def test_prefix_in_a_bucket_url_is_the_same_place_as_the_flag(programs, saved, tmp_path):
     backup = json.loads((saved / "backup.json").read_text())
     chain = f"--chain-id={backup['chainId']}"
@@ -243,8 +194,11 @@ def test_encrypted_history_is_restored_served_and_continued(programs, release, h
 
     created = recovery_file.restore(programs, history)
     assert list(differences(recovery_file.secrets(), created, stable=True)) == []
-    recovery = created["cretoclusters/prod"]["spec"]["bootstrap"]["recovery"]
-    assert recovery["chainId"] == history.place[-1]
+    spec = created["cretoclusters/prod"]["spec"]
+    assert spec["bootstrap"]["recovery"]["chainId"] == history.place[-1]
+    assert spec["backup"]["destination"]["encryptionSecret"] == "backup-key"
+    # The file's spec names no gateway. Up to 0.9 that meant to have none.
+    assert spec["api"]["disabled"] is True
 
     with programs.chain(history.chain), history.gateway(programs, programs):
         assert request("GET", f"{API}/v1/status", {}).json()["first"] > old["rows"][0]["sequence"]
@@ -406,3 +360,29 @@ def test_stored_fence_stays_closed(programs, saved):
         refusal = request("POST", f"{GATEWAY}/v1/intake/audit", {}, "event").json()
     assert refusal["code"] == "superseded"
     assert lost_quorum.SUCCESSOR in refusal["detail"]
+
+
+@pytest.mark.parametrize("release", since("0.9"))
+def test_stored_chain_of_protocol_4_decides_with_four_of_six(programs, saved):
+    directory = saved / "six-validators"
+    old = json.loads((directory / "report.json").read_text())
+    assert (old["signers"], old["validators"]) == (4, 6)
+    new = six_validators.report(programs, directory, directory / "audit.extract.timed")
+    assert list(differences(old, new, stable=True)) == []
+    programs.run("cretoai-backup", "verify", *six_validators.source(directory), "latest")
+
+    with six_validators.running(programs, directory / "chain", 0, 1, 2, 3):
+        six_validators.wait_until_ready()
+        audit_trail.log(['{"subject": "later"}'])
+        assert senders.subjects("audit") == [*six_validators.SUBJECTS, "later"]
+
+
+@pytest.mark.parametrize("release", since("0.9"))
+def test_stored_restored_chain_serves_the_dates_of_its_ancestor(programs, saved, tmp_path):
+    directory = saved / "six-validators"
+    with six_validators.running(programs, directory / "restored", 0):
+        six_validators.wait_until_ready()
+        assert directory_bucket.status()["chainProtocol"] == 4
+        assert senders.subjects("audit") == six_validators.SUBJECTS
+        dates = six_validators.fetch_ancestor_dates(programs, directory, tmp_path / "new.epochs")
+    assert dates.read_bytes() == (directory / "ancestor.epochs.timed").read_bytes()

@@ -13,6 +13,7 @@ from pathlib import Path
 from zipfile import ZipFile
 
 import audit_trail
+import open_chain
 import pytest
 from harness import API, HOST, ROOT, Programs, background, now, request, wait_for
 from history import GATEWAY
@@ -138,6 +139,20 @@ class Nodes(ExitStack):
 
 
 @contextmanager
+def new_chain(programs, release, chain):
+    """Runs a chain that this build makes, with the newest protocol that the release can verify."""
+    knows_protocol_4 = release in since("0.9")
+    flags = [] if knows_protocol_4 else ["--protocol=1"]
+    open_chain.init(programs, *flags, chain)
+    with programs.chain(chain):
+        if not knows_protocol_4:
+            programs.run("cretoai-node", "protocol", 3, "--dir", chain)
+        expected = 4 if knows_protocol_4 else 3
+        wait_for("the protocol version", lambda: status(0)["chainProtocol"] == expected)
+        yield
+
+
+@contextmanager
 def load():
     """Submits to the nodes in turn. Yields the data of the final payloads by their ids."""
     final, stop = {}, threading.Event()
@@ -203,7 +218,6 @@ def test_upgrade_rollback_and_upgrade_lose_nothing(programs, released, saved, tm
                 released.run("cretoai", "verify", receipt, "--genesis", saved / "chain/genesis")
 
 
-@pytest.mark.javascript
 @pytest.mark.parametrize("release", ["ccc1d406"])
 def test_rolling_upgrade_rollback_raise_and_conversion_lose_nothing(
     programs, released, verify_as_released, saved, tmp_path
@@ -245,11 +259,10 @@ def test_rolling_upgrade_rollback_raise_and_conversion_lose_nothing(
     programs.run("cretoai-node", "db", "verify", "--config", nodes.config(0))
 
 
-@pytest.mark.javascript
 @pytest.mark.parametrize("release", since("0.8"))
 def test_four_validators_grow_to_six_and_adopt_protocol_4_under_load(programs, released, tmp_path):
     chain, clients = tmp_path / "chain", (ROOT / "clients/python/src", ROOT / "clients/typescript")
-    released.run("cretoai-node", "init", "--host", HOST, chain)
+    open_chain.init(released, chain)
     with Nodes(chain) as nodes:
         nodes.start_all(released)
         released.run("cretoai-node", "protocol", 3, "--dir", chain)
@@ -276,27 +289,33 @@ def test_four_validators_grow_to_six_and_adopt_protocol_4_under_load(programs, r
         verify_receipt(programs, *clients, payload, receipt, chain / "genesis")
 
 
-@pytest.mark.javascript
-def test_released_verifiers_accept_receipts_of_a_new_chain(programs, verify_as_released, tmp_path):
+@pytest.mark.parametrize("release", since("0.9"))
+def test_release_continues_a_chain_that_this_build_made(programs, release, released, tmp_path):
     chain = tmp_path / "chain"
-    programs.run("cretoai-node", "init", "--host", HOST, chain)
-    with programs.chain(chain):
-        wait_for("protocol version 3", lambda: status(0)["chainProtocol"] == 3)
+    with new_chain(programs, release, chain):
+        payload = request("POST", f"{API}/v1/payloads", OCTETS, "new").json()["id"]
+    with released.chain(chain):
+        assert request("POST", f"{API}/v1/payloads", OCTETS, "rolled back").status == 200
+        assert read(0, payload) == b"new"
+
+
+def test_released_verifiers_accept_receipts_of_a_new_chain(
+    programs, release, verify_as_released, tmp_path
+):
+    chain = tmp_path / "chain"
+    with new_chain(programs, release, chain):
         payload = request("POST", f"{API}/v1/payloads", OCTETS, "new").json()["id"]
         receipt = save_receipt(0, payload, tmp_path / "new.receipt")
     verify_as_released(payload, receipt, chain / "genesis")
 
 
-@pytest.mark.javascript
 @pytest.mark.parametrize("release", since("0.3"))
 def test_released_verifiers_accept_entries_from_converted_segments(
     programs, release, released, verify_as_released, tmp_path
 ):
     chain, extract, receipt = tmp_path / "chain", tmp_path / "a.extract", tmp_path / "a.receipt"
     genesis, config = chain / "genesis", chain / "node-0/node.toml"
-    programs.run("cretoai-node", "init", "--host", HOST, chain)
-    with programs.chain(chain):
-        wait_for("protocol version 3", lambda: status(0)["chainProtocol"] == 3)
+    with new_chain(programs, release, chain):
         audit_trail.log([json.dumps({"subject": f"order {n}"}) for n in range(50)])
         wait_for("a checkpoint", lambda: gauge(0, "stable_sequence") == status(0)["sequence"])
     programs.run("cretoai-node", "db", "compact", "--config", config)
@@ -319,9 +338,7 @@ def test_released_verifiers_accept_entries_from_converted_segments(
 @pytest.mark.parametrize("release", since("0.3"))
 def test_release_accepts_an_extract_only_after_show(programs, release, released, tmp_path):
     chain, plan, codes = tmp_path / "chain", tmp_path / "plan.json", {}
-    programs.run("cretoai-node", "init", "--host", HOST, chain)
-    with programs.chain(chain):
-        wait_for("protocol version 3", lambda: status(0)["chainProtocol"] == 3)
+    with new_chain(programs, release, chain):
         audit_trail.log(['{"password": "hunter2"}', '{"action": "logout"}'])
         programs.run("cretoai-node", "erase", "plan", "hunter2", "--output", plan)
         for verb in ("hide", "show"):
@@ -336,9 +353,7 @@ def test_release_accepts_an_extract_only_after_show(programs, release, released,
 @pytest.mark.parametrize("release", since("0.5"))
 def test_release_reads_a_bundle_that_proves_an_order(programs, release, released, tmp_path):
     chain, plan, bundle = tmp_path / "chain", tmp_path / "plan.json", tmp_path / "audit.zip"
-    programs.run("cretoai-node", "init", "--host", HOST, chain)
-    with programs.chain(chain):
-        wait_for("protocol version 3", lambda: status(0)["chainProtocol"] == 3)
+    with new_chain(programs, release, chain):
         start = now()
         audit_trail.log(['{"password": "hunter2"}', '{"action": "logout"}'])
         programs.run("cretoai-node", "erase", "plan", "hunter2", "--output", plan)
@@ -355,6 +370,7 @@ def test_release_reads_a_bundle_that_proves_an_order(programs, release, released
 
 
 @pytest.mark.parametrize("release", since("0.4"))
+@pytest.mark.usefixtures("unencrypted")
 def test_release_restores_a_bucket_that_this_build_tended(programs, released, saved, tmp_path):
     chain, new = saved / "chain", tmp_path / "restored"
     with programs.bucket(tmp_path / "s3") as bucket:
@@ -366,7 +382,7 @@ def test_release_restores_a_bucket_that_this_build_tended(programs, released, sa
                 id = request("POST", f"{API}/v1/payloads", OCTETS, data).json()["id"]
                 backup = json.loads(programs.run("cretoai-backup", "create", *place, *source))["id"]
                 programs.run("cretoai-backup", "verify", *place, backup, "--prune", "--keep=1")
-        released.run("cretoai-node", "init", "--restore", "--host", HOST, new)
+        open_chain.init(released, "--restore", new)
         with Nodes(new) as nodes:
             for node in NODES:
                 nodes.start(node, released)
@@ -375,6 +391,7 @@ def test_release_restores_a_bucket_that_this_build_tended(programs, released, sa
             assert read(0, id) == b"last"
 
 
+@pytest.mark.usefixtures("unencrypted")
 def test_released_backup_tool_reads_backups_in_its_own_protocol(
     programs, released, saved, tmp_path
 ):
@@ -510,7 +527,7 @@ def test_layers_are_warned_of_on_older_nodes_and_found_beside_their_index(
         return request("GET", f"{server}/v1/{query}", {}).json()
 
     chain = tmp_path / "chain"
-    released.run("cretoai-node", "init", "--host", HOST, chain)
+    open_chain.init(released, chain)
     line = f"type=USER_CMD msg=audit(1.0:7): cmd={b'su hunter2'.hex().upper()}"
     counts = ("counts?q=hunter2", "counts?contains=hunter2", "counts?field=type=USER_CMD")
     with released.chain(chain), programs.gateway(chain) as server:
@@ -530,7 +547,7 @@ def test_layers_are_warned_of_on_older_nodes_and_found_beside_their_index(
 def test_released_python_client_gets_no_warning_on_a_complete_result(programs, release, tmp_path):
     source = subprocess.check_output(["git", "archive", release, "clients/python/src"], cwd=ROOT)
     subprocess.run(["tar", "-x", "-C", tmp_path], input=source, check=True)
-    programs.run("cretoai-node", "init", "--host", HOST, tmp_path / "chain")
+    open_chain.init(programs, tmp_path / "chain")
     with programs.chain(tmp_path / "chain"):
         audit_trail.log(['{"actor": "u1"}', '{"actor": "u2", "to": "u1", "path": "C:\\\\temp"}'])
         queries = ["actor:u1", "recordTime:<=2099-01-01", 'path:"C:\\temp"']

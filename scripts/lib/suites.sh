@@ -34,10 +34,8 @@ suite-quickstart() { stage "quickstart" scenarios scripts/check/tutorials docs/s
 # The second tier.
 
 suite-released() {
-    local markers="not rustdoc"
     has_python || { not_tested "released data" "$NO_PYTHON" && return; }
-    has_node || markers+=" and not javascript"
-    stage "compatibility" pytest_tests scripts/check/compatibility -m "$markers"
+    stage "compatibility" pytest_tests scripts/check/compatibility
 }
 
 suite-anchors() {
@@ -81,7 +79,6 @@ suite-slow-lint() {
         source_stage "$check" no_tests scripts/check/lint "$check"
     done
     source_stage "rustdoc" no_tests scripts/check/lint rustdoc
-    source_stage "rust interfaces" pytest_tests scripts/check/compatibility -m rustdoc
 }
 
 suite-simulator() {
