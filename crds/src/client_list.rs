@@ -41,6 +41,9 @@ pub struct ClientList {
     pub clients: Vec<Issued>,
     /// The content of `spec.api.tokens`.
     pub tokens_file: Option<ByteString>,
+    /// Whether callers without a token are refused, for a restore that cannot decrypt `settings`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub requires_tokens: bool,
     /// The topics that store only digests, for a restore that cannot decrypt `settings`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub digest_topics: Vec<String>,

@@ -35,6 +35,7 @@ pub struct Resolved {
 pub fn resolve(cluster: &CretoCluster) -> Resolved {
     let mut safeguards = in_force(cluster);
     let omissions = omissions::find(&cluster.spec, &safeguards);
+    safeguards.is_unrecorded = false;
 
     // Once the spec has stated a setting, leaving it out again gives the default.
     let mut portable = cluster.spec.clone();
@@ -49,15 +50,12 @@ pub fn resolve(cluster: &CretoCluster) -> Resolved {
         portable.backup.as_mut().and_then(|backup| name_generated_key(backup, &cluster.name_any()));
 
     // A restore must not wait for a person, and a standby has no chain before its restore.
-    let status = cluster.status.as_ref();
-    let is_standby = cluster.spec.backup.as_ref().is_some_and(|backup| backup.standby.is_some())
-        && status.is_none_or(|status| !status.bootstrapped);
-    let is_restored = is_standby
-        || cluster.spec.bootstrap.is_some()
-        || status.is_some_and(|status| status.restored.is_some());
+    let is_standby = cluster.spec.backup.as_ref().is_some_and(|backup| backup.standby.is_some());
+    let is_restoring = (is_standby || cluster.spec.bootstrap.is_some())
+        && cluster.status.as_ref().is_none_or(|status| !status.bootstrapped);
     let key_is_pending = generated_key.is_some()
         && safeguards.backups != Some(BackupEncryption::Encrypted)
-        && !is_restored;
+        && !is_restoring;
     if !key_is_pending {
         safeguards.backups = portable.backup.as_ref().map(encryption);
     }

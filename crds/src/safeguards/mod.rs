@@ -22,12 +22,11 @@ pub(crate) use omissions::rules as omission_rules;
 pub use omissions::{Omission, ProtectedField, missing_digest_rules};
 pub use upgrade::{Undecided, state_implied_opt_outs};
 
-use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The protections that are in force. A later spec is compared with them.
-#[derive(KubeSchema, Clone, Debug, Default, Deserialize, Serialize, PartialEq, Eq)]
+#[derive(JsonSchema, Clone, Debug, Default, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct Safeguards {
     /// Whether the ledger has been opened for writes. A new one with a generated backup key waits
@@ -63,6 +62,10 @@ pub struct Safeguards {
     /// Digest of the backup destination, for a recovery file that was saved without one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub saved_destination: Option<String>,
+    /// Whether these stand in for the record of a retained chain that has none. Nothing then tells
+    /// what its clients expect, so the spec has to state it.
+    #[serde(skip)]
+    pub is_unrecorded: bool,
 }
 
 /// How backups are stored.

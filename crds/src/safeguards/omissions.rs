@@ -3,7 +3,7 @@
 //! The API server refuses such an edit by [`rules`]. A resource that is deleted and created again
 //! adopts its volumes without any edit, so the operator checks the same with [`find`].
 
-use super::Safeguards;
+use super::{Safeguards, Undecided};
 use crate::{CretoClusterSpec, Gateway, IntakeTopic, ServiceType};
 use kube::core::Rule;
 use schemars::JsonSchema;
@@ -34,8 +34,12 @@ pub enum Omission {
     ClientTopics(String),
     /// The `digestOnly` rule of this topic.
     DigestOnly(String),
+    /// A setting of a retained chain whose safeguards were never recorded.
+    Unrecorded(Undecided),
 }
 
+const IS_BOOTSTRAPPED: &str =
+    "has(oldSelf.status) && has(oldSelf.status.bootstrapped) && oldSelf.status.bootstrapped";
 const CLIENT_TOPICS: &str = "leaving out topics of a client in spec.api.clients would grant it all \
     topics; keep them, or set topics to [\"*\"]";
 const DIGEST_ONLY: &str = "leaving out digestOnly in spec.api.intake.topics would store that \
@@ -47,6 +51,9 @@ impl fmt::Display for Omission {
             Self::Field(field) => formatter.write_str(field.message()),
             Self::ClientTopics(client) => write!(formatter, "{CLIENT_TOPICS} (client {client})"),
             Self::DigestOnly(topic) => write!(formatter, "{DIGEST_ONLY} (topic {topic})"),
+            Self::Unrecorded(setting) => {
+                write!(formatter, "the retained chain does not record whether {}", setting.advice())
+            }
         }
     }
 }
@@ -64,8 +71,7 @@ impl ProtectedField {
         match self {
             Self::Callers => {
                 "leaving out spec.api.clients and spec.api.tokens would replace this ledger's \
-                 callers by the default clients; keep them, or set spec.api.anonymous to false to \
-                 ask for the default clients"
+                 callers by the default clients; keep them, or list the clients that you want"
             }
             Self::Certificate => {
                 "leaving out spec.api.tls.secretName would replace the certificate that clients \
@@ -114,7 +120,7 @@ impl ProtectedField {
         let api = spec.api.clone().unwrap_or_default();
         let has_gateway = api.disabled != Some(true);
         match self {
-            Self::Callers => has_gateway && !api.authenticates() && api.anonymous.is_none(),
+            Self::Callers => has_gateway && !api.authenticates() && !api.admits_anonymous(),
             Self::Certificate => {
                 let tls = api.tls.unwrap_or_default();
                 has_gateway && tls.secret_name.is_none() && tls.generate.is_none()
@@ -142,7 +148,7 @@ impl ProtectedField {
                     "{has_gateway} && !{} && !{} && !{}",
                     new("api.clients"),
                     new("api.tokens"),
-                    new("api.anonymous")
+                    is_true("self", "api.anonymous")
                 ),
             ),
             Self::Certificate => (
@@ -212,6 +218,10 @@ pub(super) fn find(spec: &CretoClusterSpec, safeguards: &Safeguards) -> Vec<Omis
         }
     }
     omissions.extend(missing_digest_rules(spec, &safeguards.digest_topics));
+    if safeguards.is_unrecorded {
+        let unstated = Undecided::ACCESS.into_iter().filter(|setting| setting.is_unstated(spec));
+        omissions.extend(unstated.map(Omission::Unrecorded));
+    }
     omissions
 }
 
@@ -255,7 +265,7 @@ pub(crate) fn rules() -> Vec<Rule> {
 
     // An upgraded operator reads from the spec what was in force, so it has to see these first.
     let drops_a_generated_secret = format!(
-        "!has(oldSelf.status.safeguards) && (({} && !{} && {}) || ({} && !{} && !{}))",
+        "{IS_BOOTSTRAPPED} && !has(oldSelf.status.safeguards) && (({} && !{} && {}) || ({} && !{} && !{}))",
         is_true("oldSelf", "api.tls.generate"),
         has("self", "api.tls"),
         has_gateway(),
@@ -271,11 +281,11 @@ pub(crate) fn rules() -> Vec<Rule> {
     rules
 }
 
-/// Returns a rule that refuses an edit of a bootstrapped cluster if `is_refused` holds.
+/// Returns a rule that refuses an edit if `is_refused` holds, once the cluster has a ledger. One
+/// that is being restored has a ledger too.
 fn transition(is_refused: &str, message: &str) -> Rule {
-    let is_running =
-        "has(oldSelf.status) && has(oldSelf.status.bootstrapped) && oldSelf.status.bootstrapped";
-    Rule::new(format!("!({is_running} && {is_refused})")).message(message)
+    let has_ledger = format!("(({IS_BOOTSTRAPPED}) || has(oldSelf.spec.bootstrap))");
+    Rule::new(format!("!({has_ledger} && {is_refused})")).message(message)
 }
 
 /// Returns a CEL expression that tests a field of the spec, and each of its parents.

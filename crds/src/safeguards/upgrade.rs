@@ -30,7 +30,7 @@ pub enum Undecided {
 
 impl Undecided {
     /// The settings that clients and the readers of backups depend on.
-    const ACCESS: [Self; 4] = [Self::Gateway, Self::Tokens, Self::Tls, Self::Encryption];
+    pub(super) const ACCESS: [Self; 4] = [Self::Gateway, Self::Tokens, Self::Tls, Self::Encryption];
 
     /// Says what is off, with the lines that settle the matter either way.
     #[must_use]
@@ -69,7 +69,8 @@ impl Undecided {
     }
 
     /// Returns true if this setting applies to `spec`, and `spec` says nothing about it.
-    pub(super) fn is_unstated(self, spec: &CretoClusterSpec) -> bool {
+    #[must_use]
+    pub fn is_unstated(self, spec: &CretoClusterSpec) -> bool {
         let api = spec.api.clone().unwrap_or_default();
         let may_have_gateway = spec.owners().is_none() && api.disabled != Some(true);
         let backup = spec.backup.as_ref();

@@ -102,7 +102,9 @@ fn is_archived(cluster: &CretoCluster) -> bool {
 /// Returns true if the ledger has refused all writes so far, because its key was never saved.
 fn has_no_events(cluster: &CretoCluster) -> bool {
     let safeguards = cluster.status.as_ref().and_then(|status| status.safeguards.as_ref());
-    safeguards.is_some_and(|safeguards| !safeguards.accepts_writes)
+    // A gateway with an image of the user's choice may not know that it has to refuse them.
+    let has_own_image = cluster.spec.api.as_ref().is_some_and(|api| api.image.is_some());
+    safeguards.is_some_and(|safeguards| !safeguards.accepts_writes) && !has_own_image
 }
 
 /// The merge patch that removes what [`drain`] adds to `cluster`.

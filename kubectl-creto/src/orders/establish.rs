@@ -1,6 +1,6 @@
 //! Puts a restore request into a CretoCluster, while a GitOps tool may be creating the same one.
 
-use super::{Trial, ownership::hand_over};
+use super::{Trial, ownership::hand_over, settings::Stored};
 use crate::{
     access::{Scope, limited},
     error::Error,
@@ -91,6 +91,8 @@ async fn fill(
 pub(super) struct Request<'a> {
     /// The resource to create if there is none.
     pub(super) new: CretoCluster,
+    /// The rules that a resource which somebody else has created meanwhile must have.
+    pub(super) stored: &'a Stored,
     /// The manager of its manifest, if that is known.
     pub(super) manager: Option<&'a ManagedFieldsEntry>,
     /// The chain whose anchor log it takes over.
@@ -116,6 +118,7 @@ pub(super) async fn establish(
                 continue;
             }
             Some(live) => {
+                wanted.stored.check_rules(&live.spec)?;
                 let request = request(&live, &wanted.new, wanted.take_over_from);
                 (fill(scope, trial, &live, request).await?, "configured")
             }

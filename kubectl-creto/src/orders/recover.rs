@@ -355,6 +355,8 @@ async fn recover_with(
         );
     }
     check_reader(&new.spec.effective(&name)).map_err(failed)?;
+    let waiting = existing.as_ref().map(|cluster| &cluster.spec);
+    questions.extend(stored.question(&name, &file.spec, waiting));
     // A switchover has stopped the old chain, and a copy has another name.
     if !is_copy && wanted.end.is_none() && !wanted.yes && !trial.dry_run {
         let repository = reader.repository(newest).map_err(failed)?;
@@ -396,7 +398,7 @@ async fn recover_with(
         for account in &mut file.service_accounts {
             create_missing(scope, trial, account).await?;
         }
-        if let Some(list) = stored.list.filter(|_| !trial.dry_run) {
+        if let Some(list) = stored.list.clone().filter(|_| !trial.dry_run) {
             // The gateway admits no client until the operator has rendered this list.
             let list = ByteString(list.into());
             let patch = Patch::Merge(json!({ "data": { LIST_KEY: list, TOKENS_KEY: "" } }));
@@ -411,6 +413,7 @@ async fn recover_with(
         }
         let request = Request {
             new,
+            stored: &stored,
             manager: manager.as_ref(),
             take_over_from: replaced.as_deref(),
             predecessor: running.and_then(ResourceExt::uid),

@@ -18,7 +18,7 @@ use cretoai_crds::{
     ApiClient, CretoClusterSpec, GatewayTokens,
     client_list::{ClientList, SEED_KEY, seed_secret},
     recovery_file::References,
-    safeguards::missing_digest_rules,
+    safeguards::{Undecided, missing_digest_rules},
     stored_settings::StoredSettings,
 };
 use cretoai_types::Hash;
@@ -31,9 +31,40 @@ pub(super) struct Stored {
     pub(super) list: Option<String>,
     /// The topics that stored only digests.
     digest_topics: Vec<String>,
+    /// Whether the tokens file has changed since the recovery file, and its rules are unknown.
+    has_unchecked_callers: bool,
 }
 
 impl Stored {
+    /// Returns what a person has to confirm about the callers. `lost` is the spec of the ledger,
+    /// and `waiting` that of a CretoCluster which exists.
+    pub(super) fn question(
+        &self,
+        name: &str,
+        lost: &CretoClusterSpec,
+        waiting: Option<&CretoClusterSpec>,
+    ) -> Option<String> {
+        let Some(waiting) = waiting else {
+            let question = "The tokens file has changed since the recovery file was saved, and the \
+                bucket has no settings. A topic that got digestOnly meanwhile would be stored in \
+                the clear. To be sure, apply your current manifest first.";
+            return self.has_unchecked_callers.then(|| question.to_owned());
+        };
+
+        let api = lost.effective(name).api;
+        let was_open = api.as_ref().is_none_or(|api| api.admits_anonymous());
+        let was_plain = api.as_ref().is_none_or(|api| api.tls.is_none());
+        let cuts_off_writers = (was_open && Undecided::Tokens.is_unstated(waiting))
+            || (was_plain && Undecided::Tls.is_unstated(waiting));
+        cuts_off_writers.then(|| {
+            format!(
+                "The ledger's writers have no tokens or no TLS, and the manifest of {name} leaves \
+                 those at their defaults, which refuse such writers. To admit them, first state \
+                 spec.api.anonymous: true and spec.api.tls.generate: false, as far as they apply."
+            )
+        })
+    }
+
     /// Fails if the cluster would have `spec`, and that lacks a stored `digestOnly` rule.
     pub(super) fn check_rules(&self, spec: &CretoClusterSpec) -> Result<(), Error> {
         let missing = missing_digest_rules(spec, &self.digest_topics);
@@ -127,10 +158,12 @@ fn apply(
 
     let mut digest_topics = file.spec.digest_topics();
     digest_topics.extend(unverified_digest_topics(lists, &newest));
+    let has_new_tokens = newest.tokens_file.is_some() && newest.tokens_file != saved.tokens_file;
+    let has_unchecked_callers = has_new_tokens && newest.settings.is_none() && !clients_from_file;
     let list = if clients_from_file { saved } else { newest };
     take_tokens_file(file, &list);
     describe_clients(file);
-    Ok(Stored { list: Some(list.encode(&seed)), digest_topics })
+    Ok(Stored { list: Some(list.encode(&seed)), digest_topics, has_unchecked_callers })
 }
 
 /// Handles the file of a ledger that had no tokens when the file was saved, and so had no seed.
@@ -145,8 +178,7 @@ fn without_seed(
 
     if let Some(list) = &newest {
         // A list without settings was only ever written for a gateway that required tokens.
-        let had_clients =
-            !list.clients.is_empty() || list.tokens_file.is_some() || list.settings.is_none();
+        let had_clients = list.requires_tokens || list.settings.is_none();
         if had_clients && !clients_from_file {
             return Err(failed(
                 "the recovery file admits everybody, but the cluster has had clients; use a newer \
@@ -159,7 +191,7 @@ fn without_seed(
 
     let mut digest_topics = file.spec.digest_topics();
     digest_topics.extend(newest.into_iter().flat_map(|list| list.digest_topics));
-    Ok(Stored { list: None, digest_topics })
+    Ok(Stored { list: None, digest_topics, has_unchecked_callers: false })
 }
 
 /// Returns the list with the highest revision. One that is newer than `known` has to be authentic.
@@ -316,10 +348,11 @@ fn describe_clients(file: &RecoveryFile) {
 /// Returns false if the lists of `chain` show that `topic` stored its events in the clear.
 pub(super) async fn may_be_digest_only(reader: &Reader, chain: Hash, topic: &str) -> bool {
     let Ok(lists) = read_lists(reader, &[chain]).await else { return true };
-    lists.iter().any(|text| match ClientList::decode(text) {
-        Ok(list) => list.digest_topics.iter().any(|name| name == topic),
-        Err(_) => true,
-    })
+    // Only a list with settings names the digest-only topics.
+    let shows_clear_text = |list: ClientList| {
+        list.settings.is_some() && list.digest_topics.iter().all(|name| name != topic)
+    };
+    !lists.iter().any(|text| ClientList::decode(text).is_ok_and(shows_clear_text))
 }
 
 #[cfg(test)]

@@ -173,6 +173,9 @@ pub enum Invalid {
     /// The spec leaves out fields that protect the ledger on its volumes.
     #[error("{}", Vec::from_iter(.0.iter().map(ToString::to_string)).join("; "))]
     Omissions(Vec<Omission>),
+    /// A pin that cannot be read. Ignoring it would raise the chain for good.
+    #[error("the annotation {PROTOCOL_VERSION} is {0:?}; write a number, such as \"3\"")]
+    Protocol(String),
     /// A name that does not fit its pods.
     #[error("metadata.name {0:?} has more than 40 characters; choose a shorter name")]
     Name(String),
@@ -239,6 +242,8 @@ impl Cluster {
             signer.map(|signer| key_of(signer).ok_or(Invalid::SignerKey)).transpose()?;
         let generation = cluster.metadata.generation.unwrap_or_default();
         let annotation = |name: &str| cluster.metadata.annotations.as_ref()?.get(name);
+        let pinned = annotation(PROTOCOL_VERSION)
+            .map(|text| text.trim().parse().map_err(|_| Invalid::Protocol(text.clone())));
         let running = cluster.status.as_ref().filter(|status| placement::is_recorded(status));
         let accepted = running.and_then(|status| status.accepted_affinities.as_ref());
         let placement_fault = match placement::keep_accepted(&mut spec, accepted) {
@@ -269,7 +274,7 @@ impl Cluster {
             signer_key,
             accepts_disruption: annotation(ACCEPT_DISRUPTION)
                 .is_some_and(|text| text.parse::<i64>() == Ok(generation)),
-            protocol: annotation(PROTOCOL_VERSION).and_then(|text| text.parse().ok()),
+            protocol: pinned.transpose()?,
             status: cluster.status.clone().unwrap_or_default(),
         })
     }
@@ -587,6 +592,18 @@ mod tests {
             spec[field] = value;
             assert_eq!(Cluster::new(&resource(spec)), Err(Invalid::Members));
         }
+    }
+
+    #[test]
+    fn malformed_protocol_pin_is_refused() {
+        let pinned = |text: &str| {
+            let mut resource = resource(json!({ "replicas": 4 }));
+            resource.metadata.annotations =
+                Some([(super::PROTOCOL_VERSION.into(), text.into())].into());
+            Cluster::new(&resource).map(|cluster| cluster.protocol)
+        };
+        assert_eq!(pinned("2 "), Ok(Some(2)));
+        assert_eq!(pinned("v2"), Err(Invalid::Protocol("v2".into())));
     }
 
     #[test]

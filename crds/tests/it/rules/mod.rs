@@ -563,7 +563,7 @@ fn revoking_the_last_client_does_not_bring_the_default_clients() {
     assert_eq!(refusal(&none, Some(&one)), None);
     for old in [&one, &none] {
         refused(&with(json!({})), Some(old), &["default clients"]);
-        assert_eq!(refusal(&with(json!({ "anonymous": false })), Some(old)), None);
+        refused(&with(json!({ "anonymous": false })), Some(old), &["default clients"]);
     }
 }
 

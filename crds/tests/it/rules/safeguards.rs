@@ -148,10 +148,12 @@ fn running_ledger_keeps_each_protection_or_the_change_is_refused() {
             assert_eq!(effective.digest_topics(), ["patients"], "{path}");
             let api = effective.api.unwrap();
             assert_eq!(api.access_record, Some(AccessRecord::Required), "{path}");
-            let is_limited = |client: &cretoai_crds::ApiClient| {
-                client.topics.is_some() || client.name == "monitor"
-            };
-            assert!(api.clients.iter().flatten().all(is_limited), "{path}: topics");
+            let stated = full["api"]["clients"].as_array().unwrap();
+            for client in api.clients.iter().flatten() {
+                let before = stated.iter().find(|before| before["name"] == client.name);
+                let before = before.unwrap_or_else(|| panic!("{path} adds {}", client.name));
+                assert_eq!(json!(client.topics), before["topics"], "{path}");
+            }
             let is_public = json!(api.service.kind) == "LoadBalancer"
                 && api.service.load_balancer_source_ranges.is_empty();
             assert!(!is_public, "{path}: source ranges");
@@ -242,9 +244,23 @@ fn only_a_new_ledger_with_a_generated_key_waits_for_its_recovery_file() {
     }
 
     let gets_backups = json!({ "replicas": 4, "backup": { "destination": destination() } });
-    let status = running(&json!({ "replicas": 4 }));
-    let running = resolved(&with_status(gets_backups, status));
-    assert!(running.safeguards.accepts_writes && running.key_is_pending);
+    let mut status = running(&json!({ "replicas": 4 }));
+    let restored = json!({ "chainId": "old", "sequence": 9, "time": "2026-01-01T00:00:00Z" });
+    for origin in [Value::Null, restored] {
+        status["restored"] = origin;
+        let running = resolved(&with_status(gets_backups.clone(), status.clone()));
+        assert!(running.safeguards.accepts_writes && running.key_is_pending, "{status}");
+    }
+}
+
+#[test]
+fn manifest_cannot_drop_a_rule_while_its_ledger_is_being_restored() {
+    let mut restoring = full_spec(false);
+    restoring["bootstrap"] = json!({ "recovery": { "backup": "monday" } });
+    let mut applied = restoring.clone();
+    applied["api"]["intake"] = Value::Null;
+    let refusal = refusal(&cluster("prod", applied), Some(&cluster("prod", restoring))).unwrap();
+    assert!(refusal.contains("digestOnly"), "{refusal}");
 }
 
 /// Returns the status that an operator of 0.9 left.

@@ -69,6 +69,7 @@ fn later_list() -> ClientList {
         config_maps: Vec::new(),
     };
     ClientList {
+        requires_tokens: true,
         digest_topics: vec!["patients".into()],
         settings: Some(settings.encrypt(SEED).unwrap()),
         ..list(2, &clients)
@@ -148,8 +149,9 @@ fn file_without_a_seed_restores_an_open_ledger_unless_that_got_clients_or_rules(
     let mut file = file();
     file.secrets.clear();
     file.spec.api = serde_json::from_value(json!({ "disabled": true })).unwrap();
-    let still_open = ClientList { clients: Vec::new(), digest_topics: Vec::new(), ..later_list() };
-    let with_rule = ClientList { clients: Vec::new(), ..later_list() };
+    let with_rule = ClientList { requires_tokens: false, ..later_list() };
+    let still_open = ClientList { digest_topics: Vec::new(), ..with_rule.clone() };
+    let locked = ClientList { requires_tokens: true, clients: Vec::new(), ..still_open.clone() };
 
     let mut restore = |list: ClientList| {
         let stored = apply(&mut file, &[list.encode(SEED)], &[], false)?;
@@ -157,5 +159,30 @@ fn file_without_a_seed_restores_an_open_ledger_unless_that_got_clients_or_rules(
     };
     restore(still_open).unwrap();
     assert!(restore(with_rule).is_err());
-    assert!(restore(later_list()).is_err());
+    assert!(restore(locked).is_err());
+}
+
+#[test]
+fn newer_tokens_file_without_settings_needs_a_confirmation_or_a_manifest() {
+    let later = ClientList { tokens_file: Some(ByteString("[[token]]".into())), ..list(2, &[]) };
+    let mut file = file();
+    let stored = apply(&mut file, &[later.encode(SEED)], &[], false).unwrap();
+    assert!(stored.question("prod", &file.spec, None).is_some());
+    assert_eq!(stored.question("prod", &file.spec, Some(&file.spec)), None);
+}
+
+#[test]
+fn waiting_manifest_whose_defaults_would_refuse_the_writers_needs_a_confirmation() {
+    let stored = apply(&mut file(), &[], &[], false).unwrap();
+    let with = |api: Value| serde_json::from_value(spec(api, "chains")).unwrap();
+    let plain = json!({ "tls": { "generate": false } });
+    for (lost, waiting, asks) in [
+        (json!({ "disabled": true }), Value::Null, true),
+        (plain.clone(), Value::Null, true),
+        (plain.clone(), plain, false),
+        (Value::Null, Value::Null, false),
+    ] {
+        let question = stored.question("prod", &with(lost.clone()), Some(&with(waiting)));
+        assert_eq!(question.is_some(), asks, "{lost}");
+    }
 }

@@ -29,7 +29,8 @@ pub async fn retained_safeguards(
 
     match genesis.annotations().get(SAFEGUARDS) {
         Some(json) => serde_json::from_str(json).map(Some).map_err(kube::Error::SerdeError),
-        // Nothing is known of this chain but that it has run, so every default applies.
-        None => Ok(Some(Safeguards { accepts_writes: true, ..Safeguards::default() })),
+        None => {
+            Ok(Some(Safeguards { accepts_writes: true, is_unrecorded: true, ..Default::default() }))
+        }
     }
 }

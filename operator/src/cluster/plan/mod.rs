@@ -121,7 +121,8 @@ pub fn plan(view: &View, settings: &Settings, now_ms: u64) -> Plan {
         plan.steps.retain(|step| !step.restarts_a_node());
     }
     if view.cluster.spec.paused {
-        plan.steps.clear();
+        // The record changes nothing that runs, and has to be there if the resource is deleted.
+        plan.steps.retain(|step| matches!(step, Step::NoteSafeguards(_)));
     }
     plan
 }
@@ -194,8 +195,11 @@ fn with_identity(
     let others =
         plan.assessment.roll.members.iter().filter(|one| !one.is_ours() && one.votes()).count();
     let closed = window::closed(&view.cluster.spec, now_ms);
+    // An earlier image may require tokens as soon as there are any, which would cut off writers.
+    let api = view.cluster.spec.api.as_ref();
+    let is_migrating = api.is_some_and(|api| api.authenticates() && api.admits_anonymous());
     let kept_gateway_image =
-        window::kept_gateway_image(view, settings).filter(|_| closed.is_some());
+        window::kept_gateway_image(view, settings).filter(|_| closed.is_some() && !is_migrating);
     plan.assessment.gateway_window_waits = kept_gateway_image.and(closed.clone());
     let mut applied = repair::objects(view, settings, identity, others, kept_gateway_image);
     applied.extend(repair::leftovers(view));

@@ -216,6 +216,7 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
     let mut list = ClientList {
         revision: before.revision,
         clients: clients.collect(),
+        requires_tokens: api.is_some_and(|api| !api.admits_anonymous()),
         digest_topics: cluster.spec.digest_topics(),
         ..ClientList::default()
     };

@@ -206,3 +206,20 @@ async fn later_settings_reach_the_client_list_and_leave_the_recovery_file_curren
         assert!(!ledger.setup.get(path).unwrap().to_string().contains("prod-api-seed"), "{path}");
     }
 }
+
+#[tokio::test]
+async fn retained_chain_without_a_record_is_adopted_only_by_a_spec_that_states_its_access() {
+    let open = json!({ "replicas": 4, "api": { "disabled": true } });
+    let mut ledger = installed(open.clone()).await;
+    let unrecorded = json!({ "metadata": { "annotations": { crate::names::SAFEGUARDS: null } } });
+    ledger.setup.edit(GENESIS, &unrecorded);
+
+    ledger.setup.create_again(json!({ "replicas": 4 }));
+    ledger.reconcile(1).await;
+    let [_, reason, message] = ledger.setup.condition(condition::DEGRADED);
+    assert!(reason == "InvalidSpec" && message.contains("spec.api.disabled: true"), "{message}");
+
+    ledger.setup.create_again(open);
+    ledger.reconcile(2).await;
+    assert_eq!(ledger.setup.condition(condition::READY)[0], "True");
+}
