@@ -15,7 +15,7 @@ use cretoai_backup::{
 pub struct Encryption {
     /// Start a new archive although CRETO_BACKUP_KEY is not set. Whoever can read the bucket can
     /// then read all events. An archive that is unencrypted already needs no flag.
-    #[arg(long, env = "CRETO_BACKUP_UNENCRYPTED", help_heading = "Bucket")]
+    #[arg(long, env = "CRETO_BACKUP_UNENCRYPTED", help_heading = "Encryption")]
     unencrypted: bool,
 }
 
