@@ -72,8 +72,9 @@ def test_restored_chain_begins_with_the_newest_protocol_that_keeps_its_quorum(
     assert restored.returncode == 0, restored.stderr
     assert genesis_of(Path("new/genesis").read_bytes()).protocol == expected
 
-    assert request("POST", f"http://{new.host}:8080/v1/intake/audit", text, "after").status == 200
-    lab.run("cretoai", f"--server=http://{new.host}:8080", "extract", "--topic=audit", "--until=now")
-    lab.attempt("cretoai", "verify", "audit.extract", "--genesis=new/genesis", "--entries=audit.csv")
+    server = f"http://{new.host}:8080"
+    assert request("POST", f"{server}/v1/intake/audit", text, "after").status == 200
+    lab.run("cretoai", f"--server={server}", "extract", "--topic=audit", "--until=now")
+    lab.run("cretoai", "verify", "audit.extract", "--genesis=new/genesis", "--entries=audit.csv")
     entries = Path("audit.csv").read_text()
     assert "before" in entries and "after" in entries
