@@ -172,6 +172,16 @@ def served_metrics():
     return set(re.findall(r"^\w+", text, re.MULTILINE))
 
 
+def all_pages(url):
+    """The response with the entries of all its pages. A slow server may end a page early."""
+    response = request("GET", url, {}).json()
+    while cursor := response.pop("next", None):
+        page = request("GET", f"{url}&cursor={cursor}", {}).json()
+        entries = [*response["entries"], *page["entries"]]
+        response = page | {"from": response["from"], "entries": entries}
+    return response
+
+
 def finds_ecs_login(server, start=0):
     """Whether a search finds the event whose action the stored summaries of 0.4 lack."""
     url = f"{server}/v1/entries?topic=ecs&action=login&since={start}"
@@ -205,10 +215,10 @@ def test_encrypted_history_is_restored_served_and_continued(programs, release, h
         search = f"{GATEWAY}/v1/entries?subject=none&since={old['rows'][0]['time']}"
         wait_for("the search index", lambda: body_of(search) is not None)
         for path, response in old["responses"].items():
-            new = request("GET", GATEWAY + path, {}).json()
+            new = all_pages(GATEWAY + path)
             # The sentences of an error may change.
             response = {"code": response["code"]} if "code" in response else response
-            assert list(differences(response, new, stable=True)) == [], path
+            assert list(differences(response, new, stable=True)) == [], (path, new)
         assert finds_ecs_login(GATEWAY, old["rows"][0]["time"]) == (release in since("0.4"))
         with history.archiver(programs):
             audit_trail.log(['{"subject": "new"}'])
