@@ -126,7 +126,8 @@ pub struct RunArguments {
     pub api_listen: Option<SocketAddr>,
     /// Start although the node has no gateway and other machines can reach its address for clients.
     /// Anybody there can then read and write, without TLS.
-    #[arg(long, env = "CRETO_ANONYMOUS")]
+    // The gateway's variable has another name, so that a shared environment opens only the nodes.
+    #[arg(long, env = "CRETO_NODE_ANONYMOUS")]
     pub anonymous: bool,
     /// Another host name under which clients may reach a node that listens at a loopback address,
     /// such as that of a proxy on the same machine.

@@ -49,7 +49,7 @@ pub(crate) fn command() -> Command {
         "CRETO_CONTROL_KEY",
         "CRETO_CLUSTER_UID",
         "CRETO_API_LISTEN",
-        "CRETO_ANONYMOUS",
+        "CRETO_NODE_ANONYMOUS",
     ] {
         command.env_remove(variable);
     }
@@ -320,7 +320,9 @@ fn node_without_a_gateway_serves_other_machines_only_on_request() {
         (dev + " --anonymous", false),
         (format!("dev --nodes=1 {host}"), true),
     ] {
-        let ended = command().args(line.split(' ')).output().unwrap();
+        // That variable is the gateway's, and has no effect on a node.
+        let ended =
+            command().env("CRETO_ANONYMOUS", "true").args(line.split(' ')).output().unwrap();
         let error = String::from_utf8(ended.stderr).unwrap();
         let expected = if is_refused { "pass --anonymous" } else { "metrics.port" };
         assert!(!ended.status.success() && error.contains(expected), "{line}: {error}");
