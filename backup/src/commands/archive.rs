@@ -90,7 +90,7 @@ pub async fn run(arguments: Arguments) -> Result<Value> {
     } = arguments;
     let nodes = Addresses { hosts: nodes, key: key(&reader)? };
     let (repository, interval) = (place.open()?, anchoring.anchor_interval);
-    encryption.check(&repository).await?;
+    encryption.check_when_reachable(&repository).await?;
     let anchorer = match anchoring.anchorer(&repository) {
         // Where a status can report it, a mistyped witness must not stop archiving.
         Err(error) if listen.is_some() => {

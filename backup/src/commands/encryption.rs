@@ -9,6 +9,9 @@ use cretoai_backup::{
     manifest::Object,
     repository::Repository,
 };
+use std::time::Duration;
+
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The flag of each command that can start an archive.
 #[derive(Args)]
@@ -47,6 +50,19 @@ impl Encryption {
                 "a new archive needs a key: set {VARIABLE} to 64 hexadecimal digits from `openssl \
                  rand -hex 32`, and keep a copy elsewhere; or pass --unencrypted"
             ),
+        }
+    }
+
+    /// Does the same check for a service, which has to outlast an outage of the bucket.
+    pub async fn check_when_reachable(&self, destination: &Repository) -> Result<()> {
+        loop {
+            match self.check(destination).await {
+                Err(error) if error.downcast_ref().is_some_and(BackupError::is_outage) => {
+                    tracing::warn!("waiting for the bucket: {error:#}");
+                    tokio::time::sleep(RETRY_INTERVAL).await;
+                }
+                outcome => return outcome,
+            }
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::{bucket, chain::Chain, run};
 use cretoai_backup::{bucket::Bucket, file};
-use std::path::Path;
+use std::{path::Path, time::Duration};
 use tempfile::TempDir;
 
 const KEY: &str = "7777777777777777777777777777777777777777777777777777777777777777";
@@ -64,6 +64,22 @@ async fn no_command_starts_an_archive_without_a_key() {
         assert!(error.contains("CRETO_BACKUP_KEY") && error.contains("--unencrypted"), "{error}");
         assert_eq!(destination.path().read_dir().unwrap().count(), 0, "{command}");
     }
+}
+
+#[tokio::test]
+async fn archiver_without_a_key_waits_for_its_bucket_before_it_decides() {
+    let source = Source::new().await;
+    let destination = tempfile::tempdir().unwrap();
+    let obstacle = destination.path().join(source.chain.id.to_string());
+    std::fs::write(&obstacle, "a listing fails while this is a file").unwrap();
+
+    let end_outage = async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        std::fs::remove_file(&obstacle).unwrap();
+    };
+    let (outcome, ()) = tokio::join!(source.write("archive", destination.path(), &[]), end_outage);
+    let error = outcome.unwrap_err();
+    assert!(error.contains("a new archive needs a key"), "{error}");
 }
 
 #[tokio::test]
