@@ -36,8 +36,10 @@ pub(super) async fn observe(client: &Client, view: &mut View) -> Result<(), kube
     Ok(())
 }
 
+/// A gateway that refuses to start with such an entry has no metric for it.
 fn warnings(metrics: &str) -> Option<u32> {
-    metrics.lines().find_map(|line| line.strip_prefix(METRIC)?.trim().parse().ok())
+    let count = metrics.lines().find_map(|line| line.strip_prefix(METRIC));
+    count.map_or(Some(0), |count| count.trim().parse().ok())
 }
 
 /// The metrics of a ready pod.
@@ -89,9 +91,9 @@ mod tests {
     use axum::{Router, routing::get};
 
     #[tokio::test]
-    async fn scrape_reads_the_warning_count_if_the_gateway_has_one() {
+    async fn gateway_without_the_metric_has_no_warnings() {
         let new = "# TYPE cretoai_api_config_warnings gauge\ncretoai_api_config_warnings 2\n";
-        for (metrics, expected) in [(new, Some(2)), ("cretoai_api_ready 1\n", None)] {
+        for (metrics, expected) in [(new, Some(2)), ("cretoai_api_ready 1\n", Some(0))] {
             let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
             let address = listener.local_addr().unwrap();
             let router = Router::new().route("/metrics", get(move || async move { metrics }));
