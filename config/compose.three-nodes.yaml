@@ -5,7 +5,7 @@
 services:
   init:
     command: [--if-missing]
-    entrypoint: [/usr/bin/cretoai-node, init, --nodes, "3", --host, "node-0,node-1,node-2", --data-dir, /data, --owner, "65532:65532", /chain]
+    entrypoint: [/usr/bin/cretoai-node, init, --nodes, "3", --host, "node-0,node-1,node-2", --gateway-host, gateway, --data-dir, /data, --owner, "65532:65532", /chain]
 
   # A service with a profile does not start by default.
   node-3:

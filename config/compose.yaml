@@ -1,9 +1,10 @@
 # A ledger in Docker: four nodes, of which one may be faulty, a gateway with TLS and tokens, and Prometheus. It needs
 # Docker Engine 25 and Compose 2.24 or later. docs/how-to/without-kubernetes/compose.md has all steps.
 #
-#   docker compose -f config/compose.yaml up -d                     the first time builds the images (about 25 minutes)
-#   docker compose -f config/compose.yaml cp init:/chain/clients .  copies the tokens and the gateway's CA
-#   docker compose -f config/compose.yaml down -v                   removes everything, including the chain
+#   export COMPOSE_FILE=$PWD/config/compose.yaml
+#   docker compose up -d                            the first time builds the images (about 25 minutes)
+#   docker compose cp init:/chain/clients ~/ledger  copies the tokens and the gateway's CA
+#   docker compose down -v                          removes everything, including the chain
 #
 # A chain keeps the number of nodes that it was created with. compose.three-nodes.yaml makes one with three.
 #
@@ -53,7 +54,7 @@ services:
     user: "0:0"
     cap_add: [CHOWN]
     network_mode: none
-    entrypoint: [/usr/bin/cretoai-node, init, --nodes, "4", --host, "node-0,node-1,node-2,node-3", --data-dir, /data, --owner, "65532:65532", /chain]
+    entrypoint: [/usr/bin/cretoai-node, init, --nodes, "4", --host, "node-0,node-1,node-2,node-3", --gateway-host, gateway, --data-dir, /data, --owner, "65532:65532", /chain]
     command: [--if-missing]
     volumes:
       - chain:/chain
