@@ -77,7 +77,8 @@ pub async fn restored(lab: &mut Lab) -> Result<String> {
     let backup = json!({ "destination": destination(&s3), "continuous": { "disabled": true } });
     old.apply(&small_spec(&json!({ "backup": backup }))).await?;
     old.whole(Duration::from_secs(120)).await?;
-    // A new cluster takes its first backup at once.
+    // A new cluster takes its first backup as soon as it has a record.
+    write(&old, 1).await?;
     old.condition("BackupHealthy", "True", Duration::from_secs(120)).await?;
     let written = write(&old, PAYLOADS).await?;
     let (known, wrong): (Vec<_>, Vec<_>) =

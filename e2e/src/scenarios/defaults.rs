@@ -320,7 +320,7 @@ async fn has_later_settings(
     let entries = entries_of(auditor, "patients").await?;
     let has_content = entries.iter().any(|entry| entry.get("data").is_some());
     ensure!(!has_content, "the digest-only topic has content: {entries:?}");
-    let digests: Vec<_> = entries.iter().filter_map(|entry| entry.get("sha256")).collect();
+    let digests: Vec<_> = entries.iter().filter_map(|entry| entry.get("hmacSha256")).collect();
     let has_same_salt = matches!(digests[..], [one, other] if one == other);
     ensure!(has_same_salt, "the event has the digests {digests:?}");
     Ok(())

@@ -5,7 +5,7 @@ use super::{
     Skipped,
     audit::Audit,
     check::{all_hold, leader, names},
-    lab::{Known, Lab, no_gateway},
+    lab::{Known, Lab},
     objects,
 };
 use crate::{
@@ -193,7 +193,7 @@ pub async fn through(lab: &mut Lab) -> Result<String> {
     cluster.whole(Duration::from_secs(60)).await?;
 
     objects::routed(lab).await?;
-    cluster.change(&json!({ "api": no_gateway() })).await?;
+    cluster.change(&json!({ "api": { "disabled": true, "clients": null } })).await?;
     until(Duration::from_secs(60), "the gateway to be gone", || async {
         let name = format!("{}-api", cluster.name);
         let left = cluster.api::<Deployment>().get_opt(&name).await?.is_some();

@@ -53,7 +53,7 @@ impl Known {
 }
 
 /// The `spec.api` of a cluster whose nodes serve anybody, so that a scenario can ask each of them.
-pub fn no_gateway() -> Value {
+fn no_gateway() -> Value {
     json!({ "disabled": true })
 }
 

@@ -165,6 +165,34 @@ async fn started(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
+/// Saves the recovery file. On a new ledger this waits for the chain, and lets it take writes.
+async fn save(lab: &Lab, file: &str) -> Result<()> {
+    let arguments = ["recovery-file", "prod", "--force", "--file", file];
+    program(&mut plugin(lab, &lab.cluster.namespace, &arguments)).await.map(drop)
+}
+
+async fn backup_key_id(cluster: &Cluster) -> Result<String> {
+    let status = cluster.get().await?.status;
+    status.and_then(|status| status.safeguards?.backup_key_id).context("no backup key is in use")
+}
+
+/// Deletes the Secret of the backup key. The operator generates a new key, and must use it only
+/// once the recovery file has it.
+async fn change_backup_key(lab: &Lab, cluster: &Cluster, file: &str) -> Result<()> {
+    let old = backup_key_id(cluster).await?;
+    kubectl(&lab.settings, &["-n", &cluster.namespace, "delete", "secret", "backup-key"]).await?;
+    cluster.condition("RecoveryFileCurrent", "False", LIMIT).await?;
+    ensure!(backup_key_id(cluster).await? == old, "a key is in use that no recovery file has");
+
+    save(lab, file).await?;
+    until(LIMIT, "the new backup key", || async {
+        let is_new = backup_key_id(cluster).await? != old;
+        Ok(if is_new { Ok(()) } else { Err("the old one is in use".to_owned()) })
+    })
+    .await?;
+    cluster.condition("RecoveryFileCurrent", "True", LIMIT).await.map(drop)
+}
+
 /// Waits until the status says that all events so far are in the bucket.
 async fn archived(cluster: &Cluster) -> Result<()> {
     // The status rounds to seconds.
@@ -354,7 +382,10 @@ async fn restore_under_gitops(
         ensure!(has_chain != waits, "waitForRestore is {waits}, and bootstrapped is {has_chain}");
         let mut accidental = None;
         if has_chain {
-            started(cluster).await?;
+            let folder = Folder::new()?;
+            let file = folder.place("accidental.age");
+            let file = file.to_string_lossy();
+            tokio::try_join!(save(lab, &file), started(cluster))?;
             accidental.insert(GatewayClient::of(cluster, "shipper").await?).ship_until(200).await?;
             let refusal = program(&mut restore).await.err();
             let refusal = refusal.context("a chain went without a confirmation")?.to_string();
@@ -421,24 +452,19 @@ pub(super) async fn play(lab: &Lab, s3: &S3) -> Result<String> {
     });
     let fields = json!({ "replicas": 1, "resources": resources, "api": api, "backup": backup });
     let mut manifest = small_spec(&fields);
+    let folder = Folder::new()?;
+    let path = folder.place("recovery.age");
+    let file = path.to_str().context("the temporary directory is not UTF-8")?;
     cluster.apply(&manifest).await?;
-    started(&cluster).await?;
+    tokio::try_join!(save(lab, file), started(&cluster))?;
     let (old, former) = (
         GatewayClient::of(&cluster, "shipper").await?,
         GatewayClient::of(&cluster, "former").await?,
     );
     former.ship_until(200).await?;
 
-    // The operator generates a new key, which has to reach the archiver.
-    kubectl(&lab.settings, &["-n", namespace, "delete", "secret", "backup-key"]).await?;
     cluster.change(&json!({ "storage": { "records": { "maxSizeMb": 500 } } })).await?;
-    cluster.condition("PruningBlocked", "True", LIMIT).await?;
-    let folder = Folder::new()?;
-    let path = folder.write("recovery.age", b"")?;
-    let file = path.to_str().context("the temporary directory is not UTF-8")?;
-    program(&mut plugin(lab, namespace, &["recovery-file", "prod", "--force", "--file", file]))
-        .await?;
-    cluster.condition("RecoveryFileCurrent", "True", LIMIT).await?;
+    change_backup_key(lab, &cluster, file).await?;
     let mut events = 1 + rotate(lab, &cluster, &old).await?;
     let current = GatewayClient::of(&cluster, "shipper").await?;
     // The bucket has the new settings, so they do not outdate the file.
@@ -520,8 +546,7 @@ pub(super) async fn play(lab: &Lab, s3: &S3) -> Result<String> {
     history_joined(&cluster).await?;
 
     change_destination(&cluster, &mut manifest).await?;
-    program(&mut plugin(lab, namespace, &["recovery-file", "prod", "--force", "--file", file]))
-        .await?;
+    save(lab, file).await?;
     operator.uninstall(&lab.settings).await?;
     delete_namespace(&lab.client, namespace, LIMIT).await?;
     kubectl(&lab.settings, &["create", "namespace", namespace]).await?;
