@@ -108,7 +108,12 @@ class Region:
 
     def await_archive(self) -> int:
         end = self.status(8080, "/v1/status")["sequence"]
-        wait_for("the archive", lambda: (self.status(8002, "/status").get("sequence") or 0) >= end)
+
+        def has_end() -> bool:
+            archived = self.status(8002, "/status").get("sequence")
+            return archived is not None and archived >= end
+
+        wait_for("the archive", has_end)
         return end
 
     def replicate_to(self, other: Region) -> None:
@@ -154,7 +159,8 @@ class Plugin:
         s3 = {"bucket": self.bucket[1], "endpoint": self.bucket[3], "credentialsSecret": "bucket"}
         destination = {"s3": s3 | {"prefix": prefix}, "encryptionSecret": "backup-key"}
         backup = {"destination": destination, "continuous": {"history": {}}} | more
-        return {"metadata": {"name": "prod"}, "spec": {"replicas": 4, "api": {}, "backup": backup}}
+        api = {"anonymous": True, "tls": {"generate": False}}
+        return {"metadata": {"name": "prod"}, "spec": {"replicas": 4, "api": api, "backup": backup}}
 
     def restore(self, objects: dict, *flags: str) -> subprocess.CompletedProcess[str]:
         command = "restore", f"--recovery-file={self.file}", *flags

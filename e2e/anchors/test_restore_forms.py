@@ -5,7 +5,7 @@ import shutil
 from pathlib import Path
 
 from conftest import Lab
-from harness import preloadable
+from harness import preloadable, request
 from test_failover import Region
 
 
@@ -13,6 +13,8 @@ def test_each_form_names_the_chain_that_it_leaves_out(lab: Lab, tmp_path: Path) 
     preloadable("clock.c", tmp_path)
 
     def archive(region: Region) -> None:
+        url = f"http://{region.host}:8080/v1/intake/audit"
+        assert request("POST", url, {"Content-Type": "text/plain"}, region.name).status == 200
         region.start_archiver()
         region.await_archive()
         region.stop("archiver")
