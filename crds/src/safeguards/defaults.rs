@@ -1,6 +1,8 @@
 //! Turns the spec that a user wrote into the one that is in effect.
 
-use super::{BackupEncryption, Omission, Safeguards, omissions, upgrade};
+use super::{
+    BackupEncryption, Omission, Safeguards, backup_key::name_generated_key, omissions, upgrade,
+};
 use crate::{AccessRecord, ApiClient, Backup, CretoCluster, CretoClusterSpec, Gateway, History};
 use kube::ResourceExt;
 
@@ -87,17 +89,6 @@ fn in_force(cluster: &CretoCluster) -> Safeguards {
         None if status.bootstrapped => upgrade::safeguards(cluster, status),
         None => Safeguards::default(),
     }
-}
-
-/// States that the key is generated, if it is, and returns the name of its Secret.
-pub(super) fn name_generated_key(backup: &mut Backup, cluster: &str) -> Option<String> {
-    let secret = &mut backup.destination.encryption_secret;
-    if !backup.generate_key.unwrap_or(secret.is_none()) {
-        return None;
-    }
-
-    backup.generate_key = Some(true);
-    Some(secret.get_or_insert_with(|| format!("{cluster}-backup-key")).clone())
 }
 
 const fn encryption(backup: &Backup) -> BackupEncryption {

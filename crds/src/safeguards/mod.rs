@@ -13,6 +13,7 @@
 //! 2. A generated backup key is not used before a recovery file has it.
 //! 3. An upgrade keeps each setting whose new default would do harm; see [`Undecided`].
 
+mod backup_key;
 mod defaults;
 mod omissions;
 mod upgrade;

@@ -1,6 +1,6 @@
 //! Reads what 0.9 and earlier releases stored, when an absent field still meant "off".
 
-use super::{BackupEncryption, Safeguards, defaults::name_generated_key};
+use super::{BackupEncryption, Safeguards, backup_key::name_generated_key};
 use crate::{
     CretoCluster, CretoClusterSpec, CretoClusterStatus, GatewayTls, conditions::kind,
     recovery_file::destination_digest,
