@@ -209,7 +209,8 @@ def test_hidden_canary_stays_in_the_files_until_it_expires(lab: Lab) -> None:
     store({"action": "tick"})
     skip = Path("node-skip").resolve()
     region.env["SKIP_FILE"] = str(skip)
-    configure_node(Path("chain/node-0"), "storage", retention_hours=2, retention_mb=1024)
+    limits = {"retention_hours": 2, "retention_mb": 1024}
+    configure_node(Path("chain/node-0"), "storage", **limits, require_archived="false")
     restart(0)
     wait_for("pruning", lambda: status().get("first") == 257)
     # The node's monotonic clock skips the ten minutes.
