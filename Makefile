@@ -128,7 +128,7 @@ cross-check: ## type-check the CLI for Windows and macOS, and the node for macOS
 rollback: ## build RELEASE=0.9, the previous one; it takes turns with this commit on one chain
 	@scripts/long/released rollback $(RELEASE)
 
-upgrade: ## ledgers from both manifests of 0.9 are upgraded on Kubernetes under a writer; needs root (15 min)
+upgrade: ## ledgers from both manifests of 0.9 are upgraded on Kubernetes under a writer; needs root (10 min)
 	@scripts/long/upgrade
 
 keycloak: ## OIDC rules and the explorer's sign-in against a real Keycloak; needs Java 25, Maven, Node.js and Chromium (3 min)

@@ -177,6 +177,9 @@ def move_to_tokens_and_tls(resource: Any, shipper: Shipper) -> None:
     shipper.client = Client("shipper")
     shipper.uses_tls = True
 
+    kubectl("creto", "recovery-file", "prod", "--force")
+    until("current recovery file", lambda: condition("RecoveryFileCurrent")[0] == "True", 60)
+
 
 def test_readme_ledger_stays_open_until_its_writers_have_moved() -> None:
     manifest = re.findall(r"<<EOF\n(.*?)\nEOF", (OLD / "README.md").read_text(), re.DOTALL)[0]
@@ -195,7 +198,8 @@ def test_readme_ledger_stays_open_until_its_writers_have_moved() -> None:
         move_to_tokens_and_tls(resource, shipper)
 
     shipper.check_nothing_is_lost()
-    assert Client("auditor").entries()[0]["sender"] == "shipper"
+    first, *_, last = Client("auditor").entries()
+    assert (first["sender"], last["sender"]) == ("anonymous", "shipper")
     assert Shipper().send(b"in the clear")[0] != 200
 
 
