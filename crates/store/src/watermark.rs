@@ -108,7 +108,7 @@ impl Storage {
         wall_ms: u64,
         require_archived: bool,
     ) -> Result<bool, StorageError> {
-        lock(&self.watermarks).required = require_archived;
+        self.set_require_archived(require_archived);
         // A held retention does not find out what is due.
         let is_held = self.is_retention_held();
         if !retention.is_on() {
@@ -118,6 +118,11 @@ impl Storage {
         let mut watermarks = lock(&self.watermarks);
         watermarks.awaited = watermarks.refused.take().or(watermarks.awaited.filter(|_| is_held));
         Ok(more)
+    }
+
+    /// Sets what [`Self::requires_archived`] reports until the next pruning.
+    pub fn set_require_archived(&self, require_archived: bool) {
+        lock(&self.watermarks).required = require_archived;
     }
 
     /// Whether pruning stops at the watermark.

@@ -98,6 +98,8 @@ impl Runtime for NodeRuntime {
         make_folder(path).with_context(|| format!("making {}", path.display()))?;
         Ballast::new(config).release_if_needed().context("releasing the ballast file")?;
         let storage = Storage::open(path, config.storage_options(), Arc::clone(&metrics))?;
+        // A backup can ask for this before the first pruning.
+        storage.set_require_archived(config.storage.require_archived);
         identity.renew_if_spent(&storage)?;
         let key = identity.key.public_key().fingerprint();
         storage.check_owner(key)?;
