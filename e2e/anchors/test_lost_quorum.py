@@ -75,6 +75,16 @@ class Disaster:
             lab.start_node(nth)
         wait_for("the nodes", lambda: all(status(host).get("ready") for host in lab.hosts))
         wait_for("the gateway", lambda: bool(get(f"http://{HOST}:8001/ready")))
+        self.make_checkpoint(lab.hosts)
+
+    def make_checkpoint(self, hosts: list[str]) -> None:
+        """Gives a new chain its first checkpoint, without which it cannot be restored."""
+        wait_for("the nodes", lambda: all(status(host).get("ready") for host in hosts))
+        start = status(hosts[0])["sequence"]
+        headers = {"Content-Type": "text/plain", "Authorization": "Bearer token"}
+        url = f"{self.url}/v1/intake/setup"
+        wait_for("a write", lambda: request("POST", url, headers, "first").status == 200)
+        wait_for("a checkpoint", lambda: all(status(host)["stable"] > start for host in hosts))
 
     def start_gateway(self, directory: str, hosts: list[str]) -> None:
         flags = [f"--node=node-{nth}=https://{host}:8080" for nth, host in enumerate(hosts)]
@@ -357,6 +367,7 @@ def test_tails_of_two_restores_are_resubmitted_in_order_and_not_after_a_third(
     first = disaster.back_up(HOST)["tail"]["first"]
     disaster.restore()
     disaster.url = f"http://{NEW_HOSTS[0]}:8080"
+    disaster.make_checkpoint(NEW_HOSTS)
     with disaster.load():
         wait_for("another tail", lambda: stop_with_a_tail(lab, "new", NEW_HOSTS))
     newer = [event for event in events(entries(NEW_HOSTS[0])) if event not in oldest]
