@@ -351,7 +351,9 @@ fn last_checkpoint(id: &str, lineage: &Lineage) -> Result<CheckpointCertificate,
             origin.chain_id,
             origin.sequence()
         ),
-        None => "there is nothing in it, so begin a chain without spec.bootstrap".to_owned(),
+        None => "begin a chain without spec.bootstrap; if the old one took any events, first save \
+                 them from a surviving node with `cretoai search`"
+            .to_owned(),
     };
     Err(BackupError::Early { id: id.to_owned(), fix })
 }
