@@ -17,8 +17,8 @@ use cretoai_erasure_cli::{
 };
 use cretoai_import::command::ResubmitArguments;
 use cretoai_types::{Genesis, PublicKey, SignedGenesis};
-use k8s_openapi::ByteString;
 use k8s_openapi::{
+    ByteString,
     api::core::v1::{ConfigMap, Pod, Secret},
     jiff::SignedDuration,
 };

@@ -95,7 +95,8 @@ pub(super) fn check(
     Err(failed(format!("CretoCluster {name} exists and {obstacle}; delete it, or pass another -n")))
 }
 
-fn is_archived(cluster: &CretoCluster) -> bool {
+/// Returns true if an archiver uploads the records of `cluster` continuously.
+pub(super) fn is_archived(cluster: &CretoCluster) -> bool {
     resolve(cluster).effective.backup.is_some_and(|backup| backup.continuous.is_some())
 }
 

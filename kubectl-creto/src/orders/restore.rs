@@ -1,14 +1,14 @@
 //! `kubectl creto restore NEW`: makes a CretoCluster whose chain continues that of a backup.
 
 use super::{
-    Trial,
+    Trial, accidental,
     bucket::local_credentials,
     destination::Location,
     inspect::inspect,
     namespace::prepare_namespace,
     ownership::hand_over,
     readiness::finish_restore,
-    settings::may_be_digest_only,
+    settings::{may_be_digest_only, submits},
     source::{ConnectOptions, Connector, Pods},
     status_of,
 };
@@ -264,9 +264,7 @@ async fn restore_with(scope: &Scope, wanted: &Restore, pods: &mut Pods) -> Resul
     };
     let present = like.as_ref().and_then(|like| like.spec.backup.as_ref());
     // The bucket may have records after the newest CretoBackup, unless archiving is off.
-    let is_archived = like.as_ref().is_none_or(|like| {
-        resolve(like).effective.backup.is_some_and(|backup| backup.continuous.is_some())
-    });
+    let is_archived = like.as_ref().is_none_or(accidental::is_archived);
     let is_latest =
         wanted.from == LATEST && backup.as_ref().is_none_or(|it| it.name_any() != LATEST);
     let status = backup.and_then(|backup| backup.status);
@@ -320,7 +318,7 @@ async fn restore_with(scope: &Scope, wanted: &Restore, pods: &mut Pods) -> Resul
         && may_be_digest_only(&reader, chain, DEFAULT_TOPIC).await
     {
         let mut readers = default_clients();
-        readers.retain(|client| client.roles.iter().all(|role| role != "submit"));
+        readers.retain(|client| !submits(client));
         spec.api.get_or_insert_default().clients = Some(readers);
         eprintln!(
             "no client may write, because the topic {DEFAULT_TOPIC} may have stored only digests; \

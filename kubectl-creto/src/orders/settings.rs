@@ -285,7 +285,8 @@ fn take_clients(spec: &mut CretoClusterSpec, list: &ClientList, saved: &ClientLi
     });
 }
 
-fn submits(client: &ApiClient) -> bool {
+/// Returns true if `client` may write.
+pub(super) fn submits(client: &ApiClient) -> bool {
     client.roles.iter().any(|role| role == "submit")
 }
 
