@@ -17,7 +17,10 @@ use cretoai_types::{Change, DEFAULT_PROTOCOL, GENESIS_PROTOCOL, PROTOCOL, PROTOC
 /// Returns the version for the genesis of a new chain.
 pub(super) fn of_new_chain(view: &View) -> u32 {
     // A genesis cannot be changed, so it must not name a version that `spec.image` cannot run.
-    let is_too_old = |report: &Report| matches!(report, Report::Attested(node) if !version::at_least(&node.version, (0, 9)));
+    let is_too_old = |report: &Report| match report {
+        Report::Attested(node) => !version::at_least(&node.version, (0, 9)),
+        _ => false,
+    };
     if view.reports.values().any(is_too_old) {
         return GENESIS_PROTOCOL;
     }
