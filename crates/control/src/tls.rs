@@ -1,6 +1,5 @@
 //! TLS 1.3 with raw public keys (RFC 7250) on both sides: ML-DSA-87 identities, X25519MLKEM768 key
-//! exchange, AES-256 or ChaCha20, and nothing else. Used over TCP (port 9000) and inside QUIC (port
-//! 9001).
+//! exchange, AES-256, and nothing else. Used over TCP (port 9000) and inside QUIC (port 9001).
 //!
 //! The rule: there is no fallback. A peer that offers only classical key exchange, a certificate,
 //! another signature algorithm or a session ticket does not get a connection; every connection
@@ -10,7 +9,7 @@ use crate::keys::{KeyError, SecretKey};
 use cretoai_types::{Hash, PublicKey};
 use rustls::{
     AlertDescription, CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName,
-    Error, ServerConfig, SignatureScheme,
+    Error, PeerIncompatible, ServerConfig, SignatureScheme,
     client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
     crypto::{
         CryptoProvider,
@@ -29,6 +28,10 @@ const SPKI_HEAD: [u8; 22] = [
     0x30, 0x82, 0x0a, 0x32, 0x30, 0x0b, 0x06, 0x09, 0x60, 0x86, 0x48, 0x01, 0x65, 0x03, 0x04, 0x03,
     0x13, 0x03, 0x82, 0x0a, 0x21, 0x00,
 ];
+
+/// The length of what a peer signs under AES-256-GCM-SHA384 (RFC 8446, 4.4.3): the padding, the
+/// context with its separator, and the SHA-384 hash of the transcript.
+const SIGNED_BYTES_WITH_AES_256: usize = 64 + 34 + 48;
 
 /// Why a TLS configuration could not be made.
 #[derive(Debug, thiserror::Error)]
@@ -197,7 +200,9 @@ fn provider() -> Arc<CryptoProvider> {
         kx_groups: vec![kx_group::X25519MLKEM768],
         cipher_suites: vec![
             cipher_suite::TLS13_AES_256_GCM_SHA384,
-            cipher_suite::TLS13_CHACHA20_POLY1305_SHA256,
+            // QUIC protects its Initial packets with this suite (RFC 9001, 5.2), so rustls requires
+            // it. `RawKeyVerifier::signed` ends a handshake that has negotiated it.
+            cipher_suite::TLS13_AES_128_GCM_SHA256,
         ],
         ..default_provider()
     })
@@ -242,6 +247,10 @@ impl RawKeyVerifier {
         shown: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
+        // quinn does not report the negotiated suite, but the size of the transcript's hash does.
+        if message.len() != SIGNED_BYTES_WITH_AES_256 {
+            return Err(PeerIncompatible::NoCipherSuitesInCommon.into());
+        }
         if signature.scheme != SignatureScheme::ML_DSA_87 {
             return Err(CertificateError::BadSignature.into());
         }

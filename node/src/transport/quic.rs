@@ -18,7 +18,6 @@ use quinn::{
     crypto::rustls::{HandshakeData, QuicClientConfig, QuicServerConfig},
 };
 use quinn_proto::HashedConnectionIdGenerator;
-use rustls::{crypto::aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256, quic::Suite};
 use socket2::{Domain, Protocol, Socket, Type};
 use std::{
     io,
@@ -67,8 +66,8 @@ pub(super) fn endpoint(
     server
         .alpn_protocols
         .extend([EPOCHS_ALPN, HISTORY_KEEP_ALIVE_ALPN, HISTORY_ALPN].map(Vec::from));
-    let server = QuicServerConfig::with_initial(Arc::new(server), initial_suite()?)
-        .map_err(|e| TransportError::Quic(e.to_string()))?;
+    let server =
+        QuicServerConfig::try_from(server).map_err(|e| TransportError::Quic(e.to_string()))?;
     let mut server = quinn::ServerConfig::with_crypto(Arc::new(server));
     server
         .transport_config(Arc::new(transport_config(CONNECTION_WINDOW)))
@@ -116,8 +115,8 @@ pub(super) fn client(
 ) -> Result<quinn::ClientConfig, TransportError> {
     let mut client = tls::client_config(key, expect, ALPN)?;
     client.alpn_protocols = protocols.iter().map(|name| name.to_vec()).collect();
-    let client = QuicClientConfig::with_initial(Arc::new(client), initial_suite()?)
-        .map_err(|e| TransportError::Quic(e.to_string()))?;
+    let client =
+        QuicClientConfig::try_from(client).map_err(|e| TransportError::Quic(e.to_string()))?;
     let mut client = quinn::ClientConfig::new(Arc::new(client));
     client.transport_config(Arc::new(transport_config(unread)));
     Ok(client)
@@ -181,13 +180,6 @@ fn transport_config(unread: u32) -> TransportConfig {
         .mtu_discovery_config(Some(lengths))
         .congestion_controller_factory(Arc::new(congestion));
     config
-}
-
-/// QUIC's Initial packets are protected with AES-128 and a public key (RFC 9001, 5.2), whatever is
-/// used afterwards.
-fn initial_suite() -> Result<Suite, TransportError> {
-    let suite = TLS13_AES_128_GCM_SHA256.tls13().and_then(|suite| suite.quic_suite());
-    suite.ok_or_else(|| TransportError::Quic("no cipher suite for Initial packets".into()))
 }
 
 /// Binds the port of the members' network. The system never fragments what leaves by it.

@@ -545,12 +545,7 @@ async fn connect_from(
     to: SocketAddr,
     config: rustls::ClientConfig,
 ) -> Result<quinn::Connection, quinn::ConnectionError> {
-    let initial = rustls::crypto::aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256
-        .tls13()
-        .unwrap()
-        .quic_suite()
-        .unwrap();
-    let config = QuicClientConfig::with_initial(Arc::new(config), initial).unwrap();
+    let config = QuicClientConfig::try_from(config).unwrap();
     let mut endpoint = quinn::Endpoint::client(SocketAddr::new(from, 0)).unwrap();
     endpoint.set_default_client_config(quinn::ClientConfig::new(Arc::new(config)));
     endpoint.connect(to, "creto").unwrap().await

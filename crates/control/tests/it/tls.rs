@@ -223,6 +223,34 @@ fn a_classical_only_client_is_refused() {
 }
 
 #[test]
+fn handshake_that_negotiates_aes_128_is_refused() {
+    let (node, admin) = (key(1), key(2));
+    let ours = server_config(&node, only(&admin), ALPN).unwrap();
+    let weak = CryptoProvider {
+        cipher_suites: vec![aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256],
+        ..aws_lc_rs::default_provider()
+    };
+    let mut server = rustls::ServerConfig::builder_with_provider(Arc::new(weak))
+        .with_protocol_versions(&[&rustls::version::TLS13])
+        .unwrap()
+        .with_no_client_auth()
+        .with_cert_resolver(ours.cert_resolver);
+    server.alpn_protocols = vec![ALPN.to_vec()];
+
+    let anonymous = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_root_certificates(rustls::RootCertStore::empty())
+        .with_no_client_auth();
+    let mut client = client_config(&admin, Expect::Any, ALPN).unwrap();
+    client.client_auth_cert_resolver = anonymous.client_auth_cert_resolver;
+
+    // Both sides check the suite in the same function.
+    let (side, error) = refused(client, server);
+    assert_eq!((side, refusal(&error)), ("client", "incompatible"), "{error}");
+}
+
+#[test]
 fn another_protocol_name_is_refused() {
     let (node, admin) = (key(1), key(2));
     let client = client_config(&admin, Expect::Any, b"other/1").unwrap();
