@@ -1,5 +1,6 @@
 //! The grammar of the times that people type.
 
+use cretoai_args::zone;
 use jiff::{Span, Timestamp, ZonedDateTime, civil::DateTime, tz::TimeZone};
 
 const FORMS: &str = "use a date such as 2026-03-01, a time such as 2026-03-01 08:00 (UTC) or \
@@ -14,11 +15,9 @@ fn split_zone(text: &str) -> Result<(&str, Option<TimeZone>), String> {
     let zone = if ["UTC", "GMT", "Z"].iter().any(|utc| name.eq_ignore_ascii_case(utc)) {
         Some(TimeZone::UTC)
     } else if name.contains('/') && name.starts_with(char::is_alphabetic) {
-        let unknown = |_| format!("zone {name:.40} is unknown; use an offset such as +01:00");
-        Some(TimeZone::get(name).map_err(unknown)?)
+        Some(zone::parse(name).map_err(|error| error.to_string())?)
     } else {
-        let parser = jiff::fmt::temporal::DateTimeParser::new();
-        name.starts_with(['+', '-']).then(|| parser.parse_time_zone(name).ok()).flatten()
+        name.starts_with(['+', '-']).then(|| zone::parse(name).ok()).flatten()
     };
     Ok((if zone.is_some() { time.trim_end() } else { text }, zone))
 }
@@ -34,12 +33,20 @@ fn relative(text: &str, now: &ZonedDateTime) -> Result<ZonedDateTime, jiff::Erro
     }
 }
 
-/// Parses a time to Unix milliseconds. It is in UTC unless it names a zone. Rounding up selects the
-/// same records as the exact time would, at both ends of a period.
+/// As [`parse_in`], for a time that is in UTC unless it names a zone.
+///
+/// # Errors
+/// As [`parse_in`].
+pub fn parse_at(text: &str, now_ms: u64) -> Result<u64, String> {
+    parse_in(text, now_ms, &TimeZone::UTC)
+}
+
+/// Parses a time to Unix milliseconds. It is in `default_zone` unless it names another. Rounding up
+/// selects the same records as the exact time would, at both ends of a period.
 ///
 /// # Errors
 /// A sentence that names the accepted forms.
-pub fn parse_at(text: &str, now_ms: u64) -> Result<u64, String> {
+pub fn parse_in(text: &str, now_ms: u64, default_zone: &TimeZone) -> Result<u64, String> {
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
     match text.parse::<i64>().map(u64::try_from) {
         Ok(Ok(number @ (0 | LEAST_MS..))) => return Ok(number),
@@ -51,7 +58,7 @@ pub fn parse_at(text: &str, now_ms: u64) -> Result<u64, String> {
     }
     let (text, zone) = split_zone(&text)?;
     let time = text.parse::<Timestamp>().or_else(|_| {
-        let zone = zone.unwrap_or(TimeZone::UTC);
+        let zone = zone.unwrap_or_else(|| default_zone.clone());
         let zoned = match text.parse::<DateTime>() {
             Ok(_) if text.contains('[') => text.parse(),
             Ok(civil) => civil.to_zoned_datetime(zone),
@@ -78,8 +85,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn zone_names_need_no_system_database() {
-        assert!(jiff::tz::TimeZoneDatabase::bundled().get("Europe/Berlin").is_ok());
+    fn time_without_a_zone_is_in_the_default_one() {
+        let tokyo = TimeZone::fixed(jiff::tz::offset(9));
+        let noon_ms = 1_772_366_400_000;
+        let midnight = parse_at("2026-02-28T15:00Z", 0);
+        for text in ["2026-03-01", "today", "2026-02-28T15:00Z", "2026-02-28 15:00 UTC", "21h"] {
+            assert_eq!(parse_in(text, noon_ms, &tokyo), midnight, "{text}");
+        }
     }
 
     #[test]
