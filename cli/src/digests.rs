@@ -12,10 +12,13 @@ use crate::{
 use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
 use cretoai_entry::{salted, sha256};
-use cretoai_intake::{Encoding, Format, MAX_DECODED_BYTES, TopicRule, charset, salt_of, split};
-use cretoai_search::event_text;
+use cretoai_intake::{
+    Encoding, Format, MAX_DECODED_BYTES, MAX_EVENTS, TopicRule, charset, salt_of, split,
+    split_batches,
+};
+use cretoai_search::{Mapping, event_text};
 use serde_json::json;
-use std::{fs, path::PathBuf};
+use std::{collections::BTreeMap, fs, path::PathBuf};
 
 #[derive(Args)]
 pub(crate) struct Options {
@@ -28,6 +31,10 @@ pub(crate) struct Options {
     #[arg(conflicts_with_all = ["format", "record_start", "encoding", "separator", "skip_lines"])]
     #[arg(conflicts_with_all = ["columns", "profile"])]
     request: Option<String>,
+    /// Leaves a batch whole that only a profile knows, as the intake does for a request with
+    /// Idempotency-Key and Valid-Until.
+    #[arg(long, requires = "request")]
+    whole_batches: bool,
     /// A file with the gateway's salt, for a topic that stores digests only. The default is the
     /// salt in CRETO_INTAKE_SALT. Without a salt, the digest is the SHA-256.
     #[arg(long, value_name = "FILE")]
@@ -56,6 +63,7 @@ impl Options {
         &self,
         input: &Input,
         content_type: &str,
+        cuts_batches: bool,
         mut each: impl FnMut(&str, &[u8]) -> Result<()>,
     ) -> Result<()> {
         let format = Format::of(content_type, false).with_context(|| {
@@ -65,7 +73,14 @@ impl Options {
         let body = fs::read(input.readable_path())?;
         let body = Encoding::detect(&body).unwrap_or(Encoding::Identity).decode(body.into())?;
         let rule = TopicRule { events: self.flags.events.clone(), ..TopicRule::default() };
-        let found = split(&format, body, charset(content_type).as_deref(), &rule)?;
+        let charset = charset(content_type);
+        let found = if cuts_batches {
+            Mapping::default().with_known_batches("", &BTreeMap::new(), |known| {
+                split_batches(&format, body, charset.as_deref(), &rule, (known, MAX_EVENTS))
+            })?
+        } else {
+            split(&format, body, charset.as_deref(), &rule)?
+        };
         found.events.iter().try_for_each(|event| each(&found.content_type, &event.data()))
     }
 }
@@ -95,7 +110,10 @@ pub(crate) fn run(options: &Options, json: bool) -> Result<()> {
             print(format!("{line}\n").as_bytes())
         };
         let read = match &options.request {
-            Some(content_type) => options.read_request(&input, content_type, show),
+            Some(content_type) => {
+                let cuts_batches = salt.is_none() && !options.whole_batches;
+                options.read_request(&input, content_type, cuts_batches, show)
+            }
             None => Reader::open(&input, &settings).and_then(|reader| {
                 let content_type = reader.format.content_type();
                 reader.read(&mut |event| show(content_type, event)).map(|it| it.warn(&input.name))

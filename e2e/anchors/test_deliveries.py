@@ -2,6 +2,7 @@
 
 import gzip
 import json
+import time
 from pathlib import Path
 
 import pytest
@@ -43,6 +44,32 @@ def test_file_entry_lends_no_field_to_the_events_of_its_topic(ledger: Lab) -> No
     assert ledger.attempt(*CLI, "count", "--topic=notes", "NOT action:creto.import").stderr == ""
 
 
+def test_known_batch_is_cut_unless_its_request_is_named(ledger: Lab) -> None:
+    sign_in = {"eventType": "user.session.start", "published": "2026-03-01T10:00:00Z"}
+    denied = [sign_in | {"outcome": {"result": "DENY"}}] * 3
+    hook = json.dumps({"eventId": "e7", "data": {"events": denied}}, indent=2)
+    headers = {"Content-Type": "application/json"}
+    assert request("POST", f"{GATEWAY}/v1/intake/okta", headers, hook).json() == {"entries": 3}
+    assert ledger.run(*CLI, "count", "result:denied attributes.eventId:e7") == "3\n"
+
+    headers |= {"Idempotency-Key": "k", "Valid-Until": str(int(time.time() + 30) * 1000)}
+    assert request("POST", f"{GATEWAY}/v1/intake/okta", headers, hook).json()["entries"] == 1
+
+
+def test_parameters_of_hec_may_add_only_so_much_to_a_request(ledger: Lab) -> None:
+    url = f"{GATEWAY}/services/collector/raw?host={'h' * 2000}&source={'s' * 2000}"
+    refusal = request("POST", url, {}, "x\n" * 20_000)
+    assert refusal.status == 413 and "64 MiB" in refusal.json()["text"]
+
+
+def test_dates_of_a_count_follow_its_time_zone(ledger: Lab) -> None:
+    events = json.dumps([{"time": f"2026-03-02T{hour}:00:00Z"} for hour in (21, 22, 23)])
+    request("POST", f"{GATEWAY}/v1/intake/app", {"Content-Type": "application/json"}, events)
+    for period in ("eventSince=2026-03-03", "q=eventTime:2026-03-03"):
+        url = f"{GATEWAY}/v1/counts?timeZone=%2B02:00&{period}"
+        assert json.loads(get(url))["total"] == 2
+
+
 def test_batch_that_becomes_one_entry_is_counted_and_reported_with_its_rule(ledger: Lab) -> None:
     sign_ins = [{"user": f"user-{nth}", "time": "2026-03-01T10:00:00Z"} for nth in range(6)]
     hook = json.dumps({"data": {"events": sign_ins}})
@@ -52,7 +79,7 @@ def test_batch_that_becomes_one_entry_is_counted_and_reported_with_its_rule(ledg
 
     assert post("/v1/intake/split") == {"entries": 6}
     result = post("/v1/intake/whole")
-    assert result["entries"] == 1 and "--intake-events whole=/data/events" in result["warning"]
+    assert result["entries"] == 1 and "--intake-events 'whole=/data/events'" in result["warning"]
     assert post("/services/collector?topic=whole")["code"] == 0
     Path("hook.json").write_text(f"{hook}\n")
     submitted = ledger.attempt(*CLI, "submit", "--lines", "--topic=whole", "hook.json")

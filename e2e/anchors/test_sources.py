@@ -2,6 +2,7 @@
 
 import json
 import pty
+import re
 import subprocess
 import tty
 from contextlib import suppress
@@ -99,7 +100,7 @@ def test_unread_source_is_named_beside_a_busy_known_one(ledger: Lab) -> None:
 
 def test_events_of_the_main_path_give_the_shipped_queries_no_advice(ledger: Lab) -> None:
     page = (ROOT / "docs/how-to/ship-logs.md").read_text()
-    events = [line.split("'")[1] for line in page.splitlines() if line.startswith("echo '{")]
+    events = re.findall(r"""'({"user":.*})'""", page)
     Path("old.log").write_text(OKTA)
     ledger.run("cretoai", "-s", NODE, "import", "--topic=audit", "old.log")
     assert send("audit", "\n".join(events))["entries"] == 2
@@ -138,7 +139,7 @@ def test_plan_warns_of_a_subject_and_of_an_unread_source(ledger: Lab) -> None:
     assert "matches 1," in result.stdout and 'about "Pat@example.com"' in result.stderr
     result = ledger.attempt(*command, 'contains:"pat@example.com" OR subject:"Pat@example.com"')
     assert "matches 2," in result.stdout and "Pat@" not in result.stderr
-    assert "1 entry that no profile" in ledger.attempt(*command, 'actor:"pat@example.com"').stderr
+    assert "1 entry lacks the field actor" in ledger.attempt(*command, 'actor:"pat@example.com"').stderr
 
 
 def test_terminal_gets_no_control_character_and_a_pipe_gets_the_bytes(ledger: Lab) -> None:
@@ -148,6 +149,7 @@ def test_terminal_gets_no_control_character_and_a_pipe_gets_the_bytes(ledger: La
     send("app", "b\x1b[2J\x9b")
     ledger.run("cretoai", "-s", NODE, "extract", "--topic=app", "--until=now")
     verify = "verify", "app.extract", "--genesis=chain/genesis", "--entries=-", "--format=csv"
+    verify += ("--unanchored",)
     for arguments in [(*search, "--format=csv"), (*search, "--format=jsonl"), verify]:
         controller, terminal = pty.openpty()
         shown = b""

@@ -56,15 +56,21 @@ fn punctuation(json: &[u8]) -> impl Iterator<Item = (usize, u8)> {
 /// Whether `json` is one valid value in UTF-8, nested at most [`MAX_DEPTH`] deep.
 #[must_use]
 pub fn is_valid(json: &[u8]) -> bool {
-    let mut depth = 0;
-    let is_shallow = |(_, byte)| {
-        depth += usize::from(matches!(byte, b'[' | b'{'));
-        depth -= usize::from(matches!(byte, b']' | b'}'));
-        depth <= MAX_DEPTH
-    };
     str::from_utf8(json).is_ok_and(|text| serde_json::from_str::<IgnoredAny>(text).is_ok())
-        && (memchr::memchr2_iter(b'[', b'{', json).nth(MAX_DEPTH).is_none()
-            || punctuation(json).all(is_shallow))
+        && !is_too_deep(json)
+}
+
+/// Whether `json`, which may be malformed, is nested more than [`MAX_DEPTH`] deep.
+#[must_use]
+pub fn is_too_deep(json: &[u8]) -> bool {
+    let mut depth = 0_usize;
+    let exceeds_limit = |(_, byte)| {
+        depth += usize::from(matches!(byte, b'[' | b'{'));
+        depth = depth.saturating_sub(usize::from(matches!(byte, b']' | b'}')));
+        depth > MAX_DEPTH
+    };
+    memchr::memchr2_iter(b'[', b'{', json).nth(MAX_DEPTH).is_some()
+        && punctuation(json).any(exceeds_limit)
 }
 
 /// The offset of the comma or bracket after the first item of a container's content.

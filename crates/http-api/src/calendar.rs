@@ -1,22 +1,24 @@
 //! Histograms whose days and weeks follow the calendar of a time zone.
 //!
-//! Nodes never see the zone, because their releases may have different rules for it and must still
-//! agree. They count by quarters of an hour instead, with one of which every day since 1972 begins in
-//! every zone. The server that has the request adds those up.
+//! Nodes never count by the zone, because their releases may have different rules for it and must
+//! still agree. They count by quarters of an hour instead, and the server that has the request adds
+//! those up. Where a day may begin within a quarter, as in St. John's until 2011, that page is
+//! counted again by half minutes.
 
 use crate::{ApiError, filter::bad};
 use cretoai_entry::Interval;
-use cretoai_search::Grouping;
+use cretoai_search::{Goal, Grouping, Scan, Scanned};
 use jiff::{
     Span, Timestamp,
     civil::{Date, date},
-    fmt::temporal::DateTimeParser,
-    tz::{TimeZone, TimeZoneDatabase},
+    tz::TimeZone,
 };
 use std::num::NonZeroU64;
 
 const DAY_MS: u64 = 86_400_000;
 const QUARTER_HOUR_MS: u64 = 900_000;
+/// Every offset and every change of the clocks since 1970 is a multiple of this.
+const HALF_MINUTE_MS: u64 = 30_000;
 /// Intervals of several days are counted from this Monday, so that weeks start on one.
 const ORIGIN: Date = date(1969, 12, 29);
 
@@ -26,27 +28,48 @@ pub(crate) struct Calendar {
     days: i64,
 }
 
+/// Reads a parameter that names a time zone.
+pub(crate) fn time_zone(parameter: &'static str, name: &str) -> Result<TimeZone, ApiError> {
+    // A query turns the unescaped plus sign of an offset into a space.
+    let restored = name.strip_prefix(' ').map(|digits| format!("+{digits}"));
+    cretoai_args::zone::parse(restored.as_deref().unwrap_or(name)).map_err(|_| {
+        bad(parameter, name, "is no time zone", "send one such as Europe/Berlin, UTC or %2B05:30")
+    })
+}
+
 impl Calendar {
-    /// Reads the parameter `timeZone`. If the grouping has an interval of whole days, it gets the
-    /// finer one that [`Self::fold`] needs. A zone does not affect any other interval.
-    pub(crate) fn new(name: &str, grouping: &mut Grouping) -> Result<Option<Self>, ApiError> {
-        let invalid =
-            |why| bad("timeZone", name, why, "send one such as Europe/Berlin, UTC or %2B05:30");
-        let zone = DateTimeParser::new().parse_time_zone_with(&TimeZoneDatabase::bundled(), name);
-        let zone = zone
-            .ok()
-            .filter(|zone| !zone.is_unknown())
-            .ok_or_else(|| invalid("is no time zone"))?;
-        let offset_ms =
-            u64::from(zone.to_offset(Timestamp::now()).seconds().unsigned_abs()) * 1_000;
-        if offset_ms % QUARTER_HOUR_MS != 0 {
-            return Err(invalid("has an offset that is no multiple of 15 minutes"));
-        }
-        let Some(interval) = grouping.interval_ms.filter(|ms| ms.get() % DAY_MS == 0) else {
-            return Ok(None);
-        };
+    /// If the grouping has an interval of whole days, it gets the finer one that [`Self::count`]
+    /// needs. A zone does not affect any other interval.
+    pub(crate) fn new(zone: &TimeZone, grouping: &mut Grouping) -> Option<Self> {
+        let interval = grouping.interval_ms.filter(|ms| ms.get() % DAY_MS == 0)?;
         grouping.interval_ms = NonZeroU64::new(QUARTER_HOUR_MS);
-        Ok(Some(Self { zone, days: (interval.get() / DAY_MS) as i64 }))
+        Some(Self { zone: zone.clone(), days: (interval.get() / DAY_MS) as i64 })
+    }
+
+    /// Returns the page of a scan, with the intervals of this calendar in its histogram.
+    pub(crate) async fn count<F: Future<Output = Result<Scanned, ApiError>>>(
+        &self,
+        mut scan: Scan,
+        fetch: impl Fn(Scan) -> F,
+    ) -> Result<Scanned, ApiError> {
+        let mut page = fetch(scan.clone()).await?;
+        if page.counts.histogram.iter().any(|quarter| self.may_divide(quarter.start_ms))
+            && let Goal::Counts(grouping) = &mut scan.goal
+        {
+            grouping.interval_ms = NonZeroU64::new(HALF_MINUTE_MS);
+            page = fetch(scan).await?;
+        }
+        self.fold(&mut page.counts.histogram);
+        Ok(page)
+    }
+
+    /// Whether the date may change within the quarter of an hour that starts at a time.
+    fn may_divide(&self, start_ms: u64) -> bool {
+        let local = |time_ms: u64| {
+            let time = Timestamp::from_millisecond(time_ms.try_into().ok()?).ok()?;
+            Some((self.zone.to_offset(time), self.zone.to_datetime(time).date()))
+        };
+        local(start_ms) != local(start_ms.saturating_add(QUARTER_HOUR_MS - 1))
     }
 
     /// Returns the start of the interval that has a time, unless that is beyond the year 9999.
@@ -58,8 +81,8 @@ impl Calendar {
         Some(start.timestamp().as_millisecond().max(0).cast_unsigned())
     }
 
-    /// Adds up the quarters of an hour in a histogram.
-    pub(crate) fn fold(&self, histogram: &mut Vec<Interval>) {
+    /// Adds up the finer intervals in a histogram.
+    fn fold(&self, histogram: &mut Vec<Interval>) {
         for interval in &mut *histogram {
             interval.start_ms = self.start_ms(interval.start_ms).unwrap_or(interval.start_ms);
         }
@@ -82,7 +105,7 @@ mod tests {
     fn intervals(zone: &str, days: u64, first: &str) -> Vec<(String, u64)> {
         let mut grouping =
             Grouping { interval_ms: NonZeroU64::new(days * DAY_MS), ..Grouping::default() };
-        let calendar = Calendar::new(zone, &mut grouping).unwrap().unwrap();
+        let calendar = Calendar::new(&time_zone("timeZone", zone).unwrap(), &mut grouping).unwrap();
         let first = first.parse::<Timestamp>().unwrap().as_millisecond().cast_unsigned();
         let starts =
             (first..first + 14 * DAY_MS).step_by(grouping.interval_ms.unwrap().get() as usize);
@@ -112,10 +135,35 @@ mod tests {
     fn unknown_zone_is_refused_and_other_intervals_stay() {
         let hourly = Grouping { interval_ms: NonZeroU64::new(3_600_000), ..Grouping::default() };
         let mut grouping = hourly.clone();
-        for zone in ["Mars/Olympus", "", "+05:07"] {
-            assert!(Calendar::new(zone, &mut grouping).is_err(), "{zone}");
+        for zone in ["Mars/Olympus", "", "UTC+2"] {
+            assert!(time_zone("timeZone", zone).is_err(), "{zone}");
         }
-        assert!(Calendar::new("Asia/Tokyo", &mut grouping).unwrap().is_none());
+        assert!(Calendar::new(&TimeZone::UTC, &mut grouping).is_none());
         assert_eq!(grouping, hourly);
+    }
+
+    #[tokio::test]
+    async fn event_falls_on_its_day_where_that_changes_within_a_quarter_hour() {
+        let ms = |text: &str| text.parse::<Timestamp>().unwrap().as_millisecond().cast_unsigned();
+        for (zone, event, day) in [
+            // At 00:01 the clocks went back to 23:01.
+            ("America/St_Johns", "2006-10-29T02:40Z", "2006-10-28T02:30Z"),
+            ("America/St_Johns", "2006-10-29T02:30:30Z", "2006-10-29T02:30Z"),
+            ("+05:07", "2026-01-01T18:55Z", "2026-01-01T18:53Z"),
+        ] {
+            let mut grouping =
+                Grouping { interval_ms: NonZeroU64::new(DAY_MS), ..Grouping::default() };
+            let calendar = Calendar::new(&time_zone("timeZone", zone).unwrap(), &mut grouping);
+            let fetch = |scan: Scan| async move {
+                let Goal::Counts(grouping) = scan.goal else { return Ok(Scanned::default()) };
+                let start_ms = ms(event) - ms(event) % grouping.interval_ms.unwrap().get();
+                let mut page = Scanned::default();
+                page.counts.histogram.push(Interval { start_ms, count: 1 });
+                Ok(page)
+            };
+            let scan = Scan { search: Default::default(), goal: Goal::Counts(grouping), budget: 1 };
+            let page = calendar.unwrap().count(scan, fetch).await.unwrap();
+            assert_eq!(page.counts.histogram[0].start_ms, ms(day), "{zone} {event}");
+        }
     }
 }

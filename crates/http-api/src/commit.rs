@@ -229,6 +229,7 @@ pub(crate) async fn store(
     let mut window =
         Window { api, permit, state, topic, keys, linger, valid_until_ms, expired, data, bytes };
     let mut metadata = shared.clone();
+    let mut batch_attributes = None;
     for (position, event) in events.into_iter().enumerate() {
         if window.state.id(Slot::Entry(position)).is_some() {
             continue;
@@ -238,6 +239,11 @@ pub(crate) async fn store(
         // Writing to memory cannot fail.
         write!(metadata.id, "{request}-{position}").unwrap_or_default();
         metadata.subject = event.subject.map(String::from).or_else(|| shared.subject.clone());
+        if event.attributes != batch_attributes {
+            batch_attributes = event.attributes;
+            metadata.attributes.clone_from(&shared.attributes);
+            metadata.attributes.extend(batch_attributes.as_deref().cloned().unwrap_or_default());
+        }
         let entry = match &salt {
             Some(salt) => Some(metadata.withheld(&data, salt)),
             None => metadata.inline(&data),

@@ -3,7 +3,7 @@
 use crate::{
     ApiError, Search, TopicGrant,
     json::abridged,
-    parameters::{LARGEST, bad_query, number, period, readable_topic, sequence},
+    parameters::{LARGEST, bad_query, number, period_in, readable_topic, sequence},
     request::unix_ms,
     unrecognized::optional_fields,
 };
@@ -13,9 +13,12 @@ use axum::{
 };
 use cretoai_entry::{Cursor, clip_subject};
 use cretoai_intake::{Field, FieldRule, Rules, profile::Profile};
-use cretoai_search::{Cancellation, EventFilter, FIELDS_VERSION, Listing, REVISION, Syntax};
+use cretoai_search::{
+    Cancellation, EventFilter, FIELDS_VERSION, Listing, QueryClock, REVISION, Syntax,
+};
 use cretoai_types::Topic;
-use cretoai_verify::time::parse_at;
+use cretoai_verify::time::parse_in;
+use jiff::tz::TimeZone;
 use std::{collections::BTreeSet, sync::Arc};
 use utoipa::IntoParams;
 
@@ -115,6 +118,9 @@ pub(crate) struct Filter {
     /// Servers set it among themselves, for [`EventFilter::ignores_bounds`].
     #[param(ignore)]
     ignore_bounds: Option<String>,
+    /// The zone of the dates that name none. A count takes it from `timeZone`, and passes it on.
+    #[param(ignore)]
+    pub(crate) date_zone: Option<String>,
     /// Whether a count or a query may need any rule and any profile.
     #[param(ignore)]
     pub(crate) is_for_scan: bool,
@@ -192,6 +198,7 @@ impl Filter {
                 "fieldsVersion" => Some(&mut filter.fields_version),
                 "revision" => Some(&mut filter.revision),
                 "ignoreBounds" => Some(&mut filter.ignore_bounds),
+                "dateZone" => Some(&mut filter.date_zone),
                 "result" => Some(&mut filter.result),
                 "target" => Some(&mut filter.target),
                 "address" => Some(&mut filter.address),
@@ -268,6 +275,11 @@ impl Filter {
         self.now.as_deref().map_or_else(|| Ok(unix_ms()), |text| number("now", text, 0..=LATEST))
     }
 
+    pub(crate) fn zone(&self) -> Result<TimeZone, ApiError> {
+        let name = self.date_zone.as_deref();
+        name.map_or(Ok(TimeZone::UTC), |name| crate::calendar::time_zone("dateZone", name))
+    }
+
     fn syntax(&self) -> Result<Option<Syntax>, ApiError> {
         let parse = |text: &str| text.parse().map_err(|fix| bad("syntax", text, "is unknown", fix));
         self.syntax.as_deref().map(parse).transpose()
@@ -284,7 +296,11 @@ impl Filter {
         let Some(text) = self.q.as_deref().filter(|text| !text.trim().is_empty()) else {
             return Ok(None);
         };
-        let query = cretoai_search::Query::parse_as(text, syntax, self.now_ms()?, parse_at);
+        let mut clock = QueryClock::new(self.now_ms()?, parse_in);
+        if let Some(name) = &self.date_zone {
+            clock = clock.in_zone(name, self.zone()?);
+        }
+        let query = cretoai_search::Query::parse_with_clock(text, syntax, clock);
         let query = query.map_err(|error| {
             ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", format!("the query {error}"))
                 .field("q")
@@ -326,7 +342,7 @@ impl Filter {
             ("eventSince", self.event_since.as_deref()),
             ("eventUntil", self.event_until.as_deref()),
         ];
-        let [since_ms, until_ms] = period(times, self.now_ms()?)?;
+        let [since_ms, until_ms] = period_in(times, self.now_ms()?, &self.zone()?)?;
         let query = self.query()?;
         let is_for_scan = self.is_for_scan || query.is_some();
         let has_subject = self.subject.is_some()

@@ -33,7 +33,10 @@ use axum::{
 };
 use cadence::Cadence;
 use cretoai_entry::{Delivery, IntakeResult, Metadata, clip_subject};
-use cretoai_intake::{BATCH_KEY_PREFIX, Encoding, Events, Rejection, charset, split};
+use cretoai_intake::{
+    BATCH_KEY_PREFIX, Encoding, Events, Rejection, charset, split, split_batches,
+};
+use cretoai_search::Mapping;
 use cretoai_serve::{Caller, Charge, with_connection_state};
 use cretoai_types::{Hash, SignedGenesis, encode};
 use event_age::may_be_behind;
@@ -50,6 +53,9 @@ const LARGE_EVENTS: usize = 128;
 const LARGE_BYTES: usize = 64 << 10;
 /// An uncompressed body up to this size is split in less time than another thread takes to wake.
 const INLINE_BYTES: usize = 4 << 10;
+
+/// The most bytes that the parameters of HEC add to a request, by being repeated in each entry.
+const MAX_REPEATED_BYTES: usize = 64 << 20;
 
 /// The content of a request's body.
 struct Decoded {
@@ -220,11 +226,26 @@ async fn ingest(api: &WriteApi, shipper: &Shipper, request: Request) -> Result<R
     let salt = rule.salt.clone();
     let rule_hash = Hash::of_bytes(&encode(&(&rule.subject, &rule.events, salt.as_deref())));
     let (name, all_rules) = (topic.clone(), rules.clone());
+    let repeated_bytes: usize = attributes.iter().map(|(key, value)| key.len() + value.len()).sum();
+    let max_events = MAX_REPEATED_BYTES / repeated_bytes.max(1);
+    // The sender of a named request relies on the positions of its events, and the owner of a topic
+    // of digests on the bytes that were hashed.
+    let lists_absent = query.list_absent == Some(true);
+    let cuts_batches = delivery != Some(Delivery::ExactlyOnce) && !lists_absent && salt.is_none();
+    let request_attributes = attributes.clone();
     let decode = move || {
         // A shipper may compress each attempt again, with the time in gzip's header.
         let body = encoding.decode(body)?;
         let hash = Hash::of_bytes(&body);
-        let mut events = split(&format, body, charset.as_deref(), &rule)?;
+        let charset = charset.as_deref();
+        let mut events = if cuts_batches {
+            let mapping = Mapping { rules: &[], profiles: &all_rules.profiles };
+            mapping.with_known_batches(name.as_str(), &request_attributes, |known| {
+                split_batches(&format, body, charset, &rule, (known, max_events))
+            })?
+        } else {
+            split(&format, body, charset, &rule)?
+        };
         let list = events.unsplit.take();
         let warning = list.and_then(|list| unsplit::warning(&list, name.as_str(), &all_rules));
         Ok(Decoded { events, hash, warning })
@@ -232,7 +253,16 @@ async fn ingest(api: &WriteApi, shipper: &Shipper, request: Request) -> Result<R
     let (Decoded { events, hash: body_hash, warning }, _charge) =
         api.intake.decode(caller, received, is_small, decode).await?;
     let Events { content_type, mut events, opaque, footprint, .. } = events;
-    let lists_absent = query.list_absent == Some(true);
+    if events.len() > max_events {
+        let detail = format!(
+            "each of the {} events would get {repeated_bytes} bytes of parameters, and together \
+             these may take 64 MiB; nothing was stored",
+            events.len()
+        );
+        return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", detail)
+            .field("query")
+            .fix("shorten host, source and sourcetype, or send smaller batches"));
+    }
     if lists_absent && events.len() > WINDOW_PAYLOADS {
         let detail = format!("with listAbsent, a request has at most {WINDOW_PAYLOADS} events");
         return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, "too_many_events", detail)

@@ -10,7 +10,8 @@ use axum::{
 };
 use cretoai_control::clock::unix_ms;
 use cretoai_types::{Hash, Height, NodeId, Sequence, Topic};
-use cretoai_verify::time::parse_at;
+use cretoai_verify::time::parse_in;
+use jiff::tz::TimeZone;
 use std::ops::RangeInclusive;
 
 /// The largest number that a client may name: the largest of the format `int64` in
@@ -91,7 +92,16 @@ pub(crate) fn period(
     ends: [(&'static str, Option<&str>); 2],
     now_ms: u64,
 ) -> Result<[Option<u64>; 2], ApiError> {
-    match plausible_times(ends, now_ms)? {
+    period_in(ends, now_ms, &TimeZone::UTC)
+}
+
+/// As [`period`], with the zone of a date that names none.
+pub(crate) fn period_in(
+    ends: [(&'static str, Option<&str>); 2],
+    now_ms: u64,
+    zone: &TimeZone,
+) -> Result<[Option<u64>; 2], ApiError> {
+    match plausible_times(ends, now_ms, zone)? {
         [Some(since), Some(until)] if until <= since => Err(bad_time(
             ends[1],
             "is not after the start, so the period is empty",
@@ -106,7 +116,7 @@ pub(crate) fn period_or_instant(
     ends: [(&'static str, Option<&str>); 2],
     now_ms: u64,
 ) -> Result<[Option<u64>; 2], ApiError> {
-    match plausible_times(ends, now_ms)? {
+    match plausible_times(ends, now_ms, &TimeZone::UTC)? {
         [Some(since), Some(until)] if until < since => {
             Err(bad_time(ends[1], "is before the start", "send the earlier time as the start"))
         }
@@ -122,12 +132,13 @@ fn bad_time((field, text): (&'static str, Option<&str>), why: &str, fix: &str) -
 fn plausible_times(
     ends: [(&'static str, Option<&str>); 2],
     now_ms: u64,
+    zone: &TimeZone,
 ) -> Result<[Option<u64>; 2], ApiError> {
     /// The years 2000 and 10000.
     const PLAUSIBLE: std::ops::Range<u64> = 946_684_800_000..253_402_300_800_000;
     let [since, until] = ends.map(|end| {
         end.1
-            .map(|text| typed_time(text, now_ms))
+            .map(|text| typed_time(text, now_ms, zone))
             .transpose()
             .map_err(|fix| bad_time(end, "is not a time", &fix))
     });
@@ -143,24 +154,30 @@ fn plausible_times(
     }
 }
 
-fn typed_time(text: &str, now_ms: u64) -> Result<u64, String> {
+fn typed_time(text: &str, now_ms: u64, zone: &TimeZone) -> Result<u64, String> {
     // A query turns the unescaped plus sign of an offset into a space.
-    parse_at(text, now_ms).or_else(|fix| {
+    parse_in(text, now_ms, zone).or_else(|fix| {
         let restored = text.rsplit_once(' ').filter(|(time, _)| time.contains(':'));
         restored
-            .and_then(|(time, offset)| parse_at(&format!("{time}+{offset}"), now_ms).ok())
+            .and_then(|(time, offset)| parse_in(&format!("{time}+{offset}"), now_ms, zone).ok())
             .ok_or(fix)
     })
 }
 
 /// A parameter that names a point in time.
 pub(crate) fn time(field: &'static str, text: &str) -> Result<u64, ApiError> {
-    timestamp(text).or_else(|why| typed_time(text, unix_ms()).map_err(|_| why)).map_err(|why| {
-        let shown: String = text.chars().take(80).collect();
-        ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", format!("{field}={shown:?} {why}"))
+    timestamp(text)
+        .or_else(|why| typed_time(text, unix_ms(), &TimeZone::UTC).map_err(|_| why))
+        .map_err(|why| {
+            let shown: String = text.chars().take(80).collect();
+            ApiError::new(
+                StatusCode::BAD_REQUEST,
+                "bad_parameter",
+                format!("{field}={shown:?} {why}"),
+            )
             .field(field)
             .fix("send Unix milliseconds, or a time such as 2026-01-01T00:00:00Z, yesterday or 1h")
-    })
+        })
 }
 
 /// A sequence, if the client names one. Sequence 0 is the genesis, which is no record.

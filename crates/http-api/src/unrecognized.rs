@@ -1,5 +1,5 @@
-//! The advice that a question on a derived field cannot see some entries, because no profile has
-//! recognized their source. Without it, an unread source looks like "nothing happened".
+//! The advice that a question on a derived field cannot see some entries, because no profile finds
+//! that field in them. Without it, an unread source looks like "nothing happened".
 //!
 //! Each scan here has a fixed budget, so the cost does not grow with the period. Each keeps the
 //! topics of the caller's search, so the advice tells nothing about others.
@@ -25,7 +25,7 @@ const SEARCH_TIME: Duration = Duration::from_secs(2);
 /// The names of so many senders fit into a request.
 const MAX_BUSY_SENDERS: usize = 32;
 
-/// The unrecognized entries that lack some fields.
+/// The entries that lack some fields which they should have.
 #[derive(PartialEq)]
 struct Unrecognized {
     entries: u64,
@@ -46,8 +46,9 @@ impl Unrecognized {
         let sender = newest.sender.as_deref().map(quoted);
         let sender = sender.map_or("without a sender".into(), |name| format!("by sender {name}"));
         let message = format!(
-            "{bound}{entries} {subject} that no profile recognized {verb} the {noun} {}{extent}, \
-             such as entry {} {sender} in topic {}, with the id {}; add a profile for that source",
+            "{bound}{entries} {subject} {verb} the {noun} {}{extent}, \
+             such as entry {} {sender} in topic {}, with the id {}; add a profile for that source, \
+             or extend the one that it has",
             names.join(", "),
             newest.cursor(),
             quoted(&newest.topic),
@@ -101,7 +102,7 @@ impl Api {
         Ok(page.entries.pop().map(EntryView::from))
     }
 
-    /// Finds the newest unrecognized entry that lacks a field, and counts backwards from there.
+    /// Finds the newest entry that lacks a field, and counts backwards from there.
     async fn unrecognized(
         &self,
         search: &Search,

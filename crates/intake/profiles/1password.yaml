@@ -1,5 +1,6 @@
 # The sign-in attempts of the Events API.
 name: 1password
+events: items
 when: {session_uuid: true, category: true, target_user: true}
 actor: [[target_user.email, target_user.name, target_user.uuid]]
 action: type

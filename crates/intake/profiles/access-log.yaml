@@ -15,14 +15,15 @@ yieldsToWrapper: true
 decode: {path: $text, as: backslash}
 empty: ['-', '""']
 timeFormat: '%d/%b/%Y:%H:%M:%S%.f %z'
-actor: user
-action: method
+# Most requests are anonymous, and a malformed one has neither method nor path.
+actor: [user, {value: ''}]
+action: [method, {value: ''}]
 outcome: status
 result:
   path: status
   map: {'401': denied, '403': denied, '1*': success, '2*': success, '3*': success, '4*': failure,
     '5*': failure}
-target: path
+target: [path, {value: ''}]
 address: from
 time: time
 message: $text

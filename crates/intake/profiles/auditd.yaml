@@ -39,11 +39,15 @@ result:
     '0': failure, 'no': failure}}
   - {when: {permissive: '1'}, value: ''}
   - {path: rest, pattern: '^ *(?:avc: +denied|apparmor="DENIED")', value: denied}
+  # These records are details of a system call, whose own record has the result.
+  - when: {type: [PATH, CWD, EXECVE, PROCTITLE, SOCKADDR, BPRM_FCAPS, EOE, '1302', '1306', '1307',
+      '1309', '1320', '1321', '1327']}
+    value: ''
 target:
   - {when: {type: {pattern: '^(ADD|DEL)_|^USER_(CHAUTHTOK|MGMT)'}}, path: [acct, ID, id]}
   - {when: {type: PATH}, path: rest, pattern: '\bname="([^"]+)"'}
   - unit
   - {path: rest, pattern: '\bexe="([^"]+)"'}
-address: addr
+address: [addr, {value: ''}]
 time: time
 message: $text

@@ -31,7 +31,9 @@ result:
     value: denied
   # Key Vault reports Success for every call that it has handled.
   - {path: properties.httpStatusCode, map: {'4*': failure, '5*': failure}}
-  # Started and Accepted are not results.
+  # A later event of the same operation has its result.
+  - path: [status.value, ActivityStatusValue, resultType]
+    map: {'Start*': '', 'Accept*': '', In Progress: ''}
   - [status.value, ActivityStatusValue, resultType]
 target: [resourceId, ResourceId, _ResourceId]
 address: [callerIpAddress, httpRequest.clientIpAddress, CallerIpAddress]

@@ -14,6 +14,7 @@ actor:
   - [ActorUPN, ActorDisplayName, ActorUserId, ActorCUID, ActorClientId]
   - [actorUPN, actorDisplayName, actorUserId, actorCUID, actorClientId]
 action: [ActionId, actionId, OperationName]
+result: [outcome, result, status, {value: ''}]
 target: [ProjectName, projectName, ScopeDisplayName, scopeDisplayName]
 address: [IpAddress, ipAddress]
 time: [Timestamp, timestamp, TimeGenerated]

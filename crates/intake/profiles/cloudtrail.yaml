@@ -16,6 +16,8 @@ actor:
       userIdentity.onBehalfOf.userId]
   - userIdentity.invokedBy
   - [userIdentity.principalId, userIdentity.onBehalfOf.userId, additionalEventData.UserName]
+  # AWS withholds a name that does not exist, because it may be a password.
+  - {when: {eventSource: signin.amazonaws.com}, value: ''}
   # A failed sign-in lacks the ARN. A name is unique in its account, so this can mean no other user.
   - also: true
     when: {userIdentity.type: IAMUser, userIdentity.arn: false, userIdentity.accountId: true,
@@ -29,6 +31,7 @@ action: eventName
 result:
   - {path: [errorCode, errorMessage], pattern: 'AccessDenied|Unauthorized',
     value: denied}
+  - {path: errorCode, pattern: 'Forbidden|AuthorizationError', value: denied}
   - {path: [errorCode, errorMessage], value: failure}
   # Sign-in events have no error code. They report under their own name.
   - path: &verdicts
@@ -96,13 +99,21 @@ message: [errorMessage, eventSource]
 # The digest files that lie beside the logs.
 name: cloudtrail
 when: {digestEndTime: true, digestS3Object: true}
+actor: {value: ''}
+action: {value: ''}
+result: {value: ''}
 target: digestS3Object
+address: {value: ''}
 time: digestEndTime
 ---
 # Insights events, which nobody has caused.
 name: cloudtrail
 events: Records
 when: {insightDetails: true, eventTime: true}
+actor: {value: ''}
+action: [eventName, {value: ''}]
+result: {value: ''}
+address: {value: ''}
 time: eventTime
 ---
 # The CSV that the console's event history downloads.
@@ -116,7 +127,8 @@ timeFormat: ['%Y-%m-%d, %I:%M:%S %p']
 actor: [User name, AWS access key]
 action: Event name
 result:
-  - {path: Error code, pattern: 'AccessDenied|Unauthorized', value: denied}
+  - {path: Error code, pattern: 'AccessDenied|Unauthorized|Forbidden|AuthorizationError',
+    value: denied}
   - {path: Error code, value: failure}
   # A failed sign-in has no error code, and the CSV omits the member that has its verdict.
   - {when: [{Event source: signin.amazonaws.com}, {Event name: ConsoleLogin}], value: ''}

@@ -10,4 +10,5 @@ actor: user
 action: {value: doas}
 result: result
 target: target
+address: {value: ''}
 message: $text

@@ -80,6 +80,7 @@ result:
     map: {'50105': denied, '53000': denied, '53001': denied, '53002': denied, '53003': denied,
       '50072': '', '50074': '', '50076': '', '50079': ''}
   # An interrupted sign-in waits for a second factor or a consent, and has no result yet.
+  - {when: {Status: Interrupted}, value: ''}
   - Status
 target: [Application, Resource]
 address: IP address

@@ -10,7 +10,8 @@ action: action
 outcome: status
 result:
   - status
-  - {path: action, map: {deny: denied, 'block*': denied, dropped: denied, ssl-login-fail: failure}}
+  - {path: action, map: {deny: denied, 'block*': denied, dropped: denied, ssl-login-fail: failure,
+    accept: success, pass: success, passthrough: success}}
 target: [{path: [cfgpath, cfgobj], join: /}, hostname, dstip]
 address: [srcip, remip, {path: ui, pattern: '\(([\d.]+|[\da-f]*:[\da-f:.]+)\)'}]
 time: [eventtime, {when: {tz: true}, path: [date, time, tz], join: ' '}, {path: [date, time],

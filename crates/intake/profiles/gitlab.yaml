@@ -21,6 +21,7 @@ result:
   - {path: failed_login, value: failure}
   - {path: [event_type, event_name], pattern: 'login_failed|authentication_failed', value: failure}
   - {path: with, value: success}
+  - {path: [event_type, event_name], pattern: '^authenticated_with_', value: success}
 target: [target_details, entity_path, Target Details, Entity Path]
 address: [ip_address, meta.remote_ip, IP Address]
 time: [time, created_at, {path: Created At (UTC), zone: UTC}]

@@ -17,15 +17,18 @@ action:
   - {when: {stage: RequestReceived}, path: verb, value: '{}-received'}
   - verb
 result:
-  path: responseStatus.code
-  map: {'0': success, '1*': success, '2*': success, '3*': success, '401': denied, '403': denied,
-    '*': failure}
+  - path: responseStatus.code
+    map: {'0': success, '1*': success, '2*': success, '3*': success, '401': denied, '403': denied,
+      '*': failure}
+  - {when: {stage: RequestReceived}, value: ''}
 target:
   - when: {objectRef.name: true}
     path: [objectRef.namespace, objectRef.resource, objectRef.name]
     join: /
   # A generated name is only in the response.
   - {path: [objectRef.namespace, objectRef.resource, responseObject.metadata.name], join: /}
+  # A request such as /healthz concerns no object.
+  - {when: {requestURI: true, objectRef: false}, value: ''}
 address: sourceIPs
 time: requestReceivedTimestamp
 message: requestURI

@@ -10,9 +10,14 @@ timeFormat: '%Y%m%d %H:%M:%S'
 actor: user
 action: operation
 result:
-  path: $text
-  pattern: ',(\d+)$'
-  map: {'0': success, '1044': denied, '1142': denied, '1143': denied, '1227': denied, '*': failure}
+  # An access to a table has no return code. That of its query follows in another line.
+  - when: {operation: [READ, WRITE, CREATE, ALTER, RENAME, DROP], $text: {pattern: ',$'}}
+    value: ''
+  # After the code, RDS for MySQL writes the type of the connection, or two empty cells.
+  - path: $text
+    pattern: ',(\d+)(?:,[A-Za-z][\w/ ]*,?|,,?)?$'
+    map: {'0': success, '1044': denied, '1095': denied, '1142': denied, '1143': denied,
+      '1227': denied, '1370': denied, '1410': denied, '*': failure}
 target: database
 address: from
 time: time

@@ -5,8 +5,11 @@ when: {eventType: true, published: {pattern: '^\d{4}-'}}
 empty: [unknown, 'null']
 actor: [[actor.alternateId, actor.id], actor.displayName]
 action: eventType
-# SKIPPED, CHALLENGE and UNKNOWN are not results.
-result: outcome.result
+result:
+  - path: outcome.result
+    map: {RATE_LIMIT: failure, SKIPPED: '', CHALLENGE: '', DEFERRED: '', SCHEDULED: '',
+      ABANDONED: '', UNANSWERED: ''}
+  - outcome.result
 target: [target.0.alternateId, target.0.displayName, target.0.id]
 address: client.ipAddress
 time: published
@@ -20,7 +23,11 @@ when:
 empty: [unknown, 'null']
 actor: [[actor.alternate_id, actor.id]]
 action: event_type
-result: outcome.result
+result:
+  - path: outcome.result
+    map: {RATE_LIMIT: failure, SKIPPED: '', CHALLENGE: '', DEFERRED: '', SCHEDULED: '',
+      ABANDONED: '', UNANSWERED: ''}
+  - outcome.result
 target: [target0.alternate_id, target0.display_name, target0.id]
 address: client.ip_address
 time: timestamp

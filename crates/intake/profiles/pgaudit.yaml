@@ -15,14 +15,18 @@ actor: [user, user_name]
 action:
   - audit.command
   - {path: message, pattern: '^AUDIT: (?:SESSION|OBJECT),\d+,\d+,\w+,([^,]+),'}
-  - {path: message, pattern: '^connection authorized|authentication failed for user', value: login}
-  # `type` is a shipper's label.
-  - {when: {type: true, action: false}, value: ''}
+  - path: message
+    pattern: ['^connection authorized|authentication failed for user|^no pg_hba\.conf entry|',
+      '^pg_hba\.conf rejects']
+    value: login
+  # The server's other lines name no action, and `type` is a shipper's label.
+  - {when: {action: false}, value: ''}
 result:
   - path: [state_code, sql_state_code]
     map: {'42501': denied, '28*': failure}
   - {path: error_severity, map: {ERROR: failure, FATAL: failure}}
   - {path: message, pattern: '^connection authorized', value: success}
+  - {value: ''}
 target:
   - audit.object_name
   - {path: message, pattern: '^AUDIT: (?:[^,]*,){6}([^,"]+),'}
@@ -39,6 +43,7 @@ empty: ['[unknown]', '[local]']
 decode: {path: $text, as: csv}
 actor: user
 action: command
+result: {value: ''}
 target: object
 address: from
 time: time
@@ -52,13 +57,16 @@ patterns:
   - {command: login, result: failure,
     pattern: ['^(?P<prefix>[^"''\n]*?)FATAL:  (?:28\w{3}: )?\w+ authentication failed for user ',
       '"(?P<user>[^"]*)"']}
+  - {command: login, result: failure,
+    pattern: ['^(?P<prefix>[^"''\n]*?)FATAL:  (?:28\w{3}: )?(?:no pg_hba\.conf entry|pg_hba\.conf ',
+      'rejects connection) for host "[^"]*", user "(?P<user>[^"]*)"']}
 decode: {path: $text, as: csv}
 actor:
   - user
   - {path: prefix, pattern: '\buser=([^\s,\[]+)'}
   - {path: prefix, pattern: '(?:^|[ :])([\w.@-]+)@[\w-]+[ :]'}
-action: command
-result: result
+action: [command, {value: ''}]
+result: [result, {value: ''}]
 target: object
 address:
   - {path: prefix, pattern: '\b(?:client|host)=([\w.:-]+)'}
@@ -93,8 +101,8 @@ actor:
   - user
   - {path: prefix, pattern: '\buser=([^\s,\[]+)'}
   - {path: prefix, pattern: '(?:^|[ :])([\w.@-]+)@[\w-]+[ :]'}
-action: command
-result: result
+action: [command, {value: ''}]
+result: [result, {value: ''}]
 target: object
 address:
   - {path: prefix, pattern: '\b(?:client|host)=([\w.:-]+)'}

@@ -1,5 +1,6 @@
 # The Audit Logs API.
 name: slack
+events: entries
 when: {date_create: true, action: true, actor.type: true}
 actor: [[actor.user.name, actor.user.email, actor.user.id]]
 action: action

@@ -61,7 +61,7 @@ patterns:
 decode: {path: $text, as: backslash}
 actor: user
 action: action
-result: result
-target: target
+result: [result, {value: ''}]
+target: [target, {value: ''}]
 address: from
 message: $text

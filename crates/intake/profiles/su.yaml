@@ -18,4 +18,5 @@ actor: user
 action: action
 result: result
 target: target
+address: {value: ''}
 message: $text

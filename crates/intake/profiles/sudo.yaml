@@ -24,6 +24,7 @@ patterns:
 decode: [{path: $text, as: octal}, {path: $text, as: backslash}]
 actor: [user, asked]
 action: action
-result: result
+result: [result, {when: {target: false}, value: ''}]
 target: target
+address: {value: ''}
 message: $text

@@ -1,5 +1,5 @@
 # The headers of RFC 5424, of RFC 3164 and the files of rsyslog, and of container runtimes.
-# RFC 3164 names neither year nor zone: its lines have a time only if a profile supplies both.
+# RFC 3164 names neither year nor zone: unless a profile supplies them, they are assumed.
 name: syslog
 patterns:
   - ['^(?:\d+ )?<\d{1,3}>1 (?P<time>\S+) (?P<host>\S+) (?P<program>\S+) \S+ \S+ (?:-|',

@@ -36,6 +36,12 @@ actor:
       {Id: *first, LogName: Security}]
     path: [StringInserts.0, Properties.0.Value]
   - {when: *signs_in, value: ''}
+  # A failed sign-in to SQL Server.
+  - when: &sql_server
+      - {EventID: 18456, ProviderName: &mssql {pattern: ^MSSQL}}
+      - {EventID: 18456, SourceName: *mssql}
+      - {Id: 18456, ProviderName: *mssql}
+    path: [StringInserts.0, Properties.0.Value]
   - [SubjectUserName, SubjectUserSid]
   - when: [{Channel: Security}, {LogName: Security}]
     path: Message
@@ -51,9 +57,32 @@ action: [event.action, EventID, event_id, event_id.id, 'EventID.#text', Id]
 outcome: event.outcome
 result:
   - event.outcome
-  - path: [EventType, keywords, Keywords, KeywordsDisplayNames]
-    map: {AUDIT_SUCCESS: success, AUDIT_FAILURE: failure, Audit Success: success,
-      Audit Failure: failure, '0x8020000000000000': success, '0x8010000000000000': failure}
+  # Keywords is a mask, whose bit 52 means a failed audit and bit 53 a successful one. A shipper may
+  # write several of them as a list, of which a condition tests each element.
+  - when:
+      - keywords: &failed {pattern: ['(?i)^0x[\da-f]{0,2}[13579bdf][\da-f]{13}$|Audit ?Failure|',
+          '^(?:-9218868437227405312|9227875636482146304|40532396646334464|4503599627370496)$']}
+      - Keywords: *failed
+      - KeywordsDisplayNames: *failed
+      - EventType: [AUDIT_FAILURE, Audit Failure, FailureAudit]
+    value: failure
+  - when:
+      - keywords: &succeeded {pattern: ['(?i)^0x[\da-f]{0,2}[2367abef][\da-f]{13}$|Audit ?Success|',
+          '^(?:-9214364837600034816|9232379236109516800|45035996273704960|9007199254740992|',
+          '4620693217682128896)$']}
+      - Keywords: *succeeded
+      - KeywordsDisplayNames: *succeeded
+      - EventType: [AUDIT_SUCCESS, Audit Success, SuccessAudit]
+    value: success
+  - {when: *sql_server, value: failure}
+  # Other logs state no result, and their providers give the same numbers other meanings.
+  - when:
+      - Channel: &other_log {pattern: '^(?:Application|System|Setup|Windows PowerShell)$|/'}
+      - channel: *other_log
+      - LogName: *other_log
+      - ProviderName: &other_provider [Microsoft-Windows-EventSystem, EventSystem]
+      - SourceName: *other_provider
+    value: ''
   - when: [{EventID: 4625}, {event_id: 4625}, {event_id.id: 4625}, {'EventID.#text': 4625},
       {Id: 4625, LogName: Security}]
     value: failure
@@ -79,10 +108,13 @@ address:
   - when: [{EventID: &sessions [4778, 4779, 5140, 5145], Channel: Security},
       {Id: *sessions, LogName: Security}]
     path: [StringInserts.5, Properties.5.Value]
+  - {when: *sql_server, path: [Message, message], pattern: '\[CLIENT: ([\da-f.:]+)\]\s*$'}
   # A shipper may send only the rendered message.
   - when: *signs_in
     path: [Message, message]
     pattern: '\n\s*(?:Source Network|Client) Address:\t+([^\s-]\S*)'
+  # A local sign-in has none.
+  - {when: *signs_in, value: ''}
 # NXLog writes EventTime in the host's zone, which the event does not name.
 time:
   - ['@timestamp', 'TimeCreated.#attributes.SystemTime', TimeCreated.SystemTime,
@@ -104,16 +136,23 @@ actor:
   - {when: *signs_in, value: ''}
   - [SubjectUserName, SubjectUserSid]
   - {when: {id: [4778, 4779]}, path: AccountName}
+  - {when: &sql_server {id: 18456, $text: {pattern: 'Name=["'']MSSQL'}}, path: Data}
   - {when: {Channel: Microsoft-Windows-Sysmon/Operational}, path: User}
 action: id
 result:
-  - {path: keywords, map: {'0x8020000000000000': success, '0x8010000000000000': failure}}
-  - {when: {keywords: false}, path: id, map: {'4624': success, '4625': failure}}
+  - {path: Keywords, pattern: '(?i)^0x[\da-f]{0,2}[13579bdf][\da-f]{13}$', value: failure}
+  - {path: Keywords, pattern: '(?i)^0x[\da-f]{0,2}[2367abef][\da-f]{13}$', value: success}
+  - when: [{Keywords: true}, {Channel: {pattern: '^(?:Application|System|Setup)$|/'}}]
+    value: ''
+  - {path: id, map: {'4624': success, '4625': failure}}
 target:
   - {when: *signs_in, path: Computer}
   - NewProcessName
   - [TargetUserName, ObjectName, ServiceName, TaskName, ShareName]
-address: [IpAddress, ClientAddress]
+address:
+  - [IpAddress, ClientAddress]
+  - {when: *sql_server, path: $text, pattern: '.*<Data> ?\[CLIENT: ([\da-f.:]+)\]</Data>'}
+  - {when: *signs_in, value: ''}
 time: [time, {path: $text, pattern: 'SystemTime=["'']([^"'']+)'}]
 message: $text
 ---
@@ -136,8 +175,11 @@ actor:
   - User
 action: Event ID
 result:
-  - {path: [Keywords, Level], map: {Audit Success: success, Audit Failure: failure}}
+  - {path: [Keywords, Level], pattern: Audit Failure, value: failure}
+  - {path: [Keywords, Level], pattern: Audit Success, value: success}
+  - {when: {Source: {pattern: EventSystem$}}, value: ''}
   - {when: {Event ID: 4625}, value: failure}
+  - {when: {Level: true}, value: ''}
 target:
   - {when: *signs_in, path: Computer}
   - {when: *signs_in, value: ''}

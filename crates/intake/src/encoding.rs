@@ -4,7 +4,7 @@ use crate::{MAX_DECODED_BYTES, Rejection};
 use bytes::Bytes;
 use flate2::{Decompress, FlushDecompress, Status, read::MultiGzDecoder};
 use std::io::Read;
-use zstd_safe::{DCtx, DParameter, InBuffer, OutBuffer};
+use zstd_safe::{DCtx, InBuffer, OutBuffer};
 
 /// A supported `Content-Encoding`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,11 +89,23 @@ fn inflate(body: &[u8], has_header: bool) -> Result<Vec<u8>, Rejection> {
     }
 }
 
+/// Words an error of zstd's decoder, whose default limit for a window is 128 MiB.
+#[must_use]
+pub fn zstd_error(code: usize) -> String {
+    match zstd_safe::get_error_name(code) {
+        "Frame requires too much memory for decoding" => {
+            "its window exceeds 128 MiB; decompress it, or compress it with at most --long=27"
+                .into()
+        }
+        name => name.into(),
+    }
+}
+
 fn unzstd(body: &[u8]) -> Result<Vec<u8>, Rejection> {
     let invalid = |why: &str| Rejection::Malformed(format!("the body is not valid zstd: {why}"));
-    let failed = |code| invalid(zstd_safe::get_error_name(code));
+    let failed = |code| invalid(&zstd_error(code));
+    // Only as much of a window takes memory as the decoded bytes fill.
     let mut context = DCtx::create();
-    context.set_parameter(DParameter::WindowLogMax(MAX_DECODED_BYTES.ilog2())).map_err(failed)?;
     let (mut input, mut chunk) = (InBuffer::around(body), vec![0; DCtx::out_size()]);
     let mut decoded = Vec::new();
     loop {
@@ -144,6 +156,15 @@ mod tests {
             );
             assert!(Encoding::Deflate.decode(body.repeat(2).into()).is_err());
         }
+    }
+
+    #[test]
+    fn zstd_window_has_a_stated_limit() {
+        // The frame has no content size, a window of 2^`log` bytes, and one raw block.
+        let frame = |log: u8| vec![0x28, 0xb5, 0x2f, 0xfd, 0, (log - 10) << 3, 9, 0, 0, b'x'];
+        assert_eq!(Encoding::Zstd.decode(frame(27).into()).unwrap(), "x");
+        let refusal = Encoding::Zstd.decode(frame(28).into()).unwrap_err().to_string();
+        assert!(refusal.contains("exceeds 128 MiB"), "{refusal}");
     }
 
     #[test]

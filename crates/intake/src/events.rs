@@ -1,10 +1,10 @@
 //! The events of a request, collected within the limits.
 
-use crate::{MAX_DECODED_BYTES, MAX_EVENTS, Rejection, TopicRule, UnsplitList};
+use crate::{KnownBatches, MAX_DECODED_BYTES, MAX_EVENTS, Rejection, TopicRule, UnsplitList};
 use bytes::Bytes;
 use cretoai_entry::clip_subject;
 use prost::encoding::{WireType, encode_key, encode_varint};
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 /// The most bytes that a request grows to when each OTLP record gets a copy of its resource.
 const MAX_EXPANDED_BYTES: usize = 8 * MAX_DECODED_BYTES;
@@ -45,6 +45,8 @@ pub struct Event {
     frame: Option<Arc<Frame>>,
     /// The subject that it names.
     pub subject: Option<Box<str>>,
+    /// The other members of the batch from which it was cut.
+    pub attributes: Option<Arc<BTreeMap<String, String>>>,
 }
 
 impl Event {
@@ -76,7 +78,11 @@ pub struct Events {
 
 pub(crate) struct Collector<'a> {
     pub(crate) rule: &'a TopicRule,
+    /// The batches that are cut without a rule.
+    pub(crate) known: Option<&'a KnownBatches<'a>>,
     pub(crate) found: Events,
+    /// The bytes that the attributes of batches add to all entries.
+    pub(crate) attribute_bytes: usize,
     body: Bytes,
 }
 
@@ -84,7 +90,7 @@ impl<'a> Collector<'a> {
     pub(crate) fn new(body: Bytes, content_type: String, rule: &'a TopicRule) -> Self {
         let (events, footprint) = (Vec::new(), body.len());
         let found = Events { content_type, events, opaque: 0, footprint, unsplit: None };
-        Self { rule, found, body }
+        Self { rule, known: None, found, attribute_bytes: 0, body }
     }
 
     /// Adds a slice of the body.
@@ -105,7 +111,7 @@ impl<'a> Collector<'a> {
         self.found.footprint += size_of::<Event>() + subject.as_ref().map_or(0, String::len);
         self.found.opaque += usize::from(is_opaque);
         let (slice, subject) = (self.body.slice_ref(slice), subject.map(Box::from));
-        self.found.events.push(Event { slice, frame: frame.cloned(), subject });
+        self.found.events.push(Event { slice, frame: frame.cloned(), subject, attributes: None });
         Ok(())
     }
 
@@ -121,7 +127,8 @@ impl<'a> Collector<'a> {
         let size = |it: &Event| it.slice.len() + it.frames().map(Frame::size).sum::<usize>();
         if self.found.events.iter().map(size).sum::<usize>() > MAX_EXPANDED_BYTES {
             (self.found.opaque, self.found.footprint) = (1, self.body.len());
-            self.found.events = vec![Event { slice: self.body, frame: None, subject: None }];
+            self.found.events =
+                vec![Event { slice: self.body, frame: None, subject: None, attributes: None }];
         }
         self.found.events.shrink_to_fit();
         self.found

@@ -14,15 +14,16 @@ mod split;
 mod subject;
 mod text;
 
-pub use encoding::Encoding;
+pub use encoding::{Encoding, zstd_error};
 pub use events::{Event, Events};
 pub use field_rule::{Field, FieldRule};
 pub use otlp::to_json as otlp_to_json;
 pub use rules::{IntakeArguments, Rules, TopicRule, salt_of};
-pub use split::{Format, UnsplitList, dominant_array, split};
+pub use split::{Format, KnownBatches, UnsplitList, dominant_array, split, split_batches};
 #[doc(hidden)]
 pub use split::{
-    NoXmlEvent, XmlEvent, declared_encoding, first_xml_event, members_beside, xml_fragment_len,
+    NoXmlEvent, XmlEvent, XmlScanner, after_banner, declared_encoding, first_xml_event,
+    members_beside, xml_fragment_len,
 };
 pub use subject::{canonical_object, hec_event};
 pub use text::{WideEncoding, charset, decoded};

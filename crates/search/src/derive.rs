@@ -3,7 +3,7 @@
 //! This is the only code that opens an event. On request it records the [`Layers`] that it passes.
 
 use crate::{
-    Fields,
+    Field, Fields,
     budget::{Budget, footprint},
     layers::{Layers, Precedence},
     respelled::FieldSet,
@@ -75,6 +75,17 @@ fn fold_account_name(actor_ids: &mut Vec<String>) {
     }
 }
 
+/// The time of an event, as one profile reads it.
+#[derive(Default)]
+struct Time {
+    /// The time that the event and the profiles determine.
+    stated_ms: Option<u64>,
+    /// Without one, the first value that could not be read.
+    unread: Option<String>,
+    /// The likeliest meaning of the first value that has one.
+    assumed_ms: Option<u64>,
+}
+
 #[derive(Default)]
 struct Derived {
     fields: Fields,
@@ -117,6 +128,7 @@ impl Derived {
             let fields = Fields {
                 time_ms: content.time_ms.or(outer.time_ms),
                 unread_time: content.unread_time.or(outer.unread_time),
+                assumed_time_ms: content.assumed_time_ms.or(outer.assumed_time_ms),
                 message: outer.message.or(content.message),
                 object: None,
                 ..content
@@ -153,6 +165,8 @@ impl Derived {
             address: outer.address.or(content.address),
             time_ms: outer.time_ms.or(content.time_ms),
             unread_time: outer.unread_time.or(content.unread_time),
+            assumed_time_ms: outer.assumed_time_ms.or(content.assumed_time_ms),
+            blank: outer.blank.union(content.blank),
             message: outer.message.or(content.message),
             is_unrecognized: outer.is_unrecognized && (names_action || content.is_unrecognized),
             ..outer
@@ -176,7 +190,7 @@ pub(crate) struct Derivation<'a> {
     pub(crate) clock: Option<&'a Clock>,
     /// The number of wrappers that have been opened.
     pub(crate) depth: usize,
-    /// Set once the content of a wrapper stays closed because of its depth.
+    /// Set once the content of a wrapper stays closed because of its depth, or a layer is too wide.
     pub(crate) is_too_deep: &'a Cell<bool>,
     /// Set once the content of a wrapper is searched for fields.
     pub(crate) is_wrapped: &'a Cell<bool>,
@@ -195,11 +209,20 @@ impl Derivation<'_> {
             fields.complete_with(*respelled);
         }
         fields.message = fields.message.take().or(respelled_message);
+
+        // Any time that is stated wins over an assumption, also that of a wrapper.
+        fields.assumed_time_ms.take_if(|_| fields.time_ms.is_some());
+        fields.time_ms = fields.time_ms.or(fields.assumed_time_ms);
         fields
     }
 
     /// An own profile decides the fields that it defines. The shipped ones supply the others.
     fn derive(self, layer: &Layer<'_>) -> Derived {
+        self.is_too_deep.update(|is_too_deep| is_too_deep || layer.is_cut());
+        if let Some(layers) = self.layers {
+            layer.note_bounds(&mut layers.borrow_mut().omissions);
+        }
+
         let mut own = self.own.iter().filter(|profile| profile.applies_to(self.topic));
         let Some(scope) =
             own.find_map(|profile| Scope::recognize(profile, layer, self.budget, None))
@@ -228,6 +251,7 @@ impl Derivation<'_> {
         }
         if decides(profile.time.is_empty(), own.time_ms.is_some()) {
             (fields.time_ms, fields.unread_time) = (own.time_ms, own.unread_time);
+            fields.assumed_time_ms = own.assumed_time_ms;
         }
         if decides(profile.action.is_empty(), own.action.is_some()) {
             (fields.action, fields.all_actions) = (own.action, own.all_actions);
@@ -240,6 +264,9 @@ impl Derivation<'_> {
             if decides(definition.is_empty(), value.is_some()) {
                 *field = value;
             }
+        }
+        for field in Field::DERIVED.iter().filter(|field| field.is_defined_by(profile)) {
+            fields.blank.set(field, own.blank.contains(field));
         }
         if let Some(respelled) = &mut derived.respelled {
             respelled.clear_defined_by(profile);
@@ -341,7 +368,9 @@ impl Derivation<'_> {
     /// Adds what the common names say, such as the time of an OTLP record.
     fn complete(self, fields: &mut Fields, generic: &Scope<'_>) {
         if fields.time_ms.is_none() {
-            fields.time_ms = self.time(generic, true).0;
+            let time = self.time(generic, true);
+            fields.time_ms = time.stated_ms;
+            fields.assumed_time_ms = fields.assumed_time_ms.or(time.assumed_ms);
         }
         if self.is_for_index {
             return;
@@ -356,7 +385,8 @@ impl Derivation<'_> {
     }
 
     /// The first content of a wrapper that names an actor or an action, or else one with a time.
-    /// Of any other content, it returns only the respelled names, and a known source's message.
+    /// Of any other content, it returns only the respelled names, an assumed time, and a known
+    /// source's message.
     fn unwrapped(self, scope: &Scope<'_>) -> Option<Derived> {
         if scope.profile.unwrap.is_empty() {
             return None;
@@ -378,6 +408,8 @@ impl Derivation<'_> {
         let (inside, mut found) = (Self { depth: self.depth + 1, ..self }, None);
         let (mut message, mut respelled, mut respelled_message) = (None, None, None);
         let mut is_known = false;
+        let mut assumed_time_ms = None;
+        let mut blank = FieldSet::default();
         scope.unwrap(&mut |content, is_text| {
             self.is_wrapped.set(true);
             let (budget, steps) =
@@ -396,6 +428,8 @@ impl Derivation<'_> {
                 return ends;
             }
             is_known |= !inner.fields.is_unrecognized;
+            assumed_time_ms = assumed_time_ms.or(inner.fields.assumed_time_ms);
+            blank = blank.union(inner.fields.blank);
             if message.is_none() && !inner.is_generic {
                 message = inner.fields.message;
             }
@@ -404,77 +438,114 @@ impl Derivation<'_> {
             false
         });
         found.or_else(|| {
-            let has_values =
-                message.is_some() || respelled.is_some() || respelled_message.is_some();
+            let has_values = message.is_some()
+                || respelled.is_some()
+                || respelled_message.is_some()
+                || assumed_time_ms.is_some();
             (is_known || has_values).then(|| {
-                let fields = Fields { message, is_unrecognized: !is_known, ..Fields::default() };
+                let fields = Fields {
+                    message,
+                    assumed_time_ms,
+                    blank,
+                    is_unrecognized: !is_known,
+                    ..Fields::default()
+                };
                 Derived { fields, respelled, respelled_message, ..Derived::default() }
             })
         })
     }
 
-    /// The time, and else the first value that could not be read as one.
-    fn time(self, scope: &Scope<'_>, is_generic: bool) -> (Option<u64>, Option<String>) {
-        let (clock, mut unread) = (&scope.profile.clock, None);
+    fn time(self, scope: &Scope<'_>, is_generic: bool) -> Time {
+        let clock = &scope.profile.clock;
+        let mut time = Time::default();
         let own = self.clock.unwrap_or(clock);
         let [known, stated] = [clock, own].map(|clock| clock.zone.as_ref());
         // These profiles only assume UTC, whereas the others know the zone of their source.
         let is_assumed = is_generic || scope.profile.name == "mariadb";
         let zone = if is_assumed { stated.or(known) } else { known.or(stated) };
         let formats = if own.formats.is_empty() { &clock.formats } else { &own.formats };
-        let time_ms = scope.find(&scope.profile.time, |alternative, text| {
+        let stated_ms = scope.find(&scope.profile.time, |alternative, text| {
             let steps = |format: &String| FORMAT_STEPS + format.len() + text.len();
             let stated = self.clock.iter().flat_map(|clock| &clock.formats);
             self.budget.spend(stated.map(steps).sum()).then_some(())?;
             let zone = alternative.zone.as_ref().or(zone);
-            let reader = Reader { zone, year: own.year, formats, recorded_ms: self.recorded_ms };
+            let reader = Reader {
+                zone,
+                year: own.year,
+                formats,
+                recorded_ms: self.recorded_ms,
+                ..Reader::default()
+            };
             let time_ms = reader.parse_ms(&text);
             if time_ms.is_none() {
-                unread.get_or_insert_with(|| text.into_owned());
+                time.assumed_ms = time.assumed_ms.or_else(|| reader.assuming().parse_ms(&text));
+                time.unread.get_or_insert_with(|| text.into_owned());
             }
             time_ms
         });
-        (time_ms, unread.filter(|_| time_ms.is_none()))
+        if stated_ms.is_some() { Time { stated_ms, ..Time::default() } } else { time }
     }
 
     fn read(self, scope: &Scope<'_>, is_generic: bool) -> Fields {
         let profile = scope.profile;
-        let (mut actor_ids, outcome) =
-            (scope.identifiers(&profile.actor), scope.value(&profile.outcome));
+        let mut blank = FieldSet::default();
+        // Only a known source is known to lack a field.
+        let mut note_blank = |field: Field| blank.set(&field, scope.take_blank() && !is_generic);
+        scope.take_blank();
+
+        let mut actor_ids = scope.identifiers(&profile.actor);
+        note_blank(Field::Actor);
         if is_generic {
             actor_ids.retain(|id| !PLACEHOLDERS.iter().any(|word| word.eq_ignore_ascii_case(id)));
         }
+        let action = scope.value(&profile.action);
+        note_blank(Field::Action);
+
+        // The outcome and the result stand in for each other.
+        let outcome = scope.value(&profile.outcome);
         let result = if profile.result.is_empty() {
             outcome.as_deref().and_then(result_of)
         } else {
+            scope.take_blank();
             scope.find(&profile.result, |_, value| result_of(&value))
         };
-        let (time_ms, unread_time) = self.time(scope, is_generic);
+        note_blank(Field::Result);
+
+        let time = self.time(scope, is_generic);
+        note_blank(Field::EventTime);
+        let target = scope.value(&profile.target);
+        note_blank(Field::Target);
+        let address = scope.value(&profile.address).map(plain_address);
+        note_blank(Field::Address);
+        let message = (!self.is_for_index).then(|| scope.value(&profile.message)).flatten();
+        note_blank(Field::Message);
+        blank.set(&Field::Outcome, blank.contains(&Field::Result));
+
+        let object = target.as_deref().filter(|_| profile.name == "kubernetes");
+        let object = object.map(|path| canonical_object(path).to_owned());
         let mut fields = Fields {
             actor: actor_ids
                 .first()
                 .map(|id| if self.is_for_index { String::new() } else { id.clone() }),
             actor_ids,
-            action: scope.value(&profile.action),
+            action,
             all_actions: scope.added_values(&profile.action),
             outcome: outcome.or_else(|| result.map(String::from)),
             result,
-            time_ms,
-            unread_time,
+            target: object.clone().or(target),
+            object,
+            address,
+            time_ms: time.stated_ms,
+            unread_time: time.unread,
+            assumed_time_ms: time.assumed_ms,
+            message,
+            profile: (!self.is_for_index).then(|| profile.name.clone()),
             is_unrecognized: is_generic || HEADERS.contains(&profile.name.as_str()),
+            blank,
             ..Fields::default()
         };
         if result == Some("failure") && profile.name == "windows" {
             fold_account_name(&mut fields.actor_ids);
-        }
-        if profile.name == "kubernetes" {
-            fields.object = scope.value(&profile.target).map(|path| canonical_object(&path).into());
-        }
-        fields.target = fields.object.clone().or_else(|| scope.value(&profile.target));
-        fields.address = scope.value(&profile.address).map(plain_address);
-        if !self.is_for_index {
-            fields.profile = Some(profile.name.clone());
-            fields.message = scope.value(&profile.message);
         }
         fields
     }

@@ -1,6 +1,10 @@
 //! The named values in an event.
 
-use crate::{budget::Budget, respelled::is_generic_name};
+use crate::{
+    budget::Budget,
+    repeats::{MAX_MEMBERS, Member, distinct_members, keep_last, may_be_repeated, take_distinct},
+    respelled::is_generic_name,
+};
 use cretoai_entry::json;
 use cretoai_intake::{
     decoded, hec_event,
@@ -33,27 +37,37 @@ pub(crate) fn strip_colours(text: &str) -> Option<String> {
     Some(plain)
 }
 
-/// The members of a JSON event or the attributes of an OTLP record. The first of a name counts.
+/// The members of a JSON event or the attributes of an OTLP record. Of a repeated name, it has the
+/// last value.
 #[derive(Default)]
 pub(crate) struct Document<'a> {
-    members: Vec<(Cow<'a, str>, &'a [u8])>,
+    members: Vec<Member<'a>>,
     /// The first steps of the paths that may have a value.
     pub(crate) names: NameFilter,
     /// Nested keys are joined by dots.
     attributes: Cow<'a, [(String, String)]>,
     /// The text of an OTLP body or of a HEC event, which may be JSON itself.
     pub(crate) body: Option<String>,
+    /// Whether a bound has left out members or attributes.
+    pub(crate) is_cut: bool,
+    /// Whether the members and the attributes are in the order of their names.
+    is_sorted: bool,
+    /// The bytes of the keys that have been joined.
+    key_bytes: usize,
 }
 
-/// Bounds the recursion into OTLP values, and the steps of a path.
-pub(crate) const MAX_DEPTH: usize = 16;
-const MAX_KEY_BYTES: usize = 512;
-const MAX_VALUES: usize = 4_096;
+/// Bounds the recursion into values. The layers of a deeper event note that as an omission.
+pub(crate) const MAX_DEPTH: usize = json::MAX_DEPTH;
+/// Each key of an OTLP record repeats those around it, so their sum can exceed the event's size.
+const MAX_KEY_BYTES: usize = 32 << 20;
+/// A walk passes on only so many bytes from each end of a path, which bounds the cost of a value.
+const PATH_END_BYTES: usize = 512;
+/// The names of a wider event are sorted, because the profiles ask it for hundreds of paths.
+const MAX_UNSORTED_WIDTH: usize = 4_096;
 /// The digits of the largest index of an element.
 const MAX_INDEX_BYTES: usize = 20;
 /// The steps of comparing a name, or of passing on a value.
 pub(crate) const ITEM_STEPS: usize = 8;
-const USUAL_MEMBERS: usize = 24;
 
 /// A value in an event.
 #[derive(Clone, Copy)]
@@ -118,9 +132,23 @@ fn descend(
             None => json::elements(value)
                 .any(|element| descend(element, path, depth + 1, budget, visit)),
         },
-        (_, Some(_)) => json::members(value).any(|(name, value)| {
-            after(path, &name).is_some_and(|rest| descend(value, rest, depth + 1, budget, visit))
-        }),
+        (_, Some(_)) => {
+            let mut enter = |(name, inner): Member<'_>| {
+                after(path, &name)
+                    .is_some_and(|rest| descend(inner, rest, depth + 1, budget, visit))
+            };
+            let mut fitting = json::members(value).filter(|(name, _)| after(path, name).is_some());
+            while let Some(member) = fitting.next() {
+                if may_be_repeated(value, &member) {
+                    let mut rest = std::iter::once(member).chain(fitting);
+                    return take_distinct(&mut rest).into_iter().chain(rest).any(enter);
+                }
+                if enter(member) {
+                    return true;
+                }
+            }
+            false
+        }
         (_, None) => visit(Leaf::Json(value)),
     }
 }
@@ -133,15 +161,35 @@ fn walk(value: &[u8], path: &mut String, depth: usize, visit: VisitNamed<'_>) ->
     match value.first() {
         _ if depth > MAX_DEPTH => false,
         Some(b'[') => json::elements(value).any(|element| walk(element, path, depth + 1, visit)),
-        Some(b'{') => json::members(value).any(|(name, value)| {
+        Some(b'{') => distinct_members(value).any(|(name, value)| {
             let length = path.len();
             path.extend([if length == 0 { "" } else { "." }, &name]);
-            let is_over = path.len() <= MAX_KEY_BYTES && walk(value, path, depth + 1, visit);
+            let is_over = walk(value, path, depth + 1, visit);
             path.truncate(length);
             is_over
         }),
-        _ => visit(path, Leaf::Json(value)),
+        _ => visit(&abridged(path), Leaf::Json(value)),
     }
+}
+
+/// A very long path without its middle.
+fn abridged(path: &str) -> Cow<'_, str> {
+    if path.len() <= 2 * PATH_END_BYTES {
+        return path.into();
+    }
+    let head = &path[..path.ceil_char_boundary(PATH_END_BYTES)];
+    let tail = &path[path.floor_char_boundary(path.len() - PATH_END_BYTES)..];
+    format!("{head}…{tail}").into()
+}
+
+/// The sorted items whose name may be a step, or that step and further ones.
+fn starting_with<'s, K: AsRef<str>, T>(sorted: &'s [(K, T)], step: &str) -> &'s [(K, T)] {
+    let rest = &sorted[sorted.partition_point(|(name, _)| name.as_ref() < step)..];
+    let may_fit = |(name, _): &(K, T)| {
+        let suffix = name.as_ref().strip_prefix(step);
+        suffix.is_some_and(|suffix| suffix.bytes().next().is_none_or(|byte| byte <= b'.'))
+    };
+    &rest[..rest.partition_point(may_fit)]
 }
 
 /// The rest of a path after a name, which spans several steps if it contains dots.
@@ -157,7 +205,7 @@ pub(crate) fn after<'p>(mut path: &'p [String], mut name: &str) -> Option<&'p [S
 
 /// Adds a member under its folded name. If that begins a generic name, the members inside follow.
 fn add_respelled<'a>(
-    members: &mut Vec<(Cow<'a, str>, &'a [u8])>,
+    members: &mut Vec<Member<'a>>,
     (parent, depth): (&str, usize),
     (name, value): (Cow<'_, str>, &'a [u8]),
 ) {
@@ -167,9 +215,10 @@ fn add_respelled<'a>(
     fold_name(&name, &mut folded);
     let is_generic = is_generic_name(&folded);
     if is_generic && depth < MAX_PARENTS {
-        json::members(value).for_each(|inner| add_respelled(members, (&folded, depth + 1), inner));
+        distinct_members(value)
+            .for_each(|inner| add_respelled(members, (&folded, depth + 1), inner));
     }
-    if (is_generic || depth == 0) && members.len() < MAX_VALUES {
+    if (is_generic || depth == 0) && members.len() < 2 * MAX_MEMBERS {
         members.push((folded.into(), value));
     }
 }
@@ -185,14 +234,13 @@ impl<'a> Document<'a> {
         if !event.trim_ascii_start().starts_with(b"{") {
             return document;
         }
-        document.members.reserve(USUAL_MEMBERS);
-        document.members.extend(json::members(event).take(MAX_VALUES));
+        document.members = document.list_members(event);
         let mut inner = [None; 2];
         if document.member("resourceLogs").is_some() {
             document.add_record(Encoded::Json(event));
         } else if document.member("specversion").is_some() {
             inner[0] = document.member("data");
-        } else if (document.member("event").is_some() || document.members.len() == MAX_VALUES)
+        } else if document.member("event").is_some()
             && let Some(event) = hec_event(event)
         {
             // Docker's log driver puts the text in `line`.
@@ -200,15 +248,23 @@ impl<'a> Document<'a> {
                 json::scalar(json::member(event, "line").unwrap_or(event)).map(Into::into);
             inner = [Some(event), document.member("fields")];
         }
-        document
-            .members
-            .splice(..0, inner.into_iter().flatten().flat_map(json::members).take(MAX_VALUES));
+        for object in inner.into_iter().flatten().rev() {
+            let members = document.list_members(object);
+            document.members.splice(..0, members);
+        }
         document.with_names()
+    }
+
+    fn list_members(&mut self, object: &'a [u8]) -> Vec<Member<'a>> {
+        let mut members = json::members(object);
+        let listed = take_distinct(&mut members);
+        self.is_cut |= members.next().is_some();
+        listed
     }
 
     /// An object inside an event. Unlike an event, it is never a wrapper.
     pub(crate) fn of_object(object: &'a [u8]) -> Self {
-        let members = json::members(object).take(MAX_VALUES).collect();
+        let members = distinct_members(object).filter(|(name, _)| !name.is_empty()).collect();
         Self { members, ..Self::default() }.with_names()
     }
 
@@ -232,7 +288,7 @@ impl<'a> Document<'a> {
 
     /// Passes every value to `visit`, until that returns true.
     pub(crate) fn walk(&self, visit: VisitNamed<'_>) -> bool {
-        self.attributes.iter().any(|(key, value)| visit(key, Leaf::Text(value)))
+        self.attributes.iter().any(|(key, value)| visit(&abridged(key), Leaf::Text(value)))
             || self.json_body().is_some_and(|it| walk(it.as_bytes(), &mut String::new(), 0, visit))
             || self.members.iter().any(|(name, value)| walk(value, &mut name.to_string(), 0, visit))
     }
@@ -241,6 +297,13 @@ impl<'a> Document<'a> {
         let mut names = NameFilter::NO_MEMBERS;
         self.all_names().for_each(|name| names.insert(&name));
         self.names = names;
+
+        // The sort is stable, so the values of one name keep their precedence.
+        self.is_sorted = self.width() > MAX_UNSORTED_WIDTH;
+        if self.is_sorted {
+            self.members.sort_by(|(one, _), (other, _)| one.cmp(other));
+            self.attributes.to_mut().sort_by(|(one, _), (other, _)| one.cmp(other));
+        }
         self
     }
 
@@ -268,9 +331,12 @@ impl<'a> Document<'a> {
 
     /// The names and the JSON values at the top of the event.
     pub(crate) fn entries(&self) -> impl Iterator<Item = (Cow<'_, str>, &[u8])> {
-        let body = self.json_body().into_iter().flat_map(|body| json::members(body.as_bytes()));
         let own = self.members.iter().map(|(name, value)| (Cow::Borrowed(&**name), *value));
-        own.chain(body)
+        own.chain(self.body_members())
+    }
+
+    fn body_members(&self) -> impl Iterator<Item = Member<'_>> {
+        self.json_body().into_iter().flat_map(|body| distinct_members(body.as_bytes()))
     }
 
     /// The names of the values at the top of the event, except for nulls, booleans and empty texts.
@@ -309,15 +375,28 @@ impl<'a> Document<'a> {
         pairs: impl Iterator<Item = Encoded<'e>>,
         depth: usize,
     ) {
-        for (key, value) in pairs.filter_map(|pair| pair.text(1, "key").zip(pair.child(2, "value")))
-        {
+        let mut pairs = pairs.filter_map(|pair| pair.text(1, "key").zip(pair.child(2, "value")));
+        let mut listed: Vec<_> = pairs.by_ref().take(MAX_MEMBERS).collect();
+        self.is_cut |= pairs.next().is_some();
+        keep_last(&mut listed);
+
+        for (key, value) in listed {
+            if self.key_bytes > MAX_KEY_BYTES {
+                self.is_cut = true;
+                return;
+            }
             let key = if parent.is_empty() { key } else { format!("{parent}.{key}") };
             self.add_value(&key, value, depth + 1);
         }
     }
 
     fn add_value(&mut self, key: &str, value: Encoded<'_>, depth: usize) {
-        if depth > MAX_DEPTH || key.len() > MAX_KEY_BYTES || self.attributes.len() >= MAX_VALUES {
+        self.key_bytes = self.key_bytes.saturating_add(key.len());
+        if depth > MAX_DEPTH
+            || self.key_bytes > MAX_KEY_BYTES
+            || self.attributes.len() >= MAX_MEMBERS
+        {
+            self.is_cut = true;
             return;
         }
         if let Some(text) = value.scalar() {
@@ -343,16 +422,22 @@ impl<'a> Document<'a> {
 
     /// As [`Self::any`], without its shortcut for absent paths.
     pub(crate) fn search(&self, steps: &[String], budget: &Budget<'_>, visit: Visit<'_>) -> bool {
-        if !budget.spend(ITEM_STEPS * self.width()) {
+        let (attributes, members) = match steps.first().filter(|_| self.is_sorted) {
+            Some(step) => {
+                (starting_with(&self.attributes, step), starting_with(&self.members, step))
+            }
+            None => (&self.attributes[..], &self.members[..]),
+        };
+        if !budget.spend(ITEM_STEPS * (attributes.len() + members.len())) {
             return true;
         }
         let initial = steps.first().and_then(|step| step.bytes().next());
-        let mut own = self.attributes.iter().filter(|(key, _)| after(steps, key) == Some(&[]));
+        let mut own = attributes.iter().filter(|(key, _)| after(steps, key) == Some(&[]));
         own.any(|(_, value)| visit(Leaf::Text(value)))
             || self
                 .json_body()
                 .is_some_and(|body| descend(body.as_bytes(), steps, 0, budget, visit))
-            || self.members.iter().any(|(name, value)| {
+            || members.iter().any(|(name, value)| {
                 (initial.is_none() || name.bytes().next() == initial)
                     && after(steps, name).is_some_and(|rest| descend(value, rest, 0, budget, visit))
             })
@@ -361,16 +446,26 @@ impl<'a> Document<'a> {
     /// The name, the value and the depth of everything at which [`Self::search`] starts, in its
     /// order.
     pub(crate) fn roots(&self) -> impl Iterator<Item = (Cow<'_, str>, Leaf<'_>, usize)> {
-        let body = self.json_body().into_iter().flat_map(|body| json::members(body.as_bytes()));
         let members = self.members.iter();
         self.attributes
             .iter()
             .map(|(key, value)| (key.into(), Leaf::Text(value), 0))
-            .chain(body.map(|(name, value)| (name, Leaf::Json(value), 1)))
+            .chain(self.body_members().map(|(name, value)| (name, Leaf::Json(value), 1)))
             .chain(members.map(|(name, value)| (Cow::Borrowed(&**name), Leaf::Json(value), 0)))
     }
 
     fn json_body(&self) -> Option<&str> {
         self.body.as_deref().filter(|body| body.starts_with('{'))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn event_with_more_members_than_are_held_says_so() {
+        let event = format!("{{{}\"b\":1}}", "\"a\":0,".repeat(MAX_MEMBERS));
+        assert!(Document::parse("", event.as_bytes()).is_cut);
     }
 }

@@ -229,7 +229,8 @@ impl Event<'_, '_> {
             {
                 return None;
             }
-            Test::Unrecognized { .. } => self.fields().is_unrecognized,
+            Test::Unrecognized => self.fields().is_unrecognized,
+            Test::Expected { field, .. } => self.fields().expects(field),
             Test::InEnvelope(wanted) => {
                 let EntryView { subject, content_type, attributes, .. } = self.entry;
                 let pairs = attributes.iter().flatten().flat_map(|(name, value)| [name, value]);

@@ -5,6 +5,7 @@ use crate::{
     derive::{Derivation, result_of},
     document::Leaf,
     layers::Layers,
+    respelled::FieldSet,
     scope::Layer,
     time::utc_ms,
     view::View,
@@ -29,7 +30,7 @@ pub const FIELDS_VERSION: u8 = 3;
 /// Counts the corrections of profiles and queries within [`FIELDS_VERSION`]; 0.4 has none. If too
 /// few nodes accept it, a gateway asks again with the least that can read the query, and warns its
 /// caller.
-pub const REVISION: u8 = 5;
+pub const REVISION: u8 = 6;
 
 /// The attributes in which an entry whose event is in parts carries the fields that the intake
 /// derived. They stand in where the parts cannot be read.
@@ -78,17 +79,22 @@ pub struct Fields {
     pub time_ms: Option<u64>,
     /// The text in place of the time, if it is ambiguous or of an unknown form.
     pub unread_time: Option<String>,
+    /// The same as `time_ms`, if the event states that without its year or its zone.
+    pub assumed_time_ms: Option<u64>,
     /// The name of the profile that recognized the event.
     pub profile: Option<String>,
     /// Whether a profile that is not shipped exceeded its budget. All fields are then unknown.
     pub is_unevaluated: bool,
     /// Whether no profile knows the source. One may have read common names or a header.
     pub(crate) is_unrecognized: bool,
+    /// The fields that its profile has left empty on purpose.
+    pub(crate) blank: FieldSet,
     /// Whether only respelled names were left for the action. An attribute then takes precedence.
     pub(crate) has_respelled_action: bool,
     /// The same for the time.
     pub(crate) has_respelled_time: bool,
-    /// Whether the event has more wrappers than are opened, so that an absent field may be inside.
+    /// Whether the event has more wrappers or members than are read, so that an absent field may be
+    /// among the rest.
     pub(crate) is_too_deep: bool,
     /// Whether the fields were also sought inside a wrapper.
     pub(crate) is_wrapped: bool,
@@ -101,7 +107,7 @@ pub struct Fields {
 }
 
 /// An event, and what its derivation has to know about it.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy)]
 pub(crate) struct Input<'a> {
     pub(crate) topic: &'a str,
     pub(crate) content_type: &'a str,
@@ -204,6 +210,7 @@ impl Fields {
         let Some(value) = found else { return };
         self.has_respelled_action &= rule.field != Field::Action;
         self.has_respelled_time &= rule.field != Field::Time;
+        self.assumed_time_ms.take_if(|_| rule.field == Field::Time);
         match rule.field {
             Field::Actor => (self.actor_ids, self.actor) = (vec![value.clone()], Some(value)),
             Field::Action => (self.action, self.all_actions) = (Some(value), Vec::new()),
@@ -225,6 +232,12 @@ impl Fields {
             }
         }
         self
+    }
+
+    /// Its time, unless a part of that is assumed.
+    #[must_use]
+    pub fn stated_time_ms(&self) -> Option<u64> {
+        self.time_ms.filter(|_| self.assumed_time_ms.is_none())
     }
 
     /// Whether a document with these fields is a batch, given the fields of the first element of its
@@ -251,7 +264,8 @@ impl Fields {
         let content_type = entry.content_type.as_deref().unwrap_or("");
         let layers = RefCell::default();
         let own = text.and_then(|text| {
-            let input = Input { content_type, text, is_for_index: true, ..Input::default() };
+            let recorded_ms = entry.time_ms;
+            let input = Input { topic: "", content_type, text, recorded_ms, is_for_index: true };
             input.derive(&[], Some(&layers), &Cancellation::default())
         });
         (Self::with_attributes(own.map(Self::finished), entry), layers.into_inner())
@@ -310,21 +324,19 @@ impl Fields {
         if fields.action.is_none() || fields.has_respelled_action {
             fields.action = attribute("type").or(fields.action);
         }
-        if fields.time_ms.is_none() || fields.has_respelled_time {
-            fields.time_ms = attribute("time").and_then(|time| utc_ms(&time)).or(fields.time_ms);
+        if (fields.stated_time_ms().is_none() || fields.has_respelled_time)
+            && let Some(time_ms) = attribute("time").and_then(|time| utc_ms(&time))
+        {
+            fields.time_ms = Some(time_ms);
+            fields.assumed_time_ms = None;
         }
         fields
     }
 
     /// The attributes for the entry of a large event.
     pub fn into_attributes(self) -> impl Iterator<Item = (String, String)> {
-        let values = [
-            self.actor,
-            self.action,
-            self.outcome,
-            self.time_ms.map(|ms| ms.to_string()),
-            self.object,
-        ];
+        let time = self.stated_time_ms().map(|ms| ms.to_string());
+        let values = [self.actor, self.action, self.outcome, time, self.object];
         CARRIED.into_iter().zip(values).filter_map(|(name, value)| Some((name.into(), value?)))
     }
 

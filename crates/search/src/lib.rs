@@ -7,6 +7,7 @@
 //! A [`Query`] and a count need a [`Scan`], whose pages are larger and equally deterministic. Both
 //! kinds of page test an entry with the same expression, against the view of its event.
 
+mod batches;
 mod bloom;
 mod budget;
 mod builder;
@@ -31,6 +32,7 @@ mod part;
 mod pool;
 mod query;
 mod remap;
+mod repeats;
 mod respelled;
 mod row_group;
 mod rows;
@@ -53,7 +55,7 @@ pub use columns::column_values;
 pub use document::readable;
 pub use fields::{FIELDS_VERSION, Fields, Mapping, REVISION};
 pub use keys::records_with_key;
-pub use language::{Field, Query, Syntax, SyntaxError, WantedTopic};
+pub use language::{Field, Query, QueryClock, Syntax, SyntaxError, WantedTopic};
 pub use large::Reassembly;
 pub use listed::{ListedEntry, Listing, ViewBuffer};
 pub use notice::Notice;

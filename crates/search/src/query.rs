@@ -261,6 +261,7 @@ impl Search {
             ("contains", event.contains),
             ("envelopeOnly", event.is_envelope_only.then(|| "true".into())),
             ("q", event.query.as_ref().map(|query| query.text.clone())),
+            ("dateZone", event.query.as_ref().and_then(|query| query.zone_name())),
             ("now", event.query.and_then(|query| query.clock_ms()).map(|ms| ms.to_string())),
             ("select", event.selection.map(|selection| selection.to_string())),
             ("skipParts", self.skip_parts.then(|| "true".into())),

@@ -4,13 +4,13 @@
 //! choice between a wrapper and its content, so they never change a value. For example, the actor of
 //! `{"UserId":"shipper","log":"user=ada action=pay"}` is Ada.
 
-use crate::Fields;
+use crate::{Field, Fields};
 use cretoai_intake::profile::{Alternative, Profile, fold_name, respelled_profile};
 use foldhash::fast::RandomState;
 use std::{collections::HashMap, sync::LazyLock};
 
 /// A set of the fields that a profile defines, with one bit for each in the order of [`definitions`].
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct FieldSet(u8);
 
 fn definitions() -> [&'static [Alternative]; 8] {
@@ -48,6 +48,36 @@ pub(crate) fn is_generic_name(folded: &str) -> bool {
 }
 
 impl FieldSet {
+    const fn bit(field: &Field) -> u8 {
+        match field {
+            Field::Actor => 1,
+            Field::Action => 1 << 1,
+            Field::Outcome => 1 << 2,
+            Field::Result => 1 << 3,
+            Field::Target => 1 << 4,
+            Field::Address => 1 << 5,
+            Field::EventTime => 1 << 6,
+            Field::Message => 1 << 7,
+            _ => 0,
+        }
+    }
+
+    pub(crate) const fn contains(self, field: &Field) -> bool {
+        self.0 & Self::bit(field) != 0
+    }
+
+    pub(crate) const fn set(&mut self, field: &Field, is_member: bool) {
+        self.0 = if is_member { self.0 | Self::bit(field) } else { self.0 & !Self::bit(field) };
+    }
+
+    pub(crate) const fn union(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+
+    pub(crate) const fn is_empty(self) -> bool {
+        self.0 == 0
+    }
+
     /// Returns the fields that members of these names may supply.
     pub(crate) fn offered_by(names: impl Iterator<Item = impl AsRef<str>>) -> Self {
         let (mut folded, mut offered) = (String::new(), 0);
@@ -85,6 +115,7 @@ impl Fields {
             (self.outcome, self.result) = (None, None);
         }
         self.time_ms.take_if(|_| !profile.time.is_empty());
+        self.assumed_time_ms.take_if(|_| !profile.time.is_empty());
         for (definition, field) in [
             (&profile.action, &mut self.action),
             (&profile.target, &mut self.target),
@@ -106,6 +137,7 @@ impl Fields {
         if self.time_ms.is_none() {
             (self.time_ms, self.has_respelled_time) = (respelled.time_ms, true);
         }
+        self.assumed_time_ms = self.assumed_time_ms.or(respelled.assumed_time_ms);
         self.result = self.result.or(respelled.result);
         for (field, value) in [
             (&mut self.outcome, respelled.outcome),

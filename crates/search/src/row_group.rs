@@ -44,9 +44,12 @@ impl Kind<'_> {
     pub(crate) const SEVERAL_ACTIONS: u16 = 4;
     /// No shipped profile knows the source of the event.
     pub(crate) const UNRECOGNIZED: u16 = 8;
+    /// Its profile has left a field empty on purpose.
+    pub(crate) const HAS_BLANK: u16 = 16;
     /// The event's fields were also sought inside a wrapper.
     pub(crate) const WRAPPED: u16 = 32;
-    /// The event has more wrappers than are opened, so a field that the row lacks may be inside.
+    /// The event has more wrappers or members than are read, so it may have a field that the row
+    /// lacks.
     pub(crate) const TOO_DEEP: u16 = 64;
     /// The event is in parts, and none of them can go while the index stays.
     pub(crate) const LASTING_PARTS: u16 = 128;

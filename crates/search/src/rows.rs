@@ -60,6 +60,7 @@ impl RecordRows {
             | (u16::from(!layers.is_empty()) * Kind::LAYERED)
             | (u16::from(fields.actions().nth(1).is_some()) * Kind::SEVERAL_ACTIONS)
             | (u16::from(fields.is_unrecognized) * Kind::UNRECOGNIZED)
+            | (u16::from(!fields.blank.is_empty()) * Kind::HAS_BLANK)
             | (u16::from(fields.is_too_deep) * Kind::TOO_DEEP)
             | (u16::from(fields.is_wrapped) * Kind::WRAPPED)
             | (u16::from(is_in_parts && is_lasting) * Kind::LASTING_PARTS);

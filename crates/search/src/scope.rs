@@ -6,11 +6,15 @@ use crate::{
     budget::{Budget, MAX_TEXT_BYTES},
     decode::without_lone_surrogates,
     document::{Document, ITEM_STEPS, Leaf, strip_colours},
+    layers::Omissions,
     pool,
+    repeats::keep_last,
     shape::Shape,
 };
+use cretoai_entry::json;
+use cretoai_intake::otlp::PROTOBUF;
 use cretoai_intake::profile::{Alternative, Compiled, Condition, Path, Pattern, Profile, Test};
-use std::{borrow::Cow, ops::Range, rc::Rc};
+use std::{borrow::Cow, cell::Cell, ops::Range, rc::Rc};
 
 /// The most pairs that a server's own profile reads. The shipped ones read all of a text's start.
 const MAX_PAIRS: usize = 256;
@@ -22,8 +26,14 @@ const REST: &str = "rest";
 /// fraction.
 const PAIR_DISCOUNT: usize = 8;
 
+/// In these formats, a later pair of the same name is a detail that may come from a client: inside
+/// auditd's `msg='…'`, in a nested element, or among Keycloak's details. It repeats nothing.
+const NESTED_PAIRS: [&str; 3] = ["auditd", "windows", "keycloak"];
+
 /// An event, or what a wrapper holds.
 pub(crate) struct Layer<'a> {
+    /// Its bytes, unless they are protobuf.
+    source: Option<&'a [u8]>,
     document: Document<'a>,
     /// The start of the event, if it is text and not JSON.
     text: Option<Cow<'a, str>>,
@@ -45,7 +55,21 @@ impl<'a> Layer<'a> {
         let text = is_text.then(|| String::from_utf8_lossy(start));
         let text = text.map(|text| strip_colours(&text).map_or(text, Cow::Owned));
         let tail = if is_text { event[start.len()..].trim_ascii_end() } else { &[] };
-        Self { document, text, tail, program }
+        let source = (content_type != PROTOBUF).then_some(event);
+        Self { source, document, text, tail, program }
+    }
+
+    /// Whether it has more values than its document holds.
+    pub(crate) const fn is_cut(&self) -> bool {
+        self.document.is_cut
+    }
+
+    /// Notes what no path reaches, because the layer is too wide or too deep.
+    pub(crate) fn note_bounds(&self, omissions: &mut Omissions) {
+        let object = self.source.filter(|_| !self.document.is_empty());
+        omissions.members |= self.is_cut() || object.is_some_and(json::is_too_deep);
+        // The words of protobuf are those of its document.
+        omissions.text |= self.is_cut() && self.source.is_none();
     }
 
     pub(crate) fn shape(&self) -> Option<Rc<Shape>> {
@@ -91,6 +115,8 @@ pub(crate) struct Scope<'a> {
     /// The layer's shape, unless the budget is limited or a value has been captured.
     shape: Option<&'a Shape>,
     captured: Captured,
+    /// Whether the last search for a field has ended at an empty value.
+    is_blank: Cell<bool>,
 }
 
 fn mapped<'m>(map: &'m [(String, String)], value: &str) -> Option<&'m str> {
@@ -111,7 +137,14 @@ impl<'a> Scope<'a> {
         budget: &'a Budget<'a>,
         shape: Option<&'a Shape>,
     ) -> Self {
-        Self { profile, layer, budget, shape, captured: Captured::default() }
+        Self {
+            profile,
+            layer,
+            budget,
+            shape,
+            captured: Captured::default(),
+            is_blank: Cell::new(false),
+        }
     }
 
     /// The event, if the profile recognizes it.
@@ -147,7 +180,7 @@ impl<'a> Scope<'a> {
     /// The same members and pairs under their folded names.
     pub(crate) fn respelled(&self) -> Layer<'_> {
         let document = self.layer.document.respelled(&self.captured.values);
-        Layer { document, text: None, tail: &[], program: None }
+        Layer { source: None, document, text: None, tail: &[], program: None }
     }
 
     /// A pattern, if the budget allows a search of the text with it.
@@ -223,7 +256,10 @@ impl<'a> Scope<'a> {
         }
         if let Some(pattern) = &self.profile.pairs {
             let rest = captured.values.iter().find(|(name, _)| name == REST);
-            let (found, has_more) = self.pairs(pattern, rest.map_or(text, |(_, rest)| rest))?;
+            let (mut found, has_more) = self.pairs(pattern, rest.map_or(text, |(_, rest)| rest))?;
+            if !NESTED_PAIRS.contains(&self.profile.name.as_str()) {
+                keep_last(&mut found);
+            }
             captured.values.extend(found);
             captured.lacks_pairs = is_cut || has_more;
         }
@@ -371,6 +407,7 @@ impl<'a> Scope<'a> {
         let mut found = None;
         for alternative in field {
             let mut ends = |value: Cow<'_, str>| {
+                self.is_blank.set(value.is_empty());
                 value.is_empty() || {
                     found = read(alternative, value);
                     found.is_some()
@@ -381,6 +418,11 @@ impl<'a> Scope<'a> {
             }
         }
         found
+    }
+
+    /// Whether the profile has left the field that was read last empty on purpose, with `''`.
+    pub(crate) fn take_blank(&self) -> bool {
+        self.is_blank.take()
     }
 
     pub(crate) fn value(&self, field: &[Alternative]) -> Option<String> {
@@ -395,6 +437,7 @@ impl<'a> Scope<'a> {
                 continue;
             }
             let ends = self.values(alternative, &mut |value| {
+                self.is_blank.set(value.is_empty());
                 let ends =
                     value.is_empty() || !self.budget.spend(all.len() * (ITEM_STEPS + value.len()));
                 if !ends && all.iter().all(|known| *known != value) {

@@ -6,6 +6,7 @@
 //! | shard | for each term hash with this top byte: its other three bytes, and its postings |
 //! | postings | delta-coded positions; a long list has a block of its own |
 //! | sources | for each topic and sender: its totals, and the span of its counts by record |
+//! | sizes | for each of those sources: its bytes, and the span of its bytes by record; from version 9 |
 //! | rows | the spans of both dictionaries; for each group of rows: its head and its spans |
 //! | weights | the weight of each record; from version 3 |
 //! | words | the reach of each filter of words, and where their stripes are; from version 3 |
@@ -41,13 +42,17 @@ use std::{
 
 /// The version of the derived fields in a summary. Raise it with any change that gives an event
 /// other fields or words, so that stored summaries are rebuilt.
-const VERSION: u8 = 8;
+const VERSION: u8 = 9;
 /// Seven letters name the encoding, and a digit the version of the fields.
 const MAGIC: &[u8; 8] = &[b'C', b'R', b'E', b'T', b'O', b'S', b'I', b'0' + VERSION];
+/// The first version with shared dictionaries and an attachment.
+const FIRST_ATTACHMENT_VERSION: u8 = 8;
 /// The first version in this encoding, that of 0.3.
 const FIRST_VERSION: u8 = 2;
 /// The first version whose rows and weights this release reads, that of 0.8.
 const FIRST_ROWS_VERSION: u8 = 7;
+/// The first version that has the sizes of its sources.
+const FIRST_SIZES_VERSION: u8 = 9;
 const SPAN_BYTES: usize = 12;
 /// The slots of the header. The shards come first.
 const SOURCES: usize = 256;
@@ -58,6 +63,7 @@ const WORDS: usize = 260;
 const COLUMNS: usize = 261;
 const WORD_LIST: usize = 262;
 const ATTACHMENT: usize = 263;
+const SIZES: usize = 264;
 /// Larger directories are read one by one, because most questions need only some of them.
 const MAX_PREFETCHED_DIRECTORY_BYTES: u64 = 64 << 10;
 /// The largest block of sources that stays in memory, compressed.
@@ -73,7 +79,7 @@ pub const SUMMARY_IDENTITY: Range<usize> =
     MAGIC.len() + EXTENT * SPAN_BYTES..MAGIC.len() + (EXTENT + 1) * SPAN_BYTES;
 /// The formats of earlier releases that can be opened, the newest first.
 pub const EARLIER_SUMMARY_FORMATS: &[&[u8]] =
-    &[b"CRETOSI7", b"CRETOSI6", b"CRETOSI5", b"CRETOSI4", b"CRETOSI3", b"CRETOSI2"];
+    &[b"CRETOSI8", b"CRETOSI7", b"CRETOSI6", b"CRETOSI5", b"CRETOSI4", b"CRETOSI3", b"CRETOSI2"];
 
 /// Where the bytes of a summary are.
 pub trait ReadAt {
@@ -212,7 +218,7 @@ fn append_columns(file: &mut Vec<u8>, topics: Vec<TopicDirectory<Vec<u8>>>) -> V
 /// The bytes of a summary.
 pub(crate) fn write(contents: Contents<'_>) -> Vec<u8> {
     let Contents { extent, postings, sources, groups, weights, filters, columns, .. } = contents;
-    let mut file = [&MAGIC[..], &[0; (ATTACHMENT + 1) * SPAN_BYTES]].concat();
+    let mut file = [&MAGIC[..], &[0; (SIZES + 1) * SPAN_BYTES]].concat();
     let mut shards = vec![Vec::new(); SOURCES];
     for term in postings.chunk_by(|a, b| a.0 == b.0) {
         let [shard, fingerprint @ ..] = term[0].0.to_be_bytes();
@@ -225,9 +231,12 @@ pub(crate) fn write(contents: Contents<'_>) -> Vec<u8> {
     }
     shards.iter().enumerate().for_each(|(slot, shard)| fill_slot(&mut file, slot, shard));
     let mut totals = Vec::new();
+    let mut sizes = Vec::new();
     for (origin, counts) in sources {
         let (mut total, mut list, mut last) = (Count::NONE, Vec::new(), (0, 0));
+        let mut size_list = Vec::new();
         for (sequence, count) in counts {
+            encode_varint(count.bytes.unwrap_or(0), &mut size_list);
             for number in [sequence - last.0, count.first_ms.wrapping_sub(last.1), count.entries] {
                 encode_varint(number, &mut list);
             }
@@ -235,6 +244,7 @@ pub(crate) fn write(contents: Contents<'_>) -> Vec<u8> {
             total.add(count);
         }
         totals.push((origin, total, append(&mut file, &list)));
+        sizes.push((total.bytes.unwrap_or(0), append(&mut file, &size_list)));
     }
     let (mut list, mut last) = (Vec::new(), 0);
     for &(sequence, weight) in weights {
@@ -248,6 +258,7 @@ pub(crate) fn write(contents: Contents<'_>) -> Vec<u8> {
     fill_slot(&mut file, WORD_LIST, &encode(&contents.word_list));
     fill_slot(&mut file, ATTACHMENT, contents.attachment);
     fill_slot(&mut file, SOURCES, &encode(&totals));
+    fill_slot(&mut file, SIZES, &encode(&sizes));
     fill_slot(&mut file, ROWS, &rows);
     fill_slot(&mut file, COLUMNS, &columns);
     fill_slot(&mut file, WORDS, &encode(&(filters.reaches(), offset, stripes)));
@@ -331,6 +342,8 @@ pub struct Summary<S> {
     version: u8,
     /// The compressed block of sources, if it is cached.
     sources: Option<Box<[u8]>>,
+    /// The compressed block of sizes, if it is cached.
+    sizes: Option<Box<[u8]>>,
 }
 
 impl<S: ReadAt> Summary<S> {
@@ -354,7 +367,7 @@ impl<S: ReadAt> Summary<S> {
             Ok(Vec::from_iter(directories.filter(is_small)))
         })?;
         let extent = borsh::from_slice(&slot(&storage, EXTENT)?)?;
-        Ok(Self { storage, extent, version, sources: None })
+        Ok(Self { storage, extent, version, sources: None, sizes: None })
     }
 
     /// Keeps the totals of the sources in memory, unless there are many.
@@ -365,8 +378,23 @@ impl<S: ReadAt> Summary<S> {
     /// # Errors
     /// The totals cannot be read.
     pub fn with_cached_sources(self) -> io::Result<Self> {
-        let block = compress(&slot(&self.storage, SOURCES)?);
-        Ok(Self { sources: (block.len() <= MAX_CACHED_BYTES).then(|| block[..].into()), ..self })
+        let cached = |number| -> io::Result<Option<Box<[u8]>>> {
+            let block = compress(&slot(&self.storage, number)?);
+            Ok((block.len() <= MAX_CACHED_BYTES).then(|| block[..].into()))
+        };
+        let sources = cached(SOURCES)?;
+        let sizes = if self.version >= FIRST_SIZES_VERSION { cached(SIZES)? } else { None };
+        Ok(Self { sources, sizes, ..self })
+    }
+
+    /// Returns the bytes of each source of [`Self::totals`], and the span of its bytes by record.
+    /// The list is empty if the version has no sizes.
+    fn sizes(&self) -> io::Result<Vec<(u64, Span)>> {
+        if self.version < FIRST_SIZES_VERSION {
+            return Ok(Vec::new());
+        }
+        let read = || slot(&self.storage, SIZES);
+        borsh::from_slice(&self.sizes.as_deref().map_or_else(read, decompress)?)
     }
 
     fn totals(&self) -> io::Result<Vec<(Origin, Count, Span)>> {
@@ -393,12 +421,16 @@ impl<S: ReadAt> Summary<S> {
         borsh::from_slice(&slot(&self.storage, WORDS)?)
     }
 
-    /// Returns the bytes that [`crate::Builder::encode_with`] got. An earlier version has none.
+    /// Returns the bytes that [`crate::Builder::encode_with`] got, if its version has them.
     ///
     /// # Errors
     /// As [`Part::postings`].
     pub fn attachment(&self) -> io::Result<Vec<u8>> {
-        if self.is_current() { slot(&self.storage, ATTACHMENT) } else { Ok(Vec::new()) }
+        if self.version >= FIRST_ATTACHMENT_VERSION {
+            slot(&self.storage, ATTACHMENT)
+        } else {
+            Ok(Vec::new())
+        }
     }
 
     /// Returns what a filter over several summaries needs of this one: the hashes of its terms and
@@ -479,8 +511,10 @@ impl<S: ReadAt> Part for Summary<S> {
     ) -> io::Result<Vec<EncodedGroup>> {
         supported(self.has_rows())?;
         type Heads = Vec<(GroupHead, [Span; 3])>;
-        let (directory, is_current) = (slot(&self.storage, ROWS)?, self.is_current());
-        let (dictionaries, mut heads): ([Span; 2], Heads) = if is_current {
+        let directory = slot(&self.storage, ROWS)?;
+        let is_current = self.is_current();
+        let has_dictionaries = self.version >= FIRST_ATTACHMENT_VERSION;
+        let (dictionaries, mut heads): ([Span; 2], Heads) = if has_dictionaries {
             borsh::from_slice(&directory)?
         } else {
             (Default::default(), borsh::from_slice(&directory)?)
@@ -494,7 +528,8 @@ impl<S: ReadAt> Part for Summary<S> {
         let section = |number: usize| -> Vec<Span> {
             heads.iter().filter(|_| is_needed[number]).map(|(_, spans)| spans[number]).collect()
         };
-        let dictionaries = &dictionaries[..usize::from(is_current) + usize::from(is_needed[1])];
+        let dictionaries =
+            &dictionaries[..usize::from(has_dictionaries) + usize::from(is_needed[1])];
         self.storage.prefetch(|| {
             let sections = (0..3).filter_map(|number| hull(&section(number)));
             Ok(sections.chain(dictionaries.iter().map(|span| span.range())).collect())
@@ -510,7 +545,7 @@ impl<S: ReadAt> Part for Summary<S> {
         let (bases, mut actors, mut event_times) = (blocks(0)?, blocks(1)?, blocks(2)?);
         let group = |((head, _), base)| {
             let (actors, event_times) = (actors.next(), event_times.next());
-            let dictionaries = is_current.then(|| Arc::clone(&shared));
+            let dictionaries = has_dictionaries.then(|| Arc::clone(&shared));
             EncodedGroup { head, base, actors, event_times, dictionaries }
         };
         Ok(heads.into_iter().zip(bases).map(group).collect())
@@ -580,16 +615,21 @@ impl<S: ReadAt> Part for Summary<S> {
     fn count(&self, records: &RangeInclusive<u64>, census: &mut Census<'_>) -> io::Result<()> {
         let is_whole = *records.start() <= self.extent.start
             && self.extent.end <= records.end().saturating_add(1);
+        let mut sizes = self.sizes()?.into_iter();
         for (origin, total, span) in self.totals()? {
+            let (bytes, size_span) = sizes.next().unzip();
             if is_whole && census.bucket(total.first_ms) == census.bucket(total.last_ms) {
-                census.add(&origin, total);
+                census.add(&origin, Count { bytes, ..total });
             } else if census.wants(&origin) {
+                let size_list = size_span.map(|span| block(&self.storage, span)).transpose()?;
+                let mut size_list = size_list.as_deref();
                 let list = block(&self.storage, span)?;
                 let (mut list, mut sequence, mut time_ms) = (&list[..], 0_u64, 0_u64);
                 while !list.is_empty() {
                     sequence = sequence.saturating_add(varint(&mut list)?);
                     time_ms = time_ms.wrapping_add(varint(&mut list)?);
-                    let count = Count::at(time_ms, varint(&mut list)?);
+                    let bytes = size_list.as_mut().map(varint).transpose()?;
+                    let count = Count::at(time_ms, varint(&mut list)?, bytes);
                     if records.contains(&sequence) {
                         census.add(&origin, count);
                     }

@@ -1,4 +1,4 @@
-//! The times that events name. One that is ambiguous is not read.
+//! The times that events name. One that lacks its year or its zone is read only by assumption.
 
 use cretoai_intake::profile::Year;
 use jiff::{
@@ -9,6 +9,9 @@ use jiff::{
 };
 
 const DAY_MS: u64 = 86_400_000;
+/// The most years from one 29 February to the next.
+const LEAP_YEARS: i16 = 8;
+static UTC: TimeZone = TimeZone::UTC;
 /// RFC 3164, and the same with a year.
 const SYSLOG: [&str; 2] = ["%b %e %H:%M:%S%.f", "%b %e %Y %H:%M:%S%.f"];
 
@@ -20,11 +23,18 @@ pub(crate) struct Reader<'a> {
     pub(crate) formats: &'a [String],
     /// The time of the event's record.
     pub(crate) recorded_ms: u64,
+    /// Whether a local time that occurs twice, or never, is read as if the clocks had not changed.
+    pub(crate) is_lenient: bool,
 }
 
 /// Reads a time that is in UTC unless it names a zone.
 pub(crate) fn utc_ms(text: &str) -> Option<u64> {
-    Reader { zone: Some(&TimeZone::UTC), ..Reader::default() }.parse_ms(text)
+    zoned_ms(text, &UTC)
+}
+
+/// Reads a time that is in `zone` unless it names another.
+pub(crate) fn zoned_ms(text: &str, zone: &TimeZone) -> Option<u64> {
+    Reader { zone: Some(zone), is_lenient: true, ..Reader::default() }.parse_ms(text)
 }
 
 /// Unix milliseconds as an RFC 3339 time in UTC, or as the number if that is beyond the year 9999.
@@ -45,6 +55,19 @@ fn unix_ms(text: &str) -> Option<u64> {
         18 | 19 => Some(number / 1_000_000),
         _ => None,
     }
+}
+
+/// Unix time as Go, jq and Fluent Bit print a float, such as `1.7724420000000687e+09`.
+fn scientific_ms(text: &str) -> Option<u64> {
+    let (mantissa, exponent) = text.split_once(['e', 'E'])?;
+    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+    let shift = usize::from(exponent.parse::<u8>().ok()?);
+    if !whole.bytes().chain(fraction.bytes()).all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    let padded = format!("{fraction:0<shift$}");
+    let (moved, rest) = padded.split_at(shift);
+    unix_ms(&format!("{whole}{moved}.{rest}"))
 }
 
 /// The offset of an abbreviation that only one region uses, or of a number such as `+0200`.
@@ -87,6 +110,13 @@ fn milliseconds(time: Timestamp) -> Option<u64> {
 }
 
 impl Reader<'_> {
+    /// A reader that completes a time as is likeliest. A line without a zone then falls on the day
+    /// that it names, in UTC.
+    pub(crate) fn assuming(self) -> Self {
+        let zone = self.zone.or(Some(&UTC));
+        Self { zone, year: self.year.or(Some(Year::Recorded)), is_lenient: true, ..self }
+    }
+
     pub(crate) fn parse_ms(self, text: &str) -> Option<u64> {
         let text = text.trim();
         // The form of .NET and PowerShell.
@@ -107,7 +137,7 @@ impl Reader<'_> {
                 .or_else(|| self.local(text.parse().ok()?))
                 .or_else(|| browser_utc(text))
         };
-        milliseconds(time?)
+        time.map_or_else(|| scientific_ms(text), milliseconds)
     }
 
     /// A time with a space before its offset or abbreviation.
@@ -120,38 +150,51 @@ impl Reader<'_> {
         };
         match offset(name) {
             Some(offset) => offset.to_timestamp(civil).ok(),
-            None => self.local(civil).filter(|time| {
-                self.zone.is_some_and(|zone| zone.to_offset_info(*time).abbreviation() == name)
-            }),
+            None => {
+                // The abbreviation tells the two passes through a repeated hour apart.
+                let zone = self.zone?;
+                let ambiguous = zone.to_ambiguous_timestamp(civil);
+                let mut times = [ambiguous.earlier(), ambiguous.later()].into_iter().flatten();
+                times.find(|time| {
+                    let info = zone.to_offset_info(*time);
+                    info.abbreviation() == name && info.offset().to_datetime(*time) == civil
+                })
+            }
         }
     }
 
     fn local(self, civil: DateTime) -> Option<Timestamp> {
-        self.zone?.to_ambiguous_timestamp(civil).unambiguous().ok()
+        let ambiguous = self.zone?.to_ambiguous_timestamp(civil);
+        if self.is_lenient { ambiguous.compatible().ok() } else { ambiguous.unambiguous().ok() }
     }
 
     fn formatted(self, format: &str, text: &str) -> Option<Timestamp> {
         let mut parts = strtime::parse(format, text).ok()?;
-        let resolve = |parts: &strtime::BrokenDownTime| {
-            parts.to_timestamp().ok().or_else(|| self.local(parts.to_datetime().ok()?))
-        };
         if parts.year().is_some() {
-            return resolve(&parts);
+            return self.resolve(&parts);
         }
-        let mut in_year = |year: i16| {
-            parts.set_year(Some(year)).ok()?;
-            resolve(&parts)
-        };
-        match self.year? {
-            Year::Fixed(year) => in_year(year),
-            Year::Recorded => {
-                // The source's clock may be a little ahead.
-                let latest = (self.recorded_ms.saturating_add(DAY_MS)).try_into().ok()?;
-                let latest = Timestamp::from_millisecond(latest).ok()?;
-                let year = Offset::UTC.to_datetime(latest).year();
-                [year, year - 1].into_iter().filter_map(in_year).find(|time| *time <= latest)
+        let latest = match self.year? {
+            Year::Fixed(year) => {
+                parts.set_year(Some(year)).ok()?;
+                return self.resolve(&parts);
             }
-        }
+            // The source's clock may be a little ahead.
+            Year::Recorded => self.recorded_ms.saturating_add(DAY_MS).try_into().ok()?,
+        };
+        let latest = Timestamp::from_millisecond(latest).ok()?;
+
+        // The year is chosen leniently, so that an ambiguous time does not move to an earlier one.
+        let year = Offset::UTC.to_datetime(latest).year();
+        let lenient = Self { is_lenient: true, ..self };
+        (year - LEAP_YEARS..=year).rev().find(|year| {
+            parts.set_year(Some(*year)).is_ok()
+                && lenient.resolve(&parts).is_some_and(|time| time <= latest)
+        })?;
+        self.resolve(&parts)
+    }
+
+    fn resolve(self, parts: &strtime::BrokenDownTime) -> Option<Timestamp> {
+        parts.to_timestamp().ok().or_else(|| self.local(parts.to_datetime().ok()?))
     }
 }
 
@@ -177,6 +220,8 @@ mod tests {
             "3/1/2024, 12:00:00\u{202f}PM UTC",
             "1.3.2024, 12:00:00.000 UTC",
             "1709294400",
+            "1.7092944000000687e+09",
+            "1.7092944E12",
             "/Date(1709294400000)/",
         ] {
             assert_eq!(Reader::default().parse_ms(text), Some(NOON_MS), "{text}");
@@ -205,12 +250,21 @@ mod tests {
         let zone = jiff::tz::TimeZoneDatabase::bundled().get("America/Chicago").unwrap();
         let (year, formats) = (Some(Year::Recorded), ["%d.%m.%Y %H:%M".to_owned()]);
         let recorded_ms = NOON_MS + 330 * DAY_MS;
-        let reader = Reader { zone: Some(&zone), year, formats: &formats, recorded_ms };
+        let reader =
+            Reader { zone: Some(&zone), year, formats: &formats, recorded_ms, is_lenient: false };
         for text in
             ["2024-03-01 06:00:00", "2024-03-01 06:00:00 CST", "Mar  1 06:00:00", "1.3.2024 06:00"]
         {
             assert_eq!(reader.parse_ms(text), Some(NOON_MS), "{text}");
         }
         assert_eq!(reader.parse_ms("2024-11-03 01:30:00"), None, "this hour occurs twice");
+        for (text, utc) in [
+            ("2024-11-03 01:30:00 CDT", "2024-11-03T06:30Z"),
+            ("2024-11-03 01:30:00 CST", "2024-11-03T07:30Z"),
+        ] {
+            assert_eq!(reader.parse_ms(text), utc_ms(utc), "{text}");
+        }
+        assert_eq!(reader.parse_ms("Nov  3 01:30:00"), None);
+        assert_eq!(reader.assuming().parse_ms("Nov  3 01:30:00"), utc_ms("2024-11-03T06:30Z"));
     }
 }

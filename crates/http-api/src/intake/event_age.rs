@@ -16,7 +16,8 @@ use cretoai_search::{Fields, Mapping};
 /// for a shipper that flushes every second, and for times without a fraction of a second.
 const MAX_DISTANCE_MS: u64 = 2_000;
 
-/// Whether a request's sender may be behind. Without any time in its events, it is not.
+/// Whether a request's sender may be behind. Without any time in its events, it is not. An assumed
+/// zone may be hours off, so such a time tells nothing.
 pub(super) fn may_be_behind(
     topic: &str,
     shared: &Metadata,
@@ -32,7 +33,8 @@ pub(super) fn may_be_behind(
         ..EntryView::default()
     };
     let mapping = Mapping { rules: &rules.fields, profiles: &rules.profiles };
-    let time_of = |event: &Event| Fields::of_entry(&entry, Some(&event.data()), mapping).time_ms;
+    let time_of =
+        |event: &Event| Fields::of_entry(&entry, Some(&event.data()), mapping).stated_time_ms();
     let newest_ms = events.iter().filter_map(time_of).max();
     newest_ms.is_some_and(|newest_ms| newest_ms.abs_diff(now_ms) > MAX_DISTANCE_MS)
 }

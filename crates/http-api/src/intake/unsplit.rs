@@ -2,6 +2,7 @@
 //! split it. Six failed sign-ins in one entry count as one, and entries cannot be changed.
 
 use crate::{json::abridged, request::unix_ms};
+use cretoai_args::text::shell_word;
 use cretoai_intake::{Rules, UnsplitList, members_beside};
 use cretoai_search::{Fields, Mapping};
 
@@ -20,10 +21,8 @@ pub(super) fn warning(list: &UnsplitList, topic: &str, rules: &Rules) -> Option<
                 names => format!(", which discards the members {:?}", abridged(&names)),
             };
             let pointer = abridged(pointer);
-            format!(
-                "give the topic the rule `events: {pointer}` (--intake-events {topic}={pointer})\
-                 {loss}"
-            )
+            let rule = shell_word(&format!("{topic}={pointer}"));
+            format!("give the topic the rule `events: {pointer}` (--intake-events {rule}){loss}")
         }
     };
     Some(format!(
@@ -55,10 +54,10 @@ mod tests {
         let line = json!({"id": "1", "timestamp": 1_772_359_200_000_u64, "message": "started"});
         let hook = json!({"eventTime": time, "data": {"events": [sign_in, sign_in]}});
         for (body, expected) in [
-            (hook, "logs=/data/events"),
+            (hook, "events: /data/events"),
             (
                 json!({"logGroup": "app", "logEvents": [line, line]}),
-                r#"logs=/logEvents), which discards the members "logGroup""#,
+                r#"), which discards the members "logGroup""#,
             ),
             (json!({"records": [{"time": time}, {"time": time}]}), "logs=/records"),
             (json!([line, line]), "application/json"),

@@ -6,7 +6,7 @@ use super::{
 };
 use cretoai_entry::json::steps;
 use cretoai_types::Topic;
-use jiff::tz::{TimeZone, TimeZoneDatabase};
+use jiff::tz::TimeZone;
 use serde_json::{Map, Value};
 use std::sync::Arc;
 
@@ -49,12 +49,8 @@ fn text_pairs<'a>(
     pairs.map(|(key, value)| Ok((key.clone(), text(value)?))).collect()
 }
 
-/// Servers compare their results, so they use the zones of their release and not the host's.
 fn zone(value: &Value) -> Parsed<TimeZone> {
-    let name = text(value)?;
-    let parser = jiff::fmt::temporal::DateTimeParser::new();
-    let zone = parser.parse_time_zone_with(&TimeZoneDatabase::bundled(), &name);
-    zone.map_err(|_| format!("{name:?} is unknown; use one such as UTC, Europe/Berlin or '+02:00'"))
+    cretoai_args::zone::parse(&text(value)?).map_err(|error| error.to_string())
 }
 
 fn year(value: &Value) -> Parsed<Year> {

@@ -1,7 +1,7 @@
 //! Reads YAML documents as JSON values.
 //!
-//! A JSON value cannot hold an integer of 65 to 128 bits, such as a Google account's id of 21
-//! digits. A profile compares numbers as text, so such an integer becomes the text that was typed.
+//! A profile compares numbers as text, so each number becomes the text that was typed. As numbers,
+//! `0xC000006D`, `007` and `1.10` would lose the spelling that an event has.
 
 use serde::{
     Deserialize, Deserializer,
@@ -21,7 +21,7 @@ pub(super) fn documents(text: &str) -> Result<Vec<Value>, String> {
 
 enum Node {
     Scalar(Value),
-    WideInteger,
+    Number,
     Sequence(Vec<Spanned<Self>>),
     Mapping(Vec<(String, Spanned<Self>)>),
 }
@@ -29,7 +29,7 @@ enum Node {
 fn to_json(node: Spanned<Node>, text: &str) -> Result<Value, String> {
     match node.value {
         Node::Scalar(value) => Ok(value),
-        Node::WideInteger => {
+        Node::Number => {
             let span = node.defined.span();
             let typed = span.byte_offset().zip(span.byte_len());
             typed
@@ -67,16 +67,16 @@ impl<'de> Visitor<'de> for NodeVisitor {
         Ok(Node::Scalar(value.into()))
     }
 
-    fn visit_i64<E>(self, value: i64) -> Result<Node, E> {
-        Ok(Node::Scalar(value.into()))
+    fn visit_i64<E>(self, _: i64) -> Result<Node, E> {
+        Ok(Node::Number)
     }
 
-    fn visit_u64<E>(self, value: u64) -> Result<Node, E> {
-        Ok(Node::Scalar(value.into()))
+    fn visit_u64<E>(self, _: u64) -> Result<Node, E> {
+        Ok(Node::Number)
     }
 
-    fn visit_f64<E>(self, value: f64) -> Result<Node, E> {
-        Ok(Node::Scalar(value.into()))
+    fn visit_f64<E>(self, _: f64) -> Result<Node, E> {
+        Ok(Node::Number)
     }
 
     fn visit_str<E>(self, value: &str) -> Result<Node, E> {
@@ -84,11 +84,11 @@ impl<'de> Visitor<'de> for NodeVisitor {
     }
 
     fn visit_i128<E>(self, _: i128) -> Result<Node, E> {
-        Ok(Node::WideInteger)
+        Ok(Node::Number)
     }
 
     fn visit_u128<E>(self, _: u128) -> Result<Node, E> {
-        Ok(Node::WideInteger)
+        Ok(Node::Number)
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Node, A::Error> {
@@ -107,14 +107,14 @@ mod tests {
     use crate::profile::Profile;
 
     #[test]
-    fn integer_beyond_64_bits_is_read_as_if_it_were_quoted() {
+    fn number_is_read_as_if_it_were_quoted() {
         let profile = |id: &str| {
             Profile::from_yaml(&format!(
                 "\u{feff}name: é\r\n---\r\nname: b\r\nwhen: {{id: &id {id}, by: [1, *id]}}\r\n\
                  actor:\r\n  value: {id} # a comment\r\n"
             ))
         };
-        for id in ["112233445566778899001", "-112233445566778899001", "0x00112233445566778899aaBB"]
+        for id in ["112233445566778899001", "-7", "0xC000006D", "007", "1.10", "1e3", "+02", "1_0"]
         {
             let quoted = profile(&format!("'{id}'"));
             assert!(quoted.is_ok(), "{quoted:?}");

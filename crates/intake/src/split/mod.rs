@@ -1,5 +1,6 @@
 //! The formats of requests, and where their events begin and end.
 
+mod batch;
 mod otlp;
 #[cfg(test)]
 mod tests;
@@ -7,8 +8,12 @@ mod unsplit;
 mod values;
 mod windows;
 
+pub use batch::KnownBatches;
 pub use unsplit::{UnsplitList, dominant_array, members_beside};
-pub use windows::{NoXmlEvent, XmlEvent, declared_encoding, first_xml_event, xml_fragment_len};
+pub use windows::{
+    NoXmlEvent, XmlEvent, XmlScanner, after_banner, declared_encoding, first_xml_event,
+    xml_fragment_len,
+};
 
 use crate::{
     Events, MAX_EVENTS, Rejection, TopicRule,
@@ -17,6 +22,7 @@ use crate::{
     subject::{object_ref, subject_of},
     text::{decoded, lines, prepare},
 };
+use batch::Batch;
 use bytes::Bytes;
 use cretoai_entry::{is_json, json};
 use unsplit::unsplit_list;
@@ -91,10 +97,39 @@ pub fn split(
     charset: Option<&str>,
     rule: &TopicRule,
 ) -> Result<Events, Rejection> {
+    cut(format, body, charset, rule, None)
+}
+
+/// As [`split`], but it also cuts the batches that a profile knows. If that would make more than
+/// `max_events`, they stay whole, so no request is refused because of them.
+///
+/// # Errors
+/// As [`split`].
+pub fn split_batches(
+    format: &Format,
+    body: Bytes,
+    charset: Option<&str>,
+    rule: &TopicRule,
+    (known, max_events): (&KnownBatches<'_>, usize),
+) -> Result<Events, Rejection> {
+    match cut(format, body.clone(), charset, rule, Some(known)) {
+        Ok(found) if found.events.len() > max_events => split(format, body, charset, rule),
+        Err(Rejection::TooMany) => split(format, body, charset, rule),
+        result => result,
+    }
+}
+
+fn cut(
+    format: &Format,
+    body: Bytes,
+    charset: Option<&str>,
+    rule: &TopicRule,
+    known: Option<&KnownBatches<'_>>,
+) -> Result<Events, Rejection> {
     let (body, charset) = match format {
         Format::Xml(content_type) => {
             let whole = Format::Whole(content_type.clone());
-            return split_xml(format, &body, charset, rule)
+            return split_xml(format, &body, charset, rule, known.is_some())
                 .unwrap_or_else(|| split(&whole, body, charset, rule));
         }
         Format::OtlpProtobuf => (body, None),
@@ -103,14 +138,19 @@ pub fn split(
     };
     let parameter = charset.map(|label| format!("; charset={label}")).unwrap_or_default();
     let mut out = Collector::new(body.clone(), format.event_type().to_owned() + &parameter, rule);
+    out.known = known;
     match format {
         Format::Whole(content_type) if !is_json(content_type) => {
             out.add(&body, None, None, false)?
         }
         Format::Xml(_) | Format::Whole(_) => add(format, &body, &mut out)?,
         // curl labels a JSON file as a form unless told otherwise.
-        Format::Lines if is_wrapped(&body, rule) => {
-            return split(&Format::Json, body, charset, rule);
+        Format::Lines if is_wrapped(&body, rule, known) => {
+            return cut(&Format::Json, body, charset, rule, known);
+        }
+        // A batch may be indented, whatever its label says.
+        Format::JsonLines if is_wrapped(&body, &TopicRule::default(), known) => {
+            return cut(&Format::Json, body, charset, rule, known);
         }
         Format::Lines if is_from_import(&body) => {
             lines(&body).try_for_each(|line| add(format, line, &mut out))?;
@@ -157,12 +197,14 @@ fn split_xml(
     body: &Bytes,
     charset: Option<&str>,
     rule: &TopicRule,
+    allows_banner: bool,
 ) -> Option<Result<Events, Rejection>> {
     let (text, charset) = prepare(body.clone(), charset).ok()?;
-    let first = first_xml_event(&text).ok()?;
-    let is_single = !first.opens_root && text[first.range.end..].trim_ascii().is_empty();
+    let xml = if allows_banner { after_banner(&text) } else { &text };
+    let first = first_xml_event(xml).ok()?;
+    let is_single = !first.opens_root && xml[first.range.end..].trim_ascii().is_empty();
     // The profile reads neither UTF-16 nor a byte order mark.
-    if is_single && text.len() == body.len() {
+    if is_single && xml.len() == body.len() {
         return None;
     }
     let pieces = windows::pieces(&text, MAX_EVENTS).or_else(|| {
@@ -222,10 +264,18 @@ fn add_unsplit(
     event: &[u8],
     out: &mut Collector<'_>,
 ) -> Result<(), Rejection> {
+    if let Some(batch) = known_batch(format, event, out) {
+        return batch.add_to(format, out);
+    }
     if out.found.events.is_empty() {
         out.found.unsplit = unsplit_list(format, body, event);
     }
     add(format, event, out)
+}
+
+fn known_batch<'d>(format: &Format, event: &'d [u8], out: &Collector<'_>) -> Option<Batch<'d>> {
+    let holds_any_json = matches!(format, Format::Json | Format::JsonLines | Format::Lines);
+    out.known.filter(|_| holds_any_json)?.find(event)
 }
 
 /// The member of a wrapper. There is none if unwrapping could lose events: the name is repeated,
@@ -257,12 +307,15 @@ fn is_from_import(body: &[u8]) -> bool {
     body.starts_with(b"\r\n")
 }
 
-/// Whether a body consists of documents that have the array of the topic's rule.
-fn is_wrapped(body: &[u8], rule: &TopicRule) -> bool {
-    rule.events.is_some()
+/// Whether a body consists of documents that have the array of the topic's rule or of a profile.
+fn is_wrapped(body: &[u8], rule: &TopicRule, known: Option<&KnownBatches<'_>>) -> bool {
+    let is_batch = |value| {
+        named_array(value, rule).is_some() || known.is_some_and(|known| known.find(value).is_some())
+    };
+    (rule.events.is_some() || known.is_some())
         && !is_from_import(body)
         && body.trim_ascii_start().starts_with(b"{")
-        && values(body).all(|value| named_array(value, rule).is_some())
+        && values(body).all(is_batch)
 }
 
 fn audit_items(list: &[u8]) -> Option<&[u8]> {
@@ -290,7 +343,14 @@ fn unpack(format: &Format, value: &[u8], out: &mut Collector<'_>) -> Result<bool
         || (is_array(&value)
             && is_closed()
             && (json::elements(value).any(json::is_valid) || json::is_valid(value)));
-    if let Some(array) = is_bare.then_some(value).or_else(|| named_array(value, out.rule)) {
+    if is_bare {
+        for event in json::elements(value) {
+            match known_batch(format, event, out) {
+                Some(batch) => batch.add_to(format, out)?,
+                None => add(format, event, out)?,
+            }
+        }
+    } else if let Some(array) = named_array(value, out.rule) {
         json::elements(array).try_for_each(|event| add(format, event, out))?;
     } else if let Some(items) = audit_items(value) {
         for event in json::elements(items) {

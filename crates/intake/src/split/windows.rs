@@ -109,6 +109,30 @@ pub fn first_xml_event(text: &[u8]) -> Result<XmlEvent, NoXmlEvent> {
     find_event(text, &mut 0)
 }
 
+/// Finds the events of one text, one after another, in linear time.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct XmlScanner {
+    /// The bytes that its searches have passed.
+    read: usize,
+}
+
+impl XmlScanner {
+    /// As [`first_xml_event`].
+    ///
+    /// # Errors
+    /// The text starts with no event.
+    pub fn first_event(&mut self, text: &[u8]) -> Result<XmlEvent, NoXmlEvent> {
+        find_event(text, &mut self.read)
+    }
+
+    /// Whether the searches have read a text of this size again and again, so that the caller must
+    /// stop. Each line `<Event><!--` has all of the text up to a `-->` read once more.
+    #[must_use]
+    pub const fn is_exhausted(self, text_bytes: usize) -> bool {
+        self.read > text_bytes.saturating_mul(2)
+    }
+}
+
 /// As [`first_xml_event`], and it adds to `read` as [`event_len`] does.
 fn find_event(text: &[u8], read: &mut usize) -> Result<XmlEvent, NoXmlEvent> {
     let offset = |rest: &[u8]| text.len() - rest.len();
@@ -140,6 +164,16 @@ fn find_event(text: &[u8], read: &mut usize) -> Result<XmlEvent, NoXmlEvent> {
     Ok(XmlEvent { range, end, opens_root })
 }
 
+/// Returns a text without the few lines that precede its XML, such as the name and the version that
+/// libevtx prints.
+#[must_use]
+pub fn after_banner(text: &[u8]) -> &[u8] {
+    const MAX_BANNER_LINES: usize = 8;
+    let line_starts = std::iter::once(0).chain(memchr::memchr_iter(b'\n', text).map(|end| end + 1));
+    let mut rests = line_starts.take(MAX_BANNER_LINES + 1).map(|start| &text[start..]);
+    rests.find(|rest| skip_space(rest).starts_with(b"<")).unwrap_or(text)
+}
+
 /// Returns the size of the text before the next line end or event. Between events, such a text is
 /// stored as it is.
 #[must_use]
@@ -166,10 +200,9 @@ pub(super) fn pieces(body: &[u8], limit: usize) -> Option<Vec<&[u8]>> {
     let (mut pieces, mut at, mut is_line_start) = (Vec::new(), 0, true);
     // An unfinished event is read to the end of the body, which must happen only once.
     let (mut is_cut, mut differs_from_lines) = (false, false);
-    let mut read = 0;
+    let mut scanner = XmlScanner::default();
     while at < body.len() && pieces.len() <= limit {
-        // Each line `<Event><!--` could have the rest of the body read again.
-        if read > 2 * body.len() {
+        if scanner.is_exhausted(body.len()) {
             return None;
         }
         let rest = &body[at..];
@@ -180,7 +213,7 @@ pub(super) fn pieces(body: &[u8], limit: usize) -> Option<Vec<&[u8]>> {
         }
         let is_candidate = matches!(skip_space(&rest[..rest.len().min(MAX_TAG_BYTES)]), [b'<', ..]);
         let found = if is_candidate && !is_cut {
-            find_event(rest, &mut read)
+            scanner.first_event(rest)
         } else {
             Err(NoXmlEvent::Other)
         };

@@ -4,6 +4,7 @@ use super::cell::{Cell, MAX_NAME_BYTES, SKIPPED};
 use crate::{
     Field, Fields,
     document::{ATTRIBUTES, Leaf, MAX_DEPTH},
+    repeats::distinct_members,
     view::View,
 };
 use cretoai_entry::{EntryView, json};
@@ -137,7 +138,7 @@ impl RecordCells {
             Leaf::Json(object @ [b'{', ..]) => {
                 self.add_value(value);
                 let parent = self.name.len();
-                for (name, member) in json::members(object) {
+                for (name, member) in distinct_members(object) {
                     self.name.extend([".", &name]);
                     let fits = self.add_tree(Leaf::Json(member), depth + 1, limit);
                     self.name.truncate(parent);

@@ -1,6 +1,7 @@
 //! The query language of `docs/reference/queries.md`. Two grammars build the same kind of tree.
 
 mod analyzer;
+mod clock;
 mod date_math;
 mod ecs;
 mod kql;
@@ -15,6 +16,7 @@ mod value;
 
 use crate::Notice;
 pub(crate) use analyzer::{is_word, lowercase, tokens};
+pub use clock::QueryClock;
 use cretoai_entry::Cursor;
 pub(crate) use ecs::selects_text;
 use kql::Reading;
@@ -97,10 +99,9 @@ pub struct Query {
     pub(crate) text: String,
     /// `None` unless its author chose one.
     syntax: Option<Syntax>,
-    pub(crate) now_ms: u64,
+    clock: QueryClock,
     pub(crate) expr: Expr<Test>,
     notes: Notes,
-    parse_time: fn(&str, u64) -> Result<u64, String>,
     /// It takes a second parse, which a node needs only for a gateway's probe.
     comparison: OnceLock<Comparison>,
 }
@@ -115,8 +116,8 @@ struct Comparison {
 
 impl PartialEq for Query {
     fn eq(&self, other: &Self) -> bool {
-        (&self.text, self.syntax, self.now_ms, &self.expr)
-            == (&other.text, other.syntax, other.now_ms, &other.expr)
+        (&self.text, self.syntax, self.clock.now_ms, &self.expr)
+            == (&other.text, other.syntax, other.clock.now_ms, &other.expr)
     }
 }
 
@@ -147,29 +148,40 @@ impl Query {
         now_ms: u64,
         parse_time: fn(&str, u64) -> Result<u64, String>,
     ) -> Result<Self, SyntaxError> {
-        let time = &|time: &str| parse_time(time, now_ms);
+        let clock = QueryClock::new(now_ms, move |time, now_ms, _| parse_time(time, now_ms));
+        Self::parse_with_clock(text, syntax, clock)
+    }
+
+    /// As [`Self::parse_as`], with a clock that may be in another zone than UTC.
+    ///
+    /// # Errors
+    /// As [`Self::parse`].
+    pub fn parse_with_clock(
+        text: &str,
+        syntax: Option<Syntax>,
+        clock: QueryClock,
+    ) -> Result<Self, SyntaxError> {
         let is_kql = syntax == Some(Syntax::Kql);
-        let parsed = if is_kql { kql::query(text, time) } else { parse::query(text, time) };
+        let parsed = if is_kql { kql::query(text, &clock) } else { parse::query(text, &clock) };
         let (expr, notes) = parsed.map_err(|error| {
             let mut error = SyntaxError::new(text, error);
-            if syntax.is_none() && kql::query(text, time).is_ok() {
+            if syntax.is_none() && kql::query(text, &clock).is_ok() {
                 error.message += "; if this is KQL, set the syntax to kql";
             }
             error
         })?;
         let (text, comparison) = (text.into(), OnceLock::new());
-        Ok(Self { text, syntax, now_ms, expr, notes, parse_time, comparison })
+        Ok(Self { text, syntax, clock, expr, notes, comparison })
     }
 
     fn comparison(&self) -> &Comparison {
         self.comparison.get_or_init(|| {
-            let time = &|time: &str| (self.parse_time)(time, self.now_ms);
             let (mut advice, mut differences) = (self.notes.advice.clone(), None);
             let is_lucene = self.syntax() == Syntax::Lucene;
-            match is_lucene.then(|| kql::compare(&self.text, &self.expr, time)) {
+            match is_lucene.then(|| kql::compare(&self.text, &self.expr, &self.clock)) {
                 Some(Reading::SameTree(found)) => differences = found,
                 Some(Reading::OtherTree(source)) if self.syntax.is_none() => {
-                    advice.push(other_tree_advice(source, time));
+                    advice.push(other_tree_advice(source, &self.clock));
                 }
                 Some(Reading::Refused) if self.syntax.is_none() => {
                     advice.extend(escape_advice(&self.text));
@@ -239,15 +251,20 @@ impl Query {
     /// The clock against which its times were resolved, if it compares any.
     #[must_use]
     pub fn clock_ms(&self) -> Option<u64> {
-        self.expr.leaves().into_iter().any(Test::compares_time).then_some(self.now_ms)
+        self.expr.leaves().into_iter().any(Test::compares_time).then_some(self.clock.now_ms)
+    }
+
+    /// The zone in which its dates were read, if it compares any and that zone is not UTC.
+    pub(crate) fn zone_name(&self) -> Option<String> {
+        self.clock_ms().and(self.clock.zone_name.clone())
     }
 }
 
 /// The advice for a part of a query that KQL splits differently.
-fn other_tree_advice(source: &str, time: date_math::ParseTime<'_>) -> Notice {
+fn other_tree_advice(source: &str, clock: &QueryClock) -> Notice {
     let is_word = |operand: &Expr<Test>| matches!(operand, Expr::Leaf(Test::Phrase(_)));
     let source = source.trim();
-    let message = match parse::query(source, time) {
+    let message = match parse::query(source, clock) {
         Ok((Expr::All(operands), _)) if operands.len() > 1 && operands.iter().all(is_word) => {
             let words = if operands.len() == 2 { "both words" } else { "all these words" };
             format!(
@@ -373,9 +390,12 @@ pub(crate) enum Test {
     Positions(Vec<Cursor>),
     /// Holds if one object at the field passes the expression, whose paths start at that object.
     Nested(Field, Box<Expr<Test>>),
-    /// Holds if no profile knows the source of the event. Every match of the whole expression has
-    /// `word` in the index.
-    Unrecognized {
+    /// Holds if no profile knows the source of the event.
+    Unrecognized,
+    /// Holds unless the profile of the event has left a field empty on purpose. Every match of the
+    /// whole expression has `word` in the index.
+    Expected {
+        field: Field,
         word: Option<u64>,
     },
     /// A substring of the subject, the content type or an attribute, in lower case.

@@ -4,15 +4,14 @@
 //! from KQL are found by comparing the two trees.
 
 use super::{
-    Expr, Field, Notes, Number, Predicate, Test,
-    date_math::{self, ParseTime},
+    Expr, Field, Notes, Number, Predicate, QueryClock, Test, date_math,
     limits::{Usage, check_value},
     term::{FUNCTIONS, Limit, is_timestamp, range, term},
     token::{
         Literal, Mistake, NESTED_FIELD, Parsed, compared_name, field_name, keyword, literal,
         mistake, operator, space, unescape,
     },
-    value::{network, precision_ms},
+    value::{network, period},
 };
 use crate::{Notice, time::rfc3339};
 use nom::{
@@ -28,12 +27,9 @@ use std::{cell::RefCell, ops::Bound};
 
 const MAX_ADVICE: usize = 4;
 
-pub(super) fn query(
-    text: &str,
-    parse_time: ParseTime<'_>,
-) -> Result<(Expr<Test>, Notes), Err<Mistake>> {
+pub(super) fn query(text: &str, clock: &QueryClock) -> Result<(Expr<Test>, Notes), Err<Mistake>> {
     let (usage, notes) = (&Usage::of(text)?, &RefCell::<Notes>::default());
-    let (rest, expr) = Grammar { depth: 0, field: None, usage, notes, parse_time }.any(text)?;
+    let (rest, expr) = Grammar { depth: 0, field: None, usage, notes, clock }.any(text)?;
     if !rest.trim_start().is_empty() {
         return Err(mistake(rest.trim_start(), "this parenthesis closes nothing"));
     }
@@ -57,7 +53,7 @@ struct Grammar<'c> {
     field: Option<&'c str>,
     usage: &'c Usage,
     notes: &'c RefCell<Notes>,
-    parse_time: ParseTime<'c>,
+    clock: &'c QueryClock,
 }
 
 /// The field of which an expression demands a value.
@@ -180,7 +176,11 @@ impl Grammar<'_> {
         let (rest, literal) = literal(input)?;
         check_value(input, rest)?;
         self.note(&literal);
-        Ok((rest, term(self.field, literal).map_err(|problem| mistake(input, problem))?))
+        Ok((
+            rest,
+            term(self.field, literal, &self.clock.zone)
+                .map_err(|problem| mistake(input, problem))?,
+        ))
     }
 
     /// Notes what the spelling of a term's value tells.
@@ -221,12 +221,13 @@ impl Grammar<'_> {
                 // Kibana writes an age as now-15m, and one in months as now-1M.
                 let age = literal.text.strip_prefix("now-");
                 let months = age.and_then(|age| Some(format!("{}mo", age.strip_suffix('M')?)));
-                let time = (self.parse_time)(months.as_deref().or(age).unwrap_or(&literal.text));
-                let limit =
-                    time.map(|ms| Limit::Time(ms, precision_ms(&literal.text).unwrap_or(1)));
+                let time = self.clock.parse(months.as_deref().or(age).unwrap_or(&literal.text));
+                let unit = period(&literal.text, &self.clock.zone);
+                let length = unit.map_or(1, |unit| unit.end - unit.start);
+                let limit = time.map(|ms| Limit::Time(ms, length));
                 let limit = limit.or_else(|why| {
                     self.notes.borrow_mut().is_extended = true;
-                    let period = date_math::period(&literal.text, self.parse_time);
+                    let period = date_math::period(&literal.text, self.clock);
                     period.unwrap_or(Err(why)).map(Limit::Period)
                 });
                 limit.map_err(|why| {

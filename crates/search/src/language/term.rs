@@ -6,19 +6,26 @@ use super::{
     value::{period, typed},
 };
 use cretoai_entry::clip_subject;
+use jiff::tz::TimeZone;
 use std::ops::{Bound, Range};
 
 /// These names stand before a colon like those of fields, but select another kind of test.
 pub(super) const FUNCTIONS: [&str; 2] = ["contains", "_exists_"];
 
 /// Returns the test of a term in the default syntax. `name` is the text before its colon.
-pub(super) fn term(name: Option<&str>, literal: Literal) -> Result<Expr<Test>, &'static str> {
+pub(super) fn term(
+    name: Option<&str>,
+    literal: Literal,
+    zone: &TimeZone,
+) -> Result<Expr<Test>, &'static str> {
     let Literal { pieces, text, is_prefix } = &literal;
     let test = match name {
         Some("since" | "until") if pieces.is_empty() => {
             return Err("write recordTime:>=now-1h for a period, or /since for a member");
         }
-        Some(name) if !FUNCTIONS.contains(&name) => return field_term(Field::named(name), literal),
+        Some(name) if !FUNCTIONS.contains(&name) => {
+            return field_term(Field::named(name), literal, zone);
+        }
         _ if !pieces.is_empty() => {
             return Err("this * needs a field; use contains:\"text\" for a part of a word");
         }
@@ -33,7 +40,11 @@ pub(super) fn term(name: Option<&str>, literal: Literal) -> Result<Expr<Test>, &
 }
 
 /// Returns the test of a field for a value, which may have wildcards.
-pub(super) fn field_term(field: Field, literal: Literal) -> Result<Expr<Test>, &'static str> {
+pub(super) fn field_term(
+    field: Field,
+    literal: Literal,
+    zone: &TimeZone,
+) -> Result<Expr<Test>, &'static str> {
     if !literal.pieces.is_empty() {
         let predicate = match field {
             Field::RecordTime | Field::EventTime => return Err("a time cannot have a wildcard"),
@@ -48,7 +59,7 @@ pub(super) fn field_term(field: Field, literal: Literal) -> Result<Expr<Test>, &
     let text = match field {
         _ if is_wildcard => return Ok(Expr::Leaf(Test::Field(field, Predicate::Exists))),
         Field::RecordTime | Field::EventTime => {
-            let period = period(&text).filter(|_| !is_prefix);
+            let period = period(&text, zone).filter(|_| !is_prefix);
             let period = period.ok_or("name a day, as in 2026-03-01, or compare, as in >now-1h")?;
             return Ok(Expr::Leaf(Test::Field(field, Predicate::Times(period))));
         }

@@ -3,11 +3,14 @@
 //! OpenSearch goes by the type of the field. Events have no schema, so the spelling decides.
 
 use super::{Field, Number, Predicate};
-use crate::time::utc_ms;
+use crate::time::zoned_ms;
+use jiff::{civil::Date, tz::TimeZone};
 use std::{
     net::IpAddr,
     ops::{Range, RangeInclusive},
 };
+
+const DAY_MS: u64 = 86_400_000;
 
 /// The texts before, between and after the stars of a pattern. Only the outer two may be empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,7 +83,7 @@ pub(crate) fn is_network(text: &str) -> bool {
 pub(super) fn precision_ms(text: &str) -> Option<u64> {
     match text.as_bytes().split_at_checked(10)? {
         ([_, _, _, _, b'-', _, _, b'-', _, _], time) => match time {
-            [] => Some(86_400_000),
+            [] => Some(DAY_MS),
             [b'T', _, _, b':', _, _, b':', _, _, b'.' | b',', ..] => Some(1),
             [b'T', _, _, b':', _, _, b':', ..] => Some(1_000),
             [b'T', _, _, b':', ..] => Some(60_000),
@@ -92,9 +95,16 @@ pub(super) fn precision_ms(text: &str) -> Option<u64> {
 }
 
 /// The whole day, hour, minute or second that a text names.
-pub(super) fn period(text: &str) -> Option<Range<u64>> {
-    let (length, start) = (precision_ms(text)?, utc_ms(text)?);
-    Some(start..start + length)
+pub(super) fn period(text: &str, zone: &TimeZone) -> Option<Range<u64>> {
+    let length = precision_ms(text)?;
+    let start = zoned_ms(text, zone)?;
+    if length < DAY_MS {
+        return Some(start..start + length);
+    }
+    // A day on which the clocks change is longer or shorter.
+    let next_day = text.parse::<Date>().ok()?.tomorrow().ok();
+    let end = next_day.and_then(|day| zoned_ms(&day.to_string(), zone));
+    Some(start..end.unwrap_or(start + length))
 }
 
 /// What else than its own text a value matches in a field.
@@ -110,7 +120,7 @@ pub(super) fn typed(field: &Field, text: &str) -> Option<Predicate> {
         (Field::Path(..), Some(_)) => Some(Predicate::Equals(format!("::ffff:{text}"))),
         (Field::Path(..), None) => Number::parse(text)
             .map(Predicate::Number)
-            .or_else(|| period(text).map(Predicate::Times)),
+            .or_else(|| period(text, &TimeZone::UTC).map(Predicate::Times)),
         _ => None,
     }
 }

@@ -189,16 +189,22 @@ impl<'a> GroupValues<'a> {
             return self.field(slot).map(|value| Verdict::of(value.passes(&leaf.test)));
         }
         let mut verdicts = vec![Verdict::UNKNOWN; self.group.len()];
-        if let Test::Unrecognized { .. } = leaf.test {
+        // The index does not know which events an own profile recognizes.
+        let is_known = |kind: &Kind<'_>| {
+            kind.is_exact() && !self.scanner.mapping().has_profile(kind.topic, |_| true)
+        };
+        if leaf.test == Test::Unrecognized {
             for (verdict, is_unrecognized) in [(Verdict::MATCH, true), (Verdict::MISS, false)] {
                 self.set_by_kind(&mut verdicts, verdict, |kind| {
-                    // The index does not know which events an own profile recognizes.
-                    let has_own_profile = self.scanner.mapping().has_profile(kind.topic, |_| true);
-                    kind.is_exact()
-                        && !has_own_profile
-                        && kind.has(Kind::UNRECOGNIZED) == is_unrecognized
+                    is_known(kind) && kind.has(Kind::UNRECOGNIZED) == is_unrecognized
                 });
             }
+        }
+        if let Test::Expected { field, .. } = &leaf.test {
+            // No shipped profile leaves the message empty on purpose.
+            self.set_by_kind(&mut verdicts, Verdict::MATCH, |kind| {
+                is_known(kind) && (!kind.has(Kind::HAS_BLANK) || *field == Field::Message)
+            });
         }
         if matches!(leaf.test, Test::Field(Field::RecordTime | Field::EventTime, _)) {
             for record in &self.group.records {

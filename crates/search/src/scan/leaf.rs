@@ -42,7 +42,7 @@ impl Leaf {
             Test::Phrase(phrase) => {
                 (required_hashes(&phrase.text, false, phrase.is_prefix), needle(&phrase.text))
             }
-            Test::Unrecognized { word } => (Vec::from_iter(*word), None),
+            Test::Expected { word, .. } => (Vec::from_iter(*word), None),
             Test::Contains(text) => (required_hashes(text, true, true), needle(text)),
             Test::Field(field, predicate @ (Predicate::Equals(text) | Predicate::Prefix(text))) => {
                 let hashes =

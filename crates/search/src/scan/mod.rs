@@ -182,7 +182,7 @@ impl Test {
     fn reads_content(&self) -> bool {
         match self {
             Self::Phrase(_) | Self::Contains(_) | Self::Nested(..) => true,
-            Self::Unrecognized { .. } => true,
+            Self::Unrecognized | Self::Expected { .. } => true,
             Self::Object { .. } | Self::Positions(_) | Self::InEnvelope(_) => false,
             Self::Field(field, _) => field.reads_members(),
         }

@@ -23,7 +23,7 @@ pub enum Selection {
     UntimedInAnyPeriod,
     /// The matches at these positions, in ascending order.
     Positions(Vec<Cursor>),
-    /// Instead of the matches, the entries that no profile recognized, that lack a derived field,
+    /// Instead of the matches, the entries that lack a derived field which they should have,
     /// and that could match if they had it.
     Unrecognized {
         /// The field.

@@ -1,14 +1,15 @@
-//! Selects the entries to which a question on a derived field is blind: no profile has recognized
-//! their source, and they lack the field.
+//! Selects the entries to which a question on a derived field is blind: they lack the field, and
+//! no profile has left it empty on purpose.
 //!
-//! Such an entry may be far older than the newest ones of a busy source. So the index adds a word to
-//! it for each field that it lacks, and a scan skips all runs of entries without that word.
+//! Such an entry may be far older than the newest ones of a busy source. So the index adds a word
+//! to it for each field that it lacks, and a scan skips all runs of entries without that word.
 
 use crate::{
     EventFilter, Field, Fields, Search,
     language::{Expr, Predicate, Test},
 };
 use cretoai_entry::IMPORT_ACTION;
+use cretoai_intake::profile::Profile;
 
 /// The entries of these topics are the ledger's own, and come from no source.
 const OWN_TOPICS: &str = "creto.";
@@ -26,12 +27,14 @@ const WORDS: [(Field, u64); 7] = [
 ];
 
 impl Fields {
-    /// Adds a word for each field that an unrecognized event lacks.
+    /// Whether the event should have a field, for all that its profile says.
+    pub(crate) const fn expects(&self, field: &Field) -> bool {
+        self.is_unrecognized || !self.blank.contains(field)
+    }
+
+    /// Adds a word for each expected field that the event lacks.
     pub(crate) fn add_absences(&self, topic: &str, words: &mut Vec<u64>) {
-        if !self.is_unrecognized
-            || topic.starts_with(OWN_TOPICS)
-            || self.action.as_deref() == Some(IMPORT_ACTION)
-        {
+        if topic.starts_with(OWN_TOPICS) || self.action.as_deref() == Some(IMPORT_ACTION) {
             return;
         }
         let is_absent = [
@@ -43,16 +46,45 @@ impl Fields {
             self.address.is_none(),
             self.time_ms.is_none(),
         ];
-        let absent = WORDS.iter().zip(is_absent).filter(|(_, is_absent)| *is_absent);
+        let absent = WORDS.iter().zip(is_absent);
+        let absent = absent.filter(|((field, _), is_absent)| *is_absent && self.expects(field));
         words.extend(absent.map(|((_, word), _)| *word));
     }
 }
 
 impl Field {
+    /// The fields that an event has only if a profile finds them.
+    pub(crate) const DERIVED: [Self; 8] = [
+        Self::Actor,
+        Self::Action,
+        Self::Outcome,
+        Self::Result,
+        Self::Target,
+        Self::Address,
+        Self::EventTime,
+        Self::Message,
+    ];
+
     /// Whether an event has it only if a profile finds it.
     #[must_use]
     pub fn needs_profile(&self) -> bool {
-        *self == Self::Message || WORDS.iter().any(|(field, _)| field == self)
+        Self::DERIVED.contains(self)
+    }
+
+    /// Whether a profile says where the field is.
+    pub(crate) const fn is_defined_by(&self, profile: &Profile) -> bool {
+        match self {
+            Self::Actor => !profile.actor.is_empty(),
+            Self::Action => !profile.action.is_empty(),
+            Self::Outcome | Self::Result => {
+                !profile.outcome.is_empty() || !profile.result.is_empty()
+            }
+            Self::Target => !profile.target.is_empty(),
+            Self::Address => !profile.address.is_empty(),
+            Self::EventTime => !profile.time.is_empty(),
+            Self::Message => !profile.message.is_empty(),
+            _ => false,
+        }
     }
 }
 
@@ -115,17 +147,31 @@ fn lacks(field: &Field) -> Expr<Test> {
     not(Expr::Leaf(Test::Field(field.clone(), Predicate::Exists)))
 }
 
-/// Matches the entries that could match if their source were read, and if the tests of `opposed`
-/// then went against them.
+/// Matches the entries that lack a field, although they should have it.
+fn misses(field: &Field, word: Option<u64>) -> Expr<Test> {
+    Expr::All(vec![lacks(field), Expr::Leaf(Test::Expected { field: field.clone(), word })])
+}
+
+/// Matches the entries that could match if all their fields were read, and if the tests of
+/// `opposed` then went against them.
 ///
 /// The generic names are only a guess, so a value that they have found rules no entry out: the
-/// `type` of a failed sign-in may be `bad_password`, and not `login`. Only a time is trusted.
+/// `type` of a failed sign-in may be `bad_password`, and not `login`. Only a time is trusted, and
+/// the values of a known source.
 fn could_match(expr: &Expr<Test>, opposed: Option<&Field>) -> Expr<Test> {
-    replace_questions(expr, false, &mut |field, test, is_negated| match field {
-        _ if Some(field) == opposed => constant(is_negated),
-        Field::EventTime if is_negated => Expr::Leaf(test.clone()),
-        Field::EventTime => Expr::Any(vec![Expr::Leaf(test.clone()), lacks(field)]),
-        _ => constant(!is_negated),
+    replace_questions(expr, false, &mut |field, test, is_negated| {
+        let is_guessed = match field {
+            Field::EventTime => constant(false),
+            _ => Expr::Leaf(Test::Unrecognized),
+        };
+        let test = Expr::Leaf(test.clone());
+        if Some(field) == opposed {
+            constant(is_negated)
+        } else if is_negated {
+            Expr::All(vec![not(is_guessed), test])
+        } else {
+            Expr::Any(vec![is_guessed, test, misses(field, None)])
+        }
     })
 }
 
@@ -136,11 +182,13 @@ pub(super) fn select(
     field: &Field,
     busy_senders: &[String],
 ) -> Expr<Test> {
-    // A rule or a zone of the server can take away a value that the index has.
+    // A rule, a zone or a profile of the server can take away a value that the index has.
     let may_lose_value = match field {
-        Field::Result => !event.rules.is_empty(),
+        Field::Result if !event.rules.is_empty() => true,
         Field::EventTime => !event.rules.is_empty() || !event.profiles.is_empty(),
-        _ => false,
+        _ => {
+            event.profiles.iter().any(|profile| profile.adds_text() || field.is_defined_by(profile))
+        }
     };
     let word = WORDS.iter().find(|(own, _)| own == field && !may_lose_value).map(|(_, word)| *word);
     let own_profile_applies = if event.profiles.iter().any(|profile| profile.topics.is_empty()) {
@@ -152,9 +200,8 @@ pub(super) fn select(
     let mut tests = vec![
         not(Expr::Leaf(Test::Field(Field::Topic, Predicate::Prefix(OWN_TOPICS.into())))),
         not(Expr::All(vec![is_busy, own_profile_applies])),
-        Expr::Leaf(Test::Unrecognized { word }),
         not(equal_to_any(&Field::Action, std::iter::once(IMPORT_ACTION.into()))),
-        lacks(field),
+        misses(field, word),
     ];
     if asked_fields(expr).contains(field) {
         // An entry that matches whatever its value is has not been overlooked.

@@ -1,12 +1,13 @@
 //! What queries mean, and what is refused.
 
+use crate::ledger::Ledger;
 use cretoai_entry::{Cursor, EntryDetails, ExecutedPayload, Metadata};
 use cretoai_search::{
-    Builder, EventFilter, Fields, Goal, Mapping, Query, Scan, ScanPager, Scanner, Search, Syntax,
-    Table, TableFormat,
+    Builder, EventFilter, Fields, Goal, Mapping, Query, QueryClock, Scan, ScanPager, Scanner,
+    Search, Syntax, Table, TableFormat,
 };
 use cretoai_types::{Hash, Payload};
-use cretoai_verify::time::parse_at;
+use cretoai_verify::time::{parse_at, parse_in};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use std::sync::Arc;
 
@@ -366,4 +367,27 @@ fn column_has_the_whole_of_a_long_message() {
     let details = Fields::of(&entry, Mapping::default()).assign_to(&mut entry);
     Table::new(TableFormat::CsvExact, &["message".into()]).write(&mut out, &entry, &details);
     assert_eq!(String::from_utf8(out).unwrap(), format!("\"{message}\"\r\n"));
+}
+
+#[test]
+fn dates_of_a_query_follow_its_zone() {
+    let zone = || jiff::tz::TimeZoneDatabase::bundled().get("America/Los_Angeles").unwrap();
+    // 9 March has 23 hours there.
+    let times = ["09T07:59:59", "09T08:00:00", "10T06:59:59", "10T07:00:00"];
+    let ledger = Ledger::new(times.map(|time| format!(r#"{{"time":"2025-03-{time}Z"}}"#)));
+    for (syntax, text) in [
+        (Syntax::Lucene, "eventTime:2025-03-09"),
+        (Syntax::Lucene, "eventTime:[2025-03-09 TO 2025-03-10}"),
+        (Syntax::Lucene, "eventTime:[2025-03-09T08:00:00Z TO 2025-03-10T07:00:00Z}"),
+        (Syntax::Kql, "creto.eventTime > 2025-03-08 and creto.eventTime <= 2025-03-09"),
+        (Syntax::Kql, "creto.eventTime: now-1d/d"),
+    ] {
+        let now_ms = parse_at("2025-03-10T20:00Z", 0).unwrap();
+        let clock = QueryClock::new(now_ms, parse_in).in_zone("America/Los_Angeles", zone());
+        let mut search = ledger.search();
+        search.event.query =
+            Some(Query::parse_with_clock(text, Some(syntax), clock).unwrap().into());
+        assert!(search.parameters().contains(&("dateZone", "America/Los_Angeles".into())));
+        assert_eq!(ledger.scanned(search), [1, 2], "{text}");
+    }
 }

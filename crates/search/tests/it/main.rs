@@ -2,11 +2,13 @@
 
 #![allow(clippy::panic, clippy::unwrap_used)]
 
+mod batches;
 mod flags;
 mod index;
 mod kql;
 mod language;
 mod ledger;
+mod members;
 mod profiles;
 mod unrecognized;
 mod view;

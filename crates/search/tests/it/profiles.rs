@@ -195,6 +195,24 @@ fn own_profile_decides_the_fields_that_it_defines() {
 }
 
 #[test]
+fn time_without_a_year_or_a_zone_is_assumed_unless_something_states_it() {
+    let sshd = "Mar  1 12:00:00 web sshd[7]: Invalid user eve from 192.0.2.1";
+    let day_ms = 86_400_000;
+    for (event, own, time_ms) in [
+        (sshd.to_owned(), "", NOON_MS),
+        (json!({"log": "Mar  1 12:00:00 web cron[7]: started"}).to_string(), "", NOON_MS),
+        (sshd.replace("Mar  1", "Dec 31"), "", NOON_MS - 61 * day_ms),
+        (sshd.to_owned(), "{name: a, zone: +01}", NOON_MS - 3_600_000),
+        (sshd.to_owned(), "{name: a, year: 2023}", NOON_MS - 366 * day_ms),
+    ] {
+        let fields = derive(&event, own);
+        assert_eq!((fields.time_ms, fields.stated_time_ms()), (Some(time_ms), None), "{event}");
+    }
+    let wrapped = json!({"@timestamp": "2024-03-01T11:00:00Z", "message": sshd}).to_string();
+    assert_eq!(derive(&wrapped, "").stated_time_ms(), Some(NOON_MS - 3_600_000));
+}
+
+#[test]
 fn own_profile_supplies_the_zone_and_year_of_a_shipped_one() {
     let own = "{name: office, zone: Europe/Berlin, year: recorded}";
     let line = "Mar  1 13:00:00 web sshd[7]: Invalid user eve from 192.0.2.1";
@@ -267,7 +285,7 @@ fn change_of_the_shipped_profiles_needs_a_new_version() {
     let text: String = profiles.filter(|line| !line.trim_start().starts_with('#')).collect();
     assert_eq!(
         (SUMMARY_FORMAT, &cretoai_entry::sha256(text.as_bytes())[..16]),
-        (&b"CRETOSI8"[..], "b1d89d0a91b4ec26"),
+        (&b"CRETOSI9"[..], "74672f4365e867f6"),
         "if this version is released, raise it, and add its format to EARLIER_SUMMARY_FORMATS"
     );
 }

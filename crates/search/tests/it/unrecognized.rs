@@ -4,7 +4,10 @@ use crate::ledger::Ledger;
 use cretoai_entry::Metadata;
 use cretoai_search::{Field, Goal, Grouping, Scan, Selection, Syntax};
 
-const OKTA: &str = r#"{"eventType":"policy.evaluate_sign_on","published":"2024-03-01T12:00:00Z"}"#;
+const OKTA: &str = concat!(
+    r#"{"eventType":"policy.evaluate_sign_on","published":"2024-03-01T12:00:00Z","#,
+    r#""actor":{"id":"ada"},"client":{"ipAddress":"192.0.2.1"},"outcome":{"result":"ALLOW"}}"#
+);
 const FILE_ENTRY: &str = r#"{"action":"creto.import","file":"a.log"}"#;
 
 /// Returns the number of selected entries, and of the events that were read for it.
@@ -28,6 +31,23 @@ fn index_counts_the_unrecognized_entries_that_lack_a_field() {
         let query = format!("{field}:*");
         assert_eq!(count(&ledger, &query, field, &[]), (expected, 0), "{field}");
     }
+}
+
+#[test]
+fn recognized_entry_counts_unless_its_profile_leaves_the_field_empty_on_purpose() {
+    let ledger =
+        Ledger::new(["NEW_WORD", "CHALLENGE", "DENY"].map(|word| OKTA.replace("ALLOW", word)));
+    for (query, expected) in [
+        ("result:failure", 1),
+        ("result:failure AND actor:ada", 1),
+        // Unlike those of the generic names, the values of a known source rule an entry out.
+        ("result:failure AND action:login", 0),
+        ("result:failure AND target:payroll", 1),
+    ] {
+        assert_eq!(count(&ledger, query, "result", &[]).0, expected, "{query}");
+    }
+    let ledger = ledger.with_profiles("{name: own, result: {value: ''}}");
+    assert_eq!(count(&ledger, "result:failure", "result", &[]).0, 0);
 }
 
 #[test]
@@ -73,7 +93,7 @@ fn own_profile_recognizes_a_source_and_its_busy_senders_cost_no_read() {
         |sender: &str, event| (Metadata { sender: sender.into(), ..Metadata::default() }, event);
     let events = [from("shop", r#"{"clerk":"ada"}"#), from("door", "opened")];
     let ledger = Ledger::with_metadata(events.into_iter())
-        .with_profiles("{name: shop, when: {clerk: true}, actor: clerk}");
+        .with_profiles("{name: shop, when: {clerk: true}, actor: clerk, result: {value: ''}}");
     assert_eq!(count(&ledger, "result:failure", "result", &[]), (1, 2));
     assert_eq!(count(&ledger, "result:failure", "result", &["shop"]), (1, 1));
 }

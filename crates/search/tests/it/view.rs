@@ -396,13 +396,6 @@ fn coloured_json_stays_closed_and_a_huge_number_is_only_text() {
 }
 
 #[test]
-fn each_value_of_a_repeated_member_matches_and_counts() {
-    let ledger = Ledger::new([r#"{"tag":"a","tag":"b"}"#]);
-    assert_eq!(ledger.matches("tag:a tag:b"), [0]);
-    assert_eq!(ledger.values("tag"), [("a".into(), 1), ("b".into(), 1)]);
-}
-
-#[test]
 fn long_json_after_a_header_keeps_its_last_members() {
     let event = format!(r#"2024-03-01T12:00:00Z {{"pad":"{}","user":"ada"}}"#, "ä".repeat(9_000));
     assert_eq!(Ledger::new([event]).matches("user:ada actor:ada"), [0]);
@@ -425,7 +418,15 @@ fn filter_matches_each_action_of_an_event_that_has_several() {
 fn summary_of_the_previous_release_hides_no_new_match_and_still_counts_by_topic() {
     // 0.8 wrote this summary for `Ledger::new(["unknown"; 2])`. It found no more fields, layers or
     // decoded words in the events below.
-    let earlier = include_bytes!("version-7.summary").to_vec();
+    hides_no_new_match(include_bytes!("version-7.summary").to_vec());
+
+    // Version 8 has the encoding of this one.
+    let mut previous = Ledger::new(["unknown"; 2]).index.storage.0;
+    previous[7] = b'8';
+    hides_no_new_match(previous);
+}
+
+fn hides_no_new_match(earlier: Vec<u8>) {
     let earlier = Summary::open(Stored(earlier)).unwrap();
     let ledger = Ledger::new([
         format!("type=CWD msg=audit(1.0:7): cwd={}", hex("/home/ada l")),

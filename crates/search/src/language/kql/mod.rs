@@ -9,9 +9,8 @@ mod grammar;
 mod translate;
 
 use super::{
-    Expr, Field, Notes, Number, Predicate, Test,
+    Expr, Field, Notes, Number, Predicate, QueryClock, Test,
     analyzer::tokens,
-    date_math::ParseTime,
     limits::Usage,
     term::{FUNCTIONS, term},
     token::Mistake,
@@ -20,12 +19,9 @@ use grammar::{Condition, Term};
 use nom::Err;
 use translate::Translator;
 
-pub(super) fn query(
-    text: &str,
-    parse_time: ParseTime<'_>,
-) -> Result<(Expr<Test>, Notes), Err<Mistake>> {
+pub(super) fn query(text: &str, clock: &QueryClock) -> Result<(Expr<Test>, Notes), Err<Mistake>> {
     let usage = &Usage::of(text)?;
-    let (terms, translator) = (grammar::parse(text, usage)?, Translator { parse_time, usage });
+    let (terms, translator) = (grammar::parse(text, usage)?, Translator { clock, usage });
     let expr = terms.try_map(&mut |term| translator.term(term, false))?;
     let mut notes = Notes { needs_revision: true, is_extended: true, ..Notes::default() };
     notes.terms = usage.terms();
@@ -51,7 +47,9 @@ fn with_default_meaning(translator: &Translator<'_>, own: &Term<'_>) -> Option<E
     let name = own.name.as_ref().map(|name| &name.literal).filter(|name| !name.is_wildcard());
     match &own.condition {
         _ if name.is_some_and(|name| name.has_star()) => None,
-        Condition::Is(value) => term(name.map(|name| &*name.text), value.literal.clone()).ok(),
+        Condition::Is(value) => {
+            term(name.map(|name| &*name.text), value.literal.clone(), &translator.clock.zone).ok()
+        }
         Condition::Compares(comparison, limit) => {
             translator.comparison(&Field::named(&name?.text), *comparison, limit).ok()
         }
@@ -152,18 +150,14 @@ fn with_kql_meaning(
 }
 
 /// Compares KQL's reading of a text with `default`, the tree of the default syntax.
-pub(super) fn compare<'a>(
-    text: &'a str,
-    default: &Expr<Test>,
-    parse_time: ParseTime<'_>,
-) -> Reading<'a> {
+pub(super) fn compare<'a>(text: &'a str, default: &Expr<Test>, clock: &QueryClock) -> Reading<'a> {
     let usage = &Usage::default();
     let Ok(terms) = grammar::parse(text, usage) else { return Reading::Refused };
     // Lucene's range `{1 TO 5}` looks like a nested query, which Kibana then fails to run.
     if terms.leaves().iter().any(|term| matches!(term.condition, Condition::Nested(_))) {
         return Reading::Refused;
     }
-    let (translator, known) = (&Translator { parse_time, usage }, default.leaves());
+    let (translator, known) = (&Translator { clock, usage }, default.leaves());
     let (mut conditions, mut first_other) = (Conditions::default(), None);
     let spelled = terms.try_map(&mut |term| {
         let expr = with_default_meaning(translator, term).ok_or(term.source)?;

@@ -7,17 +7,18 @@
 use super::grammar::{Comparison, Condition, Term, Value};
 use crate::{
     language::{
-        Expr, Field, Number, PREFIX, Phrase, Predicate, Test, Wildcard,
+        Expr, Field, Number, PREFIX, Phrase, Predicate, QueryClock, Test, Wildcard,
         analyzer::{lowercase, tokens},
-        date_math::{self, ParseTime},
+        date_math,
         ecs::{self, is_date},
         limits::Usage,
         term::{Limit, field_term, range, term},
         token::{Literal, Mistake, mistake},
-        value::{address, precision_ms},
+        value::{address, period},
     },
-    time::utc_ms,
+    time::zoned_ms,
 };
+use jiff::tz::TimeZone;
 use nom::Err;
 use std::ops::{Bound, Range};
 
@@ -68,7 +69,7 @@ impl Target {
 
 /// Returns the predicates of a keyword for a value, each as the test that `test` makes of it.
 fn keyword(literal: Literal, test: impl Fn(Predicate) -> Test) -> Result<Expr<Test>, &'static str> {
-    Ok(field_term(Field::member(""), literal)?.map(&mut |own| match own {
+    Ok(field_term(Field::member(""), literal, &TimeZone::UTC)?.map(&mut |own| match own {
         Test::Field(_, Predicate::Exists) => Expr::Leaf(test(Predicate::Scalar)),
         Test::Field(_, predicate) => Expr::Leaf(test(predicate)),
         other => Expr::Leaf(other),
@@ -144,10 +145,10 @@ fn anywhere(value: &Value) -> Result<Expr<Test>, &'static str> {
 }
 
 /// Returns the span that a date names. Elasticsearch completes a month to its first day.
-fn date(text: &str) -> Option<Range<u64>> {
+fn date(text: &str, zone: &TimeZone) -> Option<Range<u64>> {
     let text = if text.len() == "2026-03".len() { format!("{text}-01") } else { text.to_owned() };
-    let start = utc_ms(&text).filter(|_| text.as_bytes().get(4) == Some(&b'-'))?;
-    Some(start..start + precision_ms(&text).unwrap_or(1))
+    let start = zoned_ms(&text, zone).filter(|_| text.as_bytes().get(4) == Some(&b'-'))?;
+    Some(period(&text, zone).unwrap_or(start..start + 1))
 }
 
 fn addresses(comparison: Comparison, limit: u128) -> Option<Predicate> {
@@ -160,7 +161,7 @@ fn addresses(comparison: Comparison, limit: u128) -> Option<Predicate> {
 }
 
 pub(super) struct Translator<'c> {
-    pub(super) parse_time: ParseTime<'c>,
+    pub(super) clock: &'c QueryClock,
     pub(super) usage: &'c Usage,
 }
 
@@ -208,7 +209,7 @@ impl Translator<'_> {
         if let Target::Keyword(field) | Target::BuiltIn(field) = &target
             && (field.is_time() || is_date(field))
             && !literal.has_star()
-            && let Some(period) = date_math::period(&literal.text, self.parse_time)
+            && let Some(period) = date_math::period(&literal.text, self.clock)
         {
             return Ok(Expr::Leaf(Test::Field(field.clone(), Predicate::Times(period?))));
         }
@@ -236,8 +237,8 @@ impl Translator<'_> {
                 Expr::Any(fields.map(|it| Expr::Leaf(Test::Field(it, Predicate::Scalar))).into())
             }
             Target::Keyword(field) => keyword(literal, |own| Test::Field(field.clone(), own))?,
-            Target::BuiltIn(field) => field_term(field, literal)?,
-            Target::Contains => term(Some("contains"), literal)?,
+            Target::BuiltIn(field) => field_term(field, literal, &self.clock.zone)?,
+            Target::Contains => term(Some("contains"), literal, &self.clock.zone)?,
         })
     }
 
@@ -257,16 +258,20 @@ impl Translator<'_> {
         if literal.has_star() {
             return Err("a limit cannot have a wildcard".into());
         }
-        if let Some(period) = date_math::period(text, self.parse_time).or(date(text).map(Ok)) {
+        if let Some(period) =
+            date_math::period(text, self.clock).or(date(text, &self.clock.zone).map(Ok))
+        {
             return Ok(within(Limit::Period(period?))?);
         }
         if field.is_time() {
-            return Ok(within(Limit::Time((self.parse_time)(text)?, 1))?);
+            return Ok(within(Limit::Time(self.clock.parse(text)?, 1))?);
         }
         if let Some(number) = Number::parse(text) {
             // For a date, four digits are a year, and any other number is Unix milliseconds.
             let instant = || text.parse().ok().map(|ms: u64| ms..ms.saturating_add(1));
-            let period = date(&format!("{text}-01")).or_else(instant).filter(|_| is_date(field));
+            let period = date(&format!("{text}-01"), &self.clock.zone)
+                .or_else(instant)
+                .filter(|_| is_date(field));
             let times = period.and_then(|period| within(Limit::Period(period)).ok());
             return Ok(Expr::any(
                 [within(Limit::Number(number))?].into_iter().chain(times).collect(),
