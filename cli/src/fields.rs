@@ -56,12 +56,19 @@ pub(crate) fn table_row(fields: &Fields) -> String {
     columns(cells.map(|cell| cell.unwrap_or("-")))
 }
 
-/// Why an event that names a time has none.
-pub(crate) fn time_note(text: &str) -> String {
-    format!(
-        "the time {text:?} lacks a zone or a year, or is of an unknown form; a profile can supply \
-         zone, year and timeFormat, also for stored entries"
-    )
+/// Says why an event that names a time has none, or what is assumed about that time.
+pub(crate) fn time_note(fields: &Fields) -> Option<String> {
+    if let Some(text) = &fields.unread_time {
+        return Some(format!(
+            "the time {text:?} is ambiguous or of an unknown form; a profile can supply zone and \
+             timeFormat, also for stored entries"
+        ));
+    }
+    let assumed = time(fields.assumed_time_ms?);
+    Some(format!(
+        "a time lacks its zone or its year, and counts as {assumed}; a profile can supply zone and \
+         year, also for stored entries"
+    ))
 }
 
 fn json_line(fields: &Fields) -> String {
@@ -88,22 +95,22 @@ pub(crate) fn run(options: &Options, json: bool) -> Result<()> {
     let settings =
         Settings::new(&options.flags, options.topic.as_deref(), Doubt::value_variants())?;
     let inputs = list(&options.paths, &options.flags.exclude)?;
-    let (mut head, mut unread, mut unevaluated) = ((!json).then(table_head), None, 0);
+    let (mut head, mut note, mut unevaluated) = ((!json).then(table_head), None, 0);
     for mut input in inputs {
         input.reading.tail = Tail::WaitsIfCut;
         let mut show = |event: &[u8]| {
             let fields = settings.fields(event);
             let line = if json { json_line(&fields) } else { table_row(&fields) };
             unevaluated += u64::from(fields.is_unevaluated);
-            unread = unread.take().or(fields.unread_time);
+            note = note.take().or_else(|| time_note(&fields));
             print((head.take().unwrap_or_default() + &line).as_bytes())
         };
         let read = Reader::open(&input, &settings).and_then(|reader| reader.read(&mut show));
         read.with_context(|| input.name.clone())?.warn(&input.name);
     }
     warn_of_unevaluated(unevaluated, "shown without fields");
-    if let Some(text) = unread {
-        eprintln!("cretoai: {}", time_note(&text));
+    if let Some(note) = note {
+        eprintln!("cretoai: {note}");
     }
     Ok(())
 }

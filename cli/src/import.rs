@@ -28,6 +28,7 @@ use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use check::Check;
 use clap::Args;
+use cretoai_args::text::shell_path;
 use cretoai_client::{Client, encoded, with_topic_parameter};
 use cretoai_types::{Hash, Topic};
 use digests::DigestFile;
@@ -134,7 +135,7 @@ impl Destination {
             bail!(
                 "this chain was restored, and may lack the end of earlier imports; if it has them \
                  all, pass --journal {}, and otherwise a new file and --skip-stored",
-                earlier.display()
+                shell_path(&earlier)
             );
         }
         Ok(own)

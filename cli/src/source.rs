@@ -59,7 +59,7 @@ pub(crate) enum Doubt {
     /// Rows of CSV whose time cannot be read.
     UnreadTimes,
     /// Files that begin like an imported one, are a changed one, or have stored events.
-    /// Those are stored again, except for hidden events that the journal knows.
+    /// Those are stored again, except for hidden events.
     Repeats,
     /// Files that may have been imported and then hidden. Such events are published again.
     Hidden,
@@ -150,16 +150,24 @@ impl Settings {
         self.profiles.iter().map(Arc::as_ref).chain(shipped_profiles())
     }
 
+    pub(crate) fn mapping(&self) -> Mapping<'_> {
+        Mapping { rules: &[], profiles: &self.profiles }
+    }
+
     /// The fields of an event that is stored now.
     pub(crate) fn fields(&self, event: &[u8]) -> Fields {
         let now_ms = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
-        let mapping = Mapping { rules: &[], profiles: &self.profiles };
-        Fields::of_event(&self.topic, "", event, now_ms, mapping)
+        Fields::of_event(&self.topic, "", event, now_ms, self.mapping())
     }
 
     /// Whether an event says when it happened, even if no profile derives an event time from that.
     pub(crate) fn names_time(&self, event: &[u8]) -> bool {
         text::starts_with_date_and_time(event) || self.fields(event).time_ms.is_some()
+    }
+
+    /// Whether the elements of a JSON array are events of a profile.
+    fn has_events_of(&self, profile: &Profile, array: &[u8]) -> bool {
+        self.mapping().has_events_of(profile, &self.topic, array)
     }
 
     fn is_recognized_by(&self, profile: &Profile, event: &[u8]) -> bool {
@@ -201,17 +209,21 @@ pub(crate) struct Ending {
     pub(crate) sha256: Option<String>,
     /// Whether an unterminated last record was left out.
     pub(crate) has_tail: bool,
-    /// The names of some members beside the array that `--events` names. They are in no event.
+    /// The names of some members beside the array of events. They are in no event.
     pub(crate) discarded: BTreeSet<String>,
     /// The JSON Pointer of a list that may hold events, in a document that is read as one event.
     pub(crate) unsplit_list: Option<String>,
 }
 
-/// The warning about the members of a file that `--events` leaves out, if there are any.
+/// The warning about the members beside the events of a file, if there are any.
 pub(crate) fn discard_warning(name: &str, members: &BTreeSet<String>) -> Option<String> {
     let members: Vec<_> = members.iter().map(|member| quoted(member)).collect();
     (!members.is_empty()).then(|| {
-        format!("--events discards these members of {}: {}", quoted(name), members.join(", "))
+        format!(
+            "these members of {} are in no event, and are left out: {}",
+            quoted(name),
+            members.join(", ")
+        )
     })
 }
 

@@ -20,8 +20,8 @@ pub(super) struct Census {
     pub(super) examined: u64,
     /// How many of them lack each of [`NAMES`].
     missing: [u64; 5],
-    /// The first time that could not be read.
-    pub(super) unread_time: Option<String>,
+    /// The note on the first time that could not be read, or only by assumption.
+    pub(super) time_note: Option<String>,
     pub(super) secrets: Secrets,
 }
 
@@ -40,8 +40,8 @@ impl Census {
         for (count, lacks) in self.missing.iter_mut().zip(lacks) {
             *count += u64::from(lacks);
         }
-        if self.unread_time.is_none() {
-            self.unread_time.clone_from(&fields.unread_time);
+        if self.time_note.is_none() {
+            self.time_note = crate::fields::time_note(fields);
         }
     }
 
@@ -49,7 +49,7 @@ impl Census {
         all.fold(Self::default(), |sum, next| Self {
             examined: sum.examined + next.examined,
             missing: std::array::from_fn(|nth| sum.missing[nth] + next.missing[nth]),
-            unread_time: sum.unread_time.or_else(|| next.unread_time.clone()),
+            time_note: sum.time_note.or_else(|| next.time_note.clone()),
             secrets: sum.secrets.merged(&next.secrets),
         })
     }

@@ -185,14 +185,7 @@ impl Check<'_> {
 
     /// Fails because the files may have hidden events that the journal does not know.
     fn refuse_hidden(&self) -> Result<()> {
-        if !self.settings.accepts(Doubt::Hidden) {
-            // Scripts for earlier releases pass this flag to import without any check.
-            ensure!(self.settings.accepts(Doubt::Repeats), HIDDEN_REFUSAL);
-            eprintln!(
-                "cretoai: warning: the topic may have hidden entries that the journal does not \
-                 know; --accept repeats publishes any of them that the files have"
-            );
-        }
+        ensure!(self.settings.accepts(Doubt::Hidden), HIDDEN_REFUSAL);
         Ok(())
     }
 
@@ -246,9 +239,17 @@ impl Check<'_> {
         if !newest.is_empty {
             let known = is_covered.then_some(&self.known);
             let others = (&foreign[..], &newest.unfinished[..]);
-            let repeats = ledger.repeats((files, &sampled), others, known, self.settings).await?;
-            refuse(repeats.refusals)?;
-            has_equal_line = repeats.has_equal_line;
+            // Accepted repeats still show that the files may have another sender's hidden events.
+            let seeks_hidden = self.settings.accepts(Doubt::Repeats)
+                && newest.may_hide
+                && !self.settings.accepts(Doubt::Hidden);
+            let unskipped = files.iter().filter(|file| file.has_candidates() && !self.skips(file));
+            let compared = if seeks_hidden { unskipped.collect() } else { sampled.clone() };
+            let repeats = ledger.repeats((files, &compared), others, known, self.settings).await?;
+            has_equal_line = repeats.has_equal_line || !repeats.refusals.is_empty();
+            if !seeks_hidden {
+                refuse(repeats.refusals)?;
+            }
         }
         if !foreign.is_empty() && !sampled.is_empty() {
             warn_of_repeats(&format!(

@@ -10,7 +10,7 @@
 
 use super::journal::{State, digests_path};
 use anyhow::{Context, Result, anyhow, ensure};
-use cretoai_control::clock::unix_ms;
+use cretoai_control::{clock::unix_ms, files::open_private};
 use std::{
     fs::File,
     io::{self, BufReader, Read, Seek, SeekFrom, Write},
@@ -165,11 +165,9 @@ impl DigestFile {
     }
 
     fn open_writer(&self, path: &Path) -> io::Result<File> {
-        let mut options = File::options();
         // The digests confirm guesses of the events, so other users may not read them.
-        #[cfg(unix)]
-        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o660);
-        let mut file = options.write(true).create(true).truncate(false).open(path)?;
+        let mut file =
+            open_private(path, File::options().write(true).create(true).truncate(false))?;
         file.set_len(self.length)?;
         file.seek(SeekFrom::End(0))?;
         if self.length == 0 {

@@ -7,6 +7,7 @@ use super::{Destination, scan::Fingerprint};
 use crate::files::write_state;
 use anyhow::{Context, Result, bail, ensure};
 use cretoai_client::Naming;
+use cretoai_control::files::{create_private, create_private_directory};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,
@@ -242,10 +243,10 @@ impl Journal {
     /// Locks a journal, and rewrites it without its finished batches.
     pub(super) fn open(path: &Path, destination: &Destination) -> Result<Self> {
         let opening = || format!("opening the journal {}", path.display());
-        path.parent().map(fs::create_dir_all).transpose().with_context(opening)?;
+        path.parent().map(create_private_directory).transpose().with_context(opening)?;
         // Through a link, two names would have two locks, and the rewrite would not be atomic.
         let real = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
-        let lock = File::create(real.with_added_extension("lock")).with_context(opening)?;
+        let lock = create_private(&real.with_added_extension("lock")).with_context(opening)?;
         match lock.try_lock() {
             Err(TryLockError::WouldBlock) => bail!("another import is using {}", path.display()),
             locked => locked.with_context(opening)?,

@@ -13,6 +13,7 @@ use super::{
 };
 use crate::source::{Doubt, Format, Input, Reader, Reading, Settings, Tail};
 use anyhow::{Context, Result, bail};
+use cretoai_args::text::printable;
 use cretoai_entry::sha256;
 use cretoai_search::Fields;
 use std::{
@@ -477,5 +478,6 @@ pub(super) fn refuse(mut doubts: Vec<String>) -> Result<()> {
     let more = doubts.len().checked_sub(REPORTED_DOUBTS).filter(|more| *more > 0);
     doubts.truncate(REPORTED_DOUBTS);
     doubts.extend(more.map(|more| format!("and {more} more files")));
-    bail!("nothing was written:\n  {}", doubts.join("\n  "))
+    let lines: Vec<String> = doubts.iter().map(|doubt| printable(doubt)).collect();
+    bail!("nothing was written:\n  {}", lines.join("\n  "))
 }

@@ -2,10 +2,11 @@
 
 use super::{census::Census, plan::File, secrets::masked};
 use crate::{
-    fields::{table_head, table_row, time_note},
+    fields::{table_head, table_row},
     search::output::printable,
     source::discard_warning,
 };
+use cretoai_args::text::shell_word;
 
 /// Files of one format and source share a paragraph, and at most so many are shown.
 const PARAGRAPHS: usize = 10;
@@ -30,14 +31,14 @@ fn paragraph(files: &[&File]) -> String {
     }
     let census = Census::sum(files.iter().map(|file| &file.census));
     text.extend(census.describe(events).filter(|_| new > 0).map(|line| format!("  {line}.\n")));
-    let unread = files.iter().find(|file| file.census.unread_time.is_some());
-    if let Some((file, time)) = unread.zip(census.unread_time.as_ref()) {
-        text += &format!("  Note: in {}, {}.\n", printable(&file.input.name), time_note(time));
+    let noted = files.iter().find(|file| file.census.time_note.is_some());
+    if let Some((file, note)) = noted.zip(census.time_note.as_ref()) {
+        text += &format!("  Note: in {}, {note}.\n", printable(&file.input.name));
     } else if let Some(file) = files.iter().find(|file| file.census.untimed() > 0) {
         text += &format!(
             "  Note: no known format finds the time of some events; try `cretoai fields {} \
              --profile YOURS`.\n",
-            printable(&file.input.name)
+            shell_word(&file.input.name)
         );
     }
     text
@@ -114,10 +115,11 @@ pub(super) fn warnings(files: &[File]) -> impl Iterator<Item = String> {
     let mut discards = files.iter().filter(|file| file.has_candidates());
     let discard = discards.find_map(|file| discard_warning(&file.input.name, &file.discarded));
     let unsplit = files.iter().filter(|file| file.has_candidates()).find_map(|file| {
-        let (name, pointer) = (printable(&file.input.name), file.unsplit_list.as_ref()?);
+        let (name, pointer) =
+            (printable(&file.input.name), shell_word(file.unsplit_list.as_ref()?));
         Some(format!(
-            "each document of {name} becomes one entry with its list at {pointer:?}; if that \
-             list holds events, pass it to --events"
+            "each document of {name} becomes one entry with its list at {pointer}; if that \
+             list holds events, pass --events {pointer}"
         ))
     });
     all.into_iter().chain([discard, unsplit]).flatten()

@@ -115,7 +115,8 @@ impl<'a> Ledger<'a> {
                     visit(entry);
                     (count, deadline) = (count + 1, None);
                 }
-                Ok(None) => break,
+                // The warnings below tell of the records that were not read.
+                Ok(None) | Err(cretoai_client::Error::Incomplete { .. }) => break,
                 Err(error) if self.client.may_pass(&error) => {
                     deadline = match (self.is_search_failure(&error).await, deadline) {
                         (false, _) => None,
@@ -138,12 +139,10 @@ impl<'a> Ledger<'a> {
         if !entries.warning_codes().iter().all(is_harmless) {
             self.warnings.borrow_mut().extend(entries.warning().map(printable));
         }
-        let may_hide = entries.warning_codes().iter().any(|code| match code.as_str() {
-            "hidden_entries" | "orders_unreadable" => true,
-            // A server of 0.5 can hide entries, but gives its warnings no codes.
-            "unknown" => self.destination.derives_keys,
-            _ => false,
-        });
+        let may_hide = entries
+            .warning_codes()
+            .iter()
+            .any(|code| matches!(code.as_str(), "hidden_entries" | "orders_unreadable"));
         Ok(Found { count, may_hide })
     }
 

@@ -6,11 +6,17 @@ mod rows;
 use super::{Doubt, Layout, Reading, Settings, Sink, Tail};
 use anyhow::{Result, bail, ensure};
 use download::Download;
-use rows::{Row, Rows};
-use std::{collections::HashSet, io::BufRead};
+use rows::{Row, Rows, TooLarge};
+use std::{
+    collections::HashSet,
+    io::{BufRead, Read},
+};
 
 const SEPARATORS: [u8; 4] = *b",;\t|";
 const SAMPLE_ROWS: usize = 50;
+/// The detection of the header needs it whole, and the rows after it. Most files have those in the
+/// head from which their format is detected.
+const WHOLE_SAMPLE_LINES: usize = 4;
 /// So many rows of each file are checked for a time that cannot be read.
 const TIMED_ROWS: u64 = 1_000;
 
@@ -21,6 +27,8 @@ struct Sample {
     /// The most common number of cells above 1, and how many rows have it.
     width: usize,
     regular: usize,
+    /// The limit that its first row exceeds.
+    too_large: Option<TooLarge>,
 }
 
 impl Sample {
@@ -28,12 +36,16 @@ impl Sample {
         // The reading proper reports what is wrong with the text.
         let head = String::from_utf8_lossy(head);
         let mut reader = Rows::new(head.as_bytes(), separator, first_line).ok();
-        let rows = std::iter::from_fn(|| reader.as_mut()?.next().ok()?);
+        let mut failure = None;
+        let rows = std::iter::from_fn(|| {
+            reader.as_mut()?.next().map_err(|error| failure = Some(error)).ok()?
+        });
         let rows: Vec<Row> = rows.take(SAMPLE_ROWS).collect();
+        let too_large = failure.filter(|_| rows.is_empty()).and_then(|error| error.downcast().ok());
         let count = |width| rows.iter().filter(|row| row.cells.len() == width).count();
         let widths = rows.iter().map(|row| row.cells.len()).filter(|width| *width > 1);
         let (regular, width) = widths.map(|width| (count(width), width)).max().unwrap_or((0, 1));
-        Self { separator, rows, width, regular }
+        Self { separator, rows, width, regular, too_large }
     }
 
     fn detect(head: &[u8], settings: &Settings) -> Result<Self> {
@@ -53,8 +65,15 @@ impl Sample {
             (is_known, sample.regular, sample.width)
         };
         samples.sort_by_key(rank);
-        let [.., second, best] = samples;
+        let [fourth, third, second, best] = samples;
         let is_clear = rank(&second) < rank(&best);
+        if !is_clear {
+            // The right separator may be the one with which the first row exceeds a limit.
+            let failures = [&fourth, &third, &second, &best].map(|sample| sample.too_large);
+            if let Some(failure) = failures.into_iter().flatten().next() {
+                return Err(failure.into());
+            }
+        }
         ensure!(
             is_clear || head.trim_ascii().is_empty(),
             "its separator is unclear; name it with --separator, or pass --format lines"
@@ -181,6 +200,17 @@ fn irregularity(names: &[String], unnamed: Option<usize>, row: &Row) -> Option<&
     }
 }
 
+/// Reads the start of a text whose rows are so long that its head has too few of them.
+fn long_head(text: &mut dyn BufRead, head: &[u8], settings: &Settings) -> Result<Vec<u8>> {
+    let skipped = settings.flags.skip_lines.unwrap_or(0) as usize;
+    let lines = b"\n\r".map(|end| memchr::memchr_iter(end, head).count());
+    let mut start = Vec::new();
+    if lines.into_iter().all(|lines| lines < skipped.saturating_add(WHOLE_SAMPLE_LINES)) {
+        text.take((WHOLE_SAMPLE_LINES * rows::MAX_ROW_BYTES) as u64).read_to_end(&mut start)?;
+    }
+    Ok(start)
+}
+
 pub(super) fn read(
     text: &mut dyn BufRead,
     head: &[u8],
@@ -188,6 +218,9 @@ pub(super) fn read(
     reading: Reading,
     sink: Sink<'_>,
 ) -> Result<Layout> {
+    let start = long_head(text, head, settings)?;
+    let head = if start.is_empty() { head } else { &start };
+    let text = start.as_slice().chain(text);
     let terminated = memchr::memrchr2(b'\n', b'\r', head).map_or(head, |end| &head[..=end]);
     let sample = match reading.tail {
         Tail::Waits => Sample::detect(terminated, settings)?,

@@ -3,7 +3,7 @@
 use super::Format;
 use anyhow::{Context, Result, bail, ensure};
 use aws_lc_rs::digest;
-use cretoai_intake::{Encoding as Compression, declared_encoding};
+use cretoai_intake::{Encoding as Compression, declared_encoding, zstd_error};
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
 use encoding_rs_io::DecodeReaderBytesBuilder;
 use flate2::read::MultiGzDecoder;
@@ -144,7 +144,7 @@ impl<R: BufRead> Read for ZstdDecoder<R> {
             }
             let (mut input, mut output) = (InBuffer::around(compressed), OutBuffer::around(buffer));
             let expected = self.context.decompress_stream(&mut output, &mut input);
-            let expected = expected.map_err(zstd_safe::get_error_name).map_err(io::Error::other)?;
+            let expected = expected.map_err(zstd_error).map_err(io::Error::other)?;
             let (consumed, written) = (input.pos(), output.pos());
             self.input.consume(consumed);
             self.is_in_frame = expected != 0;

@@ -6,6 +6,7 @@ use super::{
     Doubt, Layout, MAX_EVENT_BYTES, Reading, Settings, Sink, Tail, not_utf8, window::Window,
 };
 use anyhow::{Result, anyhow, bail, ensure};
+use cretoai_args::text::shell_word;
 use cretoai_entry::json;
 use cretoai_intake::{dominant_array, members_beside, profile::Profile};
 use cretoai_search::Fields;
@@ -160,7 +161,7 @@ impl Wrapper<'_> {
             value = json::members(value).find(|(name, _)| name == step)?.1;
         }
         let fits = |profile| match json::elements(value).next() {
-            Some(event) => settings.is_recognized_by(profile, event),
+            Some(_) => settings.has_events_of(profile, value),
             // An event may have an empty list of that name.
             None => {
                 let mut names = members.iter().map(|(name, _)| name);
@@ -202,8 +203,9 @@ fn check_single(document: &[u8], line: u64, settings: &Settings) -> Result<()> {
     let names: Vec<_> =
         members_beside(document, &pointer).iter().map(|name| quoted(name)).collect();
     let loss = if names.is_empty() { "" } else { " and discard the members " };
+    let pointer = shell_word(&pointer);
     bail!(
-        "the document at line {line} seems to wrap several events; pass --events {pointer:?} to \
+        "the document at line {line} seems to wrap several events; pass --events {pointer} to \
          store each{loss}{}, or --accept whole-documents",
         names.join(", ")
     )
@@ -280,7 +282,8 @@ fn read_documents(
             ensure!(!drops, second_array(window.line()));
             layout.description = format!("JSON with events at {}", wrapper.pointer);
             let mut discard = |name: &str| {
-                if named.is_some() && layout.discarded.len() < MAX_DISCARDED {
+                // OData annotates the response, and not its events.
+                if !name.starts_with("@odata.") && layout.discarded.len() < MAX_DISCARDED {
                     layout.discarded.insert(name.to_owned());
                 }
             };

@@ -132,7 +132,7 @@ fn download_of_a_console_needs_no_flag() {
     let cloudtrail = "Event time,User name,Event name,Source IP address\n\
         \"2024-03-01, 01:00:00 PM\",ada,GetObject,192.0.2.1\n";
     for (content, has_time) in
-        [(viewer, false), (entra, true), (sentinel, false), (cloudtrail, false)]
+        [(viewer, false), (entra, true), (sentinel, false), (cloudtrail, true)]
     {
         // Concatenated downloads repeat their header.
         let found = events("a.csv", content.repeat(2)).unwrap();
@@ -226,6 +226,11 @@ fn members_that_the_flag_for_events_discards_are_named_before_and_afterwards() {
     assert!(error.contains(r#"discard the members "site", "to", "n", "z""#), "{error}");
     let (_, ending) = read("log --events /data/list", content, Tail::Complete).unwrap();
     assert!(ending.discarded.iter().eq(["n", "site", "to", "z"]));
+
+    let line = format!(r#"{{"id":"{}","timestamp":1,"message":"started"}}"#, "7".repeat(56));
+    let batch = format!(r#"{{"logGroup":"shop","logEvents":[{line}]}}"#);
+    let (found, ending) = read("log", batch, Tail::Complete).unwrap();
+    assert!(found == [line] && ending.discarded.iter().eq(["logGroup"]));
 }
 
 #[test]
@@ -290,4 +295,38 @@ fn unfinished_file_is_read_up_to_its_last_whole_event_wherever_it_ends() {
     for damaged in [r#"[{"a":1},]"#, r#"[{"a":1} {"a":2}"#, "{\"a\":1}\n{\"a\":\n{\"a\":2}\n"] {
         assert!(read("log", damaged, Tail::WaitsIfCut).is_err(), "{damaged}");
     }
+}
+
+#[test]
+fn xml_is_detected_behind_a_banner() {
+    let event = windows_event("a\n  b");
+    let found = events("log.xml", format!("exporter 1.0\n\n{event}\n\n{event}\n")).unwrap();
+    assert_eq!(found, ["exporter 1.0", &event, &event]);
+}
+
+#[test]
+fn xml_that_would_be_read_again_for_each_line_is_refused() {
+    let text = format!("{}--></Event>", "<Event><!--\n".repeat(5_000));
+    let refusal = events("log --format xml", text).unwrap_err().to_string();
+    assert!(refusal.contains("open a comment"), "{refusal}");
+}
+
+#[test]
+fn csv_header_may_be_longer_than_the_head_but_has_stated_limits() {
+    let table = |columns: usize, name: &str| {
+        let names: Vec<_> = (0..columns).map(|column| format!("{name}{column}")).collect();
+        format!("{}\n{}\n", names.join(","), vec!["1"; columns].join(","))
+    };
+    let found = events("wide.csv", table(3_000, &"name".repeat(25))).unwrap();
+    assert!(found.len() == 1 && found[0].ends_with(r#"name2999":"1"}"#));
+
+    let refusal = events("wide.csv", table(65_537, "c")).unwrap_err().to_string();
+    assert!(refusal.contains("65,536 columns"), "{refusal}");
+}
+
+#[test]
+fn advised_pointer_is_quoted_for_a_shell() {
+    let list = r#"[{"user":"ada"},{"user":"bob"}]"#;
+    let refusal = events("a.json", format!(r#"{{"$(id) x":{list}}}"#)).unwrap_err().to_string();
+    assert!(refusal.contains("--events '/$(id) x' "), "{refusal}");
 }

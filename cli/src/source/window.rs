@@ -14,6 +14,8 @@ pub(super) struct Window<'a> {
     pub(super) at: usize,
     /// The number of the line on which `buffer` starts.
     first_line: u64,
+    /// The number of bytes that it has taken from the text.
+    pub(super) read_bytes: usize,
     /// Whether the text has ended within a value.
     pub(super) is_cut: bool,
 }
@@ -24,7 +26,7 @@ fn line_feeds(bytes: &[u8]) -> u64 {
 
 impl<'a> Window<'a> {
     pub(super) fn new(text: &'a mut dyn BufRead) -> Self {
-        Self { text, buffer: Vec::new(), at: 0, first_line: 1, is_cut: false }
+        Self { text, buffer: Vec::new(), at: 0, first_line: 1, read_bytes: 0, is_cut: false }
     }
 
     pub(super) fn rest(&self) -> &[u8] {
@@ -40,7 +42,9 @@ impl<'a> Window<'a> {
         self.first_line = self.line();
         self.buffer.drain(..std::mem::take(&mut self.at));
         let more = self.buffer.len().max(READ_BYTES) as u64;
-        Ok((&mut *self.text).take(more).read_to_end(&mut self.buffer)? > 0)
+        let added = (&mut *self.text).take(more).read_to_end(&mut self.buffer)?;
+        self.read_bytes = self.read_bytes.saturating_add(added);
+        Ok(added > 0)
     }
 
     /// The next byte after whitespace, and after the BOM of a concatenated file.

@@ -2,7 +2,9 @@
 
 use super::{Layout, MAX_EVENT_BYTES, Reading, Sink, Tail, not_utf8, window::Window};
 use anyhow::{Result, bail, ensure};
-use cretoai_intake::{NoXmlEvent, XmlEvent, first_xml_event, xml_fragment_len};
+use cretoai_intake::{
+    NoXmlEvent, XmlEvent, XmlScanner, after_banner, first_xml_event, xml_fragment_len,
+};
 use std::{io::BufRead, ops::Range};
 
 /// So many bytes after an event show whether the end tag of a root element follows it.
@@ -10,6 +12,7 @@ const LOOKAHEAD_BYTES: usize = 4 << 10;
 
 /// Whether a text starts as an export of Windows does, even one that has no whole event yet.
 pub(super) fn is_likely(head: &[u8]) -> bool {
+    let head = after_banner(head);
     match first_xml_event(head) {
         Ok(_) | Err(NoXmlEvent::EmptyRoot(_)) => true,
         Err(NoXmlEvent::Cut) => {
@@ -29,9 +32,18 @@ fn emit(window: &Window<'_>, range: Range<usize>, sink: Sink<'_>) -> Result<()> 
 
 pub(super) fn read(text: &mut dyn BufRead, reading: Reading, sink: Sink<'_>) -> Result<Layout> {
     let (mut window, mut is_in_root, mut is_at_end) = (Window::new(text), false, false);
+    let mut scanner = XmlScanner::default();
     while window.peek()?.is_some() {
+        ensure!(
+            !scanner.is_exhausted(window.read_bytes + LOOKAHEAD_BYTES),
+            "before line {}, too many elements <Event> open a comment or a CDATA section and are \
+             no events; repair the file, or pass --format lines",
+            window.line()
+        );
         let rest = window.rest();
-        let found = first_xml_event(rest);
+        // A search that is repeated in a larger window counts once.
+        let mut advanced = scanner;
+        let found = advanced.first_event(rest);
         let end = match &found {
             Ok(XmlEvent { end, .. }) | Err(NoXmlEvent::EmptyRoot(end)) => *end,
             Err(NoXmlEvent::Cut) => rest.len(),
@@ -42,6 +54,7 @@ pub(super) fn read(text: &mut dyn BufRead, reading: Reading, sink: Sink<'_>) -> 
             is_at_end = !window.grow()?;
             continue;
         }
+        scanner = advanced;
         // Half a character of UTF-16 has become U+FFFD.
         let is_unfinished =
             end == rest.len() && (reading.tail == Tail::Waits || rest == "\u{fffd}".as_bytes());

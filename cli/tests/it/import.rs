@@ -43,13 +43,12 @@ struct Intake {
 
 /// The response to a search by a digest, for the entries of files, or for any entry. Each event is
 /// in a record of its own.
-fn search(request: &str, intake: &Intake) -> String {
+fn search(form: &str, intake: &Intake) -> String {
     if let Some(status) = intake.search_error {
         return format!("HTTP/1.1 {status} Error\r\nconnection: close\r\n\r\n");
     }
-    let parameter = |name: &str| {
-        request.split(['?', '&', ' ']).find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
-    };
+    let parameter =
+        |name: &str| form.split('&').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
     let mut entries: Vec<_> = (1..)
         .zip(&intake.events)
         .map(|(sequence, event)| EntryView {
@@ -91,11 +90,12 @@ fn respond(mut stream: TcpStream, intake: &Mutex<Intake>) -> io::Result<()> {
     let lines = reader.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty());
     let pair = |line: String| line.split_once(": ").map(|(a, b)| (a.to_owned(), b.to_owned()));
     let headers: HashMap<_, _> = lines.filter_map(pair).collect();
-    if request.starts_with("GET /v1/entries") {
-        return stream.write_all(search(&request, &intake.lock().unwrap()).as_bytes());
-    }
     let mut body = vec![0; headers.get("content-length").map_or(0, |size| size.parse().unwrap())];
     reader.read_exact(&mut body)?;
+    if request.starts_with("POST /v1/entries") {
+        let form = String::from_utf8_lossy(&body);
+        return stream.write_all(search(&form, &intake.lock().unwrap()).as_bytes());
+    }
     let events: Vec<&[u8]> = match headers.get("content-type").map(String::as_str) {
         Some("text/plain") => body.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).collect(),
         _ => cretoai_entry::json::elements(&body).collect(),
@@ -341,7 +341,8 @@ fn skip_stored_does_not_publish_hidden_entries_unasked() {
     lab.intake.lock().unwrap().search_warning = Some("hidden_entries");
     lab.write("logs/a.log", "a\n");
     assert!(lab.run(&format!("{IMPORT} --skip-stored")).unwrap_err().contains("would store again"));
-    lab.run(&format!("{IMPORT} --skip-stored --accept repeats")).unwrap();
+    lab.run(&format!("{IMPORT} --skip-stored --accept repeats")).unwrap_err();
+    lab.run(&format!("{IMPORT} --skip-stored --accept hidden")).unwrap();
     assert_eq!(lab.take().0, ["a"]);
 }
 

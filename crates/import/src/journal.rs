@@ -7,6 +7,7 @@
 use anyhow::{Context, Result, ensure};
 use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_client::Naming;
+use cretoai_control::files::open_private;
 use cretoai_types::{Hash, Payload};
 use serde::{Deserialize, Serialize};
 use std::{
@@ -68,7 +69,7 @@ impl Journal {
     /// The file cannot be opened, or another import is using it.
     pub fn open(path: &Path, chain_id: Hash) -> Result<Self> {
         let open = || {
-            let file = OpenOptions::new().read(true).append(true).create(true).open(path)?;
+            let file = open_private(path, OpenOptions::new().read(true).append(true).create(true))?;
             file.try_lock().context("another import is using it")?;
             File::open(std::path::absolute(path)?.with_file_name("."))?.sync_all()?;
             anyhow::Ok(BufReader::new(file))

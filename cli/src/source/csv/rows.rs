@@ -8,7 +8,18 @@ use anyhow::{Result, bail, ensure};
 use std::io::{BufRead, Bytes, Read};
 
 /// A control character takes six bytes in JSON.
-const MAX_ROW_BYTES: usize = MAX_EVENT_BYTES / 8;
+pub(super) const MAX_ROW_BYTES: usize = MAX_EVENT_BYTES / 8;
+/// Four times as many as Excel has.
+const MAX_COLUMNS: usize = 65_536;
+
+/// The limit that the row at a line exceeds.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+pub(super) enum TooLarge {
+    #[error("the row at line {0} exceeds 2 MiB; close its quote, or convert the file to JSON")]
+    Bytes(u64),
+    #[error("the row at line {0} has more than 65,536 columns; convert the file to JSON")]
+    Columns(u64),
+}
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
@@ -89,7 +100,7 @@ impl<R: BufRead> Rows<R> {
         loop {
             let (byte, line) = (self.byte()?, row.line);
             size += 1;
-            ensure!(size <= MAX_ROW_BYTES, "the row at line {line} exceeds 2 MiB; close its quote");
+            ensure!(size <= MAX_ROW_BYTES, TooLarge::Bytes(line));
             match (state, byte) {
                 (_, None) if self.waits(&row, &cell, state) => {
                     self.has_tail = size > 1;
@@ -118,6 +129,7 @@ impl<R: BufRead> Rows<R> {
                     }
                 }
                 _ => {
+                    ensure!(row.cells.len() < MAX_COLUMNS, TooLarge::Columns(line));
                     let text = String::from_utf8(std::mem::take(&mut cell));
                     let text = text.map_err(|_| not_utf8(line))?;
                     let is_bare = std::mem::replace(&mut state, State::Start) == State::Bare;

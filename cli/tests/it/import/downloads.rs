@@ -156,8 +156,7 @@ fn overlap_with_what_another_machine_has_imported_and_hidden_is_refused() {
 #[test]
 fn preview_counts_the_events_without_a_time_in_every_file() {
     let lab = Lab::with_downloads();
-    let rows =
-        ["2020-05-13T10:00:00Z,ada,Get,s3,1\n", "\"2020-05-13, 04:52:01 PM\",ada,Get,s3,2\n"];
+    let rows = ["2020-05-13T10:00:00Z,ada,Get,s3,1\n", "\"5/13/20, 04:52:01 PM\",ada,Get,s3,2\n"];
     lab.write("old.csv", &format!("{HEADER}{}{}", rows[0].repeat(5), rows[1].repeat(2)));
     let (_, preview) = lab.summary("monday.csv old.csv").unwrap();
     assert!(preview.contains("Of 37 events, 2 have no event time"), "{preview}");
@@ -216,5 +215,29 @@ fn downloads_lose_nothing_repeat_nothing_in_silence_and_keep_hidden_events_out_e
                 hidden.extend(expected.extract_if(.., |id, _| is_hidden(*id)).map(|(id, _)| id));
             }
         }
+    }
+}
+
+#[test]
+fn accepting_repeats_does_not_publish_what_another_journal_has_stored_and_hidden() {
+    let lab = Lab::with_downloads();
+    lab.summary("monday.csv").unwrap();
+    lab.hide(|_| true);
+    for name in ["journal", "journal.digests"] {
+        fs::remove_file(lab.directory.path().join(name)).unwrap();
+    }
+    let refusal = lab.summary("monday.csv --accept repeats").unwrap_err();
+    assert!(refusal.contains("--accept hidden"), "{refusal}");
+    assert_eq!(lab.visible(), counted(0..0));
+}
+
+#[cfg(unix)]
+#[test]
+fn journal_and_its_digests_are_for_their_owner_alone() {
+    let lab = Lab::with_downloads();
+    lab.summary("monday.csv").unwrap();
+    for name in ["journal", "journal.digests", "journal.lock"] {
+        let metadata = fs::metadata(lab.directory.path().join(name)).unwrap();
+        assert_eq!(cretoai_control::files::mode(&metadata) & 0o077, 0, "{name}");
     }
 }

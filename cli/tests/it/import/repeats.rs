@@ -157,8 +157,7 @@ fn copy_prefix_and_overlap_are_repeats_without_the_journal() {
 
 #[test]
 fn hidden_entries_stop_an_import_unless_its_journal_is_older_than_they_are() {
-    // The empty code stands for a server of 0.5.
-    for code in ["hidden_entries", "orders_unreadable", ""] {
+    for code in ["hidden_entries", "orders_unreadable"] {
         let lab = Lab::new();
         lab.write("logs/a.log", "password\n");
         lab.run(IMPORT).unwrap();
