@@ -4,7 +4,7 @@
 //! retried too. An object larger than its limit is not read. Every request may be repeated, because
 //! an object's name determines its content.
 
-use crate::{BackupError, azure_batch, environment::Environment};
+use crate::{BackupError, azure_batch, environment::Environment, ignored_range};
 use ::http::{
     HeaderValue, Method, Response, StatusCode, Uri,
     header::{AUTHORIZATION, PROXY_AUTHORIZATION},
@@ -174,6 +174,7 @@ impl Connector {
     async fn exchange(&self, mut request: HttpRequest) -> Result<Response<Bytes>, HttpError> {
         let sent = request.body().content_length() as u64;
         let most = request.extensions().get::<Most>().copied();
+        let range = ignored_range::requested(request.headers());
         let response = self.route(&mut request).request(request).map_err(transport_error);
         let (mut head, body) = self.in_time(sent, response).await?.into_parts();
         // The S3 client repeats a request after any status from 500 on, and a server that lacks a
@@ -183,6 +184,13 @@ impl Connector {
         }
         // An answer without a length is short: a list, or an error.
         let length = body.size_hint().exact().unwrap_or_default();
+        if let Some(range) = range.filter(|_| head.status == StatusCode::OK) {
+            let passed = length.max(range.end);
+            let cut = ignored_range::cut(head, body, range);
+            return self
+                .in_time(passed, cut.map_err(|error| HttpError::new(REPEATED, error)))
+                .await;
+        }
         let most = most.filter(|_| head.status.is_success());
         if most.is_some_and(|Most(most)| length > most) {
             // The caller sees the length in the head, and refuses the object.

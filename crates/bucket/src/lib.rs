@@ -55,6 +55,7 @@ mod gc;
 #[cfg(feature = "mutants")]
 pub mod guards;
 pub mod http;
+mod ignored_range;
 pub mod increment;
 pub mod inventory;
 pub mod key;
