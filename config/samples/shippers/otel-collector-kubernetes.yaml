@@ -1,6 +1,6 @@
 # Two OpenTelemetry Collectors in different zones, for the ledger of production.yaml. Pods of their
-# namespace send logs to http://collector:4318. Each Collector queues them on its disk until the
-# ledger has acknowledged them.
+# namespace send logs to http://collector:4318, or by gRPC to port 4317. Each Collector queues them
+# on its disk until the ledger has acknowledged them.
 #
 # They need the Secret prod-client-shipper. In another namespace than the ledger's, first create a
 # Secret of that name with the same url, token and ca.crt, and update it when the token is rotated.
@@ -12,6 +12,8 @@ data:
     receivers:
       otlp:
         protocols:
+          grpc:
+            endpoint: "[${env:POD_IP}]:4317"
           http:
             endpoint: "[${env:POD_IP}]:4318"
     extensions:
@@ -91,6 +93,7 @@ spec:
             - name: CRETO_URL
               valueFrom: {secretKeyRef: {name: prod-client-shipper, key: url}}
           ports:
+            - {name: otlp-grpc, containerPort: 4317}
             - {name: otlp-http, containerPort: 4318}
           readinessProbe:
             tcpSocket: {port: otlp-http}
@@ -130,6 +133,7 @@ metadata: {name: collector}
 spec:
   selector: {app.kubernetes.io/name: collector}
   ports:
+    - {name: otlp-grpc, port: 4317}
     - {name: otlp-http, port: 4318}
 ---
 # The Collector asks for no token, so whoever reaches it writes to the ledger as the client shipper.
@@ -143,4 +147,5 @@ spec:
     - from:
         - podSelector: {} # all pods of this namespace; add a namespaceSelector for another one
       ports:
+        - {port: otlp-grpc}
         - {port: otlp-http}

@@ -2,6 +2,9 @@
 receivers:
   otlp:
     protocols:
+      # The SDKs of Python and .NET choose gRPC unless they are told otherwise.
+      grpc:
+        endpoint: localhost:4317
       http:
         endpoint: localhost:4318
 extensions:
