@@ -1,18 +1,21 @@
 //! Atomic file writes: a failure leaves the old content, and no reader sees half a file.
 
 use anyhow::{Context, Result};
-use cretoai_control::files::sync_directory;
+use cretoai_control::files::{
+    create_private, create_private_directory, sync_directory, write_private,
+};
 use std::{
-    fs::{self, File},
+    fs,
     io::{self, ErrorKind, Write},
     path::Path,
 };
 
-/// Replaces a file durably. A device, a pipe or a symbolic link is written through instead.
+/// Replaces a file durably, for its owner alone. A device, a pipe or a symbolic link is written
+/// through instead.
 pub(crate) fn write(path: &Path, bytes: &[u8]) -> Result<()> {
     let written = match fs::symlink_metadata(path) {
-        Ok(old) if !old.is_file() => fs::write(path, bytes),
-        old => replace(path, bytes, old.ok().map(|old| old.permissions())),
+        Ok(old) if !old.is_file() => write_private(path, bytes),
+        old => replace(path, bytes, old.is_ok()),
     };
     written.with_context(|| format!("writing {}", path.display()))
 }
@@ -20,7 +23,8 @@ pub(crate) fn write(path: &Path, bytes: &[u8]) -> Result<()> {
 /// Replaces a file of the CLI's own state, and creates its directory.
 pub(crate) fn write_state(path: &Path, bytes: &[u8]) -> Result<()> {
     if let Some(directory) = path.parent() {
-        fs::create_dir_all(directory).with_context(|| format!("writing {}", path.display()))?;
+        create_private_directory(directory)
+            .with_context(|| format!("writing {}", path.display()))?;
     }
     write(path, bytes)
 }
@@ -34,16 +38,15 @@ pub(crate) fn sync_parent(path: &Path) -> io::Result<()> {
     })
 }
 
-fn replace(path: &Path, bytes: &[u8], permissions: Option<fs::Permissions>) -> io::Result<()> {
+fn replace(path: &Path, bytes: &[u8], exists: bool) -> io::Result<()> {
     let temporary = path.with_file_name(format!(".cretoai-{}.tmp", std::process::id()));
-    let mut file = match File::create(&temporary) {
+    let mut file = match create_private(&temporary) {
         // The file may be writable although its directory is not.
-        Err(_) if permissions.is_some() => return fs::write(path, bytes),
+        Err(_) if exists => return write_private(path, bytes),
         file => file?,
     };
-    let written = permissions
-        .map_or(Ok(()), |permissions| file.set_permissions(permissions))
-        .and_then(|()| file.write_all(bytes))
+    let written = file
+        .write_all(bytes)
         .and_then(|()| file.sync_all())
         .and_then(|()| fs::rename(&temporary, path));
     written.inspect_err(|_| drop(fs::remove_file(&temporary)))?;

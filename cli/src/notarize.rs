@@ -8,6 +8,7 @@ use crate::{
     remembered,
 };
 use anyhow::{Context, Result, ensure};
+use cretoai_args::text::{printable, shell_word};
 use cretoai_client::{Client, Naming, Submission};
 use cretoai_types::{EpochPin, Topic};
 use cretoai_verify::{Document, Proof, Verified, read_file};
@@ -63,7 +64,7 @@ pub(crate) async fn run(
                 newest = both.max_by_key(|(_, it)| it.receipt().sequence);
             }
             Err(error) => {
-                eprintln!("cretoai: {}: {error:#}", path.display());
+                eprintln!("cretoai: {}", printable(&format!("{}: {error:#}", path.display())));
                 failed += 1;
             }
         }
@@ -117,6 +118,7 @@ async fn notarize(
         files::write(&target, &bytes).map(|()| verified)
     };
     saved.await.with_context(|| {
+        let id = shell_word(id);
         format!("submitted as payload {id}, whose proof `cretoai receipt {id}` can save later")
     })
 }
@@ -125,7 +127,10 @@ fn line(path: &Path, verified: &Verified, json: bool) -> String {
     let (receipt, proof) = (verified.receipt(), proof_path(path));
     let (id, sequence) = (receipt.leaf.payload, receipt.sequence.0);
     if !json {
-        return format!("{id}  final at sequence {sequence}  {}\n", proof.display());
+        return format!(
+            "{id}  final at sequence {sequence}  {}\n",
+            printable(&proof.to_string_lossy())
+        );
     }
     let entry = json!({
         "file": path.display().to_string(),

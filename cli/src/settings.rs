@@ -36,8 +36,9 @@ impl Settings {
         ensure!(
             settings.token.is_none() || mode & OTHERS_READ == 0,
             "{0} has a token, and other users can read the file; change the token if they should \
-             not know it, and run: chmod 600 {0}",
-            file.display()
+             not know it, and run: chmod 600 {1}",
+            file.display(),
+            cretoai_args::text::shell_path(file)
         );
         Ok(settings)
     }

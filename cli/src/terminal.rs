@@ -1,14 +1,10 @@
 //! Keeps what events contain from controlling the reader's terminal. Files and pipes get the bytes.
 
+use cretoai_args::text::is_control;
 use std::io::{self, BufRead, IsTerminal, Write};
 
-/// Whether a character could control a terminal, or reorder the text that it shows.
-pub(crate) fn is_control(character: char) -> bool {
-    character.is_control() || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-}
-
 /// Escapes control characters as JSON does, so that JSON keeps its meaning. Tabs and line ends stay.
-fn escaped(bytes: &[u8]) -> String {
+pub(crate) fn escaped(bytes: &[u8]) -> String {
     let mut shown = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
         let mut characters = chunk.valid().chars().peekable();

@@ -1,6 +1,7 @@
 //! The way to the API server, by the same flags and files as kubectl.
 
 use crate::{error::Error, proxy};
+use cretoai_args::text::{shell_path, shell_word};
 use cretoai_crds::{CretoCluster, CretoClusterSpec, safeguards::resolve};
 use http::{Request, Uri, header};
 use k8s_openapi::jiff::Timestamp;
@@ -43,17 +44,14 @@ impl Access {
     fn way(&self) -> String {
         let mut flags = String::new();
         if let Some(context) = &self.context {
-            flags += &format!(" --context {context}");
+            flags += &format!(" --context {}", shell_word(context));
         }
         if let Some(file) = &self.kubeconfig {
-            flags += &format!(" --kubeconfig {}", file.display());
+            flags += &format!(" --kubeconfig {}", shell_path(file));
         }
         let user = self.as_user.iter().map(|user| ("as", user));
         for (flag, name) in user.chain(self.as_group.iter().map(|group| ("as-group", group))) {
-            // Names from an identity provider may have spaces.
-            let is_plain = name.chars().all(|c| c.is_alphanumeric() || ":@._-/".contains(c));
-            let quoted = format!("'{}'", name.replace('\'', r"'\''"));
-            flags += &format!(" --{flag} {}", if is_plain { name } else { &quoted });
+            flags += &format!(" --{flag} {}", shell_word(name));
         }
         flags
     }

@@ -5,6 +5,7 @@ use crate::{
     error::Error,
     seen::CLUSTER,
 };
+use cretoai_args::text::shell_word;
 use cretoai_crds::ApiClient;
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::{ResourceExt, api::ListParams};
@@ -127,7 +128,7 @@ pub async fn connect(scope: &Scope, wanted: &Connect) -> Result<(), Error> {
     }
     tokio::spawn(serve(listener, scope.clone(), wanted.name.clone()));
     let Some((program, arguments)) = wanted.command.split_first() else {
-        variables.iter().for_each(|(name, value)| println!("export {name}='{value}'"));
+        variables.iter().for_each(|(name, value)| println!("export {name}={}", shell_word(value)));
         eprintln!("The explorer is at {url}/ and takes the token in CRETO_TOKEN_FILE.");
         return Ok(tokio::signal::ctrl_c().await?);
     };

@@ -4,6 +4,7 @@ use crate::{Place, key};
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use cretoai_args::duration;
+use cretoai_args::text::{shell_path, shell_word};
 use cretoai_backup::{
     bootstrap::NewChain,
     environment::Environment,
@@ -156,9 +157,11 @@ impl Arguments {
     /// Returns the command that resubmits a tail into the restored chain.
     fn resubmit_command(&self) -> String {
         match (&self.directory, self.cluster.as_deref().and_then(|name| name.split_once('/'))) {
-            (Some(directory), _) => format!("cretoai-node resubmit --dir {}", directory.display()),
+            (Some(directory), _) => {
+                format!("cretoai-node resubmit --dir {}", shell_path(directory))
+            }
             (None, Some((namespace, name))) => {
-                format!("kubectl creto resubmit {name} -n {namespace}")
+                format!("kubectl creto resubmit {} -n {}", shell_word(name), shell_word(namespace))
             }
             (None, None) => "cretoai-node resubmit".to_owned(),
         }

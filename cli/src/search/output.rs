@@ -1,6 +1,6 @@
 //! Entries as lines, for people.
 
-use crate::terminal::is_control;
+pub(crate) use cretoai_args::text::printable;
 use cretoai_entry::{EntryView, is_json};
 use cretoai_intake::otlp::PROTOBUF;
 pub(crate) use cretoai_search::rfc3339 as time;
@@ -11,19 +11,6 @@ use cretoai_types::quoted;
 fn text(entry: &EntryView) -> Option<String> {
     let content_type = entry.content_type.as_deref().unwrap_or_default();
     Some(event_text(content_type, &entry.event()?)?.0.into_owned())
-}
-
-/// Escapes what could forge a line or control the terminal.
-pub(crate) fn printable(text: &str) -> String {
-    let mut shown = String::with_capacity(text.len());
-    for c in text.chars() {
-        if is_control(c) {
-            shown.extend(c.escape_default());
-        } else {
-            shown.push(c);
-        }
-    }
-    shown
 }
 
 /// Returns a counted value for a table. One in parentheses is quoted, so that a sender cannot imitate

@@ -4,5 +4,7 @@ pub mod bucket_url;
 pub mod duration;
 mod help;
 pub mod programs;
+pub mod text;
+pub mod zone;
 
 pub use help::{IsIgnored, parse};

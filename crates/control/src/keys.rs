@@ -210,10 +210,8 @@ impl SecretKey {
         temporary.push(format!(".{}", hex::encode(suffix)));
         let temporary = PathBuf::from(temporary);
         let written = (|| {
-            let mut options = OpenOptions::new();
-            #[cfg(unix)]
-            std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-            let mut file = options.write(true).create_new(true).open(&temporary)?;
+            let mut file =
+                files::open_private(&temporary, OpenOptions::new().write(true).create_new(true))?;
             file.write_all(FILE_TAG)?;
             file.write_all(key.seed())?;
             file.write_all(&key.public_key().fingerprint().0)?;

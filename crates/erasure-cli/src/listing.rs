@@ -6,6 +6,7 @@ use crate::{
     source::{Filter, Ledger},
 };
 use anyhow::Result;
+use cretoai_args::text::is_control;
 use cretoai_entry::EntryView;
 use cretoai_erasure::{Position, Positions, Target};
 use cretoai_types::quoted;
@@ -21,7 +22,7 @@ pub(crate) fn describe(entry: &EntryView) -> String {
         |event| {
             let start: String =
                 String::from_utf8_lossy(&event).chars().take(LISTED_CHARACTERS).collect();
-            start.replace(char::is_control, " ")
+            start.replace(is_control, " ")
         },
     );
     let names = [("by", &entry.sender), ("about", &entry.subject)];

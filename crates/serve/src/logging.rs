@@ -128,7 +128,8 @@ pub fn ended<E: Display>(result: Result<(), E>) -> ExitCode {
     let code = match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            tell(&format!("error: {error:#}\n"));
+            let message = cretoai_args::text::message(&format!("{error:#}"));
+            tell(&format!("error: {message}\n"));
             ExitCode::FAILURE
         }
     };

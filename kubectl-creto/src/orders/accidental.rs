@@ -16,6 +16,7 @@ use crate::{
     status::condition,
 };
 use age::secrecy::SecretString;
+use cretoai_args::text::{shell_path, shell_word};
 use cretoai_bucket::{
     history::LATEST,
     restore::{Request, run_preflight},
@@ -267,13 +268,15 @@ pub(super) async fn retire(
     let store = cluster.spec.backup.as_ref().map(|backup| backup.destination.store());
     let store = store.unwrap_or_default();
     let flags = [("prefix", store.prefix), ("endpoint", store.endpoint)];
-    let flags = flags.iter().filter_map(|(flag, value)| Some(format!(" --{flag} {}", (*value)?)));
+    let flags = flags
+        .iter()
+        .filter_map(|(flag, value)| Some(format!(" --{flag} {}", shell_word((*value)?))));
     eprintln!(
         "Chain {chain} stays in the bucket. Its keys are in {0}, under the same passphrase.\n\
          To read its events, export CRETO_BACKUP_KEY from `age --decrypt {0}`, and run:\n  \
          cretoai-backup extract --chain-id {chain} --bucket {1}{2} --topic TOPIC --file FILE",
-        saved.display(),
-        store.bucket,
+        shell_path(&saved),
+        shell_word(&store.bucket),
         String::from_iter(flags)
     );
     Ok(())

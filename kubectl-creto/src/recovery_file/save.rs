@@ -7,6 +7,7 @@ use crate::{
     error::Error,
     status::condition,
 };
+use cretoai_args::text::shell_path;
 use cretoai_crds::{
     CretoCluster,
     client_list::{list_secret, seed_secret},
@@ -64,7 +65,7 @@ pub async fn save(scope: &Scope, wanted: &Save) -> Result<String, Error> {
     Ok(format!(
         "saved {0}; keep it and its passphrase away from the cluster and the bucket\n\
          after a disaster: kubectl creto restore --recovery-file {0}\n",
-        path.display()
+        shell_path(&path)
     ))
 }
 

@@ -13,6 +13,7 @@ use crate::{
     seen::{CLUSTER, OPERATOR, Operator, Seen, from_port},
     status::{account, page},
 };
+use cretoai_control::files::open_private;
 use cretoai_crds::CretoClusterSpec;
 use flate2::{Compression, write::GzEncoder};
 use futures::future::join_all;
@@ -35,7 +36,6 @@ use serde_json::{Value, json};
 use std::{
     fs::{File, OpenOptions},
     io::Write,
-    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
 };
 
@@ -287,7 +287,7 @@ fn pack(
     files: &[(String, Vec<u8>)],
     now: Timestamp,
 ) -> std::io::Result<()> {
-    let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
+    let file = open_private(path, OpenOptions::new().write(true).create_new(true))?;
     let written = fill(file, folder, files, now);
     if written.is_err() {
         // Half an archive helps nobody, and the error says why there is none.

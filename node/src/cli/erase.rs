@@ -3,6 +3,7 @@
 use super::chain::{ChainArguments, address};
 use anyhow::Result;
 use clap::{Args, Subcommand};
+use cretoai_args::text::shell_path;
 use cretoai_client::{API_PORT, Server};
 use cretoai_control::keys::SecretKey;
 use cretoai_erasure_cli::{
@@ -95,7 +96,7 @@ impl<A: Args> Deployment for OnChain<A> {
     }
 
     fn raise_command(&self) -> String {
-        format!("cretoai-node protocol 3 --dir {}", self.chain.directory.display())
+        format!("cretoai-node protocol 3 --dir {}", shell_path(&self.chain.directory))
     }
 }
 

@@ -8,6 +8,7 @@
 
 use crate::BackupError;
 use async_trait::async_trait;
+use cretoai_control::files::{create_private_directory, open_private};
 use futures::{
     StreamExt, TryStreamExt,
     stream::{self, BoxStream},
@@ -38,23 +39,28 @@ fn failure(source: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error
     Error::Generic { store: "directory", source: source.into() }
 }
 
-/// Creates a file unless it exists. `object_store` needs hard links for that, which exFAT and many
-/// network file systems lack.
-fn create_new(
+/// Writes a file for its owner alone. Unless `may_replace` is set, it must not exist.
+///
+/// `object_store` would leave the rights to the umask. It also needs hard links to create a file,
+/// which exFAT and many network file systems lack.
+fn write_file(
     path: &std::path::Path,
     root: &std::path::Path,
     payload: &PutPayload,
+    may_replace: bool,
 ) -> io::Result<()> {
     let directory = path.parent().unwrap_or(root);
-    std::fs::create_dir_all(directory)?;
+    create_private_directory(directory)?;
     // Listings skip the names that end with `#` and a number.
-    let mut staged =
-        tempfile::Builder::new().suffix("#1").make_in(directory, |path| File::create_new(path))?;
+    let mut staged = tempfile::Builder::new().suffix("#1").make_in(directory, |path| {
+        open_private(path, File::options().write(true).create_new(true))
+    })?;
     payload.iter().try_for_each(|chunk| staged.write_all(chunk))?;
     staged.as_file().sync_all()?;
-    match staged.persist_noclobber(path) {
+    let persisted = if may_replace { staged.persist(path) } else { staged.persist_noclobber(path) };
+    match persisted {
         Ok(_) => {}
-        Err(refused) if refused.error.kind() == io::ErrorKind::AlreadyExists => {
+        Err(refused) if may_replace || refused.error.kind() == io::ErrorKind::AlreadyExists => {
             return Err(refused.error);
         }
         // Neither an exclusive rename nor a link works, so a lock excludes other writers.
@@ -137,9 +143,14 @@ impl Directory {
         Ok(())
     }
 
-    async fn create(&self, location: &Path, payload: PutPayload) -> Result<PutResult> {
+    async fn write(
+        &self,
+        location: &Path,
+        payload: PutPayload,
+        may_replace: bool,
+    ) -> Result<PutResult> {
         let (path, root) = (self.files.path_to_filesystem(location)?, self.root.clone());
-        match tokio::task::spawn_blocking(move || create_new(&path, &root, &payload))
+        match tokio::task::spawn_blocking(move || write_file(&path, &root, &payload, may_replace))
             .await
             .map_err(failure)?
         {
@@ -176,8 +187,9 @@ impl ObjectStore for Directory {
     ) -> Result<PutResult> {
         self.check_mounted().await?;
         let written = match options.mode {
-            PutMode::Create => self.create(location, payload).await?,
-            _ => self.files.put_opts(location, payload, options).await?,
+            PutMode::Create => self.write(location, payload, false).await?,
+            PutMode::Overwrite => self.write(location, payload, true).await?,
+            PutMode::Update(_) => self.files.put_opts(location, payload, options).await?,
         };
         self.remember(location).and(Ok(written))
     }
@@ -221,5 +233,25 @@ impl ObjectStore for Directory {
 
     async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {
         self.files.copy_opts(from, to, options).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    #[cfg(unix)]
+    #[tokio::test]
+    async fn objects_and_their_directories_are_for_the_owner_alone() {
+        let root = tempfile::tempdir().unwrap();
+        let bucket = Directory::open(root.path().to_str().unwrap()).unwrap();
+        let mode = |name| cretoai_control::files::mode(&root.path().join(name).metadata().unwrap());
+
+        for put_mode in [PutMode::Create, PutMode::Overwrite] {
+            bucket.put_opts(&"chain/object".into(), "event".into(), put_mode.into()).await.unwrap();
+            assert_eq!([mode("chain"), mode("chain/object")], [0o700, 0o600]);
+        }
     }
 }

@@ -11,6 +11,7 @@ use crate::{
 };
 use bytes::Bytes;
 use cretoai_archive::{Lineage, Replay};
+use cretoai_args::text::shell_word;
 use cretoai_control::keys::MlDsa87;
 use cretoai_types::{Hash, Snapshot, decode};
 use object_store::path::Path;
@@ -197,6 +198,7 @@ pub(super) fn not_copied(path: &Path, error: &BackupError) -> BackupError {
     BackupError::Settings(format!(
         "all else was copied, but an object that may be a last copy cannot be read: {error}. \
          Recover it and copy again, or give it up in the source with \
-         `cretoai-backup discard {path}`, which needs --unchecked if the object may be intact"
+         `cretoai-backup discard {}`, which needs --unchecked if the object may be intact",
+        shell_word(path.as_ref())
     ))
 }

@@ -75,13 +75,18 @@ pub(super) trait Source {
     fn decision(&self, sequence: Sequence) -> anyhow::Result<Decision>;
     /// The masks of all its orders, also of those outside the exported sequences.
     fn masks(&self) -> anyhow::Result<Masks>;
+    /// Whether it may have entries without the orders that hide them.
+    fn may_lack_orders(&self) -> anyhow::Result<bool> {
+        Ok(false)
+    }
 }
 
 impl Source for Node {
+    fn may_lack_orders(&self) -> anyhow::Result<bool> {
+        Ok(self.stopped.flag(Flag::InitialSync)?)
+    }
+
     fn masks(&self) -> anyhow::Result<Masks> {
-        if self.stopped.flag(Flag::InitialSync)? {
-            eprintln!("warning: this node has never caught up, so it may lack erasure orders");
-        }
         self.stopped.read_masks(&self.genesis).context("reading the erasure orders")
     }
 
@@ -128,6 +133,12 @@ pub(super) fn run(node: &impl Source, arguments: &ExportArguments) -> anyhow::Re
              {newest}"
         );
     }
+    if !arguments.include_hidden && node.may_lack_orders()? {
+        bail!(
+            "this node has never caught up, so it may have entries without the orders that hide \
+             them; export another node, or pass --include-hidden"
+        );
+    }
     let masks = node.masks()?;
     if masks.last_hidden(first..=last).is_some() {
         let fate = if arguments.include_hidden { "includes" } else { "leaves out" };
@@ -145,7 +156,8 @@ pub(super) fn run(node: &impl Source, arguments: &ExportArguments) -> anyhow::Re
             written => written,
         };
     };
-    let file = OpenOptions::new().write(true).create_new(true).open(path);
+    let file =
+        cretoai_control::files::open_private(path, OpenOptions::new().write(true).create_new(true));
     let file = file.with_context(|| format!("making {}", path.display()))?;
     let written = write(lines, &file).and_then(|()| file.sync_all().context("syncing the file"));
     // A file that stays would look whole, and the next export would refuse to replace it.

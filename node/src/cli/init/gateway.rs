@@ -7,6 +7,7 @@ use super::{
     write_secret,
 };
 use anyhow::{Context, Result};
+use cretoai_args::text::shell_path;
 use cretoai_control::keys::SecretKey;
 use cretoai_types::Hash;
 use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyPair, date_time_ymd};
@@ -127,7 +128,7 @@ impl Gateway {
              {chain}/{CLIENTS_DIRECTORY} also has the tokens of an auditor, who reads, and of a \
              monitor.\n",
             host = self.host.dialled(),
-            chain = chain.display(),
+            chain = shell_path(chain),
             clients = SocketAddr::new(self.listen(), CLIENT_PORT),
             metrics = SocketAddr::new(self.listen(), METRICS_PORT),
             nodes = Vec::from_iter(nodes).join(","),

@@ -5,6 +5,7 @@ use crate::{
     config::Config,
 };
 use anyhow::{Context, bail};
+use cretoai_args::text::shell_path;
 use cretoai_client::API_PORT;
 use cretoai_types::Hash;
 use std::{
@@ -232,7 +233,7 @@ impl Layout {
     /// The command that starts the node on its host.
     pub(in crate::cli) fn start_command(&self, index: usize) -> String {
         let config = self.data_dir(index).join(CONFIG_FILE);
-        format!("cretoai-node run --config {}{}", config.display(), self.api_argument(index))
+        format!("cretoai-node run --config {}{}", shell_path(&config), self.api_argument(index))
     }
 
     /// Moves all ports by the same distance, so that the first node serves clients at `port`.

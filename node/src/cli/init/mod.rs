@@ -16,8 +16,10 @@ use super::{
 use crate::config::Config;
 use anyhow::{Context, bail};
 use clap::{Args, ValueEnum};
+use cretoai_args::text::shell_path;
 pub use cretoai_control::bootstrap::GENESIS_FILE;
 pub(super) use cretoai_control::bootstrap::{ADMIN_KEY, CONTROL_KEY};
+use cretoai_control::files::{create_private_directory, open_private};
 use cretoai_control::{
     api::encode_base64,
     bootstrap::{PendingRestore, RESTORE_FILE},
@@ -29,9 +31,9 @@ use cretoai_types::{
 use gateway::Gateway;
 pub use layout::{Host, Layout, api_address, node_name};
 use std::{
-    fs::{self, DirBuilder, File, OpenOptions},
+    fs::{self, File, OpenOptions},
     io::{self, Read, Write},
-    os::unix::fs::{DirBuilderExt, OpenOptionsExt, fchown},
+    os::unix::fs::fchown,
     path::{Path, PathBuf},
     str::FromStr,
     time::{SystemTime, UNIX_EPOCH},
@@ -226,7 +228,7 @@ fn prepare_restore(
         "{0} holds {1} nodes that wait for a backup\n\n{2}\nThen restore it, which starts the \
          chain:\n  cretoai-backup restore latest --bucket BUCKET --chain-id {old_chain} \
          --dir {0}\n{3}",
-        folder.display(),
+        shell_path(folder),
         layout.nodes(),
         start_commands(&layout, arguments.anonymous),
         gateway_steps.unwrap_or_default()
@@ -396,23 +398,26 @@ fn check_empty(folder: &Path) -> anyhow::Result<()> {
 }
 
 fn make_private_directory(path: &Path) -> anyhow::Result<()> {
-    let made = DirBuilder::new().recursive(true).mode(0o700).create(path);
-    made.with_context(|| format!("making {}", path.display()))
+    create_private_directory(path).with_context(|| format!("making {}", path.display()))
 }
 
 /// Writes a file that is not there yet, durably.
 fn write_new(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
-    write_with_mode(path, bytes, 0o666)
+    write_opened(path, bytes, |options| options.open(path))
 }
 
 /// As [`write_new`], for a file that only its owner may read.
 fn write_secret(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
-    write_with_mode(path, bytes, 0o600)
+    write_opened(path, bytes, |options| open_private(path, options))
 }
 
-fn write_with_mode(path: &Path, bytes: &[u8], mode: u32) -> anyhow::Result<()> {
+fn write_opened(
+    path: &Path,
+    bytes: &[u8],
+    open: impl FnOnce(&mut OpenOptions) -> io::Result<File>,
+) -> anyhow::Result<()> {
     let write = || -> io::Result<()> {
-        let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?;
+        let mut file = open(OpenOptions::new().write(true).create_new(true))?;
         file.write_all(bytes)?;
         file.sync_all()?;
         match path.parent() {

@@ -1,5 +1,6 @@
 //! Tells a person why an entry stays in the trash, and what to do about it.
 
+use cretoai_args::text::shell_word;
 use cretoai_trash::{Reason, Records};
 
 /// An entry that is older than the delay and stays.
@@ -79,7 +80,11 @@ impl KeptEntry {
             .as_ref()
             .map(|records| format!(" --accept-loss {}-{}", records.start(), records.end()));
         (matches!(self.reason, Reason::Damaged | Reason::Fork) && !self.has_hold).then(|| {
-            format!("cretoai-backup discard {}{}", self.path, accepted.unwrap_or_default())
+            format!(
+                "cretoai-backup discard {}{}",
+                shell_word(self.path.as_ref()),
+                accepted.unwrap_or_default()
+            )
         })
     }
 
