@@ -30,8 +30,8 @@ impl Announcement<'_> {
 
     async fn submit(self, node: &dyn LiveSource) -> Result<()> {
         match self {
-            Self::Cutoff(cutoff) => ensure!(node.log_cutoff(cutoff).await?, "upgrade it to 0.3"),
-            Self::Loss(loss) => ensure!(node.log_loss(loss).await?, "upgrade it to 0.4"),
+            Self::Cutoff(cutoff) => ensure!(node.log_cutoff(cutoff).await?, "it cannot write"),
+            Self::Loss(loss) => ensure!(node.log_loss(loss).await?, "it cannot write"),
         }
         Ok(())
     }

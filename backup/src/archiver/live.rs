@@ -36,15 +36,15 @@ pub trait LiveSource: Send + Sync {
     }
     /// The encoded [`Increment`] after a sequence, with the ends of the epochs from `epoch` on.
     async fn increment(&self, after: u64, epoch: u64) -> Result<Bytes, ControlError>;
-    /// Sets a watermark. Returns `None` if the node does not support them.
+    /// Sets a watermark. Returns `None` for a source that never prunes.
     async fn set_watermark(&self, _: &SetWatermark) -> Result<Option<PruningStatus>, ControlError> {
         Ok(None)
     }
-    /// Logs a cutoff in the chain. Returns false if the node does not support that.
+    /// Logs a cutoff in the chain. Returns false for a source that cannot write.
     async fn log_cutoff(&self, _: &Cutoff) -> Result<bool, ControlError> {
         Ok(false)
     }
-    /// Logs an accepted loss in the chain. Returns false if the node does not support that.
+    /// Logs an accepted loss in the chain. Returns false for a source that cannot write.
     async fn log_loss(&self, _: &Loss) -> Result<bool, ControlError> {
         Ok(false)
     }
@@ -68,15 +68,15 @@ impl LiveSource for ArchiveClient {
         &self,
         request: &SetWatermark,
     ) -> Result<Option<PruningStatus>, ControlError> {
-        Self::set_watermark(self, request).await
+        Self::set_watermark(self, request).await.map(Some)
     }
 
     async fn log_cutoff(&self, cutoff: &Cutoff) -> Result<bool, ControlError> {
-        Self::log_cutoff(self, cutoff).await
+        Self::log_cutoff(self, cutoff).await.map(|()| true)
     }
 
     async fn log_loss(&self, loss: &Loss) -> Result<bool, ControlError> {
-        Self::log_loss(self, loss).await
+        Self::log_loss(self, loss).await.map(|()| true)
     }
 }
 

@@ -52,7 +52,7 @@ async fn set(
     let requests = nodes.resolve().await.into_iter().map(|(name, node)| async move {
         let response = match timeout(TIMEOUT, node.set_watermark(request)).await {
             Ok(Ok(Some(status))) => Ok(status),
-            Ok(Ok(None)) => Err("it is older than 0.3, or does not admit this key".to_owned()),
+            Ok(Ok(None)) => Err("it takes no watermark".to_owned()),
             Ok(Err(error)) => Err(error.to_string()),
             Err(elapsed) => Err(elapsed.to_string()),
         };

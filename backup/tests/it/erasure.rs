@@ -212,8 +212,8 @@ async fn restore_to_before_an_order_starts_right_after_the_entry() {
     assert!(to(8).await.unwrap_err().to_string().contains("no record is left"));
 }
 
-/// A node of 0.4, which refuses a plan with a fifth field. It has records up to this one.
-pub struct OldNode(pub u64);
+/// A node that is being restored. It has records up to this one.
+pub struct Sink(pub u64);
 
 fn progress() -> Result<Restored, ControlError> {
     Ok(Restored {
@@ -227,21 +227,13 @@ fn progress() -> Result<Restored, ControlError> {
 }
 
 #[async_trait]
-impl RestoreSink for OldNode {
+impl RestoreSink for Sink {
     async fn put_lineage(&self, _: Bytes) -> Result<Restored, ControlError> {
         Ok(Restored { sequence: self.0, ..progress()? })
     }
 
-    async fn plan_restore(&self, plan: &RestorePlan) -> Result<Option<Restored>, ControlError> {
-        if serde_json::json!(plan).as_object().unwrap().len() == 4 {
-            return Ok(Some(Restored { sequence: self.0, ..progress()? }));
-        }
-        Err(ControlError::Refused {
-            address: ([127, 0, 0, 1], 9000).into(),
-            status: http::StatusCode::BAD_REQUEST,
-            code: "bad_plan".into(),
-            message: "unknown field".into(),
-        })
+    async fn plan_restore(&self, _: &RestorePlan) -> Result<Restored, ControlError> {
+        Ok(Restored { sequence: self.0, ..progress()? })
     }
 
     async fn put_records(&self, _: Bytes) -> Result<Restored, ControlError> {
@@ -254,24 +246,12 @@ impl RestoreSink for OldNode {
 }
 
 #[tokio::test]
-async fn only_a_restore_that_keeps_an_order_refuses_an_older_node() {
-    let (mock, chain, before) = hidden().await;
-    let repository = process(&mock, &chain);
-    let from = async |id: &str| {
-        let timeline = open(&repository, id, None).await.unwrap();
-        restore_into(&repository, timeline, None, <_>::default(), vec![Box::new(OldNode(0))]).await
-    };
-    assert!(from("latest").await.unwrap_err().to_string().contains("upgrade them"));
-    assert_eq!(from(&before).await.unwrap().first, Some(3));
-}
-
-#[tokio::test]
 async fn resumed_restore_refuses_a_node_that_may_have_a_hidden_entry() {
     let (mock, chain, before) = hidden().await;
     let repository = process(&mock, &chain);
     let timeline = open(&repository, &before, None).await.unwrap();
     let refused =
-        restore_into(&repository, timeline, None, <_>::default(), vec![Box::new(OldNode(3))]).await;
+        restore_into(&repository, timeline, None, <_>::default(), vec![Box::new(Sink(3))]).await;
     assert!(refused.unwrap_err().to_string().contains("empty volumes"));
 }
 

@@ -4,7 +4,7 @@ use crate::{
     KEEP_ONE,
     chain::Chain,
     continuous::{Cluster, restored, started},
-    erasure::OldNode,
+    erasure::Sink,
     faulty_store::FaultyStore,
     in_memory,
     reader::{Served, chain_of, encrypted},
@@ -45,7 +45,7 @@ async fn prune_after(repository: &Repository, now: Timestamp) {
 async fn resume(repository: &Repository, retained: Retained, progress: u64) -> Verified {
     let request = Request { id: "latest".into(), retained, ..Request::default() };
     let outcome = run_preflight(async || Ok(repository.clone()), &request, |_| ()).await;
-    let node: Box<dyn RestoreSink> = Box::new(OldNode(progress));
+    let node: Box<dyn RestoreSink> = Box::new(Sink(progress));
     outcome.unwrap().approved().unwrap().1.deliver(&[node]).await.unwrap().restored
 }
 

@@ -367,12 +367,12 @@ impl RestoreSink for EmptyNode {
         self.request(|_, _| Some(())).await
     }
 
-    async fn plan_restore(&self, plan: &RestorePlan) -> Result<Option<Restored>, ControlError> {
+    async fn plan_restore(&self, plan: &RestorePlan) -> Result<Restored, ControlError> {
         let start = |_: &World, records: &mut Range<u64>| {
             *records = plan.first..plan.first;
             Some(())
         };
-        self.request(start).await.map(Some)
+        self.request(start).await
     }
 
     async fn put_records(&self, _: Bytes) -> Result<Restored, ControlError> {

@@ -53,7 +53,7 @@ use crate::{
     tls::{self, Expect},
 };
 use cretoai_types::Hash;
-use http::{Method, Request, StatusCode, header};
+use http::{Method, Request, header};
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Bytes, Incoming};
 use hyper_util::rt::TokioIo;
@@ -211,18 +211,6 @@ pub struct ArchiveClient {
     node: Option<Hash>,
 }
 
-/// Maps the response of a node that does not know a path to `None`. Such a node denies a reader or
-/// writer every path but those it knows.
-fn if_supported<T>(response: Result<T, ControlError>) -> Result<Option<T>, ControlError> {
-    match response {
-        Err(ControlError::Refused {
-            status: StatusCode::FORBIDDEN | StatusCode::NOT_FOUND,
-            ..
-        }) => Ok(None),
-        other => other.map(Some),
-    }
-}
-
 impl ArchiveClient {
     /// The node at `address` whose key has the fingerprint `node`, for the holder of `key`.
     #[must_use]
@@ -293,13 +281,12 @@ impl ArchiveClient {
         self.call(Method::GET, &path, Bytes::new(), MAX_SEGMENT).await
     }
 
-    /// Describes the open archive. Returns `None` for a node that knows only protocol 1.
+    /// Describes the open archive.
     ///
     /// # Errors
     /// [`ControlError`].
-    pub async fn info(&self) -> Result<Option<ArchiveInfo>, ControlError> {
-        let response = self.call(Method::GET, INFO_PATH, Bytes::new(), MAX_BODY).await;
-        if_supported(response)?.map(|body| self.read_json(&body)).transpose()
+    pub async fn info(&self) -> Result<ArchiveInfo, ControlError> {
+        self.read_json(&self.call(Method::GET, INFO_PATH, Bytes::new(), MAX_BODY).await?)
     }
 
     /// Segment blocks from the sequence `from` on: about [`SEGMENT`] bytes, up to a certificate or
@@ -317,34 +304,35 @@ impl ArchiveClient {
     /// # Errors
     /// [`ControlError`].
     pub async fn snapshot(&self) -> Result<Option<Bytes>, ControlError> {
-        let response = self.call(Method::GET, SNAPSHOT_PATH, Bytes::new(), SEGMENT).await;
-        Ok(if_supported(response)?.filter(|body| !body.is_empty()))
+        let body = self.call(Method::GET, SNAPSHOT_PATH, Bytes::new(), SEGMENT).await?;
+        Ok(Some(body).filter(|body| !body.is_empty()))
     }
 
-    /// Returns the encoded tail of the archive, if it has one. A node before 0.7 has none.
+    /// Returns the encoded tail of the archive, if it has one.
     ///
     /// # Errors
     /// [`ControlError`].
     pub async fn tail(&self) -> Result<Option<Bytes>, ControlError> {
-        let response = self.call(Method::GET, TAIL_PATH, Bytes::new(), MAX_TAIL).await;
-        Ok(if_supported(response)?.filter(|body| !body.is_empty()))
+        let body = self.call(Method::GET, TAIL_PATH, Bytes::new(), MAX_TAIL).await?;
+        Ok(Some(body).filter(|body| !body.is_empty()))
     }
 
-    /// Sends the encoded tail of a restored chain. Returns false for a node before 0.7.
+    /// Sends the encoded tail of a restored chain.
     ///
     /// # Errors
     /// [`ControlError`].
-    pub async fn put_tail(&self, tail: Bytes) -> Result<bool, ControlError> {
-        let response = self.call(Method::PUT, RESTORE_TAIL_PATH, tail, MAX_BODY).await;
-        Ok(if_supported(response)?.is_some())
+    pub async fn put_tail(&self, tail: Bytes) -> Result<(), ControlError> {
+        self.call(Method::PUT, RESTORE_TAIL_PATH, tail, MAX_BODY).await?;
+        Ok(())
     }
 
-    /// Sends the encoded headers of records that end epochs. Returns false for a node before 0.9.
+    /// Sends the encoded headers of records that end epochs.
     ///
     /// # Errors
     /// [`ControlError`].
-    pub async fn put_epoch_ends(&self, headers: Bytes) -> Result<bool, ControlError> {
-        Ok(if_supported(self.put(RESTORE_EPOCH_ENDS_PATH, headers).await)?.is_some())
+    pub async fn put_epoch_ends(&self, headers: Bytes) -> Result<(), ControlError> {
+        self.put(RESTORE_EPOCH_ENDS_PATH, headers).await?;
+        Ok(())
     }
 
     /// Lets the holder of the key `reader` read certified records from the live database, in place
@@ -358,37 +346,37 @@ impl ArchiveClient {
         Ok(())
     }
 
-    /// Tells the node which records the bucket holds. Returns `None` for a node before 0.3.
+    /// Tells the node which records the bucket holds.
     ///
     /// # Errors
     /// [`ControlError`].
     pub async fn set_watermark(
         &self,
         request: &SetWatermark,
-    ) -> Result<Option<PruningStatus>, ControlError> {
-        let response = self.call(Method::PUT, WATERMARK_PATH, self.json(request)?, MAX_BODY).await;
-        if_supported(response)?.map(|body| self.read_json(&body)).transpose()
+    ) -> Result<PruningStatus, ControlError> {
+        let body = self.call(Method::PUT, WATERMARK_PATH, self.json(request)?, MAX_BODY).await?;
+        self.read_json(&body)
     }
 
-    /// Logs a cutoff in the chain. Returns false for a node before 0.3.
+    /// Logs a cutoff in the chain.
     ///
     /// # Errors
     /// [`ControlError`].
-    pub async fn log_cutoff(&self, cutoff: &Cutoff) -> Result<bool, ControlError> {
-        let response = self.call(Method::POST, CUTOFF_PATH, self.json(cutoff)?, MAX_BODY).await;
-        Ok(if_supported(response)?.is_some())
+    pub async fn log_cutoff(&self, cutoff: &Cutoff) -> Result<(), ControlError> {
+        self.call(Method::POST, CUTOFF_PATH, self.json(cutoff)?, MAX_BODY).await?;
+        Ok(())
     }
 
-    /// Logs an accepted loss in the chain. Returns false for a node before 0.4.
+    /// Logs an accepted loss in the chain.
     ///
     /// # Errors
     /// [`ControlError`].
-    pub async fn log_loss(&self, loss: &Loss) -> Result<bool, ControlError> {
-        let response = self.call(Method::POST, LOSS_PATH, self.json(loss)?, MAX_BODY).await;
-        Ok(if_supported(response)?.is_some())
+    pub async fn log_loss(&self, loss: &Loss) -> Result<(), ControlError> {
+        self.call(Method::POST, LOSS_PATH, self.json(loss)?, MAX_BODY).await?;
+        Ok(())
     }
 
-    /// Stores administrative events as entries. Requires the control key, and a node of 0.4.
+    /// Stores administrative events as entries. Requires the control key.
     ///
     /// # Errors
     /// [`ControlError`].
@@ -457,13 +445,12 @@ impl ArchiveClient {
         self.put(RESTORE_RECORDS_PATH, records).await
     }
 
-    /// Announces what the restore will send, after each [`Self::put_lineage`]. Returns `None` for a
-    /// node that knows only protocol 1.
+    /// Announces what the restore will send, after each [`Self::put_lineage`].
     ///
     /// # Errors
     /// [`ControlError::Refused`] with the code `no_space` if it does not fit, and every other kind.
-    pub async fn plan_restore(&self, plan: &RestorePlan) -> Result<Option<Restored>, ControlError> {
-        if_supported(self.put(RESTORE_PLAN_PATH, self.json(plan)?).await)
+    pub async fn plan_restore(&self, plan: &RestorePlan) -> Result<Restored, ControlError> {
+        self.put(RESTORE_PLAN_PATH, self.json(plan)?).await
     }
 
     /// Sends the next records of an archive as segment blocks.

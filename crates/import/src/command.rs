@@ -287,7 +287,7 @@ async fn send_tail(deployment: &impl Deployment, ports: &ControlPorts, file: &Pa
     let (_, control) = deployment.credentials().await?;
     for (address, fingerprint, _) in &ports.validators {
         let node = ArchiveClient::new(control.clone(), *address, *fingerprint);
-        ensure!(node.put_tail(tail.clone().into()).await?, "upgrade {address} to 0.7 or later");
+        node.put_tail(tail.clone().into()).await?;
     }
     Ok(())
 }

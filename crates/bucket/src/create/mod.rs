@@ -56,7 +56,7 @@ pub trait ArchiveSource: Sync {
     async fn lineage(&self) -> Result<Bytes, ControlError>;
     /// The frames of one segment, starting at the record `from`.
     async fn records(&self, from: u64) -> Result<Bytes, ControlError>;
-    /// Its range and format. `None` for a node that knows only protocol 1.
+    /// Its range and format. `None` stands for frames from the first record on.
     async fn info(&self) -> Result<Option<ArchiveInfo>, ControlError> {
         Ok(None)
     }
@@ -89,7 +89,7 @@ impl ArchiveSource for ArchiveClient {
     }
 
     async fn info(&self) -> Result<Option<ArchiveInfo>, ControlError> {
-        Self::info(self).await
+        Self::info(self).await.map(Some)
     }
 
     async fn blocks(&self, from: u64) -> Result<Bytes, ControlError> {
@@ -101,13 +101,7 @@ impl ArchiveSource for ArchiveClient {
     }
 
     async fn tail(&self) -> Result<Option<Bytes>, ControlError> {
-        let tail = Self::tail(self).await?;
-        if tail.is_none() {
-            // A closed archive refuses the request just as a node before 0.7 does. Only an open
-            // one still serves its lineage.
-            Self::lineage(self).await?;
-        }
-        Ok(tail)
+        Self::tail(self).await
     }
 }
 

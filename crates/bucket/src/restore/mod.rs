@@ -62,21 +62,20 @@ const EPOCH_ENDS_PER_REQUEST: usize = 128;
 pub trait RestoreSink: Send + Sync {
     /// Sends the encoded [`Lineage`].
     async fn put_lineage(&self, lineage: Bytes) -> Result<Restored, ControlError>;
-    /// Announces what follows. Returns `None` for a node that knows only protocol 1.
-    async fn plan_restore(&self, plan: &RestorePlan) -> Result<Option<Restored>, ControlError>;
+    /// Announces what follows.
+    async fn plan_restore(&self, plan: &RestorePlan) -> Result<Restored, ControlError>;
     /// Sends the next records as frames.
     async fn put_records(&self, records: Bytes) -> Result<Restored, ControlError>;
     /// Sends the next records as segment blocks.
     async fn put_blocks(&self, blocks: Bytes) -> Result<Restored, ControlError>;
-    /// Sends the encoded tail, after all records. Returns false if the node cannot take one.
-    async fn put_tail(&self, _tail: Bytes) -> Result<bool, ControlError> {
-        Ok(false)
+    /// Sends the encoded tail, after all records.
+    async fn put_tail(&self, _tail: Bytes) -> Result<(), ControlError> {
+        Ok(())
     }
-    /// Sends the encoded headers of records that end epochs. Returns false if the node cannot take
-    /// them.
+    /// Sends the encoded headers of records that end epochs.
     #[doc(hidden)]
-    async fn put_epoch_ends(&self, _headers: Bytes) -> Result<bool, ControlError> {
-        Ok(false)
+    async fn put_epoch_ends(&self, _headers: Bytes) -> Result<(), ControlError> {
+        Ok(())
     }
 }
 
@@ -86,7 +85,7 @@ impl RestoreSink for ArchiveClient {
         Self::put_lineage(self, lineage).await
     }
 
-    async fn plan_restore(&self, plan: &RestorePlan) -> Result<Option<Restored>, ControlError> {
+    async fn plan_restore(&self, plan: &RestorePlan) -> Result<Restored, ControlError> {
         Self::plan_restore(self, plan).await
     }
 
@@ -98,11 +97,11 @@ impl RestoreSink for ArchiveClient {
         Self::put_blocks(self, blocks).await
     }
 
-    async fn put_tail(&self, tail: Bytes) -> Result<bool, ControlError> {
+    async fn put_tail(&self, tail: Bytes) -> Result<(), ControlError> {
         Self::put_tail(self, tail).await
     }
 
-    async fn put_epoch_ends(&self, headers: Bytes) -> Result<bool, ControlError> {
+    async fn put_epoch_ends(&self, headers: Bytes) -> Result<(), ControlError> {
         Self::put_epoch_ends(self, headers).await
     }
 }
@@ -352,7 +351,7 @@ fn last_checkpoint(id: &str, lineage: &Lineage) -> Result<CheckpointCertificate,
             origin.sequence()
         ),
         None => "begin a chain without spec.bootstrap; if the old one took any events, first save \
-                 them from a surviving node with `cretoai search`"
+                 them from a surviving node with `cretoai search --stale`"
             .to_owned(),
     };
     Err(BackupError::Early { id: id.to_owned(), fix })
@@ -439,26 +438,7 @@ async fn plan(
         first = first.max(target.sequence.saturating_add(1).min(end));
     }
     let plan = RestorePlan { first, bytes, payloads, sealed, hides_entries };
-    let response = match target.client.plan_restore(&plan).await {
-        Err(ControlError::Refused { code, .. }) if hides_entries && code == "bad_plan" => None,
-        response => response?,
-    };
-    match response {
-        Some(restored) => target.sequence = restored.sequence,
-        None if hides_entries => {
-            return Err(BackupError::Settings(format!(
-                "backup {} has hidden entries, which nodes before 0.5 would serve; upgrade them",
-                timeline.id
-            )));
-        }
-        None if manifest.first() == 1 && !sealed => {}
-        None => {
-            return Err(BackupError::Settings(format!(
-                "restoring backup {} needs nodes of release 0.2.0 or later; upgrade them",
-                timeline.id
-            )));
-        }
-    }
+    target.sequence = target.client.plan_restore(&plan).await?.sequence;
     Ok(())
 }
 

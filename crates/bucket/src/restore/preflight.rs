@@ -266,7 +266,7 @@ impl Preflight {
         let losses = [late, self.unverified, self.repository.unseen_orders_warning()];
         restored.warning = joined(losses.into_iter().flatten());
         let mut warning = None;
-        let (first, mut is_taken) = (restored.first.unwrap_or(1), true);
+        let first = restored.first.unwrap_or(1);
         let mut tails = Vec::from_iter(tail);
         for ancestor in self.ancestor_tails {
             match ancestor.encoded.clone() {
@@ -276,13 +276,7 @@ impl Preflight {
             }
         }
         for tail in tails {
-            let taken = try_join_all(nodes.iter().map(|node| node.put_tail(tail.clone()))).await?;
-            is_taken &= !taken.contains(&false);
-        }
-        if !is_taken {
-            let message = "a node before 0.7 cannot take the tail; upgrade it, and give `resubmit \
-                           --tail` the file from `cretoai-backup export-tail`";
-            warning = Some(Warning::new("tail_withheld", message.to_owned()));
+            try_join_all(nodes.iter().map(|node| node.put_tail(tail.clone()))).await?;
         }
         Ok(Delivered { restored, warning, late_start })
     }

@@ -50,11 +50,7 @@ async fn backups_go_on_after_the_nodes_deleted_the_records_of_the_last_one() {
     assert_eq!(posted.0, 200);
     let confirm = async |watermark| {
         let request = SetWatermark { source: WatermarkSource::Backup, watermark };
-        ArchiveClient::unpinned(admin(), all[0].control)
-            .set_watermark(&request)
-            .await
-            .unwrap()
-            .unwrap()
+        ArchiveClient::unpinned(admin(), all[0].control).set_watermark(&request).await.unwrap()
     };
     until("blocked pruning", async || confirm(None).await.blocked.then_some(())).await;
     let real = Watermark {

@@ -106,7 +106,7 @@ async fn protocol_2_serves_blocks_and_increments_without_a_frozen_copy() {
     let _running: Vec<Process> = (0..3).map(start).collect();
     let reader = reader(all[0]).await;
     let info = ArchiveInfo { blocks: true, first: 1, end: RECORDS, requires_archived: true };
-    assert_eq!(reader.info().await.unwrap(), Some(info));
+    assert_eq!(reader.info().await.unwrap(), info);
     assert!(!volumes.database(0).with_extension("frozen").exists());
     let (status, code, message) = refusal(reader.records(1).await);
     assert_eq!((status, code.as_str(), message.contains("upgrade")), (409, "blocks_only", true));
@@ -146,7 +146,7 @@ async fn protocol_2_serves_blocks_and_increments_without_a_frozen_copy() {
         before_ms: 0,
         max_age_seconds: 1,
     };
-    assert!(archiver.log_cutoff(&cutoff).await.unwrap());
+    archiver.log_cutoff(&cutoff).await.unwrap();
     let logged =
         http(all[0].clients, &format!("GET /v1/records?from={RECORDS}&topic=creto.expiry"), b"")
             .await;
@@ -210,7 +210,7 @@ async fn restore_from_blocks_checks_its_size_starts_late_and_resumes() {
     };
     let begin = async |plan: RestorePlan| {
         writer.put_lineage(lineage.clone()).await.unwrap();
-        writer.plan_restore(&plan).await.map(|restored| restored.unwrap().sequence)
+        writer.plan_restore(&plan).await.map(|restored| restored.sequence)
     };
     let (status, code, message) = refusal(begin(RestorePlan { bytes: 1 << 60, ..plan }).await);
     assert_eq!((status, code.as_str()), (507, "no_space"));
@@ -251,7 +251,7 @@ async fn restore_from_blocks_checks_its_size_starts_late_and_resumes() {
 
     // The new chain is at protocol 1, but its store has segments, and it starts late.
     let reader = self::reader(target.own).await;
-    let info = reader.info().await.unwrap().unwrap();
+    let info = reader.info().await.unwrap();
     assert_eq!((genesis.protocol, info.blocks, info.first), (1, true, 40));
     assert_eq!(refusal(reader.blocks(39).await).1, "pruned");
     let lineage: Lineage = decode(&reader.lineage().await.unwrap()).unwrap();
@@ -272,7 +272,7 @@ async fn protocol_1_serves_signed_frames_that_restore_without_segments() {
     let chain_id = volumes.genesis.chain_id();
     let _source = start_member(0, volumes.directory.path(), &all[..4], &admin(), "");
     let reader = reader(all[0]).await;
-    assert!(!reader.info().await.unwrap().unwrap().blocks);
+    assert!(!reader.info().await.unwrap().blocks);
     let (lineage, frames) = (reader.lineage().await.unwrap(), reader.records(1).await.unwrap());
     let signed = Frames::of(&frames).filter(|frame| matches!(frame, Ok(Frame::Vertex(_))));
     assert_eq!(signed.count() as u64, RECORDS);
@@ -282,7 +282,7 @@ async fn protocol_1_serves_signed_frames_that_restore_without_segments() {
         target.restart(chain_id).await;
         target.writer.put_lineage(lineage.clone()).await.unwrap();
         let plan = RestorePlan { first, bytes: 0, payloads: 0, sealed, hides_entries: false };
-        target.writer.plan_restore(&plan).await.unwrap().unwrap();
+        target.writer.plan_restore(&plan).await.unwrap();
         target.writer.put_records(reader.records(first).await.unwrap()).await.unwrap();
         let genesis = target.bootstrap(chain_id).await;
         volumes.until_served(target.own, first).await;

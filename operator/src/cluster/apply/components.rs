@@ -200,7 +200,7 @@ fn nodes(connector: &dyn Connector, cluster: &Cluster, snapshot: &Snapshot) -> R
 async fn set_watermark(nodes: Nodes, watermark: Option<Watermark>) -> Vec<(String, PruningStatus)> {
     let request = &SetWatermark { source: WatermarkSource::Backup, watermark };
     let requests = nodes.into_iter().map(|(pod, client)| async move {
-        Some((pod, timeout(ANSWER_LIMIT, client.set_watermark(request)).await.ok()?.ok()??))
+        Some((pod, timeout(ANSWER_LIMIT, client.set_watermark(request)).await.ok()?.ok()?))
     });
     join_all(requests).await.into_iter().flatten().collect()
 }
