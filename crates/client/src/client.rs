@@ -6,13 +6,14 @@ pub(crate) mod export;
 pub(crate) mod extract;
 mod follow;
 pub(crate) mod log;
+mod omissions;
 mod receipts;
 #[cfg(test)]
 mod tests;
 mod validity;
 
 use crate::{
-    OCTETS, Options, SignedPoint,
+    OCTETS, Options, STALE_SINCE, SignedPoint,
     api::PayloadStatus,
     backoff::Backoff,
     coalesce::{Coalesced, Coalescer, Destination},
@@ -26,7 +27,7 @@ use cretoai_entry::ExportFrame;
 use hyper::{Method, Request, Response, StatusCode, body::Incoming, header::CONTENT_TYPE};
 use std::{
     sync::{
-        Arc,
+        Arc, Mutex, PoisonError,
         atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering},
     },
     time::Duration,
@@ -113,6 +114,8 @@ pub struct Client {
     clock_offset_ms: Arc<AtomicI64>,
     /// Counts the attempts that may have reached a server.
     arrivals: Option<Arc<AtomicUsize>>,
+    /// The header [`STALE_SINCE`] of the latest stale read.
+    stale_since: Arc<Mutex<Option<String>>>,
 }
 
 impl Client {
@@ -150,6 +153,7 @@ impl Client {
             coalescer: options.coalescing.then(|| Coalescer::new(|batch| ANSWER + sending(batch))),
             clock_offset_ms: Arc::default(),
             arrivals: None,
+            stale_since: Arc::default(),
         })
     }
 
@@ -174,6 +178,13 @@ impl Client {
         // A longer time would overflow an instant.
         let timeout = timeout.min(Duration::from_secs(u32::MAX.into()));
         Self { patience: timeout, page_timeout: timeout, ..self }
+    }
+
+    /// If a read of this client or of a clone was [stale](Options::stale): the time, in RFC 3339,
+    /// after which the latest such read may lack events.
+    #[must_use]
+    pub fn stale_since(&self) -> Option<String> {
+        self.stale_since.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Makes the next request start at another server, which may hold older or newer records.
@@ -233,6 +244,10 @@ impl Client {
         })?;
         if is_passing(response.status()) {
             backoff.note(at, response.headers());
+        }
+        if let Some(since) = response.headers().get(STALE_SINCE) {
+            let since = String::from_utf8_lossy(since.as_bytes()).into_owned();
+            *self.stale_since.lock().unwrap_or_else(PoisonError::into_inner) = Some(since);
         }
         Ok((at, response))
     }

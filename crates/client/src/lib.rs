@@ -81,6 +81,8 @@ pub const API_PORT: u16 = 8080;
 pub const LARGEST_ANSWER: usize = cretoai_types::MAX_RECEIPT;
 /// The header in which a gateway tells a node the address of the client for which it asks.
 pub const CLIENT_ADDRESS: HeaderName = HeaderName::from_static("x-forwarded-for");
+/// The header of a stale read: the time after which events may be missing, in RFC 3339.
+pub const STALE_SINCE: HeaderName = HeaderName::from_static("x-creto-stale-since");
 /// The only content type that a payload has.
 pub const OCTETS: &str = "application/octet-stream";
 /// The content type of the parameters of a search, count or export that is sent as a POST.

@@ -21,6 +21,8 @@ pub struct Options {
     pub(crate) token_source: Option<TokenSource>,
     pub(crate) connect_timeout: Duration,
     pub(crate) coalescing: bool,
+    pub(crate) stale: bool,
+    pub(crate) allow_http: bool,
 }
 
 impl std::fmt::Debug for Options {
@@ -40,6 +42,8 @@ impl Options {
             token_source: None,
             connect_timeout: CONNECT,
             coalescing: true,
+            stale: false,
+            allow_http: false,
         }
     }
 
@@ -76,6 +80,21 @@ impl Options {
     #[must_use]
     pub fn coalescing(self, coalescing: bool) -> Self {
         Self { coalescing, ..self }
+    }
+
+    /// Whether a server that cannot prove that it is current may respond to reads all the same.
+    /// [`Client::stale_since`](crate::Client::stale_since) then says how old they are. The default
+    /// is false.
+    #[must_use]
+    pub fn stale(self, stale: bool) -> Self {
+        Self { stale, ..self }
+    }
+
+    /// Whether a token or a password may go to another host without TLS, as within a service mesh
+    /// that encrypts by itself. The default is false.
+    #[must_use]
+    pub fn allow_http(self, allow_http: bool) -> Self {
+        Self { allow_http, ..self }
     }
 }
 

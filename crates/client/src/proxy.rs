@@ -71,7 +71,8 @@ pub(crate) fn port(uri: &Uri) -> u16 {
     })
 }
 
-fn is_loopback(host: &str) -> bool {
+/// Whether a host name in lower case, or an address, stays on this machine.
+pub(crate) fn is_loopback(host: &str) -> bool {
     match host.trim_matches(['[', ']']).parse::<IpAddr>() {
         Ok(address) => address.to_canonical().is_loopback() || address.is_unspecified(),
         Err(_) => host.trim_end_matches('.').rsplit('.').next() == Some("localhost"),

@@ -48,6 +48,22 @@ impl Query {
         self.parameters().find(|(own, _)| *own == name).map(|(_, value)| value)
     }
 
+    /// The parameters that say where a search starts.
+    const POSITION: [&str; 4] = ["chain", "since", "from", "cursor"];
+
+    /// Only the parameters that say where it starts.
+    pub(crate) fn position(&self) -> Self {
+        let is_position = |(name, _): &&(String, String)| Self::POSITION.contains(&name.as_str());
+        Self(self.0.iter().filter(is_position).cloned().collect())
+    }
+
+    /// Starts at a saved [position](crate::Entries::position), in place of its own start.
+    pub fn resuming_at(mut self, position: &Self) -> Self {
+        self.0.retain(|(name, _)| !Self::POSITION.contains(&name.as_str()));
+        self.0.extend(position.position().0);
+        self
+    }
+
     /// Its parameters, in the order in which they were set.
     pub fn parameters(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))
@@ -59,7 +75,7 @@ impl Query {
     }
 
     /// Only entries that match a query in KQL, as Kibana reads it. The derived fields have a
-    /// prefix, as in `creto.actor:alice`. It needs a server of 0.6.
+    /// prefix, as in `creto.actor:alice`.
     pub fn matching_kql(self, text: &str) -> Self {
         self.matching(text).with("syntax", "kql")
     }

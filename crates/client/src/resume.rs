@@ -5,7 +5,7 @@ use hyper::{HeaderMap, StatusCode, header::HeaderName};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// The header that names the chain of the positions in a response. Servers before 0.8 send none.
+/// The header that names the chain of the positions in a response.
 pub const CHAIN_HEADER: HeaderName = HeaderName::from_static("x-creto-chain");
 
 /// The member `resume` of the refusal `chain_restored`. It displays as a warning.

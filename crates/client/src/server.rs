@@ -1,10 +1,11 @@
 //! Requests to one server: a node, a gateway, or a Service before several of them.
 
 use crate::{
-    CLIENT_ADDRESS, Connector, Events, LARGEST_ANSWER, OCTETS, Options, Proxies,
+    CLIENT_ADDRESS, Connector, Events, FORM, LARGEST_ANSWER, OCTETS, Options, Proxies,
     address::{Address, redacted},
     api::{OutcomeWord, Place, Problem},
     options::{CONNECT, TokenSource, bearer},
+    proxy::is_loopback,
     tls::{tls_config, trusting_nothing},
 };
 use bytes::Bytes;
@@ -12,6 +13,7 @@ use cretoai_control::{
     keys::SecretKey,
     tls::{Expect, client_config},
 };
+use cretoai_entry::Counts;
 use cretoai_types::Sequence;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{
@@ -66,6 +68,9 @@ pub enum Error {
     /// A key, and an address without TLS.
     #[error("{0:?} has no TLS, which a client key needs; the URL must begin with https://")]
     Plain(String),
+    /// A token or a password, and the address of another host without TLS.
+    #[error("{0} has no TLS, so the network could read the token or password; use https://")]
+    Cleartext(String),
     /// A key that cannot be used for TLS.
     #[error("the key cannot be used: {0}")]
     Key(String),
@@ -121,6 +126,16 @@ pub enum Error {
         server: String,
         /// The history that it lacks.
         reason: String,
+    },
+    /// A search or a count has left out events that may match.
+    #[error("the result is incomplete: {reason}")]
+    Incomplete {
+        /// The causes, such as `pruned`, `damaged_records`, `unevaluated` or `too_many_groups`.
+        codes: Vec<String>,
+        /// What is missing, and what to do.
+        reason: String,
+        /// What a count has counted. Its numbers are lower bounds.
+        counts: Option<Box<Counts>>,
     },
     /// The answer has another form than the API's.
     #[error("{server} sent an unexpected response: {reason}")]
@@ -306,6 +321,8 @@ pub struct Server {
     proxy_authorization: Option<HeaderValue>,
     /// The address of the client for which a gateway asks.
     client: Option<HeaderValue>,
+    /// Whether reads accept a server that is not current.
+    stale: bool,
 }
 
 impl std::fmt::Debug for Server {
@@ -329,10 +346,12 @@ impl Server {
     ///
     /// # Errors
     /// As [`Self::new`]. Also, a client certificate needs TLS, and a password excludes a token.
+    /// Without [`Options::allow_http`], a token or a password for another host needs TLS too.
     pub fn with_options(address: &str, options: &Options) -> Result<Self, Error> {
         let address = Address::parse(address)?;
         let token = options.credentials.token.as_deref().map(bearer).transpose()?;
-        if address.basic.is_some() && (token.is_some() || options.token_source.is_some()) {
+        let has_token = token.is_some() || options.token_source.is_some();
+        if address.basic.is_some() && has_token {
             return Err(Error::Request(format!(
                 "the URL of {} has a password and a token is set; both need the Authorization \
                  header, so remove one",
@@ -345,6 +364,11 @@ impl Server {
         let proxies = options.proxies.clone().unwrap_or_default();
         let uri: Uri =
             address.base.parse().map_err(|_| Error::Address(address.base.to_string()))?;
+        let is_local = uri.host().is_some_and(|host| is_loopback(&host.to_lowercase()));
+        let is_exposed = !address.is_https() && !is_local;
+        if (has_token || address.basic.is_some()) && is_exposed && !options.allow_http {
+            return Err(Error::Cleartext(address.base.to_string()));
+        }
         let ca = options.credentials.authorities.as_deref();
         let tls = if ca.is_some() || address.is_https() || proxies.intercept(&uri).is_some() {
             tls_config(ca, options.identity.as_ref())?
@@ -355,6 +379,7 @@ impl Server {
             authorization: token.or(address.basic),
             token_source: options.token_source.clone(),
             proxy_authorization: proxies.authorization(&uri),
+            stale: options.stale,
             ..Self::over(address.base, Connector::new(tls, proxies, options.connect_timeout))
         })
     }
@@ -387,6 +412,7 @@ impl Server {
             token_source: None,
             proxy_authorization: None,
             client: None,
+            stale: false,
         }
     }
 
@@ -436,7 +462,15 @@ impl Server {
     ) -> Result<hyper::Response<Incoming>, Error> {
         let (mut head, body) = request.into_parts();
         let path = head.uri.path_and_query().map_or("/", |path| path.as_str());
-        head.uri = format!("{}{path}", self.base)
+        let is_read = head.method == Method::GET
+            || head.headers.get(CONTENT_TYPE).is_some_and(|kind| kind == FORM);
+        let stale = match head.uri.query() {
+            _ if !(self.stale && is_read && path.starts_with("/v1/")) => "",
+            Some("") => "stale=true",
+            Some(_) => "&stale=true",
+            None => "?stale=true",
+        };
+        head.uri = format!("{}{path}{stale}", self.base)
             .parse()
             .map_err(|error: hyper::http::uri::InvalidUri| Error::Request(error.to_string()))?;
         let agent = concat!("cretoai/", env!("CARGO_PKG_VERSION"));
@@ -546,7 +580,7 @@ impl Server {
     }
 
     /// As [`Self::get_json`], but sends the percent-encoded `parameters` in the body of a POST, so
-    /// that they appear in no URL. Servers of 0.8 accept that for searches, counts and exports.
+    /// that they appear in no URL. Searches, counts and exports accept that.
     ///
     /// # Errors
     /// As [`Self::call`].
@@ -556,8 +590,7 @@ impl Server {
         parameters: &str,
         limit: Duration,
     ) -> Result<Answer, Error> {
-        let headers = [(CONTENT_TYPE, crate::FORM), (ACCEPT, "application/json")];
-        self.call(request(Method::POST, path, &headers, parameters.to_owned().into())?, limit).await
+        self.call(form_request(path, parameters.to_owned(), "application/json")?, limit).await
     }
 
     /// Asks for a path, and gives the answer as soon as its head is there.
@@ -642,6 +675,15 @@ pub(crate) fn causes(error: &(dyn StdError + 'static)) -> String {
 /// The header of a client that prefers JSON to bytes.
 pub(crate) const JSON: [(HeaderName, &str); 1] = [(ACCEPT, "application/json")];
 
+/// A search, count or export with its parameters in the body, where no proxy logs them.
+pub(crate) fn form_request(
+    path: &str,
+    parameters: String,
+    accept: &str,
+) -> Result<Request<Bytes>, Error> {
+    request(Method::POST, path, &[(CONTENT_TYPE, FORM), (ACCEPT, accept)], parameters.into())
+}
+
 /// A request for a path.
 pub(crate) fn request(
     method: Method,
@@ -672,6 +714,29 @@ mod tests {
         assert!(is_untrusted(&wrapped) && causes(&wrapped).contains(&words));
         assert!(!is_untrusted(&io::Error::other(io::Error::other(words))));
         assert!(!is_untrusted(&io::Error::other(rustls::Error::DecryptError)));
+    }
+
+    #[test]
+    fn secret_goes_to_another_host_only_over_tls_unless_http_is_allowed() {
+        let token = Options::new(Credentials { token: Some("t".into()), authorities: None });
+        let anonymous = Options::new(Credentials::default());
+        let renewed = anonymous.clone().token_source(|| async { Ok("t".to_owned()) });
+        let exposed = [
+            ("http://ledger.example", &token),
+            ("HTTP://localhost.example:8080", &renewed),
+            ("http://user:password@ledger.example", &anonymous),
+        ];
+        for (url, options) in exposed {
+            assert!(
+                matches!(Server::with_options(url, options), Err(Error::Cleartext(_))),
+                "{url}"
+            );
+            assert!(Server::with_options(url, &options.clone().allow_http(true)).is_ok(), "{url}");
+        }
+        for url in ["http://LocalHost:1", "http://127.0.0.2", "http://[::1]:1"] {
+            assert!(Server::with_options(url, &token).is_ok(), "{url}");
+        }
+        assert!(Server::with_options("http://ledger.example", &anonymous).is_ok());
     }
 
     #[test]

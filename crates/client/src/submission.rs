@@ -90,7 +90,7 @@ pub fn encoded(text: &str) -> impl std::fmt::Display {
 }
 
 /// Repeats the topic of a path in its query, if the topic has a slash. A proxy may decode the
-/// slash in the path, and the server then needs the parameter. Servers before 0.8 ignore it.
+/// slash in the path, and the server then needs the parameter.
 ///
 /// ```
 /// # use cretoai_client::with_topic_parameter;

@@ -2,7 +2,7 @@
 
 use crate::Groups;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 /// How many matches have a value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -142,11 +142,16 @@ impl Counts {
             own.field = other.field;
             own.missing += other.missing;
             own.other += other.other;
-            let mut sums = HashMap::<String, u64>::new();
-            for ValueCount { value, count } in own.values.drain(..).chain(other.values) {
-                *sums.entry(value).or_default() += count;
-            }
-            own.values.extend(sums.into_iter().map(|(value, count)| ValueCount { value, count }));
+            own.values.extend(other.values);
+            // The stable sort is quick on the values that the last call has left in order.
+            own.values.sort_by(|one, next| one.value.cmp(&next.value));
+            own.values.dedup_by(|next, kept| {
+                let is_same = next.value == kept.value;
+                if is_same {
+                    kept.count += next.count;
+                }
+                is_same
+            });
         }
         if let Some(groups) = other.groups {
             self.groups.get_or_insert_default().add(groups);

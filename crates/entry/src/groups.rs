@@ -43,7 +43,7 @@ pub struct Groups {
 impl Groups {
     /// The most fields of a group.
     pub const MAX_FIELDS: usize = 4;
-    /// The most groups that a response has, and that a client keeps while it adds up responses.
+    /// The most groups that a response has.
     pub const MAX_ROWS: usize = 100_000;
 
     /// Adds the groups of the same count in other records. Call [`Self::keep_top`] afterwards.

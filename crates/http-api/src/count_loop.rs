@@ -12,10 +12,8 @@ use std::time::Duration;
 const COUNT_TIME: Duration = Duration::from_millis(2_500);
 const MAX_INTERVALS: usize = 10_000;
 const MAX_VALUE_BYTES: usize = 12 << 20;
-/// The values of a field that a count keeps between its pages.
-const KEPT_VALUES: usize = 2 * Counts::MAX_TOP;
 /// A response ends with so many groups instead of dropping any. The rare ones matter most to somebody
-/// who looks for dormant accounts. A further page could take it past the most that it may have.
+/// who looks for dormant accounts.
 const ENDING_GROUPS: usize = Groups::MAX_ROWS / 4;
 
 /// Makes a record the last one that a search reaches, in its order.
@@ -66,6 +64,10 @@ async fn scan_with_untimed<F: Future<Output = Result<Scanned, ApiError>>>(
     Ok(Scanned { next, ..page })
 }
 
+fn group_rows(counts: &Counts) -> usize {
+    counts.groups.as_ref().map_or(0, |groups| groups.rows.len())
+}
+
 /// Counts to the end of the range, or for a few seconds. The matches of `untimed` become
 /// [`Counts::missing_event_time`].
 pub(crate) async fn scan_counts<F: Future<Output = Result<Scanned, ApiError>>>(
@@ -92,6 +94,11 @@ pub(crate) async fn scan_counts<F: Future<Output = Result<Scanned, ApiError>>>(
             }
             continue;
         };
+        // The client asks for this page again, so that no group is dropped.
+        let rows = group_rows(&sum.counts) + group_rows(&page.counts);
+        if sum.next.is_some() && rows > Groups::MAX_ROWS {
+            return Ok(sum);
+        }
         sum.is_other_revision |= page.is_other_revision;
         sum.counts.add(page.counts);
         (sum.next, sum.unreadable) = (page.next, sum.unreadable.or(page.unreadable));
@@ -99,12 +106,12 @@ pub(crate) async fn scan_counts<F: Future<Output = Result<Scanned, ApiError>>>(
         if sum.next.is_none() || is_over || started.elapsed() >= COUNT_TIME {
             return Ok(sum);
         }
-        sum.counts.keep_top(KEPT_VALUES);
         let values = sum.counts.fields.iter().flat_map(|field| &field.values);
         let groups = sum.counts.groups.as_ref().map_or(&[][..], |groups| &groups.rows);
         let of_groups = groups.iter().flat_map(|group| group.values.iter().flatten());
         let texts = values.map(|one| &one.value).chain(of_groups);
         if groups.len() >= ENDING_GROUPS
+            || sum.counts.fields.iter().any(|field| field.values.len() >= Counts::MAX_TOP)
             || texts.map(|text| footprint(text)).sum::<usize>() >= MAX_VALUE_BYTES
         {
             return Ok(sum);
@@ -119,6 +126,7 @@ mod tests {
 
     use super::*;
     use crate::page_budget::{MAX_BUDGET, simulated::Node};
+    use cretoai_entry::{Cursor, FieldCounts, ValueCount};
     use std::cell::Cell;
     use tokio::time::Instant;
 
@@ -144,6 +152,29 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn response_ends_instead_of_dropping_values() {
+        // Each record has 4,000 actors of its own, and fills a page.
+        let fetch = async |scan: Scan| {
+            let sequence = scan.search.cursor.map_or(1, |cursor| cursor.sequence + 1);
+            let actor = |index| ValueCount { value: format!("{sequence}-{index}"), count: 1 };
+            let mut field = FieldCounts::default();
+            field.values = (0..4_000).map(actor).collect();
+            let mut page = Scanned::default();
+            page.counts.total = 4_000;
+            page.counts.fields = vec![field];
+            page.next = (sequence < 6).then_some(Cursor { sequence, index: 3_999 });
+            Ok(page)
+        };
+        let search = Search { from: 1, to: 6, ..Search::default() };
+        let grouping = Grouping { by: vec![Field::Actor], ..Grouping::default() };
+
+        let part = scan_counts(&fetch, &search, &grouping, None).await.unwrap();
+
+        assert_eq!(part.counts.fields[0].values.len(), 12_000);
+        assert_eq!(part.next.map(|cursor| cursor.sequence), Some(3));
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,16 +1,18 @@
 //! Searches and follows entries.
 
-use super::Client;
+use super::{
+    Client,
+    omissions::{Coverage, Omissions},
+};
 use crate::{
     Answer, Query,
     backoff::retry_after,
     resume::{ResumePoint, chain_of},
-    server::Error,
+    server::{Error, form_request},
     submission::encoded,
 };
 use cretoai_control::api::encode_base64;
 use cretoai_entry::{Cursor, EntryDetails, EntryPage, EntryView, Lacking, SourceList};
-use hyper::{HeaderMap, StatusCode};
 use serde::Deserialize;
 use std::{collections::VecDeque, time::Duration};
 use tokio::{
@@ -27,13 +29,6 @@ pub(super) fn with_resolved_times(query: Query, response: &Answer) -> Query {
     let pairs = response.header("x-creto-times").unwrap_or_default().split('&');
     let times = pairs.filter_map(|pair| pair.split_once('='));
     times.fold(query, |query, (name, time)| query.with(name, time))
-}
-
-/// Whether a response confirms the syntax of a query. One that was read in another syntax would
-/// have wrong results, and nothing else would show that.
-pub(super) fn has_syntax_of(query: &Query, headers: &HeaderMap) -> bool {
-    query.get("syntax") != Some("kql")
-        || headers.get("x-creto-syntax").is_some_and(|it| it == "kql")
 }
 
 /// The share of the records from `from` to `to` that lie before a cursor, in the order of a query.
@@ -98,6 +93,10 @@ pub struct Entries {
     /// The request for the next page.
     query: Option<Query>,
     follows: bool,
+    /// Whether the oldest records come last, so that a caller who stops early does not need them.
+    is_newest_first: bool,
+    /// Whether the caller has asked for more than the last entry.
+    has_ended: bool,
     /// Outages are waited out only after a first response, so a wrong address still fails.
     has_connected: bool,
     /// The `Retry-After` of the last response.
@@ -110,7 +109,9 @@ pub struct Entries {
     advice: Option<String>,
     advice_codes: Vec<String>,
     lacking: Vec<Lacking>,
-    unevaluated: u64,
+    omissions: Omissions,
+    /// Where a search would go on after the entry that was returned last.
+    position: Query,
     /// The first and the last sequence, once a page has named them.
     range: Option<(u64, u64)>,
     prefetch: Option<Prefetch>,
@@ -125,26 +126,61 @@ impl Entries {
     /// # Errors
     /// The query is refused, or no server responds. Once one has responded, the results of
     /// [`Client::follow_entries`] wait out any outage; [`Client::telling`] reports it.
+    ///
+    /// A search that has left out matches ends with [`Error::Incomplete`] instead of `None`. A
+    /// follower gets that error instead of the entries after unread records.
     pub async fn next(&mut self) -> Result<Option<EntryView>, Error> {
         let mut outage = None;
         loop {
             match self.try_next().await {
-                Err(error)
-                    if self.follows && self.has_connected && self.client.may_pass(&error) =>
-                {
-                    self.client.failed(*outage.get_or_insert_with(Instant::now), &error);
-                    sleep(self.backoff.max(POLL)).await;
-                    self.backoff = Duration::ZERO;
-                }
-                result => return result,
+                Err(error) => self.wait_out(error, &mut outage).await?,
+                Ok(None) => return self.check_complete().map(|()| None),
+                entry => return entry,
             }
+        }
+    }
+
+    /// Pauses before the next try of a follower. Returns the error if it ends the results.
+    async fn wait_out(&mut self, error: Error, outage: &mut Option<Instant>) -> Result<(), Error> {
+        if !(self.follows && self.has_connected && self.client.may_pass(&error)) {
+            return Err(error);
+        }
+        self.client.failed(*outage.get_or_insert_with(Instant::now), &error);
+        sleep(self.backoff.max(POLL)).await;
+        self.backoff = Duration::ZERO;
+        Ok(())
+    }
+
+    /// Checks that no match is missing among the entries so far. [`Self::next`] does that at the
+    /// end, so only a caller that stops earlier needs it.
+    ///
+    /// # Errors
+    /// [`Error::Incomplete`].
+    pub fn check_complete(&self) -> Result<(), Error> {
+        if self.is_newest_first && !self.has_ended {
+            return self.omissions.ignoring_start().check(None);
+        }
+        self.omissions.check(None)
+    }
+
+    /// The position after the entry that [`Self::next`] returned last, in the order of records.
+    /// Save its parameters, and continue with [`Query::resuming_at`]. It also advances over
+    /// records without a match.
+    pub const fn position(&self) -> &Query {
+        &self.position
+    }
+
+    /// Moves the position to the request for the next page, once the current one is used up.
+    fn end_page(&mut self) {
+        if let Some(query) = self.query.as_ref().filter(|_| self.page.is_empty()) {
+            self.position = query.position();
         }
     }
 
     async fn try_next(&mut self) -> Result<Option<EntryView>, Error> {
         loop {
             while !self.is_ready() {
-                self.advance().await?;
+                self.try_advance().await?;
             }
             let Some((entry, details)) = self.page.front_mut() else { break };
             if entry.parts.is_none() || details.incomplete {
@@ -174,18 +210,25 @@ impl Entries {
         }
         let (entry, details) = self.page.pop_front().unzip();
         self.details = details.unwrap_or_default();
+        self.has_ended = entry.is_none();
+        if let Some(entry) = &entry {
+            self.position = Query::new().with("cursor", entry.cursor());
+            if let Some(chain) = &self.chain {
+                self.position = self.position.clone().with("chain", chain);
+            }
+        }
+        self.end_page();
         Ok(entry)
     }
 
-    /// The further fields of the entry that [`Self::next`] returned last. Servers before 0.4 derive
-    /// none.
+    /// The further fields of the entry that [`Self::next`] returned last.
     #[must_use]
     pub const fn details(&self) -> &EntryDetails {
         &self.details
     }
 
     /// The chain of the entry that [`Self::next`] returned last. Save it with that entry's cursor,
-    /// and pass it as the parameter `chain`. Servers before 0.8 name none.
+    /// and pass it as the parameter `chain`.
     #[must_use]
     pub fn chain(&self) -> Option<&str> {
         self.chain.as_deref()
@@ -204,8 +247,7 @@ impl Entries {
         self.warning.as_deref()
     }
 
-    /// The codes of all warnings so far, such as `pruned` or `hidden_entries`. A warning from a
-    /// server before 0.6 has the code `unknown`.
+    /// The codes of all warnings so far, such as `pruned` or `hidden_entries`.
     #[must_use]
     pub fn warning_codes(&self) -> &[String] {
         &self.warning_codes
@@ -234,7 +276,7 @@ impl Entries {
     /// exceeded its budget on them.
     #[must_use]
     pub const fn unevaluated(&self) -> u64 {
-        self.unevaluated
+        self.omissions.unevaluated
     }
 
     /// The share of the records that the pages so far cover, from 0 to 1. In the order of event
@@ -259,8 +301,16 @@ impl Entries {
     /// caller can show [`Self::progress`] between calls.
     ///
     /// # Errors
-    /// The query is refused, or no server responds.
+    /// As [`Self::next`].
     pub async fn advance(&mut self) -> Result<(), Error> {
+        let mut outage = None;
+        while let Err(error) = self.try_advance().await {
+            self.wait_out(error, &mut outage).await?;
+        }
+        Ok(())
+    }
+
+    async fn try_advance(&mut self) -> Result<(), Error> {
         let Some(query) = self.query.clone().filter(|_| self.page.is_empty()) else {
             return Ok(());
         };
@@ -308,6 +358,7 @@ impl Entries {
             add_codes(&mut self.warning_codes, ["chain_restored".into()]);
             (self.warning, self.resumed_at) = (Some(resume.to_string()), Some(resume));
             self.is_idle = true;
+            self.end_page();
             return Ok(());
         }
         if let Some(chain) = chain_of(&response.headers) {
@@ -325,24 +376,21 @@ impl Entries {
             prefetch = Some(Prefetch(tokio::spawn(async move { client.page(&query).await })));
             tokio::task::yield_now().await;
         }
-        let page: EntryPage = match response.clone().json() {
-            Err(Error::Refused { code, .. })
-                if query.get("related").is_some()
-                    && matches!(&*code, "bad_query" | "older_nodes") =>
-            {
-                self.warning = Some("before 0.3, servers match only the exact subject".into());
-                add_codes(&mut self.warning_codes, ["other_release".into()]);
-                query.remove("related");
-                self.query = Some(query);
-                return Ok(());
-            }
-            page => page?,
-        };
+        let page: EntryPage = response.clone().json()?;
         let details: PageDetails = response.json()?;
-        let implied = match &page.warning {
-            Some(_) => details.warning_codes.is_empty().then_some("unknown"),
-            None => (!page.complete).then_some("pruned"),
-        };
+        self.omissions.add(&Coverage {
+            complete: page.complete,
+            from: page.from,
+            warning: page.warning.as_deref(),
+            warning_codes: &details.warning_codes,
+            advice_codes: &details.advice_codes,
+        });
+        // A follower has no end at which to fail. One costly event must not stop it for good, so
+        // its caller learns of those from `unevaluated`.
+        if self.follows {
+            self.omissions.of_records().check(None)?;
+        }
+        let implied = (!page.complete && page.warning.is_none()).then_some("pruned");
         let codes = details.warning_codes.into_iter().chain(implied.map(str::to_owned));
         add_codes(&mut self.warning_codes, codes);
         if details.advice.is_some() {
@@ -353,7 +401,7 @@ impl Entries {
         self.has_connected = true;
         self.is_idle = page.next.is_none();
         self.lacking.extend(details.lacking);
-        self.unevaluated = self.unevaluated.saturating_add(details.unevaluated);
+        self.omissions.unevaluated = self.omissions.unevaluated.saturating_add(details.unevaluated);
         self.range.get_or_insert((page.from, page.to));
         self.query = match page.next {
             Some(next) => Some(query.with("cursor", next)),
@@ -364,6 +412,7 @@ impl Entries {
         };
         self.prefetch = prefetch;
         self.page = page.entries.into_iter().zip(details.entries).collect();
+        self.end_page();
         Ok(())
     }
 }
@@ -378,36 +427,13 @@ impl Client {
     ) -> Result<Answer, Error> {
         let again = if is_scan { SCAN_HEDGE } else { self.again };
         let client = Self { again, reads_pages: true, ..self.clone() };
-        let response = client.get(&format!("{route}?{query}")).await?;
-        if response.status.is_success() && !has_syntax_of(query, &response.headers) {
-            // Unlike a malformed response, this is not worth a retry.
-            let (status, code) = (StatusCode::BAD_REQUEST, "syntax_unconfirmed".into());
-            let sentence =
-                "the server does not confirm that it read the query as KQL; that needs 0.6";
-            return Err(Error::Refused { status, code, sentence: sentence.into() });
-        }
-        Ok(response)
+        let request = form_request(route, query.to_string(), "application/json")?;
+        client.call(&request, client.patience, None).await
     }
 
     async fn page(&self, query: &Query) -> Result<Answer, Error> {
         let scans = ["q", "contains", "field", "sort"].iter().any(|name| query.get(name).is_some());
-        loop {
-            let response = self.get_page("/v1/entries", query, scans).await?;
-            let is_unknown =
-                || response.problem().is_some_and(|problem| problem.code == "bad_query");
-            let Some(chain) = query.get("chain").filter(|_| is_unknown()) else {
-                return Ok(response);
-            };
-            // A server before 0.8 refuses the parameter. The next request may reach a later one,
-            // whose page counts only if its chain is the same.
-            let mut unchecked = query.clone();
-            unchecked.remove("chain");
-            let response = self.get_page("/v1/entries", &unchecked, scans).await?;
-            if chain_of(&response.headers).is_none_or(|served| served == chain) {
-                return Ok(response);
-            }
-            sleep(POLL).await;
-        }
+        self.get_page("/v1/entries", query, scans).await
     }
 
     /// The entries that match a query.
@@ -415,6 +441,10 @@ impl Client {
     pub fn search(&self, query: Query) -> Entries {
         Entries {
             client: self.clone(),
+            position: query.position(),
+            is_newest_first: query.get("order") == Some("desc")
+                && query.get("sort") != Some("eventTime"),
+            has_ended: false,
             query: Some(query),
             follows: false,
             has_connected: false,
@@ -427,7 +457,7 @@ impl Client {
             advice: None,
             advice_codes: Vec::new(),
             lacking: Vec::new(),
-            unevaluated: 0,
+            omissions: Omissions::default(),
             range: None,
             prefetch: None,
             chain: None,

@@ -3,21 +3,18 @@
 //! Invariant: the search advances only by whole frames. Whatever ends an export early, the search's
 //! pages continue at the same entry, and they retry and report errors.
 
-use super::{
-    Client, Received,
-    entries::{Entries, has_syntax_of},
-};
+use super::{Client, Received, entries::Entries};
 use crate::{
     LARGEST_ANSWER,
     backoff::Backoff,
     resume::chain_of,
-    server::{media_type, request},
+    server::{form_request, media_type},
     submission::encoded,
 };
 use bytes::{Bytes, BytesMut};
 use cretoai_entry::ExportFrame;
 use http_body_util::BodyExt;
-use hyper::{Method, StatusCode, body::Incoming, header::ACCEPT};
+use hyper::{StatusCode, body::Incoming};
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 use tokio::time::timeout;
 
@@ -42,10 +39,9 @@ impl Entries {
     pub async fn export(&mut self, format: &str, columns: &[String]) -> Option<Export<'_>> {
         let mut query = self.remainder()?.clone().with("format", format);
         query.remove("limit");
-        let mut path = format!("/v1/export?{query}");
-        path.extend(columns.iter().map(|column| format!("&column={}", encoded(column))));
-        let request =
-            request(Method::GET, &path, &[(ACCEPT, ExportFrame::MEDIA_TYPE)], Bytes::new()).ok()?;
+        let mut form = query.to_string();
+        form.extend(columns.iter().map(|column| format!("&column={}", encoded(column))));
+        let request = form_request("/v1/export", form, ExportFrame::MEDIA_TYPE).ok()?;
         let client = Client { again: IDLE_TIMEOUT, ..self.client.clone() };
         let (first, backoff) = (client.first.load(Relaxed), Backoff::new(client.servers.len()));
         let (_, response) = client.attempt(first, 0, &request, None, &backoff).await.ok()?;
@@ -56,7 +52,6 @@ impl Entries {
             && media_type(&head.headers).as_deref() == Some(ExportFrame::MEDIA_TYPE)
             && is_complete
             && chain_of(&head.headers) == query.get("chain")
-            && has_syntax_of(&query, &head.headers)
             && !head.headers.contains_key("x-creto-warning");
         is_usable.then(|| Export { entries: self, body, buffer: BytesMut::new() })
     }

@@ -96,7 +96,8 @@ impl ExtractDownload {
         if self.cursor.is_none() {
             let codes = response.header("x-creto-warning-codes").unwrap_or_default();
             self.has_unproved_records = codes.split(',').any(|code| code == "unproved_records");
-            self.is_server_behind = codes.split(',').any(|code| code == "catching_up");
+            self.is_server_behind =
+                codes.split(',').any(|code| matches!(code, "stale" | "catching_up"));
         }
         let bytes = response.octets()?;
         (self.is_complete, self.cursor) = (next.is_none(), next);

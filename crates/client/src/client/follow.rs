@@ -65,7 +65,7 @@ impl Client {
 
     /// As [`Self::follow`], but if a restore has discarded records that the stream has passed, it
     /// tells `on_restore`, and resumes with the first record of the new chain. `chain` is the chain
-    /// that a saved `from` belongs to. Servers before 0.8 cannot name the place to resume.
+    /// that a saved `from` belongs to.
     ///
     /// # Errors
     /// The other ones of [`Self::follow`], and those of `on_restore`.
@@ -101,7 +101,7 @@ impl Client {
                 continue;
             }
             // The last record comes once more, to be compared. No server can tell that its own
-            // chain was rolled back, and one before 0.8 cannot tell of a restore.
+            // chain was rolled back.
             let again = last.as_ref().filter(|(sequence, _)| sequence + 1 == next);
             let mut path = format!("/v1/stream?from={}{topic}", again.map_or(next, |last| last.0));
             path.extend(chain.iter().map(|chain| format!("&chain={}", encoded(chain))));

@@ -74,10 +74,7 @@ impl Client {
         };
         let server = response.server.to_string();
         response.json::<IntakeResult>()?.ids.and_then(|mut ids| ids.pop()).ok_or_else(|| {
-            Error::Form {
-                server,
-                reason: "it stored the event, but needs 0.3 to return its id".into(),
-            }
+            Error::Form { server, reason: "it stored the event, but did not return its id".into() }
         })
     }
 }

@@ -1,5 +1,6 @@
 #![allow(clippy::unwrap_used)]
 
+mod partial;
 mod restores;
 mod validity;
 
@@ -12,10 +13,21 @@ use std::{
     sync::mpsc,
 };
 
-/// Whether a request announces a body that is still to come. Each body here has "hello".
+/// Whether a request announces a body that is still to come.
 fn lacks_body(request: &[u8]) -> bool {
     let text = String::from_utf8_lossy(request);
-    text.contains("idempotency-key") && !text.contains("hello")
+    let Some((head, body)) = text.split_once("\r\n\r\n") else { return false };
+    let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
+    length.is_some_and(|length| body.len() < length.parse().unwrap())
+}
+
+fn read_request(socket: &mut impl Read) -> String {
+    let mut request = vec![0; 4_096];
+    let mut length = socket.read(&mut request).unwrap();
+    while lacks_body(&request[..length]) {
+        length += socket.read(&mut request[length..]).unwrap();
+    }
+    String::from_utf8_lossy(&request[..length]).into_owned()
 }
 
 /// A server that answers each connection with the next of these texts, and reports the
@@ -27,12 +39,7 @@ fn server(answers: Vec<&'static str>) -> (String, mpsc::Receiver<String>) {
     std::thread::spawn(move || {
         for answer in answers {
             let (mut socket, _) = listener.accept().unwrap();
-            let mut request = vec![0; 4_096];
-            let mut length = socket.read(&mut request).unwrap();
-            while lacks_body(&request[..length]) {
-                length += socket.read(&mut request[length..]).unwrap();
-            }
-            sender.send(String::from_utf8_lossy(&request[..length]).into_owned()).unwrap();
+            sender.send(read_request(&mut socket)).unwrap();
             socket.write_all(answer.as_bytes()).unwrap();
         }
     });
@@ -223,7 +230,7 @@ async fn search_waits_for_a_slow_server_beside_a_dead_one_until_its_timeout() {
     patient.patience = Duration::from_millis(100);
     std::thread::spawn(move || {
         let (mut socket, _) = slow.accept().unwrap();
-        assert!(socket.read(&mut [0; 4_096]).unwrap() > 0);
+        read_request(&mut socket);
         std::thread::sleep(ANSWER + AGAIN);
         let page = told(r#"{"entries":[],"from":1,"to":1,"complete":true}"#);
         socket.write_all(page.as_bytes()).unwrap();
@@ -239,6 +246,7 @@ async fn long_count_reports_its_progress_in_either_order() {
     let part = |next: Option<&str>| {
         let mut counts = cretoai_entry::Counts::default();
         (counts.total, counts.from, counts.to, counts.next) = (5, 1, 100, next.map(String::from));
+        counts.complete = true;
         told(&serde_json::to_string(&counts).unwrap())
     };
     for (order, cursors) in [("asc", ["26-0", "76-0"]), ("desc", ["76-0", "26-0"])] {

@@ -32,6 +32,9 @@ pub(super) struct ImportArguments {
     /// A bearer token for the gateway.
     #[arg(long, env = "CRETO_TOKEN", hide_env_values = true)]
     token: Option<String>,
+    /// Sends the token to another host over plain HTTP, as within a service mesh that encrypts.
+    #[arg(long, env = "CRETO_ALLOW_HTTP", value_parser = clap::builder::BoolishValueParser::new())]
+    allow_http: bool,
     /// The file that maps each old ID, position and time to the new ID. An interrupted import
     /// resumes from it [default: FILE.imported].
     #[arg(long, value_name = "FILE")]
@@ -60,7 +63,13 @@ pub(super) fn run(arguments: &ImportArguments) -> anyhow::Result<()> {
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let token = arguments.token.clone().filter(|token| !token.is_empty());
-    let client = Client::new(&arguments.server, &Credentials { token, ..Credentials::default() })?;
+    let credentials = Credentials { token, ..Credentials::default() };
+    let options = cretoai_client::Options::new(credentials).allow_http(arguments.allow_http);
+    let client =
+        Client::with_options(&arguments.server, &options).map_err(|error| match error {
+            cretoai_client::Error::Cleartext(_) => anyhow::anyhow!("{error}, or pass --allow-http"),
+            error => error.into(),
+        })?;
     let status: NodeStatus = runtime.block_on(client.get("/v1/status"))?.json()?;
     let chain_id = status.chain_id.and_then(|id| id.parse().ok());
     let chain_id: Hash = chain_id.context("the server has no chain yet")?;

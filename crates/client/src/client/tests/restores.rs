@@ -44,12 +44,9 @@ fn stream(chain: &str, sequence: u64) -> &'static str {
 }
 
 #[tokio::test]
-async fn followed_entries_resume_at_the_restore_point_also_beside_older_servers() {
-    let unknown = refusal(400, "bad_query", &Value::Null);
-    // The page of the restored chain that is served without a check must not count.
-    let responses = [page(Some("old"), 8), unknown, page(None, 9), unknown, page(Some("new"), 12)];
-    let (address, requests) =
-        server([&responses[..], &[restored(), page(Some("new"), 6)]].concat());
+async fn followed_entries_resume_at_the_restore_point() {
+    let (old, new) = (Some("old"), Some("new"));
+    let (address, requests) = server(vec![page(old, 8), page(old, 9), restored(), page(new, 6)]);
     let query = Query::new().with("cursor", "7-0");
     let mut entries = client(&[address]).follow_entries(query).await.unwrap();
     for (sequence, chain) in [(8, "old"), (9, "old"), (6, "new")] {
@@ -58,7 +55,8 @@ async fn followed_entries_resume_at_the_restore_point_also_beside_older_servers(
     }
     assert_eq!(entries.warning_codes(), ["chain_restored"]);
     let last = requests.try_iter().last().unwrap();
-    assert!(last.starts_with("GET /v1/entries?from=6&chain=new "), "{last}");
+    assert!(last.ends_with("\r\n\r\nfrom=6&chain=new"), "{last}");
+    assert_eq!(entries.position().to_string(), "chain=new&from=7");
 }
 
 #[tokio::test]
