@@ -2,6 +2,7 @@
 
 use crate::{LARGEST_FILE, read, settings::Settings};
 use anyhow::{Context, Result, bail, ensure};
+use clap::builder::BoolishValueParser;
 use cretoai_client::{Client, Credentials, Identity, Options, Proxies, decode_text};
 use std::{
     ffi::{OsStr, OsString},
@@ -37,6 +38,13 @@ pub(crate) struct Flags {
     /// The client certificate's PEM private key. The default is the file of --cert.
     #[arg(long, global = true, env = "CRETO_CERT_KEY", value_name = "FILE")]
     cert_key: Option<OsString>,
+    /// Sends the token to another host over plain HTTP, as within a service mesh that encrypts.
+    #[arg(long, global = true, env = "CRETO_ALLOW_HTTP", value_parser = BoolishValueParser::new())]
+    allow_http: bool,
+    /// Reads from a server that cannot prove that it is current, such as during an outage. The
+    /// result may lack new events, and show entries that were hidden since.
+    #[arg(long, global = true)]
+    pub(crate) stale: bool,
 }
 
 fn path(value: Option<&OsString>) -> Option<&Path> {
@@ -62,8 +70,10 @@ impl Flags {
         });
         let (servers, token) = settings.complete(&self.server, token);
         let ca = path(self.ca.as_ref()).map(|file| read(file, LARGEST_FILE)).transpose()?;
-        let mut options =
-            Options::new(Credentials { token, authorities: ca }).proxies(Proxies::from_env());
+        let mut options = Options::new(Credentials { token, authorities: ca })
+            .proxies(Proxies::from_env())
+            .allow_http(self.allow_http)
+            .stale(self.stale);
         if let Some(identity) = self.identity()? {
             options = options.identity(identity);
         }

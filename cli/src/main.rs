@@ -11,7 +11,10 @@ macro_rules! eprint {
 
 macro_rules! eprintln {
     () => { eprint!("\n") };
-    ($($argument:tt)*) => { eprint!("{}\n", format_args!($($argument)*)) };
+    // No message can control the terminal, whatever file name or server's sentence it quotes.
+    ($($argument:tt)*) => {
+        eprint!("{}\n", $crate::terminal::escaped(format!($($argument)*).as_bytes()))
+    };
 }
 
 mod audit;
@@ -35,13 +38,15 @@ mod search;
 mod settings;
 mod signed_points;
 mod source;
+mod stale;
 mod status;
 mod terminal;
 mod verify;
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::{CommandFactory, Parser, Subcommand, ValueEnum};
 use clap_complete::aot::{Shell, generate};
+use cretoai_args::text::{message, printable};
 use cretoai_client::{
     Answer, Client, Error, LARGEST_ANSWER, Naming, Submission,
     api::{NodeStatus, PayloadStatus, RecordView},
@@ -166,9 +171,9 @@ enum Verb {
         /// sequence, it starts with the first record of the new chain.
         #[arg(long, value_name = "ID", requires = "from")]
         chain: Option<cretoai_types::Hash>,
-        /// Only payloads of this topic.
+        /// Only payloads of this topic. With --entries, repeat it for several.
         #[arg(long)]
-        topic: Option<String>,
+        topic: Vec<String>,
         /// Ends after this many records.
         #[arg(long)]
         count: Option<u64>,
@@ -182,7 +187,8 @@ enum Verb {
     /// Finds entries by topic, time, actor, subject or text. With -o json, prints JSON Lines.
     #[command(after_help = "Examples:
   cretoai search --topic audit --subject order-17
-  cretoai search --actor ada --since 24h --table")]
+  cretoai search --actor ada --since 24h --table
+  cretoai search --follow --cursor-file feed.cursor -o json 'result:denied'")]
     Search(search::Options),
     /// Counts the entries that match: in all, by the values of fields, and by time.
     #[command(after_help = "Examples:
@@ -255,7 +261,8 @@ fn is_ignored(command: &[&str], flag: &str) -> bool {
         _ => matches!(command, ["verify" | "fields" | "digests" | "completion"]),
     };
     match flag {
-        "server" | "token" | "token-file" | "ca" | "cert" | "cert-key" => is_offline,
+        "server" | "token" | "token-file" | "ca" | "cert" | "cert-key" | "allow-http" => is_offline,
+        "stale" => is_offline || matches!(command, ["submit" | "bench" | "status"]),
         "home" => is_offline && command != ["verify"],
         "output" => command == ["completion"],
         _ => false,
@@ -271,12 +278,11 @@ async fn main() -> ExitCode {
         // A reader that closed the pipe has read enough.
         Err(error) if is_broken_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
-            let is_check = matches!(arguments.verb, Verb::Verify(_) | Verb::Audit(_));
-            let advice =
-                error.downcast_ref().map_or_else(|| verify::advice(&error, is_check), advice);
-            eprintln!("cretoai: {error:#}{advice}");
+            let advice = error.downcast_ref().map_or("", advice);
+            eprintln!("cretoai: {}", message(&format!("{error:#}{advice}")));
             ExitCode::from(match error {
                 _ if error.is::<evidence::Incomplete>() => 3,
+                _ if matches!(error.downcast_ref(), Some(Error::Incomplete { .. })) => 3,
                 _ if error.is::<audit::Unwritten>() => 4,
                 _ => 1,
             })
@@ -292,6 +298,10 @@ fn advice(error: &Error) -> &'static str {
         }
         Error::Address(_) | Error::NoServer => " (--server)",
         Error::Authorities(_) => " (--ca)",
+        Error::Cleartext(_) => ", or pass --allow-http if the network encrypts by itself",
+        Error::Refused { code, .. } if code == "not_current" => {
+            "; --stale reads what this server has"
+        }
         Error::Key(_) | Error::Plain(_) => " (--cert, --cert-key)",
         Error::Refused { status, .. } if *status == 401 => {
             "; pass --token, --token-file or --cert (the token in config.toml is sent only to the \
@@ -333,10 +343,20 @@ async fn run(arguments: &Arguments) -> Result<()> {
         .connection
         .client(arguments.home().as_deref())?
         .expecting(signed_points::of_home(arguments.home().as_deref())?)
-        .telling(|error| eprintln!("cretoai: waiting for a server: {error}{}", advice(error)));
+        .telling(|error| {
+            let reason = printable(&error.to_string());
+            eprintln!("cretoai: waiting for a server: {reason}{}", advice(error));
+        });
+    let result = run_connected(arguments, &client, json).await;
+    stale::report(&client);
+    result
+}
+
+/// Runs a command that needs a server.
+async fn run_connected(arguments: &Arguments, client: &Client, json: bool) -> Result<()> {
     match &arguments.verb {
         Verb::Submit { file, topic: Some(topic), lines: true, subject, .. } => {
-            lines::run(&client, file, topic, subject.as_deref(), json).await?;
+            lines::run(client, file, topic, subject.as_deref(), json).await?;
         }
         Verb::Submit { file, topic, key, valid_until, no_wait, .. } => {
             let data = read(file, LARGEST_PAYLOAD)?.into();
@@ -351,7 +371,7 @@ async fn run(arguments: &Arguments) -> Result<()> {
             };
             let naming = submission.naming;
             let told = result.map_err(|error| {
-                if may_execute(&client, &error) {
+                if may_execute(client, &error) {
                     return anyhow!("{error}{}; to retry, {}", advice(&error), again(naming));
                 }
                 error.into()
@@ -364,10 +384,10 @@ async fn run(arguments: &Arguments) -> Result<()> {
             printed?;
         }
         Verb::Import(options) => {
-            import::run(&client, options, arguments.home().as_deref(), json).await?;
+            import::run(client, options, arguments.home().as_deref(), json).await?;
         }
         Verb::Get { id } => {
-            let answer = fetch_payload(&client, id, json).await?.success()?;
+            let answer = fetch_payload(client, id, json).await?.success()?;
             let is_pending = answer.status == 202;
             let printed = if json {
                 line::<PayloadStatus>(answer)
@@ -382,28 +402,25 @@ async fn run(arguments: &Arguments) -> Result<()> {
             }
             printed?;
         }
-        Verb::Sources(options) => search::sources::run(&client, options, json).await?,
-        Verb::Count(options) => search::count::run(&client, options, json).await?,
-        Verb::Search(options) => search::run(&client, options, json).await?,
+        Verb::Sources(options) => search::sources::run(client, options, json).await?,
+        Verb::Count(options) => search::count::run(client, options, json).await?,
+        Verb::Search(options) => search::run(client, options, json).await?,
         Verb::Tail { from, chain, topic, count, entries, filter }
             if *entries || !filter.is_empty() =>
         {
             let count = count.unwrap_or(u64::MAX);
-            search::follow(&client, filter, topic.as_ref(), (*from, *chain), count, json).await?;
+            search::tail(client, filter, topic, (*from, *chain), count, json).await?;
         }
         Verb::Tail { from, chain, topic, count, .. } => {
+            ensure!(topic.len() <= 1, "several topics need --entries");
             let mut left = count.unwrap_or(u64::MAX);
             if left == 0 {
                 return Ok(());
             }
             // The sequence may be of another chain, and this one may take long to reach it.
             if let Some(from) = from {
-                let response = client.get("/v1/status").await?;
-                // A server before 0.8 ignores the chain.
-                let is_checked =
-                    chain.is_some() && response.headers.contains_key(cretoai_client::CHAIN_HEADER);
-                let newest = response.json::<NodeStatus>()?.sequence;
-                if !is_checked && from.saturating_sub(newest) > 1 {
+                let newest = client.get("/v1/status").await?.json::<NodeStatus>()?.sequence;
+                if chain.is_none() && from.saturating_sub(newest) > 1 {
                     eprintln!("cretoai: the chain ends at record {newest}; waiting for {from}");
                 }
             }
@@ -413,7 +430,8 @@ async fn run(arguments: &Arguments) -> Result<()> {
                 left -= 1;
                 anyhow::Ok(left > 0)
             };
-            let (chain, topic) = (chain.map(|chain| chain.to_string()), topic.as_deref());
+            let chain = chain.map(|chain| chain.to_string());
+            let topic = topic.first().map(String::as_str);
             let on_restore = |resume: &_| {
                 search::warn_of_restore(resume);
                 Ok(())
@@ -421,19 +439,20 @@ async fn run(arguments: &Arguments) -> Result<()> {
             client.follow_across_restores(*from, chain.as_deref(), topic, take, on_restore).await?;
         }
         Verb::Receipt(options) => {
-            receipt::run(&client, options, arguments.home().as_deref(), json).await?;
+            receipt::run(client, options, arguments.home().as_deref(), json).await?;
         }
         Verb::Epochs(options) => {
-            epochs::run(&client, options, arguments.home().as_deref(), json).await?;
+            epochs::run(client, options, arguments.home().as_deref(), json).await?;
         }
         Verb::Notarize(options) => {
-            notarize::run(&client, options, arguments.home().as_deref(), json).await?;
+            notarize::run(client, options, arguments.home().as_deref(), json).await?;
         }
         Verb::Extract(options) => {
-            extract::run(&client, options, arguments.home().as_deref(), json).await?;
+            let stale = arguments.connection.stale;
+            extract::run(client, options, stale, arguments.home().as_deref(), json).await?;
         }
-        Verb::Status => status::run(&client, json).await?,
-        Verb::Bench(load) => bench::run(&client, load, VALID, json).await?,
+        Verb::Status => status::run(client, json).await?,
+        Verb::Bench(load) => bench::run(client, load, VALID, json).await?,
         Verb::Verify(_)
         | Verb::Monitor(_)
         | Verb::Audit(_)

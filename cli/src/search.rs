@@ -1,32 +1,32 @@
 //! `cretoai search` and `cretoai tail --entries`.
 
 pub(crate) mod count;
+mod cursor_file;
 mod export;
+mod follow;
 mod groups;
 pub(crate) mod output;
+mod printer;
 mod progress;
 pub(crate) mod sources;
+mod typed_time;
 
-use crate::print;
 use anyhow::{Result, anyhow, ensure};
 use clap::{ArgGroup, Args, builder::NonEmptyStringValueParser};
-use cretoai_client::{
-    Client, Entries, EntryDetails, EntryView, Error, Lacking, Query, ResumePoint,
-};
+use cretoai_args::text::shell_word;
+use cretoai_client::{Client, Error, Lacking, Query, ResumePoint};
 use cretoai_control::clock::unix_ms;
-use cretoai_entry::Cursor;
 use cretoai_search::{Table, TableFormat};
 use cretoai_types::{Hash, quoted};
-use cretoai_verify::{extract::parse_time, time::parse_at};
+use cretoai_verify::time::parse_at;
 use export::Exporter;
-use output::{columns, human_line, incomplete_line, printable, table_row, time};
-use progress::Progress;
-use std::{io::Write, time::Duration};
+use jiff::tz::TimeZone;
+use output::{printable, time};
+use printer::Printer;
+use std::{path::PathBuf, time::Duration};
+use typed_time::{TypedTime, resolve};
 
 const PAGE: u64 = 1_000;
-/// Output is written when the next entry has to be waited for, or at this size.
-const BUFFER_BYTES: usize = 64 << 10;
-const BACKOFF: Duration = Duration::from_millis(200);
 /// How long an empty result waits to learn whether its topics exist.
 const TOPIC_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 const UNTIL_HINT: &str =
@@ -85,14 +85,14 @@ pub(crate) struct Filter {
     sha256: Option<String>,
     /// Only entries from this time on: a date, a time (UTC unless it names a zone), an age such as
     /// 1h, yesterday, or Unix milliseconds.
-    #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
-    since: Option<u64>,
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    since: Option<TypedTime>,
     /// Only events that name this time or a later one.
-    #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
-    event_since: Option<u64>,
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    event_since: Option<TypedTime>,
     /// Only events that name an earlier time.
-    #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
-    event_until: Option<u64>,
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    event_until: Option<TypedTime>,
     /// Prints time, actor, action, subject, outcome, event time and id instead of the event.
     #[arg(long, help_heading = "Output")]
     table: bool,
@@ -111,9 +111,9 @@ struct Selection {
     #[command(flatten, next_help_heading = "Filters")]
     filter: Filter,
     /// Only entries before this time.
-    #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     #[arg(help_heading = "Filters")]
-    until: Option<u64>,
+    until: Option<TypedTime>,
     /// Gives up if no further page arrives within this time, such as 30s or 10m. The default is 2m
     /// for a server that is working on it, and 15s for one that fails.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
@@ -132,9 +132,11 @@ impl Selection {
         self.timeout.map_or_else(|| client.clone(), |time| client.clone().with_read_timeout(time))
     }
 
-    fn query(&self) -> Query {
-        let own = [("q", self.text.clone()), ("until", self.until.map(time))];
-        with(self.filter.narrow(of_topics(&self.topic)), own)
+    /// The query. Its times are in `zone` unless they name another.
+    fn query(&self, zone: &TimeZone) -> Result<Query> {
+        let until = resolve(self.until.as_ref(), zone)?;
+        let own = [("q", self.text.clone()), ("until", until.map(time))];
+        Ok(with(self.filter.narrow(of_topics(&self.topic), zone)?, own))
     }
 
     /// Names the topics that have no entry at all, which explains an empty result. This is only a
@@ -143,7 +145,7 @@ impl Selection {
         let check = async {
             for topic in &self.topic {
                 let mut entries = client.search(Query::new().topic(topic).with("limit", 1));
-                if !matches!(entries.next().await, Ok(None)) {
+                if !matches!(entries.next().await, Ok(None) | Err(Error::Incomplete { .. })) {
                     continue;
                 }
                 // After a warning, the topic's entries may all be pruned or hidden.
@@ -185,6 +187,15 @@ pub(crate) struct Options {
     /// search continues with the first record of the new chain.
     #[arg(long, value_name = "ID", requires = "cursor", help_heading = "Output")]
     chain: Option<Hash>,
+    /// Waits for new entries, and prints them as they become final. It starts with the next
+    /// decision, or at --since or --cursor.
+    #[arg(long, short, conflicts_with_all = ["until", "newest_first", "by_event_time"])]
+    #[arg(help_heading = "Output")]
+    follow: bool,
+    /// Keeps the position of --follow in this file. If the file has one, the search continues
+    /// there, so a restart misses nothing and repeats at most 1,000 entries.
+    #[arg(long, value_name = "FILE", requires = "follow", help_heading = "Output")]
+    cursor_file: Option<PathBuf>,
 }
 
 fn with<const N: usize>(query: Query, pairs: [(&str, Option<String>); N]) -> Query {
@@ -198,10 +209,11 @@ fn of_topics<'a>(topics: impl IntoIterator<Item = &'a String>) -> Query {
 
 impl Filter {
     pub(crate) fn is_empty(&self) -> bool {
-        !self.table && self.narrow(Query::new()) == Query::new()
+        !self.table
+            && self.narrow(Query::new(), &TimeZone::UTC).is_ok_and(|query| query == Query::new())
     }
 
-    fn narrow(&self, query: Query) -> Query {
+    fn narrow(&self, query: Query, zone: &TimeZone) -> Result<Query> {
         // Only the subject of a Kubernetes object, which has a slash, has related entries.
         let mut subjects = self.subject.iter().chain(&self.subject_prefix);
         let is_related = !self.exact && subjects.any(|it| it.contains('/'));
@@ -220,15 +232,15 @@ impl Filter {
             ("address", self.address.clone()),
             ("contains", self.contains.clone()),
             ("sha256", self.sha256.clone()),
-            ("since", self.since.map(time)),
-            ("eventSince", self.event_since.map(time)),
-            ("eventUntil", self.event_until.map(time)),
+            ("since", resolve(self.since.as_ref(), zone)?.map(time)),
+            ("eventSince", resolve(self.event_since.as_ref(), zone)?.map(time)),
+            ("eventUntil", resolve(self.event_until.as_ref(), zone)?.map(time)),
         ];
-        self.field.iter().fold(with(query, pairs), |query, field| query.with("field", field))
+        Ok(self.field.iter().fold(with(query, pairs), |query, field| query.with("field", field)))
     }
 }
 
-/// Shows where the mistake in a query is, or that the server is too old for it.
+/// Shows where the mistake in a query is.
 fn explain(error: Error, query: &Query) -> anyhow::Error {
     let parameter = |wanted| query.parameters().find(|(name, _)| *name == wanted).map(|it| it.1);
     let (text, syntax) = (parameter("q"), parameter("syntax").and_then(|name| name.parse().ok()));
@@ -237,19 +249,12 @@ fn explain(error: Error, query: &Query) -> anyhow::Error {
         Error::Silent { .. } => return anyhow!("{error}; --timeout sets how long to wait"),
         _ => return error.into(),
     };
-    if code == "bad_query" && syntax.is_some() {
-        return anyhow!("--syntax needs servers of release 0.6 or later");
-    }
-    if code == "bad_query" && query.parameters().any(|(name, _)| name == "sort") {
-        return anyhow!("--by-event-time needs servers of release 0.5 or later");
-    }
-    if code == "no_such_path" || (code == "bad_query" && text.is_some()) {
-        return anyhow!("queries and counts need servers of release 0.4 or later ({code})");
-    }
     let parse = |text| cretoai_search::Query::parse_as(text, syntax, unix_ms(), parse_at).err();
     match text.zip(text.and_then(parse)) {
         // The query is too long to reach a route.
-        Some((_, mistake)) if matches!(code.as_str(), "head_too_large" | "uri_too_long") => {
+        Some((_, mistake))
+            if matches!(code.as_str(), "too_large" | "head_too_large" | "uri_too_long") =>
+        {
             anyhow!("the query {mistake}")
         }
         Some((text, mistake)) if code == "bad_parameter" => {
@@ -290,177 +295,6 @@ pub(crate) fn warn_of_unevaluated(count: u64, effect: &str) {
     }
 }
 
-struct Printer {
-    /// The form for programs, if one is wanted.
-    lines: Option<Table>,
-    /// Present if all matches are wanted in that form.
-    exporter: Option<Exporter>,
-    table: bool,
-    left: u64,
-    printed: u64,
-    last: Option<Cursor>,
-    warned: Option<String>,
-    /// The last restore that has been reported.
-    resumed_at: Option<ResumePoint>,
-    has_advised: bool,
-    has_named_lacking: bool,
-    /// The number of unevaluated events that have been reported as left out.
-    left_out: u64,
-    /// The number of printed entries whose fields are unknown.
-    without_fields: u64,
-    /// Absent while it follows new entries.
-    progress: Option<Progress>,
-    buffer: Vec<u8>,
-}
-
-impl Printer {
-    fn new(filter: &Filter, left: u64, lines: Option<Table>) -> Result<Self> {
-        ensure!(!(lines.is_some() && filter.table), "use either --table or -o json");
-        Ok(Self {
-            buffer: lines.as_ref().map(Table::header).unwrap_or_default(),
-            lines,
-            exporter: None,
-            table: filter.table,
-            left,
-            printed: 0,
-            last: None,
-            warned: None,
-            resumed_at: None,
-            has_advised: false,
-            has_named_lacking: false,
-            left_out: 0,
-            without_fields: 0,
-            progress: None,
-        })
-    }
-
-    fn flush(&mut self) -> Result<()> {
-        if !self.buffer.is_empty() {
-            self.progress.iter_mut().for_each(Progress::clear);
-            print(&self.buffer)?;
-            self.buffer.clear();
-        }
-        Ok(())
-    }
-
-    fn warn(&mut self, entries: &Entries) {
-        if !entries.lacking().is_empty() && !std::mem::replace(&mut self.has_named_lacking, true) {
-            warn_of_lacking(entries.lacking());
-        }
-        if let Some(resume) =
-            entries.resumed_at().filter(|new| Some(*new) != self.resumed_at.as_ref())
-        {
-            warn_of_restore(resume);
-            (self.warned, self.resumed_at) = (Some(resume.to_string()), Some(resume.clone()));
-        }
-        // The advice then says that the records have expired.
-        let is_planned =
-            entries.warning_codes() == ["pruned"] && has_expired(entries.advice_codes());
-        let warning = entries.warning().filter(|_| !is_planned);
-        if let Some(warning) = warning.filter(|it| self.warned.as_deref() != Some(*it)) {
-            eprintln!("cretoai: the result may be incomplete: {}", printable(warning));
-            self.warned = Some(warning.to_owned());
-        }
-        if let Some(advice) = entries.advice().filter(|_| !self.has_advised) {
-            advise(advice);
-            self.has_advised = true;
-        }
-    }
-
-    /// Prints entries until they end, or enough are printed.
-    async fn print(&mut self, entries: &mut Entries) -> Result<()> {
-        let result = self.fill(entries).await;
-        self.progress.iter_mut().for_each(Progress::clear);
-        // A refused search prints no header.
-        if result.is_ok() || self.printed > 0 {
-            self.flush()?;
-        }
-        self.report_unevaluated(entries);
-        result
-    }
-
-    fn report_unevaluated(&mut self, entries: &Entries) {
-        let reported = std::mem::replace(&mut self.left_out, entries.unevaluated());
-        warn_of_unevaluated(self.left_out - reported, "possibly left out");
-        warn_of_unevaluated(std::mem::take(&mut self.without_fields), "shown without fields");
-    }
-
-    /// Writes the line for programs. It may be many times as large as its event.
-    fn write_line(&mut self, entry: &EntryView, details: &EntryDetails) -> Result<()> {
-        let (event, mut column) = (entry.event(), 0);
-        while let Some(lines) = &self.lines
-            && let Some(next) =
-                lines.write_part(&mut self.buffer, entry, details, event.as_deref(), column)?
-        {
-            column = next;
-            self.flush()?;
-        }
-        Ok(())
-    }
-
-    /// Copies the server's lines through, for as long as it sends any.
-    async fn copy_export(&mut self, entries: &mut Entries) -> Result<()> {
-        let Some(exporter) = &mut self.exporter else { return Ok(()) };
-        let Some(mut export) = exporter.attempt(entries).await else { return Ok(()) };
-        while let Some((frame, lines)) = export.next().await {
-            if !lines.is_empty() {
-                self.progress.iter_mut().for_each(Progress::clear);
-                self.flush()?;
-                print(&lines)?;
-            }
-            self.printed = self.printed.saturating_add(frame.entries);
-            self.without_fields = self.without_fields.saturating_add(frame.without_fields);
-            if let Some(progress) = &mut self.progress {
-                progress.show(export.progress(), self.printed);
-            }
-        }
-        Ok(())
-    }
-
-    async fn fill(&mut self, entries: &mut Entries) -> Result<()> {
-        while self.left > 0 {
-            if self.printed > 0 && (!entries.is_ready() || self.buffer.len() >= BUFFER_BYTES) {
-                self.flush()?;
-            }
-            while let Some(progress) = self.progress.as_mut().filter(|_| !entries.is_ready()) {
-                progress.show(entries.progress(), self.printed);
-                self.warn(entries);
-                self.copy_export(entries).await?;
-                entries.advance().await?;
-            }
-            let entry = entries.next().await?;
-            self.warn(entries);
-            let Some(mut entry) = entry else { break };
-            self.without_fields += u64::from(entries.details().unevaluated);
-            // Following has no end at which to report a total.
-            if self.progress.is_none() {
-                self.report_unevaluated(entries);
-            }
-            if self.lines.is_some() {
-                self.write_line(&entry, entries.details())?;
-            } else {
-                // People get the most readable identifier.
-                entry.actor = entries.details().actor_ids.first().cloned().or(entry.actor);
-                if self.table && self.last.is_none() {
-                    let head =
-                        ["TIME", "ACTOR", "ACTION", "SUBJECT", "OUTCOME", "EVENT TIME", "ID"];
-                    writeln!(self.buffer, "{}", columns(head))?;
-                }
-                let line = match (self.table, entries.details().incomplete) {
-                    (true, false) => table_row(&entry),
-                    (true, true) => table_row(&entry) + "  (incomplete)",
-                    (false, false) => human_line(&entry),
-                    (false, true) => incomplete_line(&entry),
-                };
-                writeln!(self.buffer, "{line}")?;
-            }
-            (self.left, self.printed) = (self.left - 1, self.printed + 1);
-            self.last = Some(entry.cursor());
-        }
-        Ok(())
-    }
-}
-
 /// The filters as they were understood.
 fn no_match(query: &Query) -> String {
     let filters =
@@ -493,60 +327,56 @@ pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Resul
         ("cursor", options.cursor.clone()),
         ("chain", options.chain.map(|chain| chain.to_string())),
     ];
-    let query = with(options.selection.query(), own);
+    let query = with(options.selection.query(&TimeZone::UTC)?, own);
     let format = options.format.or(json.then_some(TableFormat::JsonLines));
     ensure!(!json || format == Some(TableFormat::JsonLines), "use either --format or -o json");
     ensure!(format.is_some() || options.column.is_empty(), "--column needs --format or -o json");
     let lines = format.map(|format| Table::new(format, &options.column));
     let limit = options.limit.unwrap_or(u64::MAX);
-    let mut printer = Printer::new(&options.selection.filter, limit, lines)?;
-    printer.progress = Some(Progress::new());
+    let mut printer = Printer::new(options.selection.filter.table, limit, lines)?;
+    let client = options.selection.client(client);
+    if options.follow {
+        return follow::run(&client, query, printer, options.cursor_file.as_deref()).await;
+    }
+
     let exported = format.filter(|_| options.limit.is_none());
     printer.exporter = exported.map(|format| Exporter::new(format, options.column.clone()));
-    let client = options.selection.client(client);
-    let mut entries = client.search(query.clone().with("limit", printer.left.min(PAGE)));
+    let mut entries = client.search(query.clone().with("limit", limit.min(PAGE)));
     printer.print(&mut entries).await.map_err(|error| match error.downcast() {
         Ok(error) => explain(error, &query),
         Err(error) => error,
     })?;
-    match (printer.last, entries.is_done()) {
-        (_, true) if printer.printed == 0 => {
+
+    match (printer.last(), entries.is_done()) {
+        (_, true) if printer.printed() == 0 => {
             eprintln!("cretoai: {}", no_match_with_hints(&query));
             options.selection.warn_of_unknown_topics(&client).await;
         }
         (Some(last), false) => {
-            let chain = entries.chain().map(|chain| format!("--chain {} ", printable(chain)));
+            let chain = entries.chain().map(|chain| format!("--chain {} ", shell_word(chain)));
             let chain = chain.unwrap_or_default();
             eprintln!("cretoai: there may be more; continue with {chain}--cursor {last}")
         }
         _ => {}
     }
-    Ok(())
+    Ok(entries.check_complete()?)
 }
 
-/// Prints entries as they become final, until `count` are printed.
-pub(crate) async fn follow(
+/// `tail --entries`: as `search --follow`, from a sequence and until `count` are printed.
+pub(crate) async fn tail(
     client: &Client,
     filter: &Filter,
-    topic: Option<&String>,
+    topics: &[String],
     (from, chain): (Option<u64>, Option<Hash>),
     count: u64,
     json: bool,
 ) -> Result<()> {
-    let mut printer =
-        Printer::new(filter, count, json.then(|| Table::new(TableFormat::JsonLines, &[])))?;
+    let lines = json.then(|| Table::new(TableFormat::JsonLines, &[]));
+    let printer = Printer::new(filter.table, count, lines)?;
     let position =
         [("from", from.map(|from| from.to_string())), ("chain", chain.map(|id| id.to_string()))];
-    let query = with(filter.narrow(of_topics(topic)), position);
-    let mut entries = client.follow_entries(query.with("limit", count.min(PAGE))).await?;
-    loop {
-        match printer.print(&mut entries).await {
-            Err(error) if error.downcast_ref().is_some_and(|error| client.may_pass(error)) => {
-                tokio::time::sleep(BACKOFF).await
-            }
-            result => return result,
-        }
-    }
+    let query = with(filter.narrow(of_topics(topics), &TimeZone::UTC)?, position);
+    follow::run(client, query, printer, None).await
 }
 
 #[cfg(test)]
@@ -555,6 +385,7 @@ mod tests {
 
     use super::*;
     use clap::Parser;
+    use cretoai_verify::extract::parse_time;
 
     #[derive(Parser)]
     struct Command {
@@ -565,7 +396,11 @@ mod tests {
     #[test]
     fn exact_omits_related_entries_of_a_subject_or_prefix() {
         let is_related = |arguments: &[&str]| {
-            let query = Command::try_parse_from(arguments).unwrap().filter.narrow(Query::new());
+            let query = Command::try_parse_from(arguments)
+                .unwrap()
+                .filter
+                .narrow(Query::new(), &TimeZone::UTC)
+                .unwrap();
             query.parameters().any(|(name, _)| name == "related")
         };
         for flag in ["--subject=a/b/c", "--subject-prefix=a/b/"] {
@@ -580,15 +415,26 @@ mod tests {
     fn age_may_have_a_minus_sign() {
         let Command { filter } = Command::try_parse_from(["", "--since", "-1h"]).unwrap();
         let around = parse_time("90m").unwrap()..parse_time("30m").unwrap();
-        assert!(around.contains(&filter.since.unwrap()));
+        assert!(around.contains(&resolve(filter.since.as_ref(), &TimeZone::UTC).unwrap().unwrap()));
         assert!(Command::try_parse_from(["", "--since", "--table"]).is_err());
+    }
+
+    #[test]
+    fn dates_follow_the_time_zone() {
+        let flags = ["", "--since=2026-03-02", "--event-until=2026-03-02T00:00Z"];
+        let zone = cretoai_args::zone::parse("Asia/Tokyo").unwrap();
+
+        let query = Command::parse_from(flags).filter.narrow(Query::new(), &zone).unwrap();
+
+        let times = Vec::from_iter(query.parameters().map(|(_, time)| time));
+        assert_eq!(times, ["2026-03-01T15:00:00.000Z", "2026-03-02T00:00:00.000Z"]);
     }
 
     #[test]
     fn empty_result_names_the_filters_as_understood() {
         for since in ["2026-01-01", "2026-01-01T01:00:00+01:00", "1767225600000"] {
             let Command { filter } = Command::parse_from(["", "--subject=a/* ", "--since", since]);
-            let text = no_match_with_hints(&filter.narrow(Query::new()));
+            let text = no_match_with_hints(&filter.narrow(Query::new(), &TimeZone::UTC).unwrap());
             assert!(text.contains(r#"subject="a/* " since="2026-01-01T00:00:00.000Z"; * is no"#));
         }
     }

@@ -16,6 +16,21 @@ pub(crate) async fn run(client: &Client, json: bool) -> Result<()> {
     print(describe(&response.json::<NodeReport>()?).as_bytes())
 }
 
+/// A gateway is `ready` for Kubernetes as long as it can read. People expect that it can write too.
+fn gateway_state(status: &NodeStatus) -> String {
+    let connected = status.peers.iter().filter(|peer| peer.connected).count();
+    let required = status.quorum.as_ref().map_or(0, |quorum| quorum.required as usize);
+    if !status.ready {
+        printable(&status.waiting_for)
+    } else if status.storage_low {
+        "refuses writes, because too many validators lack disk space".to_owned()
+    } else if connected < required {
+        format!("reaches {connected} of the {required} validators that a write needs")
+    } else {
+        "ready".to_owned()
+    }
+}
+
 fn describe(report: &NodeReport) -> String {
     let status = &report.status;
     let quorum = status.quorum.as_ref().map_or_else(
@@ -27,18 +42,25 @@ fn describe(report: &NodeReport) -> String {
             )
         },
     );
-    let ready = if status.ready { "ready" } else { status.waiting_for.as_str() };
-    let mut text = format!(
-        "{} ({:?}, {}): {ready}\nsequence {}, view {}, epoch {}, led by {}\n{quorum}\n",
-        status.name,
-        status.role,
-        status.version,
-        status.sequence,
-        status.view,
-        status.epoch,
-        status.leader.as_deref().unwrap_or("an unknown node"),
-    );
-    // Gateways and nodes of release 0.1 report neither.
+    // Only a node has a key of its own in its status. A gateway has no role, view or leader.
+    let is_gateway = status.key_fingerprint.is_empty();
+    let name = printable(&status.name);
+    let version = printable(&status.version);
+    let position = format!("sequence {}", status.sequence);
+    let mut text = if is_gateway {
+        let state = gateway_state(status);
+        format!("{name} (gateway, {version}): {state}\n{position}, epoch {}\n", status.epoch)
+    } else {
+        let state = if status.ready { "ready".to_owned() } else { printable(&status.waiting_for) };
+        format!(
+            "{name} ({:?}, {version}): {state}\n{position}, view {}, epoch {}, led by {}\n",
+            status.role,
+            status.view,
+            status.epoch,
+            printable(status.leader.as_deref().unwrap_or("an unknown node")),
+        )
+    };
+    text += &format!("{quorum}\n");
     if let Some(protocol) = report.chain_protocol {
         text += &format!("the chain runs protocol version {protocol}\n");
     }
@@ -75,7 +97,21 @@ fn disk(storage: &StorageStatus) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use cretoai_control::report::Conversion;
+    use cretoai_control::{api::QuorumStatus, report::Conversion};
+
+    #[test]
+    fn gateway_has_no_role_or_leader_and_is_ready_only_if_it_can_write() {
+        let mut report = NodeReport::default();
+        report.status.ready = true;
+        assert!(describe(&report).starts_with(" (gateway, ): ready\nsequence 0, epoch 0\n"));
+
+        let quorum = QuorumStatus { members: 4, required: 3, fault_tolerance: 1 };
+        report.status.quorum = Some(quorum);
+        assert!(describe(&report).contains("reaches 0 of the 3 validators"));
+
+        report.status.storage_low = true;
+        assert!(describe(&report).contains("refuses writes"));
+    }
 
     #[test]
     fn protocol_and_disk_forecast_are_shown_if_the_server_reports_them() {

@@ -3,7 +3,6 @@
 use super::{
     Selection, UNTIL_HINT, advise, duration, explain,
     groups::GroupOptions,
-    has_expired,
     output::{counted_value, printable, time},
     progress::Progress,
     warn_of_lacking, warn_of_unevaluated,
@@ -11,8 +10,9 @@ use super::{
 use crate::print;
 use anyhow::Result;
 use clap::{ArgGroup, Args};
-use cretoai_client::{Client, Counts};
-use jiff::{Timestamp, fmt::temporal::DateTimeParser, tz::TimeZone};
+use cretoai_args::{text::shell_word, zone::UnknownZone};
+use cretoai_client::{Client, Counts, Error};
+use jiff::{Timestamp, tz::TimeZone};
 use std::{fmt::Write, time::Duration};
 
 #[derive(Args)]
@@ -33,22 +33,18 @@ pub(crate) struct Options {
     /// Adds a histogram with intervals of this length, such as 15m or 1d.
     #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = "Output")]
     interval: Option<Duration>,
-    /// Intervals of whole days start at midnight in this zone, such as Europe/Berlin, UTC or +05:30,
-    /// and those of whole weeks on a Monday. Times are printed in it too.
+    /// Dates and times are read and printed in this zone, such as Europe/Berlin or +05:30. Intervals
+    /// of whole days start at its midnight, and those of whole weeks on a Monday.
     #[arg(long, value_name = "ZONE", value_parser = zone, allow_hyphen_values = true)]
-    #[arg(requires = "timed", help_heading = "Output")]
+    #[arg(help_heading = "Output")]
     time_zone: Option<(String, TimeZone)>,
     /// The histogram and the groups go by the times that the events name.
     #[arg(long, requires = "timed", help_heading = "Output")]
     event_time: bool,
 }
 
-fn zone(name: &str) -> Result<(String, TimeZone), &'static str> {
-    let zone = DateTimeParser::new().parse_time_zone(name);
-    Ok((
-        name.into(),
-        zone.map_err(|_| "use a name such as Europe/Berlin, or an offset such as +05:30")?,
-    ))
+fn zone(name: &str) -> Result<(String, TimeZone), UnknownZone> {
+    Ok((name.trim().to_owned(), cretoai_args::zone::parse(name)?))
 }
 
 impl Options {
@@ -83,13 +79,18 @@ fn table(counts: &Counts, time: impl Fn(u64) -> String) -> Result<String> {
 }
 
 pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Result<()> {
-    let mut query = options.selection.query().with("top", options.top);
+    let zone = options.time_zone.as_ref().map_or(TimeZone::UTC, |(_, zone)| zone.clone());
+    let mut query = options.selection.query(&zone)?.with("top", options.top);
     query = options.by.iter().fold(query, |query, field| query.with("by", field));
-    query = options.groups.add_to(query)?;
+    query = options.groups.add_to(query, options.top.into())?;
+    let last_before = options.groups.last_before(&zone)?;
     if let Some(interval) = options.interval {
         query = query.with("interval", interval.as_millis());
-        query =
-            options.time_zone.iter().fold(query, |query, (name, _)| query.with("timeZone", name));
+    }
+    // The server needs the zone for its calendar, and for the dates within a query.
+    let needs_zone = query.parameters().any(|(name, _)| matches!(name, "interval" | "q"));
+    if let Some((name, _)) = options.time_zone.as_ref().filter(|_| needs_zone) {
+        query = query.with("timeZone", name);
     }
     if options.interval.is_some() || options.groups.is_wanted() {
         query = query.with("time", if options.event_time { "event" } else { "record" });
@@ -98,7 +99,14 @@ pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Resul
     let counted = client.count_with_progress(&query, |share, total| progress.show(share, total));
     let counted = counted.await;
     progress.clear();
-    let mut counts = counted.map_err(|error| explain(error, &query))?;
+    // An incomplete count is printed, and then ends with its error.
+    let (mut counts, verdict) = match counted {
+        Ok(counts) => (counts, Ok(())),
+        Err(Error::Incomplete { codes, reason, counts: Some(counts) }) => {
+            (*counts, Err(Error::Incomplete { codes, reason, counts: None }))
+        }
+        Err(error) => return Err(explain(error, &query)),
+    };
     if counts.total == 0 {
         options.selection.warn_of_unknown_topics(&client).await;
         if options.selection.until.is_some() {
@@ -120,28 +128,17 @@ pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Resul
         advise(advice);
     }
     warn_of_unevaluated(counts.unevaluated, "possibly not counted");
-    if !counts.complete && !has_expired(&counts.advice_codes) {
-        eprintln!("cretoai: the server lacks some records of this period; they are not counted");
-    }
-    for field in counts.fields.iter().filter(|field| field.approximate) {
-        let name = printable(&field.field);
-        eprintln!("cretoai: {name} has too many values; its counts are lower bounds");
-    }
     for field in counts.fields.iter().filter(|field| field.values.is_empty()) {
         if field.field.contains(',') {
             let names = printable(&field.field);
             eprintln!(
-                "cretoai: no event has a member {names}; for combinations, write --group-by {names}"
+                "cretoai: no event has a member {names}; for combinations, write --group-by {}",
+                shell_word(&field.field)
             );
         }
     }
-    let groups = counts.groups.take().map(|all| options.groups.select(all, options.top.into()));
-    if groups.as_ref().is_some_and(|groups| groups.is_approximate()) {
-        eprintln!(
-            "cretoai: there are too many groups; some are missing, and the others may have more, \
-             earlier and later matches; count a shorter period or fewer fields"
-        );
-    }
+    let groups =
+        counts.groups.take().map(|all| options.groups.select(all, options.top.into(), last_before));
     if let Some(untimed @ 1..) = groups.as_ref().map(|groups| groups.untimed) {
         eprintln!("cretoai: --last-before leaves out the groups without an event time: {untimed}");
     }
@@ -157,5 +154,8 @@ pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Resul
             table(&counts, time)? + &groups.map(|groups| groups.table(time)).unwrap_or_default()
         }
     };
-    print(text.as_bytes())
+    let printed = print(text.as_bytes());
+    // This failure counts even if nobody reads the output.
+    verdict?;
+    printed
 }

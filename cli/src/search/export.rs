@@ -6,8 +6,8 @@ use cretoai_search::TableFormat;
 /// The most pages between two attempts.
 const MAX_BACKOFF_PAGES: u32 = 32;
 
-/// Attempts back off, because each costs a server up to two pages. An older server offers no
-/// frames, and every large event ends them.
+/// Attempts back off, because each costs a server up to two pages. Every large event ends
+/// the frames.
 pub(super) struct Exporter {
     format: TableFormat,
     columns: Vec<String>,

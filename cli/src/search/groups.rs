@@ -5,11 +5,12 @@
 
 use super::{
     output::{counted_value, printable},
-    parse_time,
+    typed_time::{TypedTime, resolve},
 };
 use anyhow::{Result, ensure};
 use clap::{Args, builder::NonEmptyStringValueParser};
 use cretoai_client::{Group, Groups, Query};
+use jiff::tz::TimeZone;
 use serde_json::Value;
 use std::cmp::Reverse;
 
@@ -26,9 +27,9 @@ pub(super) struct GroupOptions {
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     distinct: Option<String>,
     /// Prints only the groups whose last time is before this one, the oldest first.
-    #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     #[arg(requires = "group_by")]
-    last_before: Option<u64>,
+    last_before: Option<TypedTime>,
 }
 
 /// The groups that are printed.
@@ -65,7 +66,12 @@ impl GroupOptions {
         !self.group_by.is_empty()
     }
 
-    pub(super) fn add_to(&self, query: Query) -> Result<Query> {
+    /// The time of `--last-before`, in Unix milliseconds.
+    pub(super) fn last_before(&self, zone: &TimeZone) -> Result<Option<u64>> {
+        resolve(self.last_before.as_ref(), zone)
+    }
+
+    pub(super) fn add_to(&self, query: Query, top: usize) -> Result<Query> {
         let fields: Vec<_> = self.group_by.iter().chain(&self.distinct).collect();
         ensure!(
             fields.len() <= Groups::MAX_FIELDS,
@@ -76,24 +82,30 @@ impl GroupOptions {
         if fields.is_empty() {
             return Ok(query);
         }
-        let query = query.with("maxGroups", Groups::MAX_ROWS);
+        let needs_all = self.distinct.is_some() || self.last_before.is_some();
+        let query = query.with("maxGroups", if needs_all { usize::MAX } else { top });
         Ok(fields.into_iter().fold(query, |query, field| query.with("groupBy", field)))
     }
 
     /// Returns the first `top` of the groups that the flags ask for.
-    pub(super) fn select(&self, mut groups: Groups, top: usize) -> Selected {
+    pub(super) fn select(
+        &self,
+        mut groups: Groups,
+        top: usize,
+        last_before: Option<u64>,
+    ) -> Selected {
         let all = std::mem::take(&mut groups.rows);
         let mut rows = match self.distinct {
             Some(_) => roll_up(all),
             None => all.into_iter().map(|row| (row, 0)).collect(),
         };
         let untimed = rows.iter().filter(|(row, _)| row.last_ms.is_none()).count();
-        let untimed = self.last_before.map_or(0, |_| untimed);
-        if let Some(end) = self.last_before {
+        let untimed = last_before.map_or(0, |_| untimed);
+        if let Some(end) = last_before {
             rows.retain(|(row, _)| row.last_ms.is_some_and(|last_ms| last_ms < end));
             rows.sort_by_key(|(row, _)| row.last_ms);
         }
-        if self.distinct.is_some() || self.last_before.is_some() {
+        if self.distinct.is_some() || last_before.is_some() {
             // The groups that the server has left out could have changed the selection.
             groups.approximate |= groups.other > 0;
             groups.distinct = rows.len() as u64;
@@ -107,10 +119,6 @@ impl GroupOptions {
 }
 
 impl Selected {
-    pub(super) const fn is_approximate(&self) -> bool {
-        self.groups.approximate
-    }
-
     pub(super) fn to_json(&self) -> Result<Value> {
         let mut document = serde_json::to_value(&self.groups)?;
         for (position, values) in self.distinct.iter().flat_map(|(_, all)| all).enumerate() {
@@ -192,7 +200,8 @@ mod tests {
     #[test]
     fn distinct_values_rank_the_groups_and_a_cut_table_says_so() {
         let (group_by, distinct) = (vec!["address".into()], Some("actor".into()));
-        let selected = GroupOptions { group_by, distinct, last_before: None }.select(sign_ins(), 1);
+        let selected =
+            GroupOptions { group_by, distinct, last_before: None }.select(sign_ins(), 1, None);
         let expected = "\nCOUNT  DISTINCT actor  FIRST  LAST  address\n    4               2  1      \
                         5     10.0.0.2\n(1 of 2 groups; raise --top for more)\n";
         assert_eq!(selected.table(|ms| ms.to_string()), expected);
@@ -203,8 +212,8 @@ mod tests {
     #[test]
     fn groups_before_a_time_are_exact_only_if_none_was_left_out() {
         let group_by = vec!["address".into(), "actor".into()];
-        let options = GroupOptions { group_by, distinct: None, last_before: Some(5) };
-        let Selected { groups, .. } = options.select(sign_ins(), 20);
+        let options = GroupOptions { group_by, distinct: None, last_before: None };
+        let Selected { groups, .. } = options.select(sign_ins(), 20, Some(5));
         let times = Vec::from_iter(groups.rows.iter().map(|row| row.last_ms));
         assert_eq!(
             (times, groups.distinct, groups.approximate),
@@ -212,9 +221,9 @@ mod tests {
         );
         let mut cut = sign_ins();
         cut.other = 1;
-        assert!(options.select(cut, 20).is_approximate());
+        assert!(options.select(cut, 20, Some(5)).groups.approximate);
         let mut without_time = sign_ins();
         without_time.rows[1].last_ms = None;
-        assert_eq!(options.select(without_time, 20).untimed, 1);
+        assert_eq!(options.select(without_time, 20, Some(5)).untimed, 1);
     }
 }

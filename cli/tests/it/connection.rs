@@ -25,10 +25,14 @@ fn exchange(
     respond: &mut impl FnMut(&str) -> (&'static str, String),
 ) -> io::Result<()> {
     let (mut request, mut byte) = (String::new(), [0]);
-    while !request.ends_with(if request.starts_with("POST") { "hello" } else { "\r\n\r\n" }) {
+    while !request.ends_with("\r\n\r\n") {
         stream.read_exact(&mut byte)?;
         request.push(byte[0].into());
     }
+    let length = request.lines().find_map(|line| line.strip_prefix("content-length: "));
+    let length = length.map_or(0, |length| length.parse().unwrap());
+    Read::by_ref(&mut stream).take(length).read_to_string(&mut request)?;
+
     let (head, body) = respond(&request);
     let length = body.len();
     write!(
@@ -180,20 +184,64 @@ fn payload_unknown_to_one_server_is_read_from_the_next() {
 }
 
 #[test]
-fn kql_fails_unless_the_server_confirms_it() {
-    let body = r#"{"entries":[],"total":7,"fields":[],"histogram":[],"untimed":0,"from":1,"to":1,
-        "complete":true}"#;
-    let confirming = serve(move |request| {
-        assert!(request.contains("syntax=kql"), "{request}");
-        ("200 OK\r\ncontent-type: application/json\r\nx-creto-syntax: kql", body.into())
-    });
-    let ignoring = serve(move |_| ("200 OK\r\ncontent-type: application/json", body.into()));
+fn partial_result_is_printed_and_exits_with_3_unless_the_records_have_expired() {
     let home = TempDir::new().unwrap();
-    for verb in ["search", "count"] {
-        let run = |server| cretoai(&home, &[], &["-s", server, verb, "--syntax=kql", "a: b c"]);
-        stdout(run(&confirming));
-        stderr(run(&ignoring));
+    for (advice, exit_code) in [("", 3), (r#""records_expired""#, 0)] {
+        let server = serve(move |request| {
+            let (head, form) = request.split_once("\r\n\r\n").unwrap();
+            assert!(!head.contains("hunter2") && form.contains("q=hunter2"), "{request}");
+            let entry = r#"{"id":"a","sequence":7,"index":0,"timeMs":0,"topic":"t"}"#;
+            let body = format!(
+                r#"{{"entries":[{entry}],"total":7,"fields":[],"histogram":[],"untimed":0,"from":5,
+                "to":9,"complete":false,"adviceCodes":[{advice}]}}"#
+            );
+            ("200 OK\r\ncontent-type: application/json", body)
+        });
+        for command in [&["search"][..], &["search", "--format=csv"], &["count"]] {
+            let output = cretoai(&home, &[], &[&["-s", &server], command, &["hunter2"]].concat());
+
+            assert_eq!(output.status.code(), Some(exit_code), "{command:?}: {output:?}");
+            assert!(output.stdout.contains(&b'7'), "{command:?}: {output:?}");
+        }
     }
+}
+
+#[test]
+fn refusal_of_a_search_is_the_servers_own_and_cannot_control_the_terminal() {
+    let problem = r#"{"type":"","title":"","status":404,"code":"no_such_path",
+        "detail":"no /v1/v1 \u001b[2J\ncretoai: forged"}"#;
+    let server = serve(move |_| ("404 Not Found", problem.into()));
+    for verb in ["search", "count"] {
+        let error = stderr(cretoai(&TempDir::new().unwrap(), &[], &["-s", &server, verb]));
+        assert_eq!(error, "cretoai: no /v1/v1 \\u{1b}[2J\n  cretoai: forged\n");
+    }
+}
+
+#[test]
+fn token_goes_over_plain_http_to_another_host_only_on_request() {
+    let home = TempDir::new().unwrap();
+    // The proxy stands in for the other host.
+    let proxy = serve(echo);
+    let variables = [("HTTP_PROXY", proxy.as_str()), ("CRETO_TOKEN", "secret")];
+    let command = ["-s", "http://ledger.invalid", "get", "aa"];
+
+    assert!(stderr(cretoai(&home, &variables, &command)).contains("--allow-http"));
+
+    let allowed = [variables[0], variables[1], ("CRETO_ALLOW_HTTP", "true")];
+    assert!(stdout(cretoai(&home, &allowed, &command)).contains("Bearer secret"));
+}
+
+#[test]
+fn stale_read_is_asked_for_and_tells_its_age() {
+    const STALE: &str = "200 OK\r\ncontent-type: application/octet-stream\r\n\
+                         x-creto-stale-since: 2026-01-01T00:00:00Z";
+    let server = serve(|request| (STALE, request.to_owned()));
+
+    let output = cretoai(&TempDir::new().unwrap(), &[], &["-s", &server, "get", "aa", "--stale"]);
+
+    let warning = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(warning.contains("after 2026-01-01T00:00:00Z (") && warning.contains(" ago)"));
+    assert!(stdout(output).starts_with("GET /v1/payloads/aa?stale=true "));
 }
 
 #[test]
