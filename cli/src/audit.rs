@@ -39,8 +39,8 @@ pub(crate) enum Command {
     /// For the owner: writes the ZIP file with the extracts, witnessed anchors and erasure orders
     /// of a period.
     Bundle(bundle::Options),
-    /// Verifies a bundle offline. Exits with 0 if it is witnessed, with 3 on a gap, and with 4 if
-    /// its files cannot be written.
+    /// Verifies a bundle offline. Exits with 0 only if it is witnessed without a doubt, with 3 if
+    /// something is unproved, and with 4 if its files cannot be written.
     Check(check::Options),
 }
 

@@ -81,7 +81,7 @@ pub(crate) async fn run(
     }
     trust.add_times(remembered::epoch_times(home, chain_id).unwrap_or_default());
     let undated = Vec::from_iter(trust.undated_ends());
-    dates::fetch(client, &mut trust, &undated).await;
+    dates::fetch(client, &mut trust, &undated).await?;
     if let Some(origin) = &restore {
         eprintln!(
             "cretoai: a restore has ended this chain with record {}; to rule out later ones, give \
@@ -186,12 +186,6 @@ pub(crate) async fn lineage(
 async fn fetch_page(client: &Client, older: Option<Hash>, from: u64) -> Result<Vec<EpochStep>> {
     let chain = older.map(|id| format!("/chains/{id}")).unwrap_or_default();
     let response = client.get(&format!("/v1{chain}/epochs?from={from}")).await?;
-    let is_unknown = response.problem().is_some_and(|problem| problem.code == "no_such_path");
-    ensure!(
-        !is_unknown || older.is_none(),
-        "{} serves no epochs of earlier chains; upgrade it to 0.9",
-        response.server
-    );
     let body = response.octets()?;
     let page = FileKind::Epochs.decode(&body);
     page.map_err(|error| anyhow!("the server did not send epochs: {}", error.reason))
@@ -229,7 +223,6 @@ pub(crate) async fn fetch_record(
     let response = client.get_when_known(&format!("/v1/anchors/{which}"), false).await?;
     match response.problem().map(|problem| problem.code).as_deref() {
         Some("pruned" | "records_expired" | "period_not_reached") => Ok(None),
-        Some("no_such_path") => bail!("{} serves no anchors; upgrade it", response.server),
         _ => Ok(Some(RecordProof::decode(&response.octets()?)?)),
     }
 }

@@ -1,11 +1,12 @@
 //! The flags of `verify` that name what the reader knows from elsewhere.
 
-use crate::{read, remembered};
+use crate::{read, remembered, verify::failure::Refusal};
 use anyhow::{Context, Result, ensure};
 pub(crate) use cretoai_args::duration::parse as parse_duration;
 use cretoai_control::clock::unix_ms;
 use cretoai_types::Topic;
 use cretoai_verify::{
+    Fault,
     anchor::{Anchors, Policy},
     audit::Evidence,
     extract::parse_time,
@@ -44,11 +45,13 @@ pub(crate) struct Flags {
     /// The longest time that a record may go unanchored.
     #[arg(long, default_value = "15m", value_name = "DURATION", value_parser = parse_duration)]
     max_delay: Duration,
-    /// Exits with 3 on a gap: a restore, a lost or uncompared file, a period before the chain
-    /// began, or unchecked or future dates.
+    /// Accepts an extract without anchors, although its owner could have rewritten it.
+    #[arg(long)]
+    pub(crate) unanchored: bool,
+    /// Exits with 3 on a warning about a receipt or proof file, as is always done for an extract.
     #[arg(long)]
     pub(crate) strict: bool,
-    /// The topic that the extract must have.
+    /// The agreed topic, which the extract must have.
     #[arg(long)]
     pub(crate) topic: Option<Topic>,
     /// The start that its period must have.
@@ -69,7 +72,7 @@ pub(crate) fn of_home(home: Option<&Path>) -> Evidence {
 }
 
 pub(crate) fn read_policy(path: &Path) -> Result<Policy> {
-    Policy::decode(&read(path, 1 << 20)?).with_context(|| path.display().to_string())
+    Ok(Policy::decode(&read(path, 1 << 20)?).map_err(|error| error.of(path))?)
 }
 
 /// Reads a file of anchors; `-` is standard input.
@@ -87,6 +90,7 @@ impl Flags {
     pub(crate) fn load(&self, file: &Path, home: Option<&Path>) -> Result<Evidence> {
         let mut evidence = of_home(home);
         evidence.files.clone_from(&self.with);
+        evidence.allows_unanchored = self.unanchored;
         evidence.max_delay_ms = self.max_delay.as_millis().try_into()?;
         let policy = self.policy.as_deref().map(read_policy).transpose()?;
         let load = |path: &PathBuf| {
@@ -94,9 +98,9 @@ impl Flags {
         };
         evidence.anchors = self.anchors.iter().map(load).collect::<Result<_>>()?;
         if policy.is_some() && !evidence.anchors.iter().any(|(_, it)| it.is_witnessed()) {
-            let missing = "a policy needs witnessed anchors";
-            let beside = load(&file.with_added_extension("anchors")).context(missing)?;
-            ensure!(beside.1.is_witnessed(), missing);
+            let missing = || Refusal(Fault::Input, "a policy needs witnessed anchors".to_owned());
+            let beside = load(&file.with_added_extension("anchors")).with_context(missing)?;
+            ensure!(beside.1.is_witnessed(), missing());
             evidence.anchors.push(beside);
         }
         Ok(evidence)

@@ -19,16 +19,17 @@ use crate::{
     remembered,
 };
 use anyhow::{Context, Result, bail, ensure};
+use cretoai_args::text::printable;
 use cretoai_client::{Client, Error, ExtractDownload, Query};
-use cretoai_control::clock::unix_ms;
+use cretoai_control::{clock::unix_ms, files::create_private};
 pub(crate) use cretoai_search::rfc3339 as date;
-use cretoai_types::{EpochPin, Topic, quoted};
+use cretoai_types::{EpochPin, Hash, Topic, quoted};
 use cretoai_verify::{
-    Restored,
+    Restored, TrustFile,
     anchor::MONITOR_HEADER,
     audit::Audit,
     extract::{Header, parse_time, preamble},
-    follow_restores,
+    follow_restores, verify_genesis,
 };
 use spool::Spool;
 use std::{
@@ -39,6 +40,8 @@ use std::{
 };
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+const UNPROVED_RECORDS: &str =
+    "the newest records are final, but have no proof while the chain lacks a quorum";
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
@@ -49,8 +52,8 @@ pub(crate) struct Options {
     /// such as 24h. The default is the start of the chain.
     #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     since: Option<u64>,
-    /// The end of the period, exclusive: for all of March, give April 1. By default the extract is
-    /// open-ended, and stops at the newest payload.
+    /// The end of the period, exclusive: for all of March, give April 1. The default is now or, if
+    /// the ledger takes no writes, an open end after its newest payload.
     #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     until: Option<u64>,
     /// How far the records reach past --until, without their data. It should exceed the auditor's
@@ -58,8 +61,8 @@ pub(crate) struct Options {
     /// chain has witnesses or a monitor has polled the server, and otherwise none.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     margin: Option<Duration>,
-    /// The file to write; - is standard output. The default is TOPIC.extract. FILE.timed gets the
-    /// dates of its epochs, for `verify --epochs`.
+    /// The file to write; - is standard output. The default is TOPIC.extract. `verify` also reads
+    /// the files that are saved beside it: FILE.timed and, after a restore, FILE.genesis.
     #[arg(long)]
     file: Option<PathBuf>,
     /// A trusted epoch and the hash of its validators, which the server must prove.
@@ -71,19 +74,44 @@ pub(crate) struct Options {
     witnessed: anchors::Source,
 }
 
+/// The name of the genesis that is saved beside the extract of a restored chain.
+fn genesis_path(extract: &Path) -> PathBuf {
+    extract.with_added_extension("genesis")
+}
+
+/// Saves the genesis of a restored chain beside its extract, for an auditor who has an older one.
+async fn save_genesis(client: &Client, extract: &Path, chain_id: Hash) -> Result<()> {
+    let bytes = client.get(&format!("/v1/genesis?chain={chain_id}")).await?.success()?.body;
+    let genesis = verify_genesis(&bytes).context("the server's genesis")?.genesis;
+    ensure!(genesis.chain_id() == chain_id, "the server sent another genesis");
+
+    let path = genesis_path(extract);
+    files::write(&path, &bytes)?;
+    note_saved(&path, "which an auditor with the genesis from before the restore needs");
+    Ok(())
+}
+
+/// Tells the user of a file that was saved beside the requested one.
+pub(crate) fn note_saved(path: &Path, purpose: &str) {
+    eprintln!("cretoai: also saved {}, {purpose}", printable(&path.to_string_lossy()));
+}
+
 fn default_file(topic: &Topic) -> PathBuf {
     let name = topic.as_str().replace(|c: char| !c.is_alphanumeric() && !"-.".contains(c), "_");
     format!("{}.extract", name.trim_start_matches(['.', '-'])).into()
 }
 
+/// `accepts_stale` is whether the extract may end before the newest final records.
 pub(crate) async fn run(
     client: &Client,
     options: &Options,
+    accepts_stale: bool,
     home: Option<&Path>,
     json: bool,
 ) -> Result<()> {
     let file = options.file.clone().unwrap_or_else(|| default_file(&options.topic));
-    let (audit, anchors) = save(client, options, (&file, true), home).await?;
+    let target = Target { file: &file, wants_anchors: true, accepts_stale };
+    let Saved { audit, anchors, is_restored } = save(client, options, target, home).await?;
     let summary = &audit.scan.summary;
     if let Some(text) = anchors {
         let path = file.with_added_extension("anchors");
@@ -91,10 +119,24 @@ pub(crate) async fn run(
             fs::read(&path).is_ok_and(|it| it.starts_with(MONITOR_HEADER.as_bytes()));
         ensure!(!is_monitored, "not replacing {}, which is a monitor's file", path.display());
         files::write(&path, text.as_bytes())?;
-        eprintln!("cretoai: also saved {}, which `cretoai verify --policy` needs", path.display());
+        note_saved(&path, "which `cretoai verify --policy` needs");
     }
-    if !options.form.short && !spool::is_stdout(&file) && file.is_file() {
-        dates::save_beside(client, &file, summary.report.verified.receipt(), home).await;
+    if !spool::is_stdout(&file) && file.is_file() {
+        let receipt = summary.report.verified.receipt();
+        let beside = async {
+            // Those of an earlier extract could be of another chain, or miss a retired key.
+            remove_stale(&TrustFile::timed_path(&file))?;
+            remove_stale(&genesis_path(&file))?;
+            if is_restored {
+                save_genesis(client, &file, receipt.chain_id).await?;
+            }
+            if !options.form.short {
+                dates::save_beside(client, &file, receipt, home).await?;
+            }
+            anyhow::Ok(())
+        };
+        let name = file.display();
+        beside.await.with_context(|| format!("saved {name}, but not the files beside it"))?;
     }
     remembered::note(home, &file, summary.report.verified.pin(), &audit.scan.points());
     let text = if json {
@@ -102,19 +144,41 @@ pub(crate) async fn run(
         statement["file"] = file.display().to_string().into();
         format!("{statement}\n")
     } else {
-        format!("{}\n{summary}", file.display())
+        format!("{}\n{summary}", printable(&file.to_string_lossy()))
     };
     report(&text, Some(&file))
 }
 
-/// Downloads and verifies an extract into a file. Also returns the witnessed anchors, if they are
-/// wanted and the chain has any.
+fn remove_stale(path: &Path) -> Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed.with_context(|| format!("replacing {}", path.display())),
+    }
+}
+
+/// Where an extract goes, and what its user accepts.
+#[derive(Clone, Copy)]
+struct Target<'a> {
+    file: &'a Path,
+    wants_anchors: bool,
+    accepts_stale: bool,
+}
+
+struct Saved {
+    audit: Audit,
+    /// The witnessed anchors, if they are wanted and the chain has any.
+    anchors: Option<String>,
+    /// Whether a restored chain has signed the extract.
+    is_restored: bool,
+}
+
+/// Downloads and verifies an extract into a file.
 async fn save(
     client: &Client,
     options: &Options,
-    (file, wants_anchors): (&Path, bool),
+    Target { file, wants_anchors, accepts_stale }: Target<'_>,
     home: Option<&Path>,
-) -> Result<(Audit, Option<String>)> {
+) -> Result<Saved> {
     if let (Some(since), Some(until)) = (options.since, options.until) {
         ensure!(since < until, "--until is exclusive, so it must be later than --since");
     }
@@ -122,6 +186,10 @@ async fn save(
     let prover = Prover::new(client, home, options.pin, &options.form).await?;
     let mut download = client.start_extract(options.topic.as_str(), query(options)).await?;
     let mut page = first_page(&mut download, options).await?;
+    if download.has_unproved_records() {
+        ensure!(accepts_stale, "{UNPROVED_RECORDS}; repeat later, or leave them out with --stale");
+        eprintln!("cretoai: warning: {UNPROVED_RECORDS}, so the extract leaves them out");
+    }
     let anchors = if spool.is_stream || !wants_anchors {
         None
     } else {
@@ -132,12 +200,13 @@ async fn save(
     ensure!(
         scope.topic == options.topic
             && options.since.map_or(scope.since_ms <= restored, |since| scope.since_ms == since)
-            && scope.until_ms.is_none_or(|until| options.until == Some(until)),
+            && options.until.is_none_or(|until| scope.until_ms == Some(until)),
         "the server sent an extract of another topic or period"
     );
     let mut checks = cretoai_verify::Options::default().allowing_erased();
     let mut chains = lineage(client, &prover.genesis, receipt.chain_id).await?;
     let genesis = chains.pop().context("the server has no genesis")?;
+    let is_restored = genesis.origin.is_some();
     if chains.is_empty() {
         prover.verify(&receipt).await.context("the server's receipt proves nothing")?;
         (checks.pin, checks.trust) = (options.pin, Some(prover.trust().await));
@@ -172,7 +241,7 @@ async fn save(
         // Both files are evidence, and the earlier one may have this name.
         Err(error) if !spool.is_stream => {
             let kept = file.with_added_extension("conflict");
-            io::copy(&mut spool.read()?, &mut fs::File::create(&kept)?)?;
+            io::copy(&mut spool.read()?, &mut create_private(&kept)?)?;
             bail!("{error}; the server's extract is in {}", kept.display());
         }
         audit => audit?,
@@ -198,14 +267,7 @@ async fn save(
             receipt.chain_id
         );
     }
-    if let (Some(until), None) = (options.until, scope.until_ms) {
-        eprintln!(
-            "cretoai: warning: the server has not closed the period at {}, so the extract is \
-             open-ended; repeat after that time",
-            date(until)
-        );
-    }
-    Ok((audit, anchors))
+    Ok(Saved { audit, anchors, is_restored })
 }
 
 /// Tells the owner what the auditor will notice.
@@ -267,46 +329,39 @@ pub(crate) fn report(text: &str, file: Option<&Path>) -> Result<()> {
 fn query(options: &Options) -> Query {
     let parameters = [
         ("since", options.since.map(|since| since.to_string())),
-        ("until", options.until.map(|until| until.to_string())),
-        ("margin", options.until.and(options.margin).map(|margin| margin.as_millis().to_string())),
+        // The server's clock, because a slow local one would leave out the newest entries.
+        ("until", Some(options.until.map_or_else(|| "now".to_owned(), |until| until.to_string()))),
+        ("margin", options.margin.map(|margin| margin.as_millis().to_string())),
         ("form", options.form.short.then(|| "short".to_owned())),
     ];
     let given = parameters.into_iter().filter_map(|(name, value)| Some((name, value?)));
     given.fold(Query::new(), |query, (name, value)| query.with(name, value))
 }
 
-/// Gets the page with the header, and warns if a past period could not be closed.
+/// Gets the page with the header. It fails if the user has named an end that the server cannot prove.
 async fn first_page(download: &mut ExtractDownload, options: &Options) -> Result<Vec<u8>> {
     let page = download.next_page().await;
     let is_open = match &page {
         Ok(Some(page)) => {
             Header::read("".as_ref(), &page[..]).is_ok_and(|header| header.scope.until_ms.is_none())
         }
-        Err(Error::Refused { code, .. }) if code == "no_such_path" => {
-            if options.topic.as_str().contains('/') {
-                bail!(
-                    "the server has no route for this topic; if a proxy decodes the slash in it, \
-                     bypass the proxy or upgrade the server to 0.8"
-                )
-            }
-            bail!("the server has no route for extracts; check its URL, or upgrade it")
-        }
         Err(Error::Refused { code, .. }) => code == "period_not_reached",
         _ => false,
     };
-    if let Some(error) =
-        download.close_error().filter(|_| is_open && options.until <= Some(unix_ms()))
-    {
-        eprintln!("cretoai: warning: to close the period, submit any payload: {error}");
-    }
-    if download.has_unproved_records() {
-        eprintln!(
-            "cretoai: warning: the extract ends with the newest record that can be proved; later \
-             ones are final too, but the chain lacks a quorum"
+    if is_open {
+        let cause = download.close_error().map_or_else(
+            || "the server has no payload from after it".to_owned(),
+            ToString::to_string,
         );
-    }
-    if download.is_server_behind() {
-        eprintln!("cretoai: warning: the server is catching up, and may lack the newest records");
+        match options.until {
+            Some(until) if until > unix_ms() => {
+                bail!("the period ends at {}; repeat after that time", date(until))
+            }
+            Some(until) => bail!("the period that ends at {} is not closed: {cause}", date(until)),
+            None => eprintln!(
+                "cretoai: warning: the period is not closed, so the extract is open-ended: {cause}"
+            ),
+        }
     }
     Ok(page?.context("the extract has no header")?.into())
 }

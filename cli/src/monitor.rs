@@ -50,7 +50,7 @@ pub(crate) struct Options {
     pub(crate) max_delay: Duration,
     #[command(flatten)]
     pub(crate) polling: Polling,
-    /// Set for `audit watch`, which also fails on a refused token, and with `--once` on clock skew.
+    /// Set for `audit watch`, which with `--once` also fails on clock skew.
     #[arg(skip)]
     pub(crate) audit: Option<Projection>,
 }
@@ -120,13 +120,21 @@ impl Monitor<'_> {
             let why = format!("the server has chain {chain_id}, which does not continue {root}");
             return Ok(Poll::Conflict(why, vec![anchor], head));
         }
-        if let Some(previous) = previous.filter(|anchor| !anchor.is_genesis()) {
+        if let Some(previous) = previous {
             let sequence = previous.sequence;
             let why = format!("the server's history lacks the anchored record {sequence}");
             let kept = self.kept_of(&genesis, previous.chain_id).await?;
             // A restore makes a new chain. Here the server has returned to an older one.
             if kept.is_none() && genesis.created_ms <= previous.time_ms {
                 return Ok(Poll::Conflict(why, vec![anchor], head));
+            } else if kept.is_none() {
+                eprintln!(
+                    "cretoai: warning: lost: the server has moved from chain {} to its sibling \
+                     {chain_id}, which does not continue it; ask the owner what became of its events",
+                    previous.chain_id
+                );
+            } else if previous.is_genesis() {
+                // The start of a chain has no record to compare.
             } else if kept < Some(sequence) {
                 eprintln!(
                     "cretoai: warning: lost: the restored chain {chain_id} lacks record {sequence}"
@@ -214,7 +222,7 @@ pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Resul
                     .with_context(|| why.clone())?;
                 bail!("{why}; the proofs are in {}", kept.display());
             }
-            Err(error) if options.audit.is_some() && is_refused(&error) => {
+            Err(error) if is_refused(&error) => {
                 let why = "no anchor was taken; get a valid token with the role monitor";
                 return Err(error.context(Incomplete(why)));
             }

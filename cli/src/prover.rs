@@ -63,10 +63,7 @@ impl<'a> Prover<'a> {
         if is_complete && receipt.chain_id == trust.chain().chain_id() {
             trust.extend(receipt.epochs.iter().skip(known).cloned())?;
         }
-        match epochs::update(self.client, trust).await {
-            Err(error) if is_complete && error.is::<cretoai_client::Error>() => {}
-            result => result?,
-        }
+        epochs::update(self.client, trust).await?;
         let verified = Verified::with_trust(&receipt.encode(), &self.genesis, trust)?;
         let verified = verified.with_pin(self.pin)?;
         // Unlike an old receipt, a server must have reached the pin.
@@ -83,30 +80,23 @@ impl<'a> Prover<'a> {
     }
 }
 
-/// Builds the proof file of an executed payload. If the server is too old to prove the record's
-/// time, it warns and leaves the time out. The payload's data comes with it.
+/// Builds the proof file of an executed payload. The payload's data comes with it.
 pub(crate) async fn build_proof(client: &Client, receipt: Receipt) -> Result<(Proof, Vec<u8>)> {
     let id = receipt.leaf.payload;
     let status: PayloadStatus = fetch_payload(client, &id.to_string(), true).await?.json()?;
     let payload = status.payload().filter(|payload| payload.id(receipt.chain_id) == id);
     let payload = payload.with_context(|| format!("the server did not send payload {id}"))?;
     let proposal = fetch_proposal(client, &receipt).await?;
-    let proof = Proof::new(receipt, payload.key, payload.valid_until_ms, proposal);
+    let proof = Proof::new(receipt, payload.key, payload.valid_until_ms, Some(proposal));
     Ok((proof, payload.data))
 }
 
-async fn fetch_proposal(client: &Client, receipt: &Receipt) -> Result<Option<Proposal>> {
-    let (sequence, id) = (receipt.sequence, receipt.leaf.payload);
+async fn fetch_proposal(client: &Client, receipt: &Receipt) -> Result<Proposal> {
+    let sequence = receipt.sequence;
     let path = format!("/v1/records/{sequence}/proposal");
     let response = client.get_when_known(&path, false).await?;
-    if response.problem().is_some_and(|problem| problem.code == "no_such_path") {
-        let server = response.server;
-        eprintln!("cretoai: warning: the proof of payload {id} has no time; upgrade {server}");
-        return Ok(None);
-    }
     let domain = Domain { chain_id: receipt.chain_id, epoch: receipt.epoch() };
     let proposal = decode::<Proposal>(&response.octets()?).ok();
     let proposal = proposal.filter(|it| it.digest(&domain) == receipt.record.digest);
-    ensure!(proposal.is_some(), "the server's record {sequence} does not match the receipt");
-    Ok(proposal)
+    proposal.with_context(|| format!("the server's record {sequence} does not match the receipt"))
 }

@@ -5,12 +5,14 @@
 
 use crate::{
     epochs::{Form, lineage},
+    extract::note_saved,
     files, print,
     prover::{Prover, build_proof, fetch_receipt},
     remembered,
 };
-use anyhow::{Context, Result, bail, ensure};
-use cretoai_client::Client;
+use anyhow::{Context, Result, ensure};
+use cretoai_args::text::printable;
+use cretoai_client::{Client, Error};
 use cretoai_types::{EpochPin, Genesis, Receipt};
 use cretoai_verify::{Proof, Verified, read_file};
 use serde_json::json;
@@ -57,8 +59,15 @@ pub(crate) async fn run(
         None if is_stream && !file.starts_with("/dev/shm") => None,
         None => {
             let path = Proof::path_beside(&file);
-            let saved = save_proof(client, receipt, &path).await;
-            Some(path).zip(saved.inspect_err(|error| eprintln!("cretoai: warning: {error:#}")).ok())
+            let is_final = receipt.is_final();
+            match save_proof(client, receipt, &path).await {
+                Ok(time_ms) => Some((path, time_ms)),
+                Err(error) if !is_final || is_unavailable(&error) => {
+                    eprintln!("cretoai: warning: {}", printable(&format!("{error:#}")));
+                    None
+                }
+                Err(error) => return Err(error),
+            }
         }
     };
     let (saved, time_ms) = saved.unzip();
@@ -68,14 +77,20 @@ pub(crate) async fn run(
     let (name, proof) = (file.display().to_string(), saved.map(|path| path.display().to_string()));
     // Scripts read the receipt's name from standard output, so the proof's is not added there.
     if let Some(proof) = proof.as_ref().filter(|_| !json) {
-        eprintln!("cretoai: also saved {proof}, which `cretoai verify --data` needs");
+        note_saved(Path::new(proof), "which `cretoai verify --data` needs");
     }
-    let text = if json { json!({ "file": name, "proof": proof }).to_string() } else { name };
+    let text =
+        if json { json!({ "file": name, "proof": proof }).to_string() } else { printable(&name) };
     print(format!("{text}\n").as_bytes())
 }
 
-/// Fails if the receipt is false. Without a pin, one that cannot be checked only causes a warning:
-/// after a restore, a 0.1 server has receipts of the older chain, but not its genesis.
+/// Whether the server may not show the payload, or no longer has it. The receipt is valid anyway.
+fn is_unavailable(error: &anyhow::Error) -> bool {
+    let Some(Error::Refused { status, .. }) = error.downcast_ref() else { return false };
+    matches!(status.as_u16(), 403 | 404 | 410)
+}
+
+/// Verifies the receipt. It is returned only if it is of the server's current chain.
 async fn check(
     client: &Client,
     receipt: &Receipt,
@@ -83,26 +98,19 @@ async fn check(
     pin: Option<EpochPin>,
     form: &Form,
 ) -> Result<Option<Verified>> {
-    let why = match Prover::new(client, home, pin, form).await {
-        Ok(prover) if prover.genesis.chain_id() == receipt.chain_id => {
-            let verified = prover.verify(receipt).await;
-            return verified.map(Some).context("the server's receipt proves nothing");
-        }
-        Ok(prover) if prover.genesis.origin.is_none() => {
-            bail!("the server sent a receipt of another chain, {}", receipt.chain_id)
-        }
-        Ok(prover) => {
-            let id = receipt.chain_id;
-            match lineage(client, &prover.genesis, id).await.ok().and_then(|mut all| all.pop()) {
-                Some(genesis) => return check_older(receipt, &genesis, pin).map(|()| None),
-                None => format!("it needs the genesis of chain {id}, before the restore"),
-            }
-        }
-        Err(error) if form.epochs.is_some() => return Err(error),
-        Err(error) => format!("{error:#}"),
-    };
-    ensure!(pin.is_none(), "cannot check the receipt against --pin: {why}");
-    eprintln!("cretoai: warning: the receipt was not verified: {why}");
+    let unchecked = "the receipt cannot be verified, so it was not saved";
+    let prover = Prover::new(client, home, pin, form).await.context(unchecked)?;
+    if prover.genesis.chain_id() == receipt.chain_id {
+        return prover
+            .verify(receipt)
+            .await
+            .map(Some)
+            .context("the server's receipt proves nothing");
+    }
+
+    let mut chains = lineage(client, &prover.genesis, receipt.chain_id).await.context(unchecked)?;
+    let genesis = chains.pop().context("the server has no genesis")?;
+    check_older(receipt, &genesis, pin)?;
     Ok(None)
 }
 
@@ -124,19 +132,15 @@ async fn save_proof(client: &Client, receipt: Receipt, path: &Path) -> Result<Op
     ensure!(receipt.is_final(), "{}: this copy of the payload did not execute", not_saved());
     let (proof, data) = build_proof(client, receipt).await.with_context(not_saved)?;
     if path.metadata().is_ok_and(|old| old.is_file() && old.len() > 0) {
+        // Only a proof file is replaced.
         let old = Proof::decode(&read_file(path)?);
-        let old = old.with_context(|| format!("{}, which already exists", not_saved()))?;
-        let is_same = old.receipt.leaf.payload == proof.receipt.leaf.payload;
-        if is_same && old.proposal.is_some() && proof.proposal.is_none() {
-            let is_same_record = old.receipt.record == proof.receipt.record;
-            return Ok(old.proposal.filter(|_| is_same_record).map(|it| it.time_ms));
-        }
+        old.with_context(|| format!("{}, which already exists", not_saved()))?;
     }
     files::write(path, &proof.encode())?;
     let envelope = path.with_extension("envelope");
     if cretoai_entry::read(&data).is_some() && path.is_file() && envelope != path {
         files::write(&envelope, &data)?;
-        eprintln!("cretoai: also saved {}, which ties the proof to the event", envelope.display());
+        note_saved(&envelope, "which ties the proof to the event");
     }
     Ok(proof.proposal.map(|it| it.time_ms))
 }

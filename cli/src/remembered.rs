@@ -4,12 +4,13 @@ use crate::{
     files,
     known_epochs::{self, Source},
     signed_points,
+    verify::failure::Refusal,
 };
 use anyhow::{Error, Result};
 use cretoai_control::clock::unix_ms;
 use cretoai_types::{EpochPin, Hash, Receipt, Sequence, decode, encode};
 use cretoai_verify::{
-    FileError, Verified,
+    Fault, FileError, Verified,
     anchor::RecordHeader,
     audit::{Evidence, Point},
 };
@@ -208,6 +209,8 @@ pub(crate) fn note_epochs(
 pub(crate) fn refusal(file: &Path, error: Error, comparison: Option<FileError>) -> Error {
     match comparison {
         Some(conflict) => Error::from(conflict).context(error),
-        None => error.context(format!("{} proves nothing", file.display())),
+        None => {
+            error.context(Refusal(Fault::Conflict, format!("{} proves nothing", file.display())))
+        }
     }
 }

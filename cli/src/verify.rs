@@ -1,5 +1,7 @@
 //! `cretoai verify`: checks a receipt, a proof file or an extract offline.
 
+pub(crate) mod failure;
+
 use crate::{
     evidence::{self, Incomplete},
     extract,
@@ -8,22 +10,27 @@ use crate::{
 };
 use anyhow::{Result, ensure};
 use cretoai_client::api::{OutcomeWord, executed_at};
-use cretoai_types::{Genesis, ReceiptError, Topic};
+use cretoai_types::{Genesis, Topic};
 use cretoai_verify::{
-    Error, FileError, Match, Proof, Report, Restored, TrustFile,
+    Error, Fault, FileError, Match, Proof, Report, Restored, TrustFile,
     anchor::{RECORD_MAGIC, RecordProof},
     audit::History,
     read_file, read_genesis,
 };
+use failure::Refusal;
 use serde_json::json;
 use std::path::{Path, PathBuf};
+
+const ZIP_MAGIC: &[u8] = b"PK\x03\x04";
+const A_BUNDLE: &str = "it is a ZIP file; unpack it first, or give a bundle to `audit check`";
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
     /// The receipt, proof file or extract, or a monitor's record proof.
     #[arg(value_name = "FILE")]
     receipt: PathBuf,
-    /// The chain's genesis, or the YAML or JSON of its ConfigMap.
+    /// The chain's genesis, or the YAML or JSON of its ConfigMap. For an extract, it may be that of
+    /// a chain before a restore.
     #[arg(long, value_name = "FILE")]
     genesis: PathBuf,
     #[command(flatten)]
@@ -36,7 +43,12 @@ pub(crate) struct Options {
 
 pub(crate) fn run(options: &Options, home: Option<&Path>, json: bool) -> Result<()> {
     let entries = options.export.entries.as_deref();
-    verify(options, home, json).inspect_err(|error| report_conflict(error, json, entries))
+    verify(options, home, json).inspect_err(|error| {
+        if let Some(fault) = failure::fault_of(error, &options.receipt) {
+            failure::announce(fault);
+        }
+        report_conflict(error, json, entries);
+    })
 }
 
 /// With `-o json`, a conflict is a verdict on standard output too.
@@ -50,34 +62,6 @@ pub(crate) fn report_conflict(error: &anyhow::Error, json: bool, entries: Option
     }
 }
 
-/// Returns the next step after a file has failed its verification. `is_handed_over` says that
-/// somebody else has made the file.
-pub(crate) fn advice(error: &anyhow::Error, is_handed_over: bool) -> &'static str {
-    match error.downcast_ref() {
-        Some(FileError::Invalid {
-            error: Error::Receipt(ReceiptError::OtherChain { .. }), ..
-        }) => {
-            "; check that both files are of the same ledger. A restore starts a new chain, so ask \
-             the owner whether there was one, and for the genesis of that time"
-        }
-        Some(FileError::Invalid {
-            error:
-                Error::Extract(_)
-                | Error::Receipt(_)
-                | Error::NotAProof(_)
-                | Error::OtherData(_)
-                | Error::Epochs(_)
-                | Error::OutsideEpoch(_)
-                | Error::Time,
-            ..
-        }) if is_handed_over => {
-            "\nnext: do not rely on this file; unless the error names another fix, keep it, and \
-             ask the owner for a new one"
-        }
-        _ => "",
-    }
-}
-
 fn verify(options: &Options, home: Option<&Path>, json: bool) -> Result<()> {
     let Options { receipt, genesis, checks, evidence: flags, export } = options;
     if let Some(reader) = extract::verify::open(receipt) {
@@ -87,7 +71,9 @@ fn verify(options: &Options, home: Option<&Path>, json: bool) -> Result<()> {
     let has_scope = flags.topic.is_some() || flags.since.or(flags.until).is_some();
     ensure!(!has_scope, "--topic, --since and --until need an extract");
     let has_anchors = !flags.anchors.is_empty() || flags.policy.is_some();
-    if receipt.is_file() && read_file(receipt)?.starts_with(RECORD_MAGIC) {
+    let content = if receipt.is_file() { read_file(receipt)? } else { Vec::new() };
+    ensure!(!content.starts_with(ZIP_MAGIC), Refusal(Fault::Input, A_BUNDLE.to_owned()));
+    if content.starts_with(RECORD_MAGIC) {
         let has_flags = has_anchors
             || flags.strict
             || !flags.with.is_empty()

@@ -1,9 +1,11 @@
 //! Reads the owner's bundle. Only a ZIP file that all verifiers read alike is accepted.
 
 use super::directory::{Directory, named};
+use crate::verify::failure::Refusal;
 use anyhow::{Context, Result, ensure};
 use cretoai_types::{Genesis, Hash, quoted};
 use cretoai_verify::{
+    Fault,
     anchor::Anchors,
     audit::ProvedOrders,
     extract::{EXTRACT_MAGIC, Header},
@@ -80,11 +82,16 @@ pub(super) fn label(member: &str) -> String {
 
 impl Bundle {
     pub(super) fn open(path: &Path) -> Result<Self> {
-        ensure!(!path.is_dir(), "{} is a directory; name the ZIP file itself", path.display());
-        let mut file = File::open(path).with_context(|| format!("reading {}", path.display()))?;
+        let mistaken = |why: String| Refusal(Fault::Input, why);
+        let name = path.display();
+        ensure!(
+            !path.is_dir(),
+            mistaken(format!("{name} is a directory; name the ZIP file itself"))
+        );
+        let mut file = File::open(path).with_context(|| mistaken(format!("reading {name}")))?;
         let mut start = Vec::new();
         (&mut file).take(EXTRACT_MAGIC.len() as u64).read_to_end(&mut start)?;
-        ensure!(start != EXTRACT_MAGIC, AN_EXTRACT);
+        ensure!(start != EXTRACT_MAGIC, mistaken(AN_EXTRACT.to_owned()));
         let ((count, offset), size) = (layout(&mut file)?, file.metadata()?.len());
         let archive = ZipArchive::new(BufReader::new(file)).context(NOT_ZIP)?;
         ensure!(archive.central_directory_start() == offset, AMBIGUOUS);

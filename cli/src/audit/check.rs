@@ -10,14 +10,18 @@ use crate::{
     evidence::Incomplete,
     extract::{date, verify::statement},
     is_broken_pipe, print,
-    verify::report_conflict,
+    verify::{
+        failure::{Refusal, announce, fault_of},
+        report_conflict,
+    },
 };
 use anyhow::{Context, Result, ensure};
 use cretoai_control::clock::unix_ms;
 use cretoai_types::quoted;
 use cretoai_verify::{
-    Error, FileError,
-    audit::{Audit, CONTENT_IS_MISSING, Evidence, OrderCheck, ProvedOrders, TestEvent},
+    Error, Fault, FileError,
+    audit::{Audit, Evidence, OrderCheck, ProvedOrders, TestEvent},
+    extract::parse_time,
 };
 use serde_json::{Value, json};
 use std::{
@@ -41,9 +45,15 @@ pub(crate) struct Options {
     bundle: PathBuf,
     #[command(flatten)]
     exports: Flags,
-    /// Also exits with 3 on a warning that weakens the verdict, such as absent witnessed anchors.
-    #[arg(long)]
-    strict: bool,
+    /// The agreed start of the period, if the directory has none.
+    #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
+    since: Option<u64>,
+    /// The agreed end of the period, exclusive, if the directory has none.
+    #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
+    until: Option<u64>,
+    /// Has no effect, because every check is strict.
+    #[arg(long = "strict", hide = true)]
+    _strict: bool,
 }
 
 /// Names the ends of the period that the auditor has left to the owner.
@@ -55,6 +65,22 @@ fn open_period_note(own: (Option<u64>, Option<u64>), (since, until): (u64, u64))
         (Some(_), Some(_)) => return None,
     };
     Some(format!("you set no {what}; the owner chose {chosen}. Is that the agreed one?"))
+}
+
+/// The directory has been read by then, so each file that an error names is part of the bundle.
+fn fault_in_bundle(error: &anyhow::Error, bundle: &Path) -> Fault {
+    match fault_of(error, bundle) {
+        None | Some(Fault::OwnFile) => Fault::Altered,
+        Some(fault) => fault,
+    }
+}
+
+/// The audit whose headline stands for the whole bundle.
+fn gravest(audits: &[Audit]) -> Option<&Audit> {
+    audits.iter().min_by_key(|audit| {
+        let rank = FAILURES.iter().position(|verdict| *verdict == audit.verdict);
+        (audit.unproved_entries() == 0, rank.unwrap_or(FAILURES.len()), audit.is_complete)
+    })
 }
 
 impl Options {
@@ -90,6 +116,11 @@ impl Options {
         evidence.max_delay_ms = settings.max_delay_ms;
         let (mut since, mut until) = (settings.since_ms, settings.until_ms);
         let (chains, extracts) = (bundle.chains(&genesis)?, bundle.extracts()?);
+        // Otherwise a wrong genesis would first fail the orders, which looks like a forgery.
+        for (name, chain_id) in settings.topics.iter().filter_map(|topic| extracts.get(topic)) {
+            let why = format!("{}: its chain does not continue the directory's", label(name));
+            ensure!(chains.contains_key(chain_id), Refusal(Fault::OtherLedger, why));
+        }
         let mut shown = bundle.orders(&[restored, vec![genesis.clone()]].concat())?;
         let checks = cretoai_verify::Options::default().allowing_erased();
         // The undos must be known before the first topic is judged.
@@ -113,14 +144,20 @@ impl Options {
             notes.push(format!("ignored: test event {} of another topic", quoted(&event.text)));
         }
         let is_nested = !bundle.members(".zip").is_empty();
-        let hint = if is_nested { "; it holds a ZIP file, so unpack it once" } else { "" };
+        let missing = |topic: &str| {
+            let why = format!("the bundle has no extract of topic {}", quoted(topic));
+            if is_nested {
+                Refusal(Fault::Input, format!("{why}; it holds a ZIP file, so unpack it once"))
+            } else {
+                Refusal(Fault::OtherScope, why)
+            }
+        };
         let mut audits = Vec::new();
         for (nth, topic) in (1..).zip(&settings.topics) {
-            let missing = || format!("the bundle has no extract of topic {}{hint}", quoted(topic));
-            let (name, chain_id) = extracts.get(topic).with_context(missing)?;
+            let (name, chain_id) = extracts.get(topic).with_context(|| missing(topic))?;
             let label = label(name);
-            let foreign = || format!("{label}: its chain does not continue the directory's");
-            let (chain, path) = (chains.get(chain_id).with_context(foreign)?, Path::new(&label));
+            let path = Path::new(&label);
+            let chain = &chains[chain_id];
             let events = test_events.iter().filter(|event| event.topic == *topic);
             evidence.test_events =
                 events.map(|event| TestEvent::new(event.text.clone(), event.time_ms)).collect();
@@ -132,7 +169,8 @@ impl Options {
                 let scan = evidence.scan_rows(&checks, (path, reader), chain, sink)?;
                 let checked = scan.check_scope(Some(&topic.parse()?), since, until);
                 checked.map_err(|error| error.of(path))?;
-                ensure!(scan.summary.scope.until_ms.is_some(), "{label}: it is open-ended");
+                let open = Refusal(Fault::OtherScope, format!("{label}: it is open-ended"));
+                ensure!(scan.summary.scope.until_ms.is_some(), open);
                 Ok(evidence.audit(&checks, path, scan)?)
             })?;
             // All topics must have one period.
@@ -158,7 +196,12 @@ impl Options {
     }
 
     pub(super) fn run(&self, json: bool) -> Result<()> {
-        let (own, mut notes) = (Directory::read(&self.directory)?, Vec::new());
+        let mut own = Directory::read(&self.directory).inspect_err(|error| {
+            let refusal = error.downcast_ref::<Refusal>();
+            announce(refusal.map_or(Fault::OwnFile, |refusal| refusal.0));
+        })?;
+        own.settings.agree_on(self.since, self.until)?;
+        let mut notes = Vec::new();
         let mut exports = Exports::new(&self.exports, &own, &self.bundle)?;
         let audits = match self.audit(own, &mut exports, &mut notes) {
             Ok(audits) => audits,
@@ -172,23 +215,29 @@ impl Options {
                     _ => ("invalid", format!("{error:#}")),
                 };
                 exports.finish(verdict, Some(&why), &notes).context(why)?;
+                announce(fault_in_bundle(&error, &self.bundle));
                 return Err(error);
             }
         };
         let is_found = |verdict: &&str| audits.iter().any(|audit| audit.verdict == *verdict);
         let failure = FAILURES.into_iter().find(is_found);
         let verdict = failure.unwrap_or("witnessed");
+        let is_complete = audits.iter().all(|audit| audit.is_complete);
         exports.finish(verdict, None, &notes)?;
         let text = if json {
             let topics: Value = audits.iter().map(statement).collect();
-            format!("{}\n", json!({"verdict": verdict, "notes": notes, "topics": topics}))
+            let result = json!({
+                "verdict": verdict,
+                "isComplete": is_complete,
+                "notes": notes,
+                "topics": topics,
+            });
+            format!("{result}\n")
         } else {
-            let mut text = format!("verdict of the audit: {verdict}\n");
-            if audits.iter().any(|audit| audit.unproved_entries() > 0) {
-                text += &format!("meaning: {CONTENT_IS_MISSING}\n");
-            }
+            let headline = gravest(&audits).context("the directory has no topic")?.headline();
+            let mut text = format!("{headline}\nverdict of the audit: {verdict}\n");
             text.extend(notes.iter().map(|note| format!("{note}\n")));
-            text.extend(audits.iter().map(|audit| format!("\n{audit}")));
+            text.extend(audits.iter().map(|audit| format!("\n{}", audit.body())));
             text
         };
         let printed = print(text.as_bytes());
@@ -197,9 +246,8 @@ impl Options {
             ensure!(verdict != "unproved", Incomplete("content is missing without a proved order"));
             ensure!(verdict != "withheld", Incomplete("content is withheld"));
             ensure!(verdict != "erased", Incomplete("content is missing"));
-            ensure!(failure.is_none(), Incomplete("the bundle is not witnessed throughout"));
-            let is_complete = audits.iter().all(|audit| audit.is_complete);
-            ensure!(is_complete || !self.strict, Incomplete("--strict allows no warning"));
+            ensure!(failure.is_none(), Incomplete("nobody outside vouches for all of the period"));
+            ensure!(is_complete, Incomplete("a warning leaves something unproved"));
         }
         printed
     }

@@ -8,13 +8,18 @@ use crate::{
     files,
     monitor::Projection,
     print, read,
+    verify::failure::Refusal,
 };
 use anyhow::{Context, Result, anyhow, ensure};
-use cretoai_control::clock::unix_ms;
+use cretoai_args::text::{printable, shell_word};
+use cretoai_control::{
+    clock::unix_ms,
+    files::{create_private_directory, open_private},
+};
 use cretoai_entry::sha256;
 use cretoai_types::{Genesis, Topic, decode_text_lossy, quoted};
 use cretoai_verify::{
-    Error,
+    Error, Fault,
     anchor::{Anchors, Policy, VerifierKey},
     extract::parse_time,
     read_genesis,
@@ -55,8 +60,13 @@ impl Settings {
         let path = directory.join(SETTINGS);
         ensure!(
             path.is_file(),
-            "{} has no {SETTINGS}; make the directory with `cretoai audit init`",
-            directory.display()
+            Refusal(
+                Fault::Input,
+                format!(
+                    "{} has no {SETTINGS}; make the directory with `cretoai audit init`",
+                    directory.display()
+                )
+            )
         );
         let damaged = || format!("{} is damaged, or of a later version", path.display());
         let bytes = read(&path, LARGEST_FILE)?;
@@ -83,6 +93,18 @@ impl Settings {
     /// The period, which reaches as far as possible where it is open.
     pub(super) fn period(&self) -> Range<u64> {
         self.since_ms.unwrap_or(0)..self.until_ms.unwrap_or(u64::MAX)
+    }
+
+    /// Sets the ends of the period that the directory leaves open.
+    pub(super) fn agree_on(&mut self, since: Option<u64>, until: Option<u64>) -> Result<()> {
+        for (flag, own, given) in
+            [("--since", &mut self.since_ms, since), ("--until", &mut self.until_ms, until)]
+        {
+            let Some(given) = given else { continue };
+            let agreed = *own.get_or_insert(given);
+            ensure!(agreed == given, "{flag} differs from the directory's {}", date(agreed));
+        }
+        Ok(())
     }
 
     pub(super) fn projection(&self, policies: &[Policy]) -> Projection {
@@ -253,7 +275,7 @@ impl Directory {
 pub(crate) struct Init {
     /// The directory to make. Keep it where the ledger's owner cannot write.
     directory: PathBuf,
-    /// The chain's genesis, or the YAML or JSON of its ConfigMap.
+    /// The chain's genesis, or the YAML or JSON of its ConfigMap; - is standard input.
     #[arg(long, value_name = "FILE")]
     genesis: PathBuf,
     /// A topic to audit. Repeat it for each.
@@ -262,11 +284,11 @@ pub(crate) struct Init {
     /// One of those that may hold digests instead of content. Repeat it for each.
     #[arg(long = "digest-topic", value_name = "TOPIC")]
     digest_topics: Vec<Topic>,
-    /// The start of the period, inclusive. Without it, the owner's bundle sets the start.
+    /// The start of the period, inclusive. Without it, give it to `audit check`.
     #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     since: Option<u64>,
     /// The end of the period, exclusive: a date is its first moment in UTC, so a year ends with
-    /// the next 1 January. Without it, the owner's bundle sets the end.
+    /// the next 1 January. Without it, give it to `audit check`.
     #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     until: Option<u64>,
     /// A C2SP policy that names the ledger's log and the witnesses to trust.
@@ -275,12 +297,6 @@ pub(crate) struct Init {
     /// The longest time that a record may go unanchored.
     #[arg(long, default_value = "15m", value_name = "DURATION", value_parser = parse_duration)]
     max_delay: Duration,
-}
-
-/// A word for a POSIX shell.
-fn shell_word(text: &str) -> String {
-    let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "-_./:".contains(c));
-    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
 impl Init {
@@ -306,8 +322,8 @@ impl Init {
         let max_delay_ms = self.max_delay.as_millis().try_into()?;
         let (since_ms, until_ms, origins) = (*since, *until, Vec::new());
         let settings = Settings { version: 1, topics, since_ms, until_ms, max_delay_ms, origins };
-        let name = directory.display();
-        fs::create_dir_all(directory).with_context(|| format!("making {name}"))?;
+        let name = printable(&directory.to_string_lossy());
+        create_private_directory(directory).with_context(|| format!("making {name}"))?;
         ensure!(fs::read_dir(directory)?.next().is_none(), "{name} is not empty; name a new one");
         copies.iter().try_for_each(|(file, bytes)| files::write(&directory.join(file), bytes))?;
         requirements.write(directory)?;
@@ -363,7 +379,7 @@ impl Expect {
         let event = TestLine { topic, text: self.text.clone(), time_ms: unix_ms() };
         let (path, line) = (self.directory.join(TEST_EVENTS), format!("{}\n", json!(event)));
         let append = || {
-            let mut file = File::options().create(true).append(true).open(&path)?;
+            let mut file = open_private(&path, File::options().create(true).append(true))?;
             // The line break ends a last line that an editor left open.
             let is_open = fs::read(&path)?.last().is_some_and(|byte| *byte != b'\n');
             file.write_all(format!("{}{line}", if is_open { "\n" } else { "" }).as_bytes())?;

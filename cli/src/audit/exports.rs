@@ -8,11 +8,12 @@ use crate::extract::{
 };
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::{ValueEnum, builder::NonEmptyStringValueParser};
+use cretoai_control::files::create_private_directory;
 use cretoai_intake::profile::Profile;
 use cretoai_verify::{FileError, audit::Audit, extract::ExtractRow};
 use serde_json::json;
 use std::{
-    fs, io,
+    io,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -92,7 +93,7 @@ impl<'a> Exports<'a> {
     fn open(&self, stem: &str, topic: &str) -> Result<Vec<Rows<Spool>>> {
         let (flags, mut files) = (self.flags, Vec::new());
         if let Some(directory) = &flags.entries {
-            fs::create_dir_all(directory)
+            create_private_directory(directory)
                 .with_context(|| format!("making {}", directory.display()))?;
             let extension = if flags.format == Format::Jsonl { "jsonl" } else { "csv" };
             let spool = Spool::new(&directory.join(format!("{stem}.{extension}")))?;

@@ -5,6 +5,7 @@
 
 use crate::files;
 use anyhow::{Result, ensure};
+use cretoai_control::files::create_private_directory;
 use std::{
     fmt, fs, io,
     path::{Path, PathBuf},
@@ -45,7 +46,7 @@ impl Staging {
     pub(super) fn new(target: &Path) -> Result<Self> {
         let created = (!target.try_exists()?).then(|| Created(target.to_owned()));
         let named = |error| io::Error::other(format!("{}: {error}", target.display()));
-        fs::create_dir_all(target).map_err(named)?;
+        create_private_directory(target).map_err(named)?;
         for entry in fs::read_dir(target).map_err(named)? {
             // A new file system has the first, and a run that was killed leaves the second.
             let name = entry?.file_name();

@@ -55,6 +55,8 @@ pub(super) struct Workpapers {
     report: Value,
     topics: Vec<Value>,
     warnings: usize,
+    /// Whether each topic so far has passed.
+    is_complete: bool,
     outputs: Vec<Hashed>,
 }
 
@@ -91,7 +93,14 @@ impl Workpapers {
             "inputs": listed(&inputs),
         });
         merge(&mut report, method);
-        Ok(Self { staging, report, topics: Vec::new(), warnings: 0, outputs: Vec::new() })
+        Ok(Self {
+            staging,
+            report,
+            topics: Vec::new(),
+            warnings: 0,
+            is_complete: true,
+            outputs: Vec::new(),
+        })
     }
 
     /// Where a file is until the directory is complete.
@@ -133,6 +142,8 @@ impl Workpapers {
             "fileEntries": fields["fileEntries"],
             "witnessedEntries": fields["witnessedEntries"],
             "coverage": format!("{}.{:02}%", share / 100, share % 100),
+            "observed": audit.observed(),
+            "lostTails": audit.lost_tails(),
             "gaps": gaps.collect::<Value>(),
             "erasedPayloads": summary.erased().count,
             "erased": summary.erased().listed.iter().map(ErasedRow::to_json).collect::<Value>(),
@@ -151,6 +162,7 @@ impl Workpapers {
         merge(&mut topic, &population.to_json());
         self.topics.push(topic);
         self.warnings += audit.warnings().len();
+        self.is_complete &= audit.is_complete;
         self.report["since"] = date(summary.scope.since_ms).into();
         self.report["until"] = summary.scope.until_ms.map(date).into();
         Ok(())
@@ -183,11 +195,12 @@ impl Workpapers {
             .topics
             .iter()
             .any(|topic| topic["withheldRows"] != 0 || topic["incompleteRows"] != 0);
-        let is_partial = verdict == "witnessed" && lacks_content;
-        merge(
-            &mut report,
-            if is_partial { &wording["partial"] } else { &wording["verdicts"][verdict] },
-        );
+        let conclusion = match verdict {
+            "witnessed" if !self.is_complete => &wording["doubtful"],
+            "witnessed" if lacks_content => &wording["partial"],
+            _ => &wording["verdicts"][verdict],
+        };
+        merge(&mut report, conclusion);
         merge(&mut report, &self.report);
         self.write("report.json", &format!("{report:#}\n"))?;
         self.write("report.html", &render(TEMPLATE, &[&report])?)?;

@@ -54,8 +54,8 @@ async fn download(
     let (mut text, mut cursor) = (String::new(), Some(String::new()));
     while let Some(at) = cursor {
         let response = client.get(&format!("/v1/anchors?since={since}{until}{at}")).await?;
-        // A gateway of 0.2 requires the role `read` for a path that it does not know.
-        if [403, 404].contains(&response.status.as_u16()) && at.is_empty() {
+        // The chain has no witnesses.
+        if response.status == 404 && at.is_empty() {
             return Ok(None);
         }
         let next = response.header(Cursor::HEADER).map(str::parse::<u64>).transpose()?;

@@ -1,10 +1,12 @@
 //! `cretoai audit bundle`: the ZIP file that an owner hands to an auditor.
 
 use super::{
-    anchors::Source, date, orders::fetch_orders, report, save, spool::Spool, verify::statement,
+    Saved, Target, anchors::Source, date, orders::fetch_orders, report, save, spool::Spool,
+    verify::statement,
 };
 use crate::{epochs::Form, evidence::parse_duration};
 use anyhow::{Context, Result, ensure};
+use cretoai_args::text::printable;
 use cretoai_client::Client;
 use cretoai_control::clock::unix_ms;
 use cretoai_types::{Genesis, Topic};
@@ -31,7 +33,7 @@ pub(crate) struct Options {
     /// The start of the period, inclusive.
     #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     since: u64,
-    /// The end of the period, exclusive. It must have passed.
+    /// The end of the period, exclusive. The auditor's monitor should have polled since.
     #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     until: u64,
     /// The auditor's maximum delay. It sets how far the records reach past --until, and how many
@@ -94,16 +96,17 @@ impl Options {
                 form: Form { short: false, epochs: None },
                 witnessed: self.witnessed.thinned(thinning.clone()),
             };
-            let saved = save(client, &options, (&file, nth == 1 && !self.no_anchors), home).await;
+            let wants_anchors = nth == 1 && !self.no_anchors;
+            // A closed period has all of its records, whatever follows them.
+            let target = Target { file: &file, wants_anchors, accepts_stale: false };
+            let saved = save(client, &options, target, home).await;
             let conflict = file.with_added_extension("conflict");
             if conflict.exists() {
                 let kept = self.file.with_added_extension("conflict");
                 fs::copy(conflict, &kept)?;
                 eprintln!("cretoai: the server's extract is kept in {}", kept.display());
             }
-            let (audit, anchors) = saved?;
-            let is_closed = audit.scan.summary.scope.until_ms.is_some();
-            ensure!(is_closed, "the server has not closed the period at {}", date(until));
+            let Saved { audit, anchors, .. } = saved?;
             archive.add_extract(&file)?;
             if let Some(anchors) = anchors {
                 archive.add_anchors(anchors.as_bytes(), anchors.len() as u64)?;
@@ -131,16 +134,16 @@ impl Options {
         written.rewind()?;
         io::copy(&mut written, &mut spool)?;
         spool.commit()?;
-        let settled = until.saturating_add(margin_ms);
-        if unix_ms() < settled {
+        if unix_ms() < until.saturating_add(margin_ms) {
             eprintln!(
-                "cretoai: if the auditor finds the end of the period unwitnessed, repeat after {}",
-                date(settled)
+                "cretoai: the auditor needs an anchor from after the period that matches a record \
+                 of this bundle; if its end stays unwitnessed, make it again after their next one"
             );
         }
         let file = self.file.display().to_string();
         let statement = json!({"file": file, "topics": statements});
-        let text = if json { format!("{statement}\n") } else { format!("{file}\n{text}") };
+        let text =
+            if json { format!("{statement}\n") } else { format!("{}\n{text}", printable(&file)) };
         report(&text, Some(&self.file))
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::{files::sync_parent, terminal};
 use anyhow::{Context, Result, ensure};
+use cretoai_control::files::create_private;
 use std::{
     fs::{self, File},
     io::{self, BufReader, BufWriter, Write},
@@ -23,21 +24,14 @@ pub(super) fn is_stdout(path: &Path) -> bool {
 impl Spool {
     pub(crate) fn new(path: &Path) -> Result<Self> {
         ensure!(!path.is_dir(), "{} is a directory; name a file", path.display());
-        let old = fs::symlink_metadata(path).ok();
-        let is_stream = is_stdout(path) || old.as_ref().is_some_and(|old| !old.is_file());
+        let is_stream =
+            is_stdout(path) || fs::symlink_metadata(path).is_ok_and(|old| !old.is_file());
+        // A temporary file is for its owner alone, and keeps that mode under its final name.
         let mut builder = tempfile::Builder::new();
         builder.prefix(".cretoai-").suffix(".unverified");
         let file = if is_stream {
             builder.tempfile()
         } else {
-            let permissions = old.map(|old| old.permissions());
-            // A new file is subject to the umask alone, like any other output.
-            #[cfg(unix)]
-            let permissions =
-                permissions.or_else(|| Some(std::os::unix::fs::PermissionsExt::from_mode(0o666)));
-            if let Some(permissions) = permissions {
-                builder.permissions(permissions);
-            }
             builder.tempfile_in(Path::new(".").join(path).parent().unwrap_or(Path::new(".")))
         };
         let file = file.with_context(|| format!("writing {}", path.display()))?;
@@ -66,7 +60,7 @@ impl Spool {
             return terminal::copy(self.read()?, &mut io::stdout().lock());
         }
         if self.is_stream {
-            return terminal::copy(self.read()?, &mut File::create(&self.path)?);
+            return terminal::copy(self.read()?, &mut create_private(&self.path)?);
         }
         let file = self.file.into_inner().map_err(io::IntoInnerError::into_error)?;
         file.as_file().sync_all()?;

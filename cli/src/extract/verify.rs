@@ -12,8 +12,8 @@ use crate::{
 use anyhow::{Result, anyhow, ensure};
 use cretoai_intake::{FieldRule, profile::Profile};
 use cretoai_verify::{
-    Restored,
-    audit::Audit,
+    Restored, TrustFile,
+    audit::{Audit, Evidence},
     extract::{EXTRACT_MAGIC, Summary, parse_time},
     read_genesis,
 };
@@ -24,6 +24,9 @@ use std::{
     path::{Path, PathBuf},
     sync::Arc,
 };
+
+const UNANCHORED: &str =
+    "nobody outside vouches for this extract; pass --anchors, or accept that with --unanchored";
 
 /// Where the entries of an extract go.
 #[derive(clap::Args)]
@@ -65,6 +68,26 @@ pub(crate) fn open(path: &Path) -> Option<Box<dyn BufRead>> {
     is_extract.then_some(reader)
 }
 
+/// Adds what `cretoai extract` saves beside an extract: the genesis of a restored chain, and the
+/// dates of the epochs. Anchors check the dates better, so with them that file is not read.
+fn with_files_beside(
+    checks: &cretoai_verify::Options,
+    extract: &Path,
+    evidence: &Evidence,
+) -> Result<cretoai_verify::Options> {
+    let mut checks = checks.clone();
+    let genesis = super::genesis_path(extract);
+    if genesis.is_file() {
+        checks.successor = Some(read_genesis(&genesis)?);
+    }
+
+    let timed = TrustFile::timed_path(extract);
+    if checks.epochs.is_none() && evidence.anchors.is_empty() && timed.is_file() {
+        checks.epochs = Some(timed);
+    }
+    Ok(checks)
+}
+
 impl Export {
     pub(crate) fn run(
         &self,
@@ -79,10 +102,10 @@ impl Export {
         let entries = self.entries.as_deref();
         if let Some(target) = entries.and_then(|entries| fs::canonicalize(entries).ok()) {
             let is_target = |input: &Path| fs::canonicalize(input).is_ok_and(|it| it == target);
-            let beside = path.with_added_extension("anchors");
+            let beside = ["anchors", "timed", "genesis"].map(|end| path.with_added_extension(end));
             let others = flags.with.iter().chain(&flags.anchors).chain(&flags.policy);
             let others = others.chain(&checks.epochs).chain(&checks.restored).chain(&self.profile);
-            let mut inputs = others.map(PathBuf::as_path).chain([path, genesis, &beside]);
+            let mut inputs = others.chain(&beside).map(PathBuf::as_path).chain([path, genesis]);
             ensure!(!inputs.any(is_target), "--entries would overwrite an input");
         }
         let extension = entries.and_then(Path::extension).unwrap_or_default();
@@ -108,7 +131,7 @@ impl Export {
         let rows = spool.as_mut().map(|spool| Rows::new(spool, format, rules)).transpose()?;
         let mut rows = rows.map(|rows| rows.selecting(profiles, period));
         let evidence = flags.load(path, home)?;
-        let checks = &checks.clone().allowing_erased();
+        let checks = &with_files_beside(checks, path, &evidence)?.allowing_erased();
         let mut scan = evidence.scan_rows(checks, (path, reader), &genesis, |row| {
             rows.as_mut().map_or(Ok(()), |rows| rows.add_row(row))
         })?;
@@ -148,7 +171,8 @@ impl Export {
         if printed.as_ref().err().is_none_or(crate::is_broken_pipe) {
             ensure!(audit.gaps.is_empty(), Incomplete("the anchors do not cover the period"));
             ensure!(audit.scan.summary.erased().count == 0, Incomplete("content is missing"));
-            ensure!(audit.is_complete || !flags.strict, Incomplete("--strict allows no gap"));
+            ensure!(audit.verdict != "unanchored" || flags.unanchored, Incomplete(UNANCHORED));
+            ensure!(audit.is_complete, Incomplete("a warning leaves something unproved"));
         }
         printed
     }

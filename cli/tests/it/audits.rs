@@ -5,6 +5,9 @@ use std::{fs, io, path::Path, process::Command};
 
 const VECTORS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../clients/vectors/audits");
 
+/// The flags with which an intact extract of the first epoch passes without anchors.
+const ACCEPTING: &str = "--genesis=chain.genesis --epochs=first.epochs --unanchored";
+
 /// The exit code, standard output and standard error.
 fn verify(home: &Path, arguments: &str) -> (i32, String, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_cretoai"));
@@ -22,27 +25,36 @@ fn read(name: &str) -> String {
 fn shared_cases_have_the_expected_results() {
     for (name, case) in serde_json::from_str::<Map<String, Value>>(&read("index.json")).unwrap() {
         let given = case["given"].as_object().unwrap().iter();
-        let flags: Vec<_> =
-            given.map(|(flag, it)| format!("--{flag}={}", it.as_str().unwrap())).collect();
+        let flag = |(name, value): (&String, &Value)| match value.as_str() {
+            Some(text) => format!("--{name}={text}"),
+            None => format!("--{name}"),
+        };
+        let flags: Vec<_> = given.map(flag).collect();
         let flags = flags.join(" ").replace("--file=", "");
         let run = |more| verify(tempfile::tempdir().unwrap().path(), &format!("{flags} {more}"));
         let (code, text, error) = run("--strict");
         assert_eq!(case["code"], code, "{name}: {text}{error}");
         if let Some(cause) = case["refuses"].as_str() {
             assert!(error.contains(cause), "{name}: {error}");
+            assert_eq!(error.lines().next(), case["headline"].as_str(), "{name}");
             continue;
         }
         assert_eq!(case["says"], text.lines().collect::<Value>(), "{name}");
         let (code, text, _) = run("-ojson");
         assert_eq!(case["json"], text.parse::<Value>().unwrap(), "{name}");
-        let is_clean = ["gaps", "erased"].iter().all(|list| case["json"][list][0].is_null());
-        assert_eq!(code, if is_clean { 0 } else { 3 }, "{name}");
+        // Only a receipt passes with a warning, unless --strict is given.
+        let is_receipt = case["json"]["verdict"].is_null();
+        assert_eq!(
+            Some(code.into()),
+            if is_receipt { Some(0) } else { case["code"].as_i64() },
+            "{name}"
+        );
     }
 }
 
 #[test]
 fn exit_code_is_the_verdict_even_if_nobody_reads_the_output() {
-    for (arguments, code) in [("chain.genesis", 1), ("honest.extract --strict", 3)] {
+    for (arguments, code) in [("chain.genesis", 1), ("honest.extract", 3)] {
         let (home, (reader, writer)) = (tempfile::tempdir().unwrap(), io::pipe().unwrap());
         drop(reader);
         let mut command = Command::new(env!("CARGO_BIN_EXE_cretoai"));
@@ -58,7 +70,7 @@ fn genesis_of_another_chain_gets_a_next_step() {
     for file in ["plain.receipt", "event.proof", "honest.extract"] {
         let home = tempfile::tempdir().unwrap();
         let (code, _, error) = verify(home.path(), &format!("{file} --genesis=erased.genesis"));
-        assert!(code == 1 && error.contains("both files are of the same ledger"), "{error}");
+        assert!(code == 1 && error.starts_with("This file is from another ledger"), "{error}");
     }
 }
 
@@ -66,12 +78,12 @@ fn genesis_of_another_chain_gets_a_next_step() {
 fn remembered_file_refuses_a_fork_and_is_lost_in_a_restore() {
     for earlier in ["plain.receipt", "event.proof", "honest.extract"] {
         let home = tempfile::tempdir().unwrap();
-        let run = |file: &str| verify(home.path(), &format!("{file} --genesis=chain.genesis"));
+        let run = |file: &str| verify(home.path(), &format!("{file} {ACCEPTING}"));
         assert_eq!(run(earlier).0, 0);
         let (code, _, error) = run("rolled-back.extract");
         assert!(code == 1 && error.contains(earlier) && error.contains("rolled-back"), "{error}");
         let (code, text, _) = verify(home.path(), "restored.extract --genesis=restored.genesis");
-        assert!(code == 0 && text.contains("warning: lost") && text.contains(earlier), "{text}");
+        assert!(code == 3 && text.contains("warning: lost") && text.contains(earlier), "{text}");
         assert_eq!(run("honest.extract").0, 0);
     }
 }
@@ -86,6 +98,27 @@ fn timed_trust_file_is_found_beside_the_plain_one() {
     let (_, _, error) =
         verify(home.path(), &format!("retired.extract --genesis=chain.genesis {epochs}"));
     assert!(error.contains("dated outside its epoch"), "{error}");
+}
+
+#[test]
+fn dates_and_new_genesis_are_found_beside_an_extract() {
+    let work = tempfile::tempdir().unwrap();
+    let copy = |from: &str, to: &str| fs::copy(Path::new(VECTORS).join(from), work.path().join(to));
+    let run = |flag: &str| {
+        let file = work.path().join("a").display().to_string();
+        let home = tempfile::tempdir().unwrap();
+        verify(home.path(), &format!("{file} --genesis=chain.genesis {flag}")).0
+    };
+    copy("honest.extract", "a").unwrap();
+    assert_eq!(run("--unanchored"), 3);
+    copy("first.epochs", "a.timed").unwrap();
+    assert_eq!(run("--unanchored"), 0);
+
+    copy("after-restore.extract", "a").unwrap();
+    assert_eq!(run("--anchors=earlier-restore.anchors"), 1);
+    copy("restored.genesis", "a.genesis").unwrap();
+    assert_eq!(run("--anchors=earlier-restore.anchors"), 0);
+    assert_eq!(run("--unanchored"), 3, "anybody can claim a restore");
 }
 
 #[test]
@@ -139,7 +172,7 @@ fn receipt_from_the_middle_of_a_remembered_fork_names_it() {
     for fork in ["rotation.extract", "rotated.extract"] {
         let home = tempfile::tempdir().unwrap();
         let run = |file| verify(home.path(), &format!("{file} --genesis=chain.genesis -ojson"));
-        assert_eq!(run(fork).0, 0);
+        assert!(run(fork).1.contains(r#""verdict":"unanchored""#));
         let (code, text, error) = run("plain.receipt");
         assert!(code == 1 && text.contains("conflict") && error.contains(fork), "{error}");
     }
@@ -148,7 +181,7 @@ fn receipt_from_the_middle_of_a_remembered_fork_names_it() {
 #[test]
 fn stored_epoch_times_do_not_vouch_for_dates_after_their_fetch() {
     let home = tempfile::tempdir().unwrap();
-    let run = || verify(home.path(), "honest.extract --genesis=chain.genesis --strict -ojson");
+    let run = || verify(home.path(), "honest.extract --genesis=chain.genesis --unanchored -ojson");
     let report: Value = run().1.parse().unwrap();
     let times = home.path().join("times").join(report["chainId"].as_str().unwrap());
     fs::create_dir(times.parent().unwrap()).unwrap();
@@ -173,7 +206,7 @@ fn remembered_extract_across_a_restore_is_judged_by_the_epochs_of_the_new_chain(
     let lines = fs::read_to_string(&path).unwrap().replace(report["pin"].as_str().unwrap(), &pin);
     fs::remove_dir_all(home.path().join("epochs")).unwrap();
     fs::remove_file(&path).unwrap();
-    assert_eq!(verify(home.path(), "honest.extract --genesis=chain.genesis").0, 0);
+    assert_eq!(verify(home.path(), &format!("honest.extract {ACCEPTING}")).0, 0);
     fs::write(&path, lines).unwrap();
     // The first run knows only the old chain's epochs, and stores those that refute the pin.
     for is_disputed in [false, true] {

@@ -22,6 +22,7 @@ fn shared_bundles_have_the_expected_results() {
         assert_eq!(case["code"], code, "{name}: {text}{error}");
         if let Some(cause) = case["refuses"].as_str() {
             assert!(error.contains(cause), "{name}: {error}");
+            assert_eq!(error.lines().next(), case["headline"].as_str(), "{name}");
             continue;
         }
         assert_eq!(case["says"], text.lines().collect::<Value>(), "{name}");
@@ -31,11 +32,59 @@ fn shared_bundles_have_the_expected_results() {
 }
 
 #[test]
-fn strict_check_needs_witnessed_anchors_that_span_the_period() {
+fn strict_is_accepted_and_changes_no_exit_code() {
     for (name, code) in
         [("witnesses", 0), ("monitors-in-turn", 0), ("policy-without-anchors", 3), ("log-cut", 3)]
     {
         assert_eq!(audit(&format!("check {name} {name}.zip --strict")).0, code, "{name}");
+    }
+}
+
+#[test]
+fn agreed_period_fills_the_open_ends_of_a_directory() {
+    let period = "--since=2026-03-01T00:10Z --until=2026-03-01T01:00Z";
+    let (code, text, _) = audit(&format!("check open-period open-period.zip {period}"));
+    assert!(code == 0 && !text.contains("the owner chose"), "{text}");
+
+    let (code, _, error) = audit("check open-end open-end.zip --until=2026-03-02");
+    assert!(code == 1 && error.starts_with("This file is not for the agreed"), "{error}");
+    let error = audit("check open-end open-end.zip --since=2026-03-01").2;
+    assert!(error.contains("differs from the directory's"), "{error}");
+}
+
+#[test]
+fn damaged_file_of_the_auditor_is_not_blamed_on_the_bundle() {
+    for damaged in ["audit.json", "genesis", "policy", "a.anchors"] {
+        let own = tempfile::tempdir().unwrap();
+        for file in fs::read_dir(Path::new(VECTORS).join("monitor-fills-outage")).unwrap() {
+            let file = file.unwrap();
+            fs::copy(file.path(), own.path().join(file.file_name())).unwrap();
+        }
+        fs::write(own.path().join(damaged), "damaged\n").unwrap();
+
+        let (code, _, error) = audit(&format!("check {} witnesses.zip", own.path().display()));
+        let (headline, cause) = error.split_once('\n').unwrap();
+        assert!(code == 1 && headline.contains("a file on your side"), "{error}");
+        assert!(cause.contains(damaged), "{error}");
+    }
+}
+
+#[cfg(unix)]
+#[test]
+fn workpapers_and_entries_are_for_their_owner_alone() {
+    use std::os::unix::fs::PermissionsExt;
+
+    let work = tempfile::tempdir().unwrap();
+    let [report, entries] = ["report", "entries"].map(|name| work.path().join(name));
+    let flags = format!("--report={} --entries={}", report.display(), entries.display());
+    assert_eq!(audit(&format!("check witnesses witnesses.zip {flags}")).0, 0);
+
+    let mode = |path: &Path| path.metadata().unwrap().permissions().mode() & 0o777;
+    for directory in [report, entries] {
+        assert_eq!(mode(&directory), 0o700);
+        for file in fs::read_dir(directory).unwrap() {
+            assert_eq!(mode(&file.unwrap().path()), 0o600);
+        }
     }
 }
 

@@ -23,7 +23,7 @@ fn serve(extract: &str, genesis: &str) -> String {
     let read = |name: &str| fs::read(vector(name)).unwrap();
     let (file, genesis, epochs) = (read(extract), read(genesis), read("chain.epochs"));
     let has_epochs = genesis == read("chain.genesis");
-    let older = ["chain.genesis", "between.genesis"].map(|name| {
+    let older = ["chain.genesis", "between.genesis", "restored.genesis"].map(|name| {
         let id = cretoai_verify::decode_genesis(&read(name)).unwrap().genesis.chain_id();
         (format!("/v1/genesis?chain={id}"), read(name))
     });
@@ -42,7 +42,11 @@ fn serve(extract: &str, genesis: &str) -> String {
                 "/v1/genesis" => ("", &genesis[..]),
                 target if older.contains_key(target) => ("", &older[target][..]),
                 "/v1/epochs?from=0" if has_epochs => ("", &epochs[..]),
-                target if target.starts_with("/v1/epochs") => ("", &[0; 4][..]),
+                target if target.contains("/epochs?") => ("", &[0; 4][..]),
+                target if target.ends_with("/end") => {
+                    drop(stream.write_all(b"HTTP/1.1 410 Gone\r\nconnection: close\r\n\r\n"));
+                    continue;
+                }
                 target if target.ends_with("cursor=1.0.7") => ("", second),
                 _ => ("x-creto-cursor: 1.0.7\r\n", first),
             };
@@ -63,14 +67,16 @@ fn run(directory: &Path, arguments: &[&str]) -> Output {
     command.current_dir(directory).arg("--home").arg(home.path()).args(arguments).output().unwrap()
 }
 
-/// The file that `extract` wrote, or its error. Only its dates may be left beside it.
+/// The file that `extract` wrote, or its error. Only its dates, and the genesis of a restored
+/// chain, are left beside it.
 fn extract(server: &str, period: &[&str]) -> Result<Vec<u8>, String> {
     let directory = tempfile::tempdir().unwrap();
     let arguments = [&["--server", server, "extract", "--topic", "audit"], period].concat();
     let output = run(directory.path(), &arguments);
     let files = fs::read_dir(&directory).unwrap().count();
-    let has_dates = directory.path().join("audit.extract.timed").exists();
-    assert_eq!(files, if output.status.success() { 1 + usize::from(has_dates) } else { 0 });
+    let has_genesis = directory.path().join("audit.extract.genesis").exists();
+    let beside = usize::from(!period.contains(&"--short")) + usize::from(has_genesis);
+    assert_eq!(files, if output.status.success() { 1 + beside } else { 0 }, "{output:?}");
     fs::read(directory.path().join("audit.extract"))
         .map_err(|_| String::from_utf8(output.stderr).unwrap())
 }
@@ -86,7 +92,6 @@ fn extract_is_the_concatenation_of_its_pages() {
         ("epochs.extract", "chain.genesis", &PERIOD[..]),
         ("short.extract", "chain.genesis", &short),
         ("open.extract", "chain.genesis", &[]),
-        ("open.extract", "chain.genesis", &["--until", "2030-01-01"]),
         ("restores.extract", "restored.genesis", &[]),
         // It ends before the first of two restores.
         ("valid.extract", "restored.genesis", &THIRD),
@@ -104,9 +109,29 @@ fn extract_fails_if_the_server_hides_something_or_changes_the_period() {
         ("valid.extract", &THIRD[2..], "another topic or period"),
         ("unused.extract", &THIRD, "another topic or period"),
         ("restores.extract", &[], "another chain"),
+        ("open.extract", &["--until", "2026-09-22"], "is not closed"),
+        ("open.extract", &["--until", "9000-01-01"], "repeat after that time"),
     ] {
         let error = extract(&serve(name, "chain.genesis"), period).unwrap_err();
         assert!(error.contains(cause), "{name}: {error}");
+    }
+}
+
+#[cfg(unix)]
+#[test]
+fn extract_of_a_restored_chain_is_private_and_is_checked_with_the_first_genesis() {
+    use std::os::unix::fs::PermissionsExt;
+
+    let directory = tempfile::tempdir().unwrap();
+    let server = serve("restores.extract", "restored.genesis");
+    assert!(run(directory.path(), &["-s", &server, "extract", "--topic=audit"]).status.success());
+    let genesis = vector("chain.genesis");
+    let verify = ["verify", "audit.extract", "--genesis", &genesis, "--entries=rows"];
+    let report = String::from_utf8(run(directory.path(), &verify).stdout).unwrap();
+    assert!(report.contains("lost tail: "), "{report}");
+
+    for file in fs::read_dir(&directory).unwrap() {
+        assert_eq!(file.unwrap().metadata().unwrap().permissions().mode() & 0o777, 0o600);
     }
 }
 
@@ -137,7 +162,7 @@ fn verify_writes_entries_only_for_a_valid_extract() {
     let lines = String::from_utf8(verify("epochs.extract", "-").stdout).unwrap();
     let first: Value = serde_json::from_str(lines.lines().next().unwrap()).unwrap();
     assert_eq!((lines.lines().count(), first["time"].as_str()), (count, Some(SINCE)));
-    assert!(verify("epochs.extract", "out.csv").status.success());
+    assert_eq!(verify("epochs.extract", "out.csv").status.code(), Some(3), "it has no anchors");
     let csv = fs::read_to_string(directory.path().join("out.csv")).unwrap();
     assert!(csv.lines().count() == count + 1 && csv.contains("\"'=1+1\""), "{csv}");
 }

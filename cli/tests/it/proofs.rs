@@ -51,8 +51,9 @@ fn serve(routes: Routes) -> String {
                 _ => {
                     let code = if route.is_some() { "unknown_payload" } else { "no_such_path" };
                     is_behind &= route.is_none();
-                    let problem =
-                        json!({"type": "", "title": "", "status": 404, "detail": "", "code": code});
+                    let problem = json!({
+                        "type": "", "title": "", "status": 404, "detail": code, "code": code,
+                    });
                     (404, ("application/problem+json", problem.to_string().into_bytes()))
                 }
             };
@@ -67,12 +68,13 @@ fn serve(routes: Routes) -> String {
     address
 }
 
-/// The id of a receipt's payload, and a server that has only this receipt and the genesis.
+/// The id of a receipt's payload, and a server that has only this receipt and the genesis, and no epochs.
 fn receipt_routes(receipt: &[u8]) -> (String, Routes) {
     let id = Receipt::decode(receipt).unwrap().leaf.payload.to_string();
     let routes = Routes::from([
         (format!("/v1/receipts/{id}"), (OCTETS, receipt.to_vec())),
         ("/v1/genesis".to_owned(), (OCTETS, bytes("chain.genesis"))),
+        ("/v1/epochs".to_owned(), (OCTETS, vec![0; 4])),
     ]);
     (id, routes)
 }
@@ -145,7 +147,6 @@ fn short_routes(epochs: &str) -> (String, Routes) {
     let (id, mut routes) = receipt_routes(&bytes("short.receipt"));
     let receipt = routes.remove(&format!("/v1/receipts/{id}")).unwrap();
     routes.insert(format!("/v1/receipts/{id}?form=short"), receipt);
-    routes.insert("/v1/epochs".to_owned(), (OCTETS, vec![0; 4]));
     let steps = decode(&bytes(epochs));
     let steps: Vec<EpochStep> =
         steps.unwrap_or_else(|_| Receipt::decode(&bytes(epochs)).unwrap().epochs);
@@ -202,23 +203,31 @@ fn epochs_overwrites_neither_another_history_nor_another_file() {
 }
 
 #[test]
-fn receipt_is_saved_if_the_server_is_behind_and_has_no_genesis() {
-    let (id, mut routes) = receipt_routes(&bytes("epoch-0.receipt"));
-    routes.remove("/v1/genesis");
-    let (user, server) = (User::new(), serve(routes));
-    user.run(&["-s", &server, "receipt", &id, "--file", "a"]).unwrap();
+fn receipt_is_saved_without_its_proof_if_the_server_has_no_payload() {
+    let (id, routes) = receipt_routes(&bytes("epoch-0.receipt"));
+    let user = User::new();
+    user.run(&["-s", &serve(routes), "receipt", &id, "--file", "a"]).unwrap();
     assert_eq!((user.read("a"), user.read("a.proof")), (Some(bytes("epoch-0.receipt")), None));
-    let pin = pin_of("epoch-2.receipt");
-    assert!(user.run(&["-s", &server, "receipt", &id, "--pin", &pin]).is_err());
 }
 
 #[test]
-fn proof_has_no_time_if_the_server_is_too_old() {
+fn receipt_that_cannot_be_checked_is_not_saved() {
+    for missing in ["/v1/genesis", "/v1/epochs"] {
+        let (id, mut routes) = receipt_routes(&bytes("epoch-0.receipt"));
+        routes.remove(missing);
+        let user = User::new();
+        let error = user.run(&["-s", &serve(routes), "receipt", &id, "--file", "a"]).unwrap_err();
+        assert!(error.contains("no_such_path") && user.read("a").is_none(), "{missing}: {error}");
+    }
+}
+
+#[test]
+fn proof_is_not_saved_without_its_time() {
     let (id, mut routes) = proof_routes("bytes.proof", &bytes("data.txt"));
     routes.retain(|path, _| !path.contains("proposal"));
     let user = User::new();
-    user.run(&["-s", &serve(routes), "receipt", &id, "--file", "a.receipt"]).unwrap();
-    assert_eq!(user.read("a.proof"), Some(bytes("timeless.proof")));
+    let error = user.run(&["-s", &serve(routes), "receipt", &id, "--proof", "a"]).unwrap_err();
+    assert!(!error.contains("upgrade") && user.read("a").is_none(), "{error}");
 }
 
 #[test]
@@ -227,8 +236,9 @@ fn proof_is_not_saved_with_another_time() {
     let other = Proof::decode(&bytes("other-time.proof")).unwrap().proposal.unwrap();
     routes.insert(format!("/v1/records/{}/proposal", other.sequence), (OCTETS, encode(&other)));
     let user = User::new();
-    let error = user.run(&["-s", &serve(routes), "receipt", &id, "--proof", "a"]).unwrap_err();
-    assert!(error.contains("does not match the receipt") && user.read("a").is_none(), "{error}");
+    let error = user.run(&["-s", &serve(routes), "receipt", &id, "--file", "a"]).unwrap_err();
+    assert!(error.contains("does not match the receipt"), "{error}");
+    assert_eq!(user.read("a.proof"), None);
 }
 
 #[test]

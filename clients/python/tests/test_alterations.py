@@ -12,8 +12,9 @@ from random import Random
 
 import pytest
 from cretoai import Entry, verify_extract
+from cretoai._failures import HEADLINES
 from forger import monitored
-from write_audits import run
+from write_audits import report_lines, run
 from write_erased import CHAIN, LARGE, PARTS, SECRETS, STEADY, TRUE, content, rewritten, stub
 from write_extracts import join
 
@@ -120,8 +121,9 @@ def reports(files: list[Path], anchors: list[str]) -> Iterator[list[str]]:
 
 
 def first_lines(report: str) -> list[str]:
-    """The verdict, its meaning, the period, and what the file is proved to hold."""
-    return report.splitlines()[:4]
+    """The headline, the verdict, the period, and what the file is proved to hold."""
+    lines = report_lines(report)
+    return [line for line in lines if not line.startswith("observed: ")][:4]
 
 
 def claims(file: bytes) -> tuple[object, ...]:
@@ -141,13 +143,12 @@ def test_first_lines_change_with_whatever_they_claim(anchors, tmp_path, monkeypa
     for file, data in zip(files, [CLEAN, *(data for _, data in cases)], strict=True):
         file.write_bytes(data)
     for clean, *altered in reports(files, anchors):
-        assert "the file is intact" in clean
+        assert first_lines(clean)[1] == f"verdict: {'witnessed' if anchors else 'unanchored'}"
         for (alter, data), report in zip(cases, altered, strict=True):
             if first_lines(report) == first_lines(clean):
                 assert claims(data) == claims(CLEAN), alter.__name__
             if alter is blank:
-                meaning = "meaning: content is missing, and anybody who handled the file could"
-                assert first_lines(report)[1].startswith(meaning), report
+                assert "content is missing, and anybody who" in first_lines(report)[0], report
                 assert "intact" not in report and "owner hides" not in report
-            elif not report.startswith("verdict: ") and "conflict" not in report:
-                assert "\nnext: " in report, report
+            elif "\nverdict: " not in report:
+                assert first_lines(report)[0] in HEADLINES.values(), report

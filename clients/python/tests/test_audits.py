@@ -3,13 +3,14 @@
 import csv
 import hashlib
 import json
+import shutil
 from pathlib import Path
 
 import pytest
 from cretoai.__main__ import for_terminal
 from cretoai.audit import audit_receipt
 from forger import bundle
-from write_audits import AUDITS, run
+from write_audits import AUDITS, report_lines, run
 
 INDEX = json.loads((AUDITS / "index.json").read_text())
 
@@ -25,12 +26,13 @@ def test_shared_case_has_the_expected_result(name: str) -> None:
     code, text = run(case["given"], "--strict")
     assert code == case["code"]
     if "refuses" in case:
-        assert case["refuses"] in text
+        assert case["refuses"] in text and text.startswith(case["headline"])
         return
-    assert text.splitlines() == case["says"]
+    assert report_lines(text) == case["says"]
     code, text = run(case["given"], "-ojson")
-    fails = case["json"].get("gaps") or case["json"].get("erased")
-    assert (code, json.loads(text)) == (3 if fails else 0, case["json"])
+    # Only a receipt passes with a warning, unless --strict is given.
+    assert code == (case["code"] if "verdict" in case["json"] else 0)
+    assert list(map(json.loads, report_lines(text))) == [case["json"]]
 
 
 def test_csv_counts_its_changes_and_the_exact_form_has_none(tmp_path: Path) -> None:
@@ -61,7 +63,8 @@ def test_conflict_writes_no_entries(tmp_path: Path) -> None:
 @pytest.mark.parametrize("earlier", ["plain.receipt", "event.proof", "honest.extract"])
 def test_remembered_file_refuses_a_fork_and_is_lost_in_a_restore(earlier, tmp_path):
     def verify(file, genesis="chain.genesis"):
-        return run({"file": file, "genesis": genesis, "home": tmp_path})
+        given = {"file": file, "genesis": genesis, "home": tmp_path, "epochs": "first.epochs"}
+        return run(given, "--unanchored")
 
     (tmp_path / "verified.jsonl").write_text('{"torn')
     assert verify(earlier)[0] == 0
@@ -69,13 +72,13 @@ def test_remembered_file_refuses_a_fork_and_is_lost_in_a_restore(earlier, tmp_pa
         code, text = verify(fork)
         assert code == 1 and earlier in text and fork in text
     code, text = verify("restored.extract", "restored.genesis")
-    assert code == 0 and "warning: lost" in text and earlier in text
+    assert code == 3 and "warning: lost" in text and earlier in text
     assert verify("honest.extract")[0] == 0
 
 
 def test_receipt_from_the_middle_of_a_remembered_fork_names_it(tmp_path):
     given = {"genesis": "chain.genesis", "home": tmp_path}
-    assert run(given | {"file": "rotation.extract"})[0] == 0
+    assert "verdict: unanchored" in run(given | {"file": "rotation.extract"})[1]
     code, text = run(given | {"file": "plain.receipt"})
     assert code == 1 and "rotation.extract" in text
 
@@ -109,6 +112,33 @@ def test_damaged_genesis_is_not_blamed_on_the_file(file, tmp_path):
     genesis.write_bytes(Path("chain.genesis").read_bytes()[:200])
     code, text = run({"file": file, "genesis": str(genesis)})
     assert code == 1 and f"{genesis} proves nothing" in text and file not in text
+
+
+def test_dates_and_new_genesis_are_found_beside_an_extract(tmp_path):
+    extract = shutil.copy("honest.extract", tmp_path / "a.extract")
+    given = {"file": extract, "genesis": "chain.genesis"}
+    assert run(given, "--unanchored")[0] == 3
+    shutil.copy("first.epochs", f"{extract}.timed")
+    assert run(given, "--unanchored")[0] == 0
+
+    shutil.copy("after-restore.extract", extract)
+    assert run(given, "--anchors=earlier-restore.anchors")[0] == 1
+    shutil.copy("restored.genesis", f"{extract}.genesis")
+    assert run(given, "--anchors=earlier-restore.anchors")[0] == 0
+    assert run(given, "--unanchored")[0] == 3, "anybody can claim a restore"
+
+
+@pytest.mark.parametrize("flag", ["genesis", "epochs", "policy", "restored"])
+def test_huge_input_is_refused_without_being_read(flag, tmp_path):
+    with (huge := tmp_path / "huge").open("wb") as file:
+        file.truncate((1 << 30) + 1)
+    code, text = run(INDEX["honest"]["given"] | {flag: huge})
+    assert code == 1 and f"{huge} has more than" in text
+
+
+def test_entries_are_for_their_owner_alone(tmp_path):
+    run(INDEX["honest"]["given"], f"--entries={tmp_path}/out.csv")
+    assert (tmp_path / "out.csv").stat().st_mode & 0o777 == 0o600
 
 
 def test_zipped_extract_is_to_be_unpacked(tmp_path):

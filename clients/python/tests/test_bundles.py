@@ -22,20 +22,37 @@ def test_shared_bundle_has_the_expected_result(name: str, monkeypatch: pytest.Mo
     case, (code, text) = INDEX[name], run(name)
     assert code == case["code"]
     if "refuses" in case:
-        assert case["refuses"] in text
+        assert case["refuses"] in text and text.startswith(case["headline"])
     else:
         assert text.splitlines() == case["says"]
         assert json.loads(run(name, "-ojson")[1]) == case["json"]
 
 
-def test_strict_check_needs_witnessed_anchors_that_span_the_period(
+def test_check_needs_witnessed_anchors_that_span_the_period_with_or_without_strict(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.chdir(BUNDLES)
     codes = {"witnesses": 0, "monitors-in-turn": 0, "policy-without-anchors": 3, "log-cut": 3}
     codes |= {"origins-overlap": 0, "origin-undated": 3, "test-event-late": 3}
     codes |= {"test-event-early": 3}
-    assert {name: run(name, "--strict")[0] for name in codes} == codes
+    for flags in ([], ["--strict"]):
+        assert {name: run(name, *flags)[0] for name in codes} == codes
+
+
+def test_agreed_period_fills_the_open_ends_of_a_directory(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(BUNDLES)
+    code, text = run("open-period", "--since=2026-03-01T00:10", "--until=2026-03-01T01:00")
+    assert code == 0 and "the owner chose" not in text
+    code, text = run("open-end", "--until=2026-03-02")
+    assert code == 1 and text.startswith("This file is not for the agreed topic and period")
+    assert "differs from the directory's" in run("open-end", "--since=2026-03-01")[1]
+
+
+def test_workpapers_and_entries_are_for_their_owner_alone(tmp_path, monkeypatch) -> None:
+    monkeypatch.chdir(BUNDLES)
+    assert run("witnesses", f"--report={tmp_path}/report", f"--entries={tmp_path}/entries")[0] == 0
+    modes = [path.stat().st_mode & 0o777 for path in tmp_path.rglob("*")]
+    assert sorted(modes) == [0o600] * 5 + [0o700] * 2
 
 
 @pytest.mark.parametrize("file", ["audit.json", "genesis", "policy", "a.anchors"])
@@ -48,7 +65,7 @@ def test_damaged_directory_is_not_blamed_on_the_bundle(
     Path("own", file).write_text("damaged\n")
     code, text = run("own")
     assert code == 1 and "cannot use the directory" in text and file in text
-    assert "own.zip" not in text
+    assert "own.zip" not in text and "a file on your side" in text.splitlines()[0]
 
 
 def test_unpacked_bundle_is_refused_with_advice() -> None:

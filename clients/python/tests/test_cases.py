@@ -109,7 +109,7 @@ def test_notarized_large_file_verifies_with_its_time(by: str) -> None:
         fetch_proof(cast(Client, ledger), "00" * 32)
 
 
-def test_proof_lacks_its_time_only_if_the_server_is_too_old() -> None:
+def test_no_proof_is_made_without_its_time() -> None:
     ledger = Ledger("commit")
     id = ledger.submit(b"deed", topic=None)["id"]
 
@@ -117,11 +117,8 @@ def test_proof_lacks_its_time_only_if_the_server_is_too_old() -> None:
         with patch.object(ledger, "proposal", side_effect=[response]):
             return fetch_proof(cast(Client, ledger), id)
 
-    with pytest.warns(UserWarning, match="no time"):
-        proof = fetch(Refused(cast(Any, {"code": "no_such_path", "detail": ""})))
-    assert proof == ledger.signed.proof(timed=False)
     with pytest.raises(Refused):
-        fetch(Refused(cast(Any, {"code": "unknown_record", "detail": ""})))
+        fetch(Refused(cast(Any, {"code": "no_such_path", "detail": ""})))
     with pytest.raises(InvalidReceipt, match="does not match the receipt"):
         fetch(ledger.signed.proposal + b"\0")
 

@@ -67,12 +67,12 @@ def test_content_that_is_missing_without_consent_is_graver_than_erased(handlings
 
 
 @pytest.mark.parametrize("move", [move for move in MOVES if move != "lost log"])
-def test_owner_who_hides_a_record_that_was_seen_fails_the_strict_check(schemes, move) -> None:
+def test_owner_who_hides_a_record_that_was_seen_fails_the_check(schemes, move) -> None:
     cheats = [outcome for outcome in schemes if outcome[0].move == move and outcome[0].omitted()]
     assert cheats
     for scheme, directory, report, audits in cheats:
         assert not (audits and audits[0].is_complete), f"{directory}: {report}"
-        # A withheld log causes only a warning while a monitor covers the period.
+        # A withheld log changes only the exit code while a monitor covers the period.
         if not {"policy", "0.anchors"} <= set(scheme.files):
             assert not audits or audits[0].verdict != "witnessed", f"{directory}: {report}"
 
@@ -114,7 +114,7 @@ def test_rust_agrees(outcomes, schemes, handlings) -> None:
         command = [os.environ["CRETO_CLI"], "audit", "check", directory, directory / "bundle.zip"]
         result = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
         if audits:
-            code = 0 if audits[0].verdict == "witnessed" else 3
+            code = 0 if audits[0].is_complete else 3
             assert (result.returncode, result.stdout) == (code, f"{report}\n"), directory
         else:
             assert result.returncode == 1 and report in result.stderr, directory

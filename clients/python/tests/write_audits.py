@@ -8,6 +8,7 @@ import contextlib
 import io
 import json
 import shutil
+from collections.abc import Mapping
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -33,26 +34,46 @@ def save(name: str, content: bytes | str) -> str:
     return name
 
 
-def run(case: dict[str, str], *more: str) -> tuple[int, str]:
+def run(case: Mapping[str, object], *more: str) -> tuple[int, str]:
     """The exit code and the output of a case."""
-    flags = [f"--{name}={value}" for name, value in case.items() if name != "file"]
+    given = ((name, value) for name, value in case.items() if name != "file")
+    flags = [f"--{name}" if value is True else f"--{name}={value}" for name, value in given]
     with contextlib.redirect_stdout(io.StringIO()) as out, contextlib.redirect_stderr(out):
         with TemporaryDirectory() as home:
-            code = command(["verify", case["file"], f"--home={home}", *flags, *more])
+            code = command(["verify", str(case["file"]), f"--home={home}", *flags, *more])
         return code, out.getvalue()
 
 
-def case(name: str, code: int, phrase: str, file: str, **flags: str) -> None:
-    """`code` is the exit code with `--strict`, and `phrase` is part of the output."""
+def refusal(text: str, phrase: str) -> dict[str, object]:
+    """The record of a failure: its first line, and a phrase that names its cause."""
+    return {"headline": text.splitlines()[0], "refuses": phrase}
+
+
+def case(name: str, code: int, phrase: str, file: str, **flags: str | bool) -> None:
+    """`code` is the exit code with `--strict`, and `phrase` is part of the output.
+
+    An extract without anchors gets `--unanchored`, unless the case turns that off.
+    """
+    has_anchors = "anchors" in flags or "policy" in flags
+    flags = {"unanchored": file.endswith(".extract") and not has_anchors} | flags
     given = {"file": file, "genesis": "chain.genesis"} | {
-        flag.strip("_").replace("_", "-"): value for flag, value in flags.items()
+        flag.strip("_").replace("_", "-"): value for flag, value in flags.items() if value
     }
     found, text = run(given, "--strict")
     assert (found, phrase in text) == (code, True), f"{name}: {found} {text}"
-    result: dict[str, object] = {"refuses": phrase}
-    if code != 1:
-        result = {"says": text.splitlines(), "json": json.loads(run(given, "-ojson")[1])}
-    index[name] = {"given": given, "code": code, **result}
+    index[name] = {"given": given, "code": code, **result(given, code, phrase)}
+
+
+def result(given: Mapping[str, object], code: int, phrase: str) -> dict[str, object]:
+    if code == 1:
+        return refusal(run(given)[1], phrase)
+    [statement] = report_lines(run(given, "-ojson")[1])
+    return {"says": report_lines(run(given)[1]), "json": json.loads(statement)}
+
+
+def report_lines(output: str) -> list[str]:
+    """The lines that went to standard output."""
+    return [line for line in output.splitlines() if not line.startswith("cretoai: ")]
 
 
 def logged(name: str, code: int, phrase: str, file: str, text: str, **flags: str) -> None:
@@ -87,6 +108,8 @@ def histories(base: Fork, true: Fork, steady: Seen) -> None:
     both("stale head", "unwitnessed", honest, base.seen(*range(2, 99, 10)))
     both("seen before its time", "unwitnessed", honest, [(t, true.head(61)) for t, _ in steady])
     both("started late", "unwitnessed", honest, steady[3:])
+    both("first seen after the period", "unwitnessed", honest, true.seen(62), max_delay="60m")
+    both("first seen before its end", "witnessed", honest, true.seen(59, 62), max_delay="60m")
     both("earlier rollback", "witnessed", honest, Fork(base.chain).add(0.5).seen(1) + steady)
     rotated = save("rotated.extract", base.rotate().add(45, event("logout")).add(61).file())
     case("rollback before a rotation", 1, "conflict with", rotated, with_="event.proof")
@@ -113,6 +136,9 @@ def histories(base: Fork, true: Fork, steady: Seen) -> None:
     opened = save("open.extract", base.file(10, None))
     case("open end", 3, "anchors past the end", opened, anchors=anchors)
 
+    anchors = save("open-watched.anchors", monitored(base.seen(2, 12, 16)))
+    case("watched open end", 3, "until the warnings", opened, anchors=anchors)
+
     new = base.restore(40).add(41).add(45, event("logout")).add(61)
     restored = save("restored.extract", new.file())
     genesis = save("restored.genesis", new.chain.genesis)
@@ -129,6 +155,18 @@ def histories(base: Fork, true: Fork, steady: Seen) -> None:
     both("old chain runs on", "lost", later, steady, genesis=genesis)
     case("restore alone", 3, "may have been discarded", restored, genesis=genesis)
     case("old genesis", 1, "ask for the new genesis", restored)
+    tail = "lost tail: a restore discarded any records after record 2, which observers saw reach"
+    case("followed restore", 3, tail, restored, anchors=cut, restored=genesis)
+    watched = "earlier-restore.anchors"
+    case("followed earlier restore", 0, "file's word", later, anchors=watched, restored=genesis)
+    claimed = "warning: chain"
+    case("followed restore alone", 3, claimed, later, restored=genesis, epochs="first.epochs")
+    foreign = save("other.genesis", other.chain.genesis)
+    case("restore of another", 1, "is from chain", restored, restored=genesis, genesis=foreign)
+    case("other genesis", 1, "is from chain", honest, genesis=foreign)
+    case(
+        "cut genesis", 1, "cut short", honest, genesis=save("cut.genesis", other.chain.genesis[:99])
+    )
 
     receipt = save("plain.receipt", true.receipt(true.records[2]))
     for held in (receipt, "event.proof", honest):
@@ -301,7 +339,10 @@ def main() -> None:
     base = Fork(chain).add(1).add(15, event("login"), event("deploy", "ci"))
     exported = base.add(30, event("export"))
     true = exported.add(45, event("logout")).add(61)
-    case("alone", 3, "nobody outside", save("honest.extract", true.file()))
+    case("alone", 3, "nobody outside", save("honest.extract", true.file()), unanchored=False)
+    dated = {"file": "honest.extract", "epochs": "first.epochs"}
+    case("dated", 3, "Do not rely on this file alone", unanchored=False, **dated)
+    case("accepted", 0, "as far as you trust its owner", **dated)
     head = true.head(61)
     certificate = b"\1" + vector([]) + b"\1" + chain.checkpoint(0, head[1], head[2], [0])
     record = save("head.record", b"creto record\1" + true.header() + certificate + vector([]))

@@ -20,7 +20,7 @@ from zipfile import ZIP_BZIP2, ZIP_STORED
 from builder import Chain
 from cretoai.__main__ import main as command
 from forger import LOG, ORIGIN, Fork, Signer, at, bundle, monitored, witnessed
-from write_audits import ONE, TWO, event
+from write_audits import ONE, TWO, event, refusal
 from write_extracts import envelope
 
 BUNDLES = Path(__file__).parents[2] / "vectors" / "bundles"
@@ -68,10 +68,14 @@ def write_case(
     Path(f"{name}.zip").write_bytes(members if isinstance(members, bytes) else bundle(members))
     found, text = run(name)
     assert (found, phrase in text) == (code, True), f"{name}: {found} {text}"
-    index[name] = {"code": code, "refuses": phrase}
-    if code != 1:
-        result = {"says": text.splitlines(), "json": json.loads(run(name, "-ojson")[1])}
-        index[name] = {"code": code, **result}
+    index[name] = {"code": code, **result(name, code, phrase)}
+
+
+def result(name: str, code: int, phrase: str) -> dict[str, object]:
+    text = run(name)[1]
+    if code == 1:
+        return refusal(text, phrase)
+    return {"says": text.splitlines(), "json": json.loads(run(name, "-ojson")[1])}
 
 
 def main() -> None:
@@ -96,6 +100,8 @@ def main() -> None:
     case("monitors-in-turn", 0, good, early | later)
     case("partial-second-monitor", 0, good, whole | later)
     case("partial-monitor", 3, "coverage: 34.00% of the time, and 1 of 3", early)
+    after = {"a.anchors": monitored(true.seen(62))}
+    case("monitor-after-the-period", 3, "after the period;", after, maxDelayMs=3_600_000)
     case("no-anchors", 3, "audit: unanchored", {})
     fork = monitored(base.add(31, event("hidden")).seen(32))
     case("conflict-in-one", 1, "conflict with b.anchors", whole | {"b.anchors": fork})
@@ -119,12 +125,12 @@ def main() -> None:
     case("unsigned-anchors", 1, "are unsigned", policy, logged(monitored(steady)))
     case("anchors-without-policy", 3, "are ignored", {}, logged(monitored(steady)))
     unspanned = "warning: the witnessed anchors are absent or do not span the period"
-    case("policy-without-anchors", 0, unspanned, policy | whole)
+    case("policy-without-anchors", 3, unspanned, policy | whole)
     forked = [*steady[:6], *base.add(31, event("hidden")).seen(32), *steady[7:]]
     case("log-in-conflict", 1, "conflict with", policy | whole, logged(witnessed(forked, ONE, TWO)))
-    case("log-cut", 0, unspanned, policy | whole, logged(witnessed(forked[:6], ONE, TWO)))
+    case("log-cut", 3, unspanned, policy | whole, logged(witnessed(forked[:6], ONE, TWO)))
     tail = witnessed(forked, ONE, TWO, start=7)
-    case("log-starts-late", 0, unspanned, policy | whole, logged(tail))
+    case("log-starts-late", 3, unspanned, policy | whole, logged(tail))
 
     def spliced(before: str, after: str, lines: int) -> dict[str, bytes]:
         """The `lines` that `before` has for six leaves, and `after` from the seventh on."""
@@ -133,7 +139,7 @@ def main() -> None:
         return logged("".join(head[: 2 + lines] + rest[leaves[6] :]))
 
     minority = spliced(log, witnessed(steady, ONE), 18)
-    case("log-closed-by-a-minority", 0, unspanned, policy | whole, minority)
+    case("log-closed-by-a-minority", 3, unspanned, policy | whole, minority)
 
     # The backdated head is the first thing that the second observer sees.
     handover = [*steady[:6], (28, backdated.newest()), *steady[6:]]
@@ -159,7 +165,7 @@ def main() -> None:
     case("origin-added", 3, "coverage: 60.00% of the time", policy, both, **added)
     case("origin-not-added", 3, "which is not trusted", policy, both)
     around = {"a.anchors": monitored(steady[:8])}
-    case("origin-and-monitor", 0, unspanned, policy | around, logged(new + old), **added)
+    case("origin-and-monitor", 3, unspanned, policy | around, logged(new + old), **added)
     case("old-origin-unsigned", 1, "did not sign", policy, logged(new + old))
     case("new-origin-unsigned", 1, "did not sign", policy, logged(new.rsplit("—", 1)[0]), **added)
     # Each log has all cosignatures, but counts only in its own time.
@@ -171,7 +177,7 @@ def main() -> None:
     claim = {"key": new_log.text, "sinceMs": at(1)}
     chosen = [claim | {"addedMs": at(90)}]
     case("origin-added-afterwards", 3, "coverage: 0.00%", policy, logged(complete), origins=chosen)
-    case("origin-undated", 0, "does not say when", policy, logged(complete), origins=[claim])
+    case("origin-undated", 3, "does not say when", policy, logged(complete), origins=[claim])
     other_history = witnessed(forked[6:], ONE, TWO, log=new_log)
     case("origin-in-conflict", 1, "conflict with", policy, logged(other_history + log), **added)
     case("origin-twice-in-a-file", 1, "is damaged", policy, logged(log + log))
@@ -236,10 +242,10 @@ def main() -> None:
     case("idle-copy", 3, "audit: missing", probe("probe-0000", 14))
     case("test-event-at-the-end", 0, "may be stored after", probe("probe-0000", 59))
     case("test-event-outside", 0, "outside the period", probe("probe-0000", 5))
-    case("test-event-late", 0, "stored 31 min later, which exceeds", probe("logout", 14))
-    case("test-event-early", 0, "stored 25 min earlier, which exceeds", probe("probe-7f3a", 40))
+    case("test-event-late", 3, "stored 31 min later, which exceeds", probe("logout", 14))
+    case("test-event-early", 3, "stored 25 min earlier, which exceeds", probe("probe-7f3a", 40))
     # This text is in the entries of the minutes 15 and 45.
-    case("test-event-repeated", 0, "stored 20 min later", probe("log", 25), maxDelayMs=540_000)
+    case("test-event-repeated", 3, "stored 20 min later", probe("log", 25), maxDelayMs=540_000)
     case("test-event-noted-after", 0, "stored 10 min earlier\n", probe("log", 25))
     wide = "Z\u00fcrich-0008".encode("utf-16-le")
     spellings = {

@@ -7,13 +7,14 @@
 import { readRanges } from "./anchors.js";
 import { only } from "./arguments.js";
 import { findGaps, gapsByOrigin, normalize, share } from "./coverage.js";
-import { asBytes, quoted, refuse, rethrowAs } from "./encoding.js";
+import { asBytes, quoted, readOwn, refuse, rethrowAsOwn } from "./encoding.js";
 import { checkErased } from "./erased.js";
 import { compare, scanReceipt, sequencesIn } from "./evidence.js";
 import { openEndWarnings } from "./extract.js";
+import { lostTails, observe } from "./observation.js";
 import { Policy } from "./policy.js";
 import { verifiedGenesis } from "./receipt.js";
-import { at, describe, duration, spelled } from "./report.js";
+import { at, describe, duration, headline, spelled } from "./report.js";
 import { scanExtract } from "./scan.js";
 import { CLOCK_SKEW_MS, Comparison } from "./sightings.js";
 
@@ -23,6 +24,7 @@ import { CLOCK_SKEW_MS, Comparison } from "./sightings.js";
 /** @import { ErasedRow } from "./erased.js" */
 /** @import { Evidence } from "./evidence.js" */
 /** @import { Extract, Source } from "./extract.js" */
+/** @import { LostTail } from "./observation.js" */
 /** @import { CitedOrder, OrderCheck } from "./order-proofs.js" */
 /** @import { Restore } from "./record.js" */
 /** @import { Scan, TestEvent } from "./scan.js" */
@@ -37,11 +39,11 @@ const EVIDENCE = ["pin", "epochs", "earlier", "restored", "nowMs"];
 
 /**
  * `anchors` maps names to anchor files. Witnessed ones need `policy`. Unsigned ones count only if
- * you kept them yourself.
+ * you kept them yourself. `allowUnanchored` lets an extract without anchors be complete.
  *
  * @typedef {Evidence & Expected & { anchors?: Record<string, Source | string>,
  *   policy?: Uint8Array | string, maxDelayMs?: number, allowErased?: boolean,
- *   onEntry?: (entry: Entry) => unknown }} AuditOptions
+ *   allowUnanchored?: boolean, onEntry?: (entry: Entry) => unknown }} AuditOptions
  */
 
 /**
@@ -52,7 +54,8 @@ const EVIDENCE = ["pin", "epochs", "earlier", "restored", "nowMs"];
  * @property {"witnessed" | "erased" | "withheld" | "unanchored" | "unproved" | "missing" |
  *   Gap["kind"]} verdict With gaps, the gravest kind. Only the audit of a bundle can find a test
  *   event `missing`, an erased row `unproved`, or content `withheld` without the auditor's consent.
- * @property {boolean} isComplete Whether `--strict` passes.
+ * @property {boolean} isComplete Whether the check passes: the verdict is `witnessed`, or
+ *   `unanchored` and that is allowed, and no warning weakens it.
  * @property {string} chainName
  * @property {number} createdMs
  * @property {number} startMs The start of the period or, if it has none, of the chain.
@@ -65,6 +68,10 @@ const EVIDENCE = ["pin", "epochs", "earlier", "restored", "nowMs"];
  * @property {{ name: string, entries: number, silentFromMs: number, silentToMs: number }[]} senders
  * @property {Restore[]} restores
  * @property {Gap[]} gaps The intervals for which the anchors do not vouch.
+ * @property {number | null} [firstSightingMs] If anchors were given: the earliest sighting.
+ * @property {number} [pauseFromMs] The start of the longest interval of the period without any.
+ * @property {number} [pauseToMs]
+ * @property {LostTail[]} lostTails One for each restore.
  * @property {number} periodMs
  * @property {number} witnessedMs
  * @property {number} witnessedEntries A lower bound: the entries between two anchors count only if
@@ -114,15 +121,15 @@ export function span(ms) {
  */
 export function checkScope(extract, { topic, sinceMs, untilMs }) {
   if (topic !== undefined && topic !== extract.topic) {
-    refuse(`its topic is ${spelled(extract.topic)}, not ${spelled(topic)}`);
+    refuse(`its topic is ${spelled(extract.topic)}, not ${spelled(topic)}`, "other-scope");
   }
   if (sinceMs !== undefined && sinceMs !== extract.sinceMs) {
-    refuse(`its period starts at ${at(extract.sinceMs)}, not at ${at(sinceMs)}`);
+    refuse(`its period starts at ${at(extract.sinceMs)}, not at ${at(sinceMs)}`, "other-scope");
   }
   if (untilMs !== undefined && untilMs !== extract.untilMs) {
     const end = extract.untilMs;
     const found = end === undefined ? "is open-ended" : `ends at ${at(end)}`;
-    refuse(`its period ${found}, and should end at ${at(untilMs)}`);
+    refuse(`its period ${found}, and should end at ${at(untilMs)}`, "other-scope");
   }
 }
 
@@ -131,11 +138,16 @@ export function checkScope(extract, { topic, sinceMs, untilMs }) {
  * @param {boolean} isChecked
  * @param {number | undefined} undatedEpoch
  */
-function* timeWarnings(timeMs, isChecked, undatedEpoch, nowMs = Date.now()) {
+function* timeWarnings(timeMs, isChecked, undatedEpoch, nowMs = Date.now(), isInBundle = false) {
   if (timeMs > nowMs + CLOCK_SKEW_MS) {
     yield `a record is dated ${at(timeMs)}, which is in the future`;
   }
   if (isChecked) return;
+  const unchecked = "the dates are unchecked, so retired keys could have signed them";
+  if (isInBundle) {
+    yield `${unchecked}; only anchors can check those of a bundle`;
+    return;
+  }
   const remedy =
     undatedEpoch === undefined
       ? "to check them, ask the owner for the .timed file that `cretoai extract` or " +
@@ -143,7 +155,7 @@ function* timeWarnings(timeMs, isChecked, undatedEpoch, nowMs = Date.now()) {
       : `the trust file lacks the time at which epoch ${undatedEpoch} ended. The owner can add ` +
         "it with `cretoai epochs` if a server or an earlier .timed file has it. If not, only " +
         "anchors check this period, and a key rotation lets later ones be checked";
-  yield `the dates are unchecked, so retired keys could have signed them; ${remedy}`;
+  yield `${unchecked}; ${remedy}`;
 }
 
 /**
@@ -176,15 +188,17 @@ function judgeTestEvents({ testEvents, hasSkipped, extract, start, end }, maxDel
 
 /** @param {AuditOptions} options */
 async function readFiles({ anchors = {}, policy }) {
-  const parsed = policy == null ? undefined : new Policy(policy);
+  const parsed = policy == null ? undefined : readOwn(() => new Policy(policy), "the policy");
   const files = [];
   for (const [name, source] of Object.entries(anchors)) {
     const ranges = readRanges(source, parsed ? [parsed] : []);
-    for (const range of await ranges.catch((error) => rethrowAs(name, error))) {
+    for (const range of await ranges.catch((error) => rethrowAsOwn(error, name))) {
       files.push({ name, ...range });
     }
   }
-  if (parsed && !files.some((file) => file.policy)) refuse("a policy needs witnessed anchors");
+  if (parsed && !files.some((file) => file.policy)) {
+    refuse("a policy needs witnessed anchors", "input");
+  }
   return files;
 }
 
@@ -194,20 +208,24 @@ async function readFiles({ anchors = {}, policy }) {
  * @param {Source} extract
  * @param {Uint8Array | ArrayBuffer | string} genesis
  * @param {AuditOptions} [options]
- * @returns {Promise<Audit>} A contradiction rejects with `Conflict`; a gap only sets the verdict.
+ * @returns {Promise<Audit>} A contradiction rejects with `Conflict`. A gap only sets the verdict,
+ *   so check `isComplete`.
  */
 export async function auditExtract(extract, genesis, options = {}) {
-  const expected = ["topic", "sinceMs", "untilMs", "allowErased"];
+  const expected = ["topic", "sinceMs", "untilMs", "allowErased", "allowUnanchored"];
   only(options, [...EVIDENCE, ...expected, "anchors", "policy", "maxDelayMs", "onEntry"]);
-  const { maxDelayMs = 900_000, nowMs } = options;
+  const { maxDelayMs = 900_000, nowMs, allowUnanchored, restored = [] } = options;
   if (!Number.isSafeInteger(maxDelayMs)) throw new TypeError("maxDelayMs must be an integer");
   const [chain, files] = [verifiedGenesis(genesis), await readFiles(options)];
   const anchored = files.flatMap((file) => file.leaves.map((leaf) => leaf.sequence));
-  const wanted = new Set([chain.opening, ...anchored, ...(await sequencesIn(options))]);
-  const scan = await scanExtract(extract, chain, wanted, options);
+  const later = restored.map(verifiedGenesis);
+  const openings = [chain, ...later].map(({ opening }) => opening);
+  const wanted = new Set([...openings, ...anchored, ...(await sequencesIn(options))]);
+  const scan = await scanExtract(extract, chain, wanted, { ...options, later });
   checkScope(scan.extract, options);
   const remarks = await compare(scan.history, options);
-  const audit = judge(scan, files, { ...remarks, maxDelayMs, nowMs, isKept: false });
+  const rules = { maxDelayMs, nowMs, allowUnanchored, isKept: false };
+  const audit = judge(scan, files, { ...remarks, ...rules });
   checkErased(scan.extract.erasedPayloads, options.allowErased);
   return audit;
 }
@@ -218,7 +236,8 @@ export async function auditExtract(extract, genesis, options = {}) {
  * @param {Scan} scan
  * @param {(Anchors & { name: string })[]} files
  * @param {{ maxDelayMs: number, nowMs?: number, notes: string[], warnings: string[],
- *   isKept: boolean, orders?: OrderCheck, allowsDigests?: boolean }} options
+ *   isKept: boolean, orders?: OrderCheck, allowsDigests?: boolean,
+ *   allowUnanchored?: boolean }} options
  * @returns {Audit}
  */
 export function judge(scan, files, options) {
@@ -276,11 +295,20 @@ export function judge(scan, files, options) {
     warnings.push(`the period starts before the chain began, at ${at(scan.beganMs)}`);
   }
   const isChecked = isAnchored || scan.areDatesChecked;
-  warnings.push(...timeWarnings(scan.last.timeMs, isChecked, scan.undatedEpoch, nowMs));
+  warnings.push(...timeWarnings(scan.last.timeMs, isChecked, scan.undatedEpoch, nowMs, isKept));
+  if (scan.followsRestore) {
+    const { chainId } = scan.last;
+    const claim = `chain ${chainId} was restored from that of your genesis, by the file's word`;
+    if (isAnchored) notes.push(claim);
+    else warnings.push(`${claim}; if you trust its genesis, check against that one`);
+  }
   const hasWithheld = scan.withheld > 0 && !allowsDigests;
   const best = hasWithheld ? "withheld" : erased.length > 0 ? "erased" : "witnessed";
-  const isComplete =
-    best === "witnessed" && [warnings, gaps, missing, restores].every((list) => !list.length);
+  // Observers vouch for a period, and an open-ended extract leaves its end to the owner.
+  const { allowUnanchored = false } = options;
+  const isVouchedFor = isAnchored ? scan.extract.untilMs !== undefined : allowUnanchored;
+  const hasDoubts = [warnings, gaps, missing, restores].some((list) => list.length > 0);
+  const isComplete = isVouchedFor && best === "witnessed" && !hasDoubts;
   const anchored = gaps[0]?.kind ?? (isAnchored ? best : "unanchored");
   const checked = orders && erased.length > 0 && {
     orders: orders.cited(),
@@ -309,6 +337,8 @@ export function judge(scan, files, options) {
     senders: scan.senders,
     periodMs: scan.end - scan.start,
     ...(isAnchored ? share(scan, gaps) : { witnessedMs: 0, witnessedEntries: 0 }),
+    ...(isAnchored && observe(scan, compared)),
+    lostTails: lostTails(scan, compared),
     withheldEntries: scan.withheld,
     ...(scan.incomplete > 0 && { incompleteEntries: scan.incomplete }),
     cutRecords: scan.history.countCut(compared.flatMap((file) => file.lost)),
@@ -320,7 +350,8 @@ export function judge(scan, files, options) {
   };
   // The text has this warning already, in the extract's own lines.
   const openEnd = openEndWarnings(scan.extract);
-  const report = describe(audit, { isAnchored, hasUnsigned: !isKept && !policy });
+  const sources = { isAnchored, allowUnanchored, hasUnsigned: !isKept && !policy };
+  const report = `${headline(audit, sources)}\n${describe(audit, sources)}`;
   return { ...audit, warnings: [...openEnd, ...warnings], report };
 }
 

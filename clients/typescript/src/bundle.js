@@ -9,7 +9,7 @@ import { readRanges } from "./anchors.js";
 import { only } from "./arguments.js";
 import { checkScope, judge } from "./audit.js";
 import { isSpanned } from "./coverage.js";
-import { hashes, quoted, refuse, rethrowAs } from "./encoding.js";
+import { hashes, quoted, refuse, rethrowAs, rethrowAsOwn } from "./encoding.js";
 import { checkErased } from "./erased.js";
 import { headOfExtract } from "./extract.js";
 import { decodeReceipt } from "./files.js";
@@ -17,7 +17,7 @@ import { Conflict } from "./history.js";
 import { OrderCheck, ProvedOrders, TOPIC } from "./order-proofs.js";
 import { Key, Policy, textOf } from "./policy.js";
 import { date, verifiedGenesis } from "./receipt.js";
-import { CONTENT_IS_MISSING, lacksOrders } from "./report.js";
+import { lacksOrders } from "./report.js";
 import { scanExtract } from "./scan.js";
 import { membersOf, readMember } from "./zip.js";
 
@@ -28,7 +28,9 @@ import { membersOf, readMember } from "./zip.js";
 
 /**
  * @typedef {object} BundleAudit
- * @property {Audit["verdict"]} verdict The gravest verdict. Only `witnessed` passes.
+ * @property {Audit["verdict"]} verdict The gravest verdict.
+ * @property {boolean} isComplete Whether the check passes: each topic is `witnessed`, and no
+ *   warning weakens that.
  * @property {Audit[]} audits Those of the directory's topics, in its order.
  * @property {string[]} notes
  * @property {string} report All lines that `cretoai audit check` prints.
@@ -51,6 +53,7 @@ const UNAGREED_DIGESTS =
 /** @type {Audit["verdict"][]} */
 const VERDICTS = [
   "missing", "unproved", "lost", "late", "unwitnessed", "unanchored", "withheld", "erased",
+  "witnessed",
 ];
 
 const bytesOf = async (/** @type {Blob} */ blob) => new Uint8Array(await blob.arrayBuffer());
@@ -104,15 +107,33 @@ async function readRequirements(file) {
 }
 
 /**
- * Reads all that the auditor trusts.
+ * Reads all that the auditor trusts. `agreed` sets the ends of the period that are left open.
  *
  * @param {Record<string, Blob>} files
  * @param {(bytes: number) => unknown} onRead
+ * @param {{ sinceMs?: number, untilMs?: number }} agreed
  */
-export async function readDirectory(files, onRead) {
+export async function readDirectory(files, onRead, agreed) {
+  const own = await readOwnFiles(files, onRead).catch((error) => rethrowAsOwn(error));
+  for (const name of /** @type {const} */ (["sinceMs", "untilMs"])) {
+    const timeMs = (own.period[name] ??= agreed[name]);
+    if (timeMs !== (agreed[name] ?? timeMs)) {
+      const end = name === "sinceMs" ? "start" : "end";
+      throw new RangeError(`the given ${end} differs from the directory's ${date(BigInt(timeMs))}`);
+    }
+  }
+  return own;
+}
+
+/**
+ * @param {Record<string, Blob>} files
+ * @param {(bytes: number) => unknown} onRead
+ */
+async function readOwnFiles(files, onRead) {
   const { "audit.json": settings, "test-events.jsonl": tests, genesis, policy } = files;
   if (!settings || !genesis) {
-    refuse("the directory has no audit.json or genesis; make it with `cretoai audit init`");
+    const why = "the directory has no audit.json or genesis; make it with `cretoai audit init`";
+    refuse(why, "input");
   }
   const { version, topics, maxDelayMs, sinceMs, untilMs, origins = [], ...unknown } = parseJson(
     textOf(await bytesOf(settings)),
@@ -281,16 +302,17 @@ class Bundle {
  * @param {Record<string, Blob>} directory The files by their paths within the directory.
  * @param {Blob} file The bundle, such as a `File` or the result of `fs.openAsBlob`.
  * @param {{ nowMs?: number, onEntry?: (topic: string, entry: Entry) => unknown,
- *   onProgress?: (share: number) => unknown, allowErased?: boolean }} [options]
+ *   onProgress?: (share: number) => unknown, allowErased?: boolean, sinceMs?: number,
+ *   untilMs?: number }} [options] The last two are the agreed period, where the directory has none.
  * @returns {Promise<BundleAudit>} A contradiction rejects with `Conflict`, and any other fault with
- *   `InvalidReceipt`; a gap only sets the verdict. Erased rows reject with `ErasedContent` unless
- *   `allowErased` is set.
+ *   `InvalidReceipt`. A gap only sets the verdict, so check `isComplete`. Erased rows reject with
+ *   `ErasedContent` unless `allowErased` is set.
  */
 export async function auditBundle(directory, file, options = {}) {
-  const names = ["nowMs", "onEntry", "onProgress", "allowErased"];
+  const names = ["nowMs", "onEntry", "onProgress", "allowErased", "sinceMs", "untilMs"];
   const { nowMs, onEntry, onProgress, allowErased } = only(options, names);
   const onRead = progressOf(directory, file, onProgress);
-  const own = await readDirectory(directory, onRead);
+  const own = await readDirectory(directory, onRead, options);
   const result = await judgeBundle(own, file, [], { nowMs, onEntry, onRead });
   const erased = result.audits.reduce((sum, audit) => sum + audit.extract.erasedPayloads, 0);
   checkErased(erased, allowErased);
@@ -328,7 +350,7 @@ export async function judgeBundle(own, file, notes, { nowMs, onEntry, onRead }) 
   const [[policy], files] = [policies, [...own.anchors]];
   let { period } = own;
   if ((await file.slice(0, 13).text()) === "creto extract") {
-    refuse("this is an extract, not a bundle; check it with `cretoai verify`");
+    refuse("this is an extract, not a bundle; check it with `cretoai verify`", "input");
   }
   const bundle = new Bundle(file, await membersOf(file));
   const [log, second] = bundle.members(".anchors");
@@ -353,6 +375,11 @@ export async function judgeBundle(own, file, notes, { nowMs, onEntry, onRead }) 
     notes.push("the directory has a policy, but the bundle has no witnessed anchors");
   }
   const [chains, extracts] = [await bundle.chains(genesis), await bundle.extracts()];
+  // Otherwise a wrong genesis would first fail the orders, which looks like a forgery.
+  for (const { member, chainId } of topics.flatMap((topic) => extracts.get(topic) ?? [])) {
+    const why = `${label(member)}: its chain does not continue the directory's`;
+    if (!chains.has(chainId)) refuse(why, "other-ledger");
+  }
   const shown = await bundle.orders([genesis, ...own.restored], onRead);
   // The undos must be known before the first topic is judged.
   const undos = topics.includes(TOPIC) && extracts.get(TOPIC);
@@ -370,7 +397,6 @@ export async function judgeBundle(own, file, notes, { nowMs, onEntry, onRead }) 
   for (const { text } of events.filter(({ topic }) => !topics.includes(topic))) {
     notes.push(`ignored: test event ${quoted(text)} of another topic`);
   }
-  const hint = bundle.members(".zip")[0] ? "; it holds a ZIP file, so unpack it once" : "";
   const undated = own.later.filter(({ addedMs }) => addedMs == null).map(
     ({ log }) =>
       `the directory does not say when log ${log.label} was added, so the owner may have chosen ` +
@@ -380,11 +406,10 @@ export async function judgeBundle(own, file, notes, { nowMs, onEntry, onRead }) 
   /** @type {Audit[]} */
   const audits = [];
   for (const topic of topics) {
-    const { member, chainId } =
-      extracts.get(topic) ?? refuse(`the bundle has no extract of topic ${quoted(topic)}${hint}`);
+    const { member, chainId } = extracts.get(topic) ?? refuseMissing(bundle, topic);
+    const chain = /** @type {typeof genesis} */ (chains.get(chainId));
     const orders = proved && new OrderCheck(proved, topic, chainId);
     const scan = await naming(label(member), async () => {
-      const chain = chains.get(chainId) ?? refuse("its chain does not continue the directory's");
       const source = readMember(file, member, onRead);
       const found = await scanExtract(source, chain, wanted.add(chain.opening), {
         onEntry(entry) {
@@ -394,12 +419,13 @@ export async function judgeBundle(own, file, notes, { nowMs, onEntry, onRead }) 
         testEvents: events.filter((event) => event.topic === topic),
       });
       checkScope(found.extract, { topic, ...period });
-      return found.extract.untilMs === undefined ? refuse("it is open-ended") : found;
+      if (found.extract.untilMs === undefined) refuse("it is open-ended", "other-scope");
+      return found;
     });
     // All topics must have one period.
     period = { sinceMs: scan.extract.sinceMs, untilMs: scan.extract.untilMs };
     const restored = `chain ${chainId} was restored from the directory's, by the bundle's word`;
-    if (chains.get(chainId) !== genesis && !notes.includes(restored)) notes.push(restored);
+    if (chain !== genesis && !notes.includes(restored)) notes.push(restored);
     const warnings = undated.concat(policy && !isSpanned(scan, files) ? [UNSPANNED] : []);
     const rules = { isKept: true, orders, allowsDigests: digestTopics?.includes(topic) };
     audits.push(judge(scan, files, { maxDelayMs, nowMs, notes: [], warnings, ...rules }));
@@ -407,12 +433,37 @@ export async function judgeBundle(own, file, notes, { nowMs, onEntry, onRead }) 
   notes.push(...openPeriodNotes(own.period, period));
   if (!shown && audits.some((audit) => audit.extract.erasedPayloads)) notes.push(UNSHOWN_ORDERS);
   if (!digestTopics && audits.some((audit) => audit.withheldEntries)) notes.push(UNAGREED_DIGESTS);
-  const isFound = (/** @type {string} */ kind) => audits.some((audit) => audit.verdict === kind);
-  const verdict = VERDICTS.find(isFound) ?? "witnessed";
-  const meaning = audits.some(lacksOrders) ? [`meaning: ${CONTENT_IS_MISSING}`] : [];
-  const head = [`verdict of the audit: ${verdict}`, ...meaning, ...notes].join("\n");
-  const report = [head, ...audits.map((audit) => audit.report)].join("\n\n");
-  return { verdict, audits, notes, report };
+  return summarize(audits, notes);
+}
+
+/**
+ * @param {Bundle} bundle
+ * @param {string} topic
+ * @returns {never}
+ */
+function refuseMissing(bundle, topic) {
+  const why = `the bundle has no extract of topic ${quoted(topic)}`;
+  if (bundle.members(".zip")[0]) refuse(`${why}; it holds a ZIP file, so unpack it once`, "input");
+  return refuse(why, "other-scope");
+}
+
+/**
+ * @param {Audit[]} audits
+ * @param {string[]} notes
+ * @returns {BundleAudit}
+ */
+function summarize(audits, notes) {
+  const verdict = VERDICTS.find((kind) => audits.some((audit) => audit.verdict === kind));
+  const isComplete = audits.every((audit) => audit.isComplete);
+
+  // The headline of the gravest audit stands for the whole bundle.
+  const alike = audits.filter((audit) => audit.verdict === verdict);
+  const gravest = audits.find(lacksOrders) ?? alike.find((audit) => !audit.isComplete) ?? alike[0];
+  if (!gravest || !verdict) throw new RangeError("the directory has no topic");
+  const [headline] = gravest.report.split("\n", 1);
+  const head = [headline, `verdict of the audit: ${verdict}`, ...notes].join("\n");
+  const bodies = audits.map(({ report }) => report.slice(report.indexOf("\n") + 1));
+  return { verdict, isComplete, audits, notes, report: [head, ...bodies].join("\n\n") };
 }
 
 /**

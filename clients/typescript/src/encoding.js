@@ -71,25 +71,65 @@ const SHORT_ESCAPES = new Map([
 /** The receipt proves nothing. The message says why. */
 export class InvalidReceipt extends Error {
   name = "InvalidReceipt";
+  /**
+   * The kind of cause. Each one has another remedy.
+   *
+   * @type {Fault}
+   */
+  fault = "altered";
 }
+
+/**
+ * @typedef {"altered" | "other-ledger" | "other-scope" | "conflict" | "own-file" | "input"} Fault
+ */
 
 /**
  * @param {string} why
+ * @param {Fault} [fault]
  * @returns {never}
  */
-export function refuse(why) {
-  throw new InvalidReceipt(why);
+export function refuse(why, fault = "altered") {
+  throw Object.assign(new InvalidReceipt(why), { fault });
 }
 
 /**
- * Throws an error again. A refusal gets the name of what was refused.
+ * Throws an error again. A refusal gets the name of what was refused, which was handed over.
  *
  * @param {string} name
  * @param {unknown} error
  * @returns {never}
  */
 export function rethrowAs(name, error) {
-  throw error instanceof InvalidReceipt ? new InvalidReceipt(`${name}: ${error.message}`) : error;
+  if (!(error instanceof InvalidReceipt)) throw error;
+  return refuse(`${name}: ${error.message}`, error.fault === "own-file" ? "altered" : error.fault);
+}
+
+/**
+ * Throws an error again. A refusal is blamed on one of the reader's own files.
+ *
+ * @param {unknown} error
+ * @param {string} [name]
+ * @returns {never}
+ */
+export function rethrowAsOwn(error, name) {
+  if (!(error instanceof InvalidReceipt)) throw error;
+  const why = name ? `${name}: ${error.message}` : error.message;
+  return refuse(why, error.fault === "input" ? "input" : "own-file");
+}
+
+/**
+ * Reads one of the reader's own files.
+ *
+ * @template T
+ * @param {() => T} read
+ * @param {string} [name]
+ */
+export function readOwn(read, name) {
+  try {
+    return read();
+  } catch (error) {
+    return rethrowAsOwn(error, name);
+  }
 }
 
 /** @param {Uint8Array} bytes */

@@ -88,6 +88,7 @@ export class EpochChain {
         refuse(
           `it starts at epoch ${steps[0].successors.epoch} and not at the genesis, so it needs ` +
             "the pin of one of its epochs; pass the pin that it was saved with",
+          "input",
         );
       [validators, opening, rest] = [pinned.successors, pinned.end.sequence, steps.slice(at + 1)];
     }

@@ -5,7 +5,7 @@
  */
 
 import { bytesToHex } from "@noble/hashes/utils.js";
-import { asBytes, equal, rethrowAs } from "./encoding.js";
+import { asBytes, equal, rethrowAsOwn } from "./encoding.js";
 import { headOfExtract } from "./extract.js";
 import { decodeReceipt } from "./files.js";
 import { Conflict, History } from "./history.js";
@@ -17,7 +17,7 @@ import { scanExtract } from "./scan.js";
 
 /**
  * `earlier` maps names to receipts, proof files and extracts. `restored` has the geneses of any
- * newer chains that they are from. `nowMs` replaces the clock.
+ * newer chains that they, or an extract, are from. `nowMs` replaces the clock.
  *
  * @typedef {VerifyOptions & { earlier?: Record<string, Uint8Array | Blob>,
  *   restored?: Uint8Array[], nowMs?: number }} Evidence
@@ -34,7 +34,7 @@ async function open(file) {
 export async function sequencesIn({ earlier = {} }) {
   const sequences = [];
   for (const [name, file] of Object.entries(earlier)) {
-    const { receipt } = await open(file).catch((error) => rethrowAs(name, error));
+    const { receipt } = await open(file).catch((error) => rethrowAsOwn(error, name));
     sequences.push(...chainHashes(receipt).map((it) => it.sequence));
   }
   return sequences;
@@ -81,7 +81,7 @@ export async function compare(own, evidence) {
   const notes = [];
   const warnings = [];
   for (const [name, file] of Object.entries(evidence.earlier ?? {})) {
-    const other = await historyOf(file, own, evidence).catch((error) => rethrowAs(name, error));
+    const other = await historyOf(file, own, evidence).catch((error) => rethrowAsOwn(error, name));
     const relations = new Set();
     for (const point of other?.points.values() ?? []) {
       if (relations.add(own.relate(point)).has("conflict")) throw new Conflict(name, point);

@@ -204,6 +204,19 @@ class Lineage {
     }
   }
 
+  /**
+   * Refuses a chain that neither is the trusted one nor was restored from it.
+   *
+   * @param {Uint8Array} trusted
+   */
+  checkContinues(trusted) {
+    const ids = this.chains.flatMap(({ chainId, origin }) => [chainId, origin?.chainId ?? chainId]);
+    if (ids.some((chainId) => equal(chainId, trusted))) return;
+    const [found, expected] = [ids[0] ?? trusted, trusted].map(bytesToHex);
+    const why = `it is from chain ${found}, but the genesis is that of chain ${expected}`;
+    refuse(why, "other-ledger");
+  }
+
   /** @param {bigint} sequence */
   chainOf(sequence) {
     return this.chains.find(({ opening }) => opening < sequence);
@@ -343,7 +356,7 @@ async function readRecord(frames, { topic, since, until }, chainId, head, sink) 
  * @returns {Promise<Extract>} Rejects with `InvalidReceipt` for the first thing that is wrong.
  */
 export async function verifyExtract(extract, genesis, options) {
-  const walk = await walkExtract(extract, verifiedGenesis(genesis), { ...options });
+  const walk = await walkExtract(extract, verifiedGenesis(genesis), { ...options, later: [] });
   checkErased(walk.extract.erasedPayloads, options?.allowErased);
   return walk.extract;
 }
@@ -389,7 +402,9 @@ async function checkChain(frames, found, given) {
   if (!older.some(({ chainId }) => equal(chainId, given))) return;
   refuse(
     `it is from chain ${bytesToHex(found)}, but the genesis is that of chain ` +
-      `${bytesToHex(given)}, from which it claims to be restored; ask for the new genesis`,
+      `${bytesToHex(given)}, from which it claims to be restored; ask for the new genesis, ` +
+      "and pass it as the genesis of a restored chain",
+    "input",
   );
 }
 
@@ -399,7 +414,8 @@ async function checkChain(frames, found, given) {
  * @param {Source} extract
  * @param {Chain} genesis
  * @param {Parameters<typeof verifyExtract>[2] & { onRecord?: (record: Anchor, hasExecuted: boolean,
- *   period: [number, number]) => unknown }} options
+ *   period: [number, number]) => unknown, later?: Chain[] }} options A chain of `later` may have
+ *   signed the extract, if it continues the trusted one.
  * @returns {Promise<{ extract: Extract, chains: Chain[], first: Anchor, last: Anchor,
  *   areDatesChecked: boolean, undatedEpoch: number | undefined,
  *   previous: string, sha256: string }>} `previous` is the chain hash
@@ -416,10 +432,10 @@ export async function walkExtract(extract, genesis, options) {
 
 /**
  * @param {Frames} frames
- * @param {Chain} genesis
+ * @param {Chain} trusted
  * @param {Parameters<typeof walkExtract>[2]} options
  */
-async function verifyFrames(frames, genesis, options) {
+async function verifyFrames(frames, trusted, options) {
   const magic = await frames.take(EXTRACT_MAGIC.length);
   if (!equal(magic, EXTRACT_MAGIC)) refuse("it is not an extract");
   await frames.version();
@@ -428,6 +444,8 @@ async function verifyFrames(frames, genesis, options) {
   const bytes = await frames.bytes(MAX_RECEIPT);
   const file = decodeReceipt(bytes);
   if ("key" in file) refuse("its receipt is a proof file");
+  const signer = options.later?.find(({ chainId }) => equal(chainId, file.receipt.chainId));
+  const genesis = signer ?? trusted;
   await checkChain(frames, file.receipt.chainId, genesis.chainId);
   const { receipt, known, areDatesChecked, undatedEpoch } = verifyAgainst(bytes, genesis, options);
   const closed = [...known.ends.values()].filter((end) => end.epoch < receipt.epoch);
@@ -435,6 +453,7 @@ async function verifyFrames(frames, genesis, options) {
   const { sequence: last, previous, record } = file.receipt;
   const signed = tagged("creto record v2", previous, u64(last), record);
   const lineage = await frames.value((reader) => new Lineage(genesis, reader), MAX_RECEIPT);
+  lineage.checkContinues(trusted.chainId);
 
   let head = await frames.value(readHead);
   if (!lineage.coversStart(since, head)) {

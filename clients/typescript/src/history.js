@@ -13,6 +13,8 @@ import { InvalidReceipt } from "./encoding.js";
 /** The file contradicts an earlier file or an anchor. */
 export class Conflict extends InvalidReceipt {
   name = "Conflict";
+  /** @type {InvalidReceipt["fault"]} */
+  fault = "conflict";
 
   /**
    * @param {string} name

@@ -12,7 +12,6 @@ import { decodeEnvelope } from "./envelope.js";
 import { decodeReceipt } from "./files.js";
 import { PROOF_MAGIC, hashPayload } from "./formats.js";
 import { payloadId, verify } from "./receipt.js";
-import { Refused } from "./transport.js";
 
 /** @import { Client } from "./client.js" */
 /** @import { RawReceipt } from "./formats.js" */
@@ -75,6 +74,7 @@ export async function verifyProof(proof, genesis, data, options) {
     refuse(
       "a plain receipt lacks the key and validity that tie data to a payload id; " +
         "use the proof file from `fetchProof`",
+      "input",
     );
   }
   const { chainId, leaf } = file.receipt;
@@ -122,23 +122,19 @@ export async function fetchProof(client, id, { short } = {}) {
   }
   const proposal = await fetchProposal(client, receipt);
   const naming = [hexToBytes(status.idempotencyKey ?? ""), u64(BigInt(status.validUntil ?? 0))];
-  const time = proposal ? [Uint8Array.of(1), proposal] : [Uint8Array.of(0)];
+  const time = [Uint8Array.of(1), proposal];
   return concatBytes(PROOF_MAGIC, Uint8Array.of(VERSION), ...naming, ...time, bytes);
 }
 
 /**
- * The proposal of a receipt's record, unless the server is too old to have its route.
+ * The proposal of a receipt's record.
  *
  * @param {Client} client
  * @param {RawReceipt} receipt
  */
 async function fetchProposal(client, { chainId, epoch, sequence, record }) {
-  const proposal = await client.proposal(Number(sequence)).catch((error) => {
-    if (!(error instanceof Refused && error.problem.code === "no_such_path")) throw error;
-    return undefined;
-  });
-  const digest = proposal && proposalDigest(chainId, BigInt(epoch), proposal);
-  if (digest && !equal(digest, record.subarray(0, 32))) {
+  const proposal = await client.proposal(Number(sequence));
+  if (!equal(proposalDigest(chainId, BigInt(epoch), proposal), record.subarray(0, 32))) {
     refuse(`the server's record ${sequence} does not match the receipt`);
   }
   return proposal;

@@ -11,7 +11,9 @@
 
 import { bytesToHex, hexToBytes, utf8ToBytes } from "@noble/hashes/utils.js";
 import { proposalDigest } from "./certificates.js";
-import { InvalidReceipt, Reader, asBytes, equal, quoted, refuse, tagged, u64 } from "./encoding.js";
+import {
+  InvalidReceipt, Reader, asBytes, equal, quoted, readOwn, refuse, tagged, u64,
+} from "./encoding.js";
 import { EpochChain, parsePin, readSteps } from "./epochs.js";
 import { decodeGenesis, decodeReceipt, decodeSteps, decodes } from "./files.js";
 import { PROOF_MAGIC, hashPayload, merkleRoot, readReceipt } from "./formats.js";
@@ -143,8 +145,8 @@ export function verifiedGenesis(source) {
   const data = typeof source === "string" ? utf8ToBytes(source) : asBytes(source, "genesis");
   if (!cached || !equal(cached.file, data)) {
     const file = data.slice();
-    const genesis = decodeGenesis(file);
-    verifyGenesis(genesis);
+    const genesis = readOwn(() => decodeGenesis(file));
+    readOwn(() => verifyGenesis(genesis));
     cached = { file, genesis };
   }
   return cached.genesis;
@@ -180,6 +182,7 @@ function trustedEpochs(epoch, trust) {
       : `it is a short receipt, and needs the validators of epoch ${epoch}, of which a pin has ` +
           "only the hash; add a current trust file from `cretoai epochs` or `fetchEpochs`. With " +
           "`--from-pin` or `fromPin` that file starts at the pin",
+    "input",
   );
 }
 
@@ -194,7 +197,8 @@ function verifySignatures({ receipt, proposal, key }, genesis, trust) {
   const { chainId, leaf, path, record, certificate, epoch, isShort } = receipt;
   if (!equal(chainId, genesis.chainId)) {
     const [found, expected] = [chainId, genesis.chainId].map(bytesToHex);
-    refuse(`it is from chain ${found}, but the genesis is that of chain ${expected}`);
+    const why = `it is from chain ${found}, but the genesis is that of chain ${expected}`;
+    refuse(why, "other-ledger");
   }
   const leafHash = tagged("creto outcome v1", receipt.leafBytes);
   const root = merkleRoot(leafHash, path.index, path.leaves, path.siblings);
@@ -282,7 +286,8 @@ export function verifyAgainst(receipt, anchor, options) {
   const file = decodeReceipt(asBytes(receipt, "receipt"));
   const { chainId, epoch, isShort, sequence, leaf, certificate } = file.receipt;
   const given = options?.epochs;
-  const trust = given == null ? undefined : verifyEpochs(asBytes(given, "epochs"), anchor, pin);
+  const trust =
+    given == null ? undefined : readOwn(() => verifyEpochs(asBytes(given, "epochs"), anchor, pin));
   const { epochs: known, validators, records, isFinal } = verifySignatures(file, anchor, trust);
   if (trust && !isShort) {
     known.merge(trust);

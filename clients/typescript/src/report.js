@@ -11,59 +11,66 @@ import { date } from "./receipt.js";
 
 /** @import { Audit } from "./audit.js" */
 /** @import { Gap } from "./coverage.js" */
-/** @typedef {{ isAnchored: boolean, hasUnsigned: boolean }} Sources */
+/** @typedef {{ isAnchored: boolean, allowUnanchored: boolean, hasUnsigned: boolean }} Sources */
 
-// What each verdict means, and what its reader should do next.
-const ADVICE = {
-  witnessed: [
-    "the file is intact, and outside observers vouch for this history",
-    "compare each sender's count and longest silence, below, with what you expect",
-  ],
-  erased: [
-    "the owner hides some content, but outside observers vouch for this history",
-    "ask the owner to account for each hidden entry",
-  ],
-  withheld: [
-    "some events were stored without content, but outside observers vouch for this history",
-    "ask the owner to account for each withheld entry",
-  ],
-  unanchored: [
-    "the file is intact, but nobody outside vouches for this history",
-    "if a monitor or witnesses watched the ledger, check again with their anchors; otherwise " +
-      "set one up before the next period",
-  ],
-  unwitnessed: [
-    "outside observers do not vouch for all of this history",
-    "ask the owner what happened in each interval below, and for a new file if one starts or " +
-      "ends the period",
-  ],
-  late: [
-    "outside observers first saw some entries long after their dates",
-    "ask the owner whether the validators were down, or the entries backdated",
-  ],
-  lost: [
-    "the ledger was restored from a backup, so entries may be lost",
-    "ask the owner about the incident, and for the senders' own logs of the lost interval",
-  ],
-  missing: [
-    "one of your test events was not found",
-    "ask the owner where that event went",
-  ],
+const CONTENT_IS_MISSING =
+  "Do not rely on this file: content is missing, and anybody who handled the file could have " +
+  "removed it.";
+// The first line for each verdict, if the check does not pass.
+const HEADLINES = {
+  witnessed: "Do not rely on this file until the warnings below are resolved.",
+  erased: "The owner hides the content of some events: ask the owner why.",
+  withheld: "Some events were stored without their content: ask the owner why.",
+  unanchored:
+    "Do not rely on this file alone: nobody outside vouches for it, so its owner could have " +
+    "rewritten it.",
+  unwitnessed:
+    "Do not rely on this file for the whole period: nobody outside confirms the intervals below.",
+  late:
+    "Do not rely on this file until the owner has explained why some events appeared long after " +
+    "their dates.",
+  lost:
+    "Events may be missing, because the ledger was restored from a backup: ask the owner what " +
+    "was lost.",
+  unproved: CONTENT_IS_MISSING,
+  missing: "Do not rely on this file: one of your test events was not found in it.",
 };
-export const CONTENT_IS_MISSING =
-  "content is missing, and anybody who handled the file could have removed it";
-export const AFTER_FAILURE =
-  "next: do not rely on this file; unless the error names another fix, keep it, and ask the " +
-  "owner for a new one";
+const CONFIRMED =
+  "You can rely on this file for the topic and period below: outside observers confirm it.";
+const CONFIRMED_IF_KEPT =
+  "You can rely on this file for the topic and period below, if you kept the anchors yourself.";
+const ONLY_INTACT =
+  "This file is intact, but nobody outside vouches for it, so rely on it only as far as you " +
+  "trust its owner.";
 const ASK_FOR_ORDERS =
   "keep this file, and ask the owner for a bundle that proves the admins' orders";
+// What the reader should do about each verdict, if the check does not pass.
+const ADVICE = {
+  witnessed: "ask the owner about each warning below",
+  erased: "ask the owner to account for each hidden entry",
+  withheld: "ask the owner to account for each withheld entry",
+  unanchored:
+    "if a monitor or witnesses watched the ledger, check again with their anchors; otherwise " +
+    "run `cretoai audit watch` during the next period",
+  unwitnessed:
+    "if an interval below ends the period, check again after the next anchor; if it stays, or " +
+    "starts the period, ask the owner for a new file; for any other, ask what happened",
+  late: "ask the owner whether the validators were down, or the entries backdated",
+  lost: "ask the owner about the incident, and for the senders' own logs of the lost interval",
+  unproved: ASK_FOR_ORDERS,
+  missing: "ask the owner where that event went",
+};
+const COMPARE =
+  "check that the topic and the period are the agreed ones, and compare each sender's count and " +
+  "longest silence, below, with what you expect";
+const START_EARLIER =
+  "anchors cannot be made afterwards; add those of an observer who started earlier, or start " +
+  "the monitor before the next period";
 const OBSERVED_POSITIONS =
-  "proved: outside observers followed the ledger throughout the period, and the file has the " +
-  "position and id of each entry that they saw";
+  "proved: the file has the position and id of each entry that outside observers saw";
 const NO_ORDER = "not proved: that the ledger's admins ordered the missing content hidden";
-const OBSERVED =
-  "proved: outside observers followed the ledger throughout the period, and nothing that they " +
-  "saw was changed or removed";
+const OBSERVED = "proved: nothing that outside observers saw was changed or removed";
+const RESUBMITTED = "if the owner has resubmitted their events, those have later dates";
 const IF_KEPT = ", if you kept the unsigned anchors yourself";
 const BEFORE_OBSERVED = "not proved: that nothing was removed before an observer could see it";
 const UNOBSERVED =
@@ -126,23 +133,62 @@ export function lacksOrders(audit) {
 }
 
 /**
- * Missing content outranks the verdict, which for a single extract cannot say so.
+ * The first line of the report: a sentence that needs no knowledge of the ledger.
+ *
+ * @param {Omit<Audit, "report">} audit
+ * @param {Sources} sources
+ */
+export function headline(audit, { allowUnanchored, hasUnsigned }) {
+  // Missing content outranks the verdict, which for a single extract cannot say so.
+  if (lacksOrders(audit)) return CONTENT_IS_MISSING;
+  if (audit.verdict === "unanchored" && allowUnanchored) {
+    return audit.isComplete ? ONLY_INTACT : HEADLINES.witnessed;
+  }
+  if (audit.isComplete) return hasUnsigned ? CONFIRMED_IF_KEPT : CONFIRMED;
+  return HEADLINES[audit.verdict];
+}
+
+/** @param {Omit<Audit, "report">} audit */
+const isFirstSeenAfterPeriod = ({ firstSightingMs, endMs }) => (firstSightingMs ?? 0) >= endMs;
+
+/** @param {Omit<Audit, "report">} audit */
+function nextStep(audit) {
+  const { verdict } = audit;
+  let advice = ADVICE[verdict];
+  if (verdict === "witnessed" && audit.isComplete) advice = COMPARE;
+  if (verdict === "unwitnessed" && isFirstSeenAfterPeriod(audit)) advice = START_EARLIER;
+
+  if (!lacksOrders(audit)) return advice;
+  if (verdict === "unproved" || verdict === "erased") return ASK_FOR_ORDERS;
+  return `${ASK_FOR_ORDERS}; also, ${advice}`;
+}
+
+/**
+ * What the observers saw, in words, if anchors were given.
  *
  * @param {Omit<Audit, "report">} audit
  */
-function adviceFor(audit) {
-  const { verdict } = audit;
-  const missing = (/** @type {string} */ rest) => `${CONTENT_IS_MISSING}; ${rest}`;
-  if (verdict === "unproved") {
-    return [missing("no proved order of the ledger's admins explains it"), ASK_FOR_ORDERS];
-  }
-  const [meaning = "", nextStep] = ADVICE[verdict];
-  if (!lacksOrders(audit)) return [meaning, nextStep];
-  if (verdict === "erased") {
-    return [missing("outside observers vouch for the rest of this history"), ASK_FOR_ORDERS];
-  }
-  const rest = verdict === "unanchored" ? "nobody outside vouches for this history" : meaning;
-  return [missing(rest), `${ASK_FOR_ORDERS}; also, ${nextStep}`];
+export function observed(audit) {
+  const { firstSightingMs, pauseFromMs = 0, pauseToMs = 0 } = audit;
+  if (firstSightingMs === undefined) return null;
+  if (firstSightingMs === null) return "no sighting of this history";
+  const remark = isFirstSeenAfterPeriod(audit) ? ", after the period" : "";
+  const pause = `${duration(pauseToMs - pauseFromMs)}, from ${at(pauseFromMs)}`;
+  return `first sighting at ${at(firstSightingMs)}${remark}; longest pause in the period: ${pause}`;
+}
+
+/**
+ * A sentence for each restore in the period, about the records that it discarded.
+ *
+ * @param {Omit<Audit, "report">} audit
+ */
+export function describeLostTails({ lostTails }) {
+  return lostTails.map(({ lastKept, newest }) => {
+    const seen = newest
+      ? `, which observers saw reach record ${newest.sequence}, of ${at(newest.timeMs)}`
+      : "";
+    return `a restore discarded any records after record ${lastKept}${seen}; ${RESUBMITTED}`;
+  });
 }
 
 /**
@@ -151,23 +197,22 @@ function adviceFor(audit) {
  */
 function* describeConclusion(audit, { isAnchored, hasUnsigned }) {
   const { extract, verdict, incompleteEntries: incomplete } = audit;
-  const [[meaning, nextStep], isUnproved] = [adviceFor(audit), lacksOrders(audit)];
-  const isVouchedFor = ["witnessed", "erased", "withheld"].includes(verdict);
+  const isUnproved = lacksOrders(audit);
   const condition = hasUnsigned ? IF_KEPT : "";
   yield `verdict: ${verdict}`;
-  yield `meaning: ${meaning}${isVouchedFor ? condition : ""}`;
   const start = extract.sinceMs ? at(extract.sinceMs) : "the start of the ledger";
   const end =
     extract.untilMs === undefined
       ? `through record ${extract.lastSequence}, of ${at(extract.lastTimeMs)}`
       : `until before ${at(extract.untilMs)}`;
   yield `period: from ${start} ${end}`;
+  if (isAnchored) yield `observed: ${observed(audit)}`;
   const absent = isUnproved ? "without content" : "hidden";
   const kinds = Object.entries({ [absent]: extract.erasedPayloads, incomplete });
   const lacking = kinds.flatMap(([kind, rows]) => (rows ? `${rows} ${kind}` : [])).join(", ");
   const entries = count(audit.entries) + (lacking && ` (${lacking})`);
-  yield `proved: ledger ${quoted(audit.chainName)}, as its validators signed it, holds ${entries} ` +
-    `of topic ${spelled(extract.topic)} in this period, and the file ` +
+  yield `proved: ledger ${quoted(audit.chainName)}, as its validators signed it, ` +
+    `holds ${entries} of topic ${spelled(extract.topic)} in this period, and the file ` +
     (isUnproved ? "lists each" : "omits none");
   if (!isAnchored) yield UNOBSERVED;
   else if (audit.gaps.length > 0) yield IN_GAPS;
@@ -176,7 +221,7 @@ function* describeConclusion(audit, { isAnchored, hasUnsigned }) {
   if (lacking || audit.withheldEntries) yield NO_CONTENT;
   if (isUnproved) yield NO_ORDER;
   yield NEVER_PROVED;
-  yield `next: ${nextStep}`;
+  yield `next: ${nextStep(audit)}`;
 }
 
 /** @param {Omit<Audit, "report">} audit */
@@ -214,6 +259,8 @@ function* describeContents(audit) {
 }
 
 /**
+ * The report without its headline.
+ *
  * @param {Omit<Audit, "report">} audit
  * @param {Sources} sources
  */
@@ -231,6 +278,7 @@ export function describe(audit, sources) {
     ),
     ...(unprovedPayloads ? [unproved] : []),
     ...describeRows("unproved", unprovedPayloads, audit.unproved ?? []),
+    ...describeLostTails(audit).map((tail) => `lost tail: ${tail}`),
     ...(sources.isAnchored ? describeCoverage(audit) : []),
     ...findings,
     ...audit.warnings.map((warning) => `warning: ${warning}`),

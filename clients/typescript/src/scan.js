@@ -4,6 +4,7 @@
  * @module
  */
 
+import { equal } from "./encoding.js";
 import { isFileEntry } from "./envelope.js";
 import { walkExtract } from "./extract.js";
 import { History } from "./history.js";
@@ -96,10 +97,10 @@ class Tally {
  * @param {Chain} genesis
  * @param {Set<bigint>} wanted The sequences of the records to keep.
  * @param {VerifyOptions & { onEntry?: (entry: Entry) => unknown,
- *   testEvents?: TestEvent[] }} options
+ *   testEvents?: TestEvent[], later?: Chain[] }} options
  */
 export async function scanExtract(source, genesis, wanted, options) {
-  const { pin, epochs, onEntry, testEvents = [] } = options;
+  const { pin, epochs, later, onEntry, testEvents = [] } = options;
   const [tally, heads] = [new Tally(), new Heads()];
   const search = new TestSearch(testEvents);
   /** @type {Anchor[]} */
@@ -117,6 +118,7 @@ export async function scanExtract(source, genesis, wanted, options) {
   const walk = await walkExtract(source, genesis, {
     pin,
     epochs,
+    later,
     onRecord(record, hasExecuted, period) {
       if (wanted.has(record.sequence)) points.push(record);
       if (hasExecuted) heads.add(record, period);
@@ -138,6 +140,8 @@ export async function scanExtract(source, genesis, wanted, options) {
   const history = new History(chains, [first, ...points, last], extract.restores);
   return {
     extract, first, last, beganMs, start, end, areDatesChecked, undatedEpoch, sha256, history,
+    /** Whether it is signed by a chain that only claims to be restored from the trusted one. */
+    followsRestore: !equal(chains[0]?.chainId, genesis.chainId),
     /** The newest record before the period that may have executed a payload. */
     floor: heads.before || first.sequence - 1n,
     hasFloor: heads.before > 0n,

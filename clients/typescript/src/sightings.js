@@ -187,7 +187,8 @@ export class Comparison {
     }
     const [first, last] = [track.sightings[0], track.sightings.at(-1)];
     if (first && last) {
-      track.opensMs = first.seenMs > start + delay ? first.seenMs : 0;
+      // The delay excuses a late start only of an observer who saw the period run.
+      track.opensMs = first.seenMs > start + delay || first.seenMs >= end ? first.seenMs : 0;
       // A leaf that the file omits may be dated up to the delay ahead, and still count.
       if (!anchors.isFromStart) track.opensMs = first.seenMs + delay;
       // The owner chooses where a range and an extract end, and the next leaf may be in time.

@@ -2,8 +2,8 @@
 // directory, and prints each report, or the refusal as the verifier's page shows it.
 
 import { readFileSync } from "node:fs";
+import { describeFailure } from "../src/failures.js";
 import { InvalidReceipt, auditExtract } from "../src/index.js";
-import { AFTER_FAILURE } from "../src/report.js";
 
 const [names, ...files] = process.argv.slice(2);
 const anchors = Object.fromEntries(JSON.parse(names).map((name) => [name, readFileSync(name)]));
@@ -14,7 +14,7 @@ for (const file of files) {
     reports.push((await auditExtract(readFileSync(file), readFileSync("genesis"), options)).report);
   } catch (error) {
     if (!(error instanceof InvalidReceipt)) throw error;
-    reports.push(`${error.message}\n${AFTER_FAILURE}`);
+    reports.push(describeFailure(error));
   }
 }
 console.log(JSON.stringify(reports));

@@ -5,6 +5,7 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { readRanges } from "../src/anchors.js";
+import { describeFailure } from "../src/failures.js";
 import { InvalidReceipt, auditExtract, auditReceipt, verify, verifyProof } from "../src/index.js";
 import { verifyRecord } from "../src/record-proof.js";
 
@@ -20,7 +21,8 @@ async function run(given) {
     const time = (text) => text && Date.parse(text);
     const expected = { topic: given.topic, sinceMs: time(given.since), untilMs: time(given.until) };
     const maxDelayMs = given["max-delay"] && parseInt(given["max-delay"], 10) * 60_000;
-    const limits = { maxDelayMs, allowErased: true };
+    const restored = given.restored && [read(given.restored)];
+    const limits = { maxDelayMs, restored, allowErased: true, allowUnanchored: given.unanchored };
     return auditExtract(file, genesis, { ...options, ...anchored, ...expected, ...limits });
   }
   const envelope = read(given.file.replace(".proof", ".envelope"));
@@ -50,10 +52,13 @@ test("a large file of anchors is read in pieces, with progress", async () => {
 });
 
 const cases = JSON.parse(read("index.json"));
-for (const [name, { given, refuses, says, json }] of Object.entries(cases)) {
+for (const [name, { given, headline, refuses, says, json }] of Object.entries(cases)) {
   test(`audit: ${name}`, async () => {
     if (refuses) {
-      const isCause = (error) => error instanceof InvalidReceipt && error.message.includes(refuses);
+      const isCause = (error) =>
+        error instanceof InvalidReceipt &&
+        error.message.includes(refuses) &&
+        describeFailure(error).startsWith(headline);
       return assert.rejects(run(given), isCause);
     }
     const audit = await run(given);
@@ -61,6 +66,7 @@ for (const [name, { given, refuses, says, json }] of Object.entries(cases)) {
     assert.deepEqual(audit.extract?.erased ?? [], json.erased ?? []);
     assert.deepEqual([audit.events, audit.fileEntries], [json.events, json.fileEntries]);
     const sizes = ["witnessedMs", "witnessedEntries", "cutRecords", "idleToMs", "files"];
+    sizes.push("firstSightingMs", "pauseFromMs", "pauseToMs");
     for (const field of ["isComplete", "senders", "restores", "gaps", "warnings", ...sizes]) {
       assert.deepEqual(audit[field] ?? [], json[field] ?? []);
     }

@@ -5,22 +5,27 @@ import { openAsBlob, readFileSync } from "node:fs";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { thinning, zip } from "../src/bundle-writer.js";
+import { describeFailure } from "../src/failures.js";
 import { ErasedContent, InvalidReceipt, auditBundle } from "../src/index.js";
 import { membersOf, readMember } from "../src/zip.js";
 import { openDirectory } from "./directory.js";
 
 const vectors = process.env.CRETO_VECTORS ?? fileURLToPath(import.meta.resolve("../../vectors"));
 const cases = JSON.parse(readFileSync(`${vectors}/bundles/index.json`));
-for (const [name, { refuses, says }] of Object.entries(cases)) {
+for (const [name, { code, headline, refuses, says }] of Object.entries(cases)) {
   test(`bundle: ${name}`, async () => {
     const path = `${vectors}/bundles/${name}`;
     const inputs = [await openDirectory(path), await openAsBlob(`${path}.zip`)];
     const allowErased = name.startsWith("erased");
     if (allowErased) await assert.rejects(auditBundle(...inputs), ErasedContent);
     const result = auditBundle(...inputs, { allowErased });
-    const isCause = (error) => error instanceof InvalidReceipt && error.message.includes(refuses);
-    if (refuses) await assert.rejects(result, isCause);
-    else assert.deepEqual((await result).report.split("\n"), says);
+    const isCause = (error) =>
+      error instanceof InvalidReceipt &&
+      error.message.includes(refuses) &&
+      describeFailure(error).startsWith(headline);
+    if (refuses) return assert.rejects(result, isCause);
+    const { report, isComplete } = await result;
+    assert.deepEqual([report.split("\n"), isComplete], [says, code === 0]);
   });
 }
 

@@ -87,13 +87,12 @@ test("notarize and fetchProof rebuild the proof files of the vectors", async () 
   await assert.rejects(fetchProof(client, "00".repeat(32)), /sent the receipt of payload/);
 });
 
-test("a proof lacks its time only if the server is too old", async () => {
+test("no proof is made without its time", async () => {
   const client = replaying(read("bytes.proof"));
   const { id } = await client.submit(new TextDecoder().decode(read("data.txt")), {});
   const fetchWith = (proposal) => fetchProof({ ...client, proposal }, id);
   const refusing = (code) => () => Promise.reject(new Refused({ code, detail: code }));
-  assert.deepEqual(await fetchWith(refusing("no_such_path")), read("timeless.proof"));
-  await assert.rejects(fetchWith(refusing("unknown_record")), Refused);
+  await assert.rejects(fetchWith(refusing("no_such_path")), Refused);
   const other = decodeReceipt(read("other-time.proof")).proposal.bytes;
   await assert.rejects(fetchWith(async () => other), /does not match the receipt/);
 });

@@ -31,17 +31,26 @@ after(async () => {
   rmSync(work, { recursive: true });
 });
 
-async function verify({ pin, ...files }) {
+// The scope of most shared cases.
+const AGREED = { topic: "audit", since: "2026-03-01 00:10", until: "2026-03-01T01:00:00.000Z" };
+const shownLines = () => page.locator("#verdict, #sentence, #report li").allTextContents();
+const isGreen = async () => (await page.getAttribute("#result", "class")) === "good";
+
+async function verify({ pin, unanchored, ...files }, scope = {}) {
   await page.evaluate(() => document.forms[0].reset());
   await page.evaluate(() => (document.getElementById("single").open = true));
   if (files.data) files.envelope = files.file.replace(".proof", ".envelope");
   for (const [role, name] of Object.entries(files)) {
     await page.setInputFiles(`[name=${role}]`, vector(name));
   }
-  if (pin) await page.fill("[name=pin]", pin);
+  return submit({ ...scope, ...(pin && { pin }) });
+}
+
+async function submit(fields) {
+  for (const [name, text] of Object.entries(fields)) await page.fill(`[name=${name}]`, text);
   await page.click("#verify");
   await page.waitForSelector("#result");
-  return page.locator("#sentence, #report li").allTextContents();
+  return shownLines();
 }
 
 test("the build is reproducible", () => assert.ok(build("again.html") === html));
@@ -49,63 +58,103 @@ test("the build is reproducible", () => assert.ok(build("again.html") === html))
 const SAMPLE = [
   "honest", "rollback", "paused", "backdated in a log", "removed anchor", "second origin",
   "padded fork", "retired key", "policy: post-quantum", "contradicts honest.extract", "event",
-  "clock behind", "erased reasons",
+  "clock behind", "erased reasons", "followed earlier restore", "other genesis", "cut genesis",
 ];
-// The form has no input for these flags.
-const FLAGS = ["topic", "since", "until", "max-delay"];
+// The cases with these flags need other inputs.
+const FLAGS = ["topic", "since", "until", "max-delay", "unanchored"];
 const ALL = Object.keys(cases).filter((name) => !FLAGS.some((flag) => flag in cases[name].given));
 for (const name of CRETO_LARGE ? ALL : SAMPLE) {
   test(name, async () => {
-    const { given, refuses, says, code } = cases[name];
-    const lines = await verify(given);
-    if (refuses) assert.ok(lines[0].includes(refuses) && (await page.isHidden("#entries")), lines);
-    else assert.deepEqual(lines, says.filter(Boolean));
-    if (code !== 0) assert.notEqual(await page.getAttribute("#result", "class"), "good");
+    const { given, headline, refuses, says, code, json } = cases[name];
+    const [first, ...lines] = await verify(given, code === 0 ? scopeOf(json) : {});
+    if (refuses) {
+      assert.equal(first, headline);
+      assert.ok(lines[0].includes(refuses) && (await page.isHidden("#entries")), lines);
+    } else {
+      assert.deepEqual(json.verdict ? [first, ...lines] : lines, says.filter(Boolean));
+    }
+    assert.equal(await isGreen(), code === 0);
   });
 }
+
+/** What an auditor types who has agreed on an extract's scope. A receipt has none. */
+function scopeOf({ verdict, topic, sinceMs, untilMs }) {
+  return verdict ? { topic, since: `${sinceMs}`, until: `${untilMs}` } : {};
+}
+
+test("an extract is green only for the agreed scope, which the page asks for", async () => {
+  const { given } = cases.honest;
+  await verify(given, AGREED);
+  assert.ok(await isGreen());
+  for (const [scope, headline] of [
+    [{}, /^Enter the agreed topic and period/],
+    [{ ...AGREED, until: "" }, /^Enter the agreed topic and period/],
+    [{ ...AGREED, topic: "payments" }, /^This file is not for the agreed topic and period/],
+    [{ ...AGREED, since: "2026-03-01" }, /^This file is not for the agreed topic and period/],
+    [{ ...AGREED, until: "2026-02-30" }, /^Not verified/],
+  ]) {
+    assert.match((await verify(given, scope))[0], headline);
+    assert.ok(!(await isGreen()));
+  }
+});
 
 test("an extract whose content anybody may have removed has the colour of a failure", async () => {
   for (const name of ["erased without anchors", "erased row"]) {
     await verify(cases[name].given);
     assert.equal(await page.getAttribute("#result", "class"), "bad");
-    assert.match(await page.textContent("#verdict"), /^Content is missing/);
+    assert.match(await page.textContent("#verdict"), /content is missing/);
   }
 });
 
 test("a monitor's record proof", async () => {
   const lines = await verify({ file: "head.record", genesis: "chain.genesis" });
-  assert.equal(`${lines}\n`, readFileSync(vector("head.txt"), "utf8"));
+  assert.equal(`${lines[1]}\n`, readFileSync(vector("head.txt"), "utf8"));
 });
 
 test("a ZIP file in place of an extract is to be unpacked", async () => {
-  const [line] = await verify({ ...cases.honest.given, file: "../bundles/witnesses.zip" });
+  const [, line] = await verify({ ...cases.honest.given, file: "../bundles/witnesses.zip" });
   assert.match(line, /Unpack it/);
 });
 
-async function audit(directory, bundle) {
+async function audit(directory, bundle, scope = {}) {
   await page.evaluate(() => document.forms[0].reset());
   await page.setInputFiles("[name=directory]", directory);
   await page.setInputFiles("[name=bundle]", bundle);
-  await page.click("#verify");
-  await page.waitForSelector("#result");
-  return page.locator("#sentence, #report li").allTextContents();
+  return submit(scope);
 }
 
 const bundles = JSON.parse(readFileSync(resolve(CRETO_VECTORS, "bundles/index.json")));
 const BUNDLES = [
   "monitor-fills-outage", "idle-copy", "unsigned-anchors", "kept-conflict", "origin-added",
 ];
-for (const name of CRETO_LARGE ? Object.keys(bundles) : BUNDLES) {
+// Unlike the programs, the page takes an extract for a bundle.
+const ALL_BUNDLES = Object.keys(bundles).filter((name) => name !== "not-a-zip");
+for (const name of CRETO_LARGE ? ALL_BUNDLES : BUNDLES) {
   test(`bundle: ${name}`, async () => {
-    const { refuses, says, code } = bundles[name];
+    const { headline, refuses, says, code } = bundles[name];
     const path = resolve(CRETO_VECTORS, "bundles", name);
     const lines = await audit(path, `${path}.zip`);
-    if (refuses) assert.ok(lines[0].includes(refuses), lines);
-    else assert.deepEqual(lines, says.filter(Boolean));
-    const isClean = code === 0 && !says.some((line) => line.startsWith("warning"));
-    assert.equal((await page.getAttribute("#result", "class")) === "good", isClean);
+    // Such a directory leaves an end of the period open.
+    const isOpen = code === 0 && name.startsWith("open-");
+    if (refuses) assert.ok(lines[0] === headline && lines[1].includes(refuses), lines);
+    else assert.deepEqual(lines.slice(Number(isOpen)), says.filter(Boolean).slice(Number(isOpen)));
+    assert.equal(await isGreen(), code === 0 && !isOpen);
   });
 }
+
+test("a directory without a period is green only with the agreed one", async () => {
+  const path = resolve(CRETO_VECTORS, "bundles/open-period");
+  assert.match((await audit(path, `${path}.zip`))[0], /^Enter the agreed/);
+  const other = await audit(path, `${path}.zip`, { ...AGREED, until: "2026-03-02" });
+  assert.match(other[0], /^This file is not for the agreed/);
+  await audit(path, `${path}.zip`, AGREED);
+  assert.ok(await isGreen());
+});
+
+test("an extract in place of the bundle is checked with the directory", async () => {
+  const path = resolve(CRETO_VECTORS, "bundles/not-a-zip");
+  assert.equal((await audit(path, `${path}.zip`))[1], "verdict of the audit: witnessed");
+});
 
 const reports = JSON.parse(readFileSync(resolve(CRETO_VECTORS, "bundles/reports.json")));
 const REPORTS = [
@@ -215,8 +264,8 @@ async function measure(context, run) {
 for (const count of CRETO_LARGE ? [100_000, 1_000_000] : []) {
   test(`${count} entries`, async (context) => {
     const [file, genesis] = [`${CRETO_LARGE}/${count}.extract`, `${CRETO_LARGE}/chain.genesis`];
-    const [sentence] = await measure(context, () => verify({ file, genesis }));
-    assert.ok(sentence.includes(`holds ${count} entries`), sentence);
+    const lines = await measure(context, () => verify({ file, genesis }));
+    assert.ok(lines.some((line) => line.includes(`holds ${count} entries`)), lines);
     await page.fill("#filter", `order-${count - 1} `);
     await page.getByText("Rows 1 to 1", { exact: true }).waitFor();
   });
@@ -225,6 +274,6 @@ for (const count of CRETO_LARGE ? [100_000, 1_000_000] : []) {
 test("a year with three ML-DSA witnesses", { skip: !CRETO_LARGE }, async (context) => {
   const path = `${CRETO_LARGE}/year`;
   const lines = await measure(context, () => audit(path, `${path}.zip`));
-  assert.equal(lines[0], "verdict of the audit: witnessed");
+  assert.equal(lines[1], "verdict of the audit: witnessed");
   assert.ok(!lines.some((line) => /^warning|not post-quantum/.test(line)), lines);
 });

@@ -10,19 +10,6 @@ const PAGE_ROWS = 50;
 const BARS = 125;
 // So many senders fit a printed page.
 const PRINTED = 5;
-const TITLES = new Map([
-  ["witnessed", "Witnessed"],
-  ["erased", "The owner hides some content"],
-  ["withheld", "Some entries have only a digest"],
-  ["unproved", "Content is missing without a proved order"],
-  ["unanchored", "Signed, but not anchored"],
-  ["missing", "A test event is missing"],
-  ["lost", "Entries may be lost"],
-  ["late", "Entries appeared late"],
-  ["unwitnessed", "Not witnessed throughout"],
-  ["Conflict", "Conflict: this history contradicts your evidence"],
-  ["InvalidReceipt", "These files prove nothing"],
-]);
 
 const at = (/** @type {string} */ id) => /** @type {HTMLElement} */ (document.getElementById(id));
 const form = /** @type {HTMLFormElement} */ (at("inputs"));
@@ -87,30 +74,28 @@ function drawTimeline({ startMs, endMs, witnessedMs, gaps, restores }, counts) {
 }
 
 /**
- * @param {{ report: string, failure?: string, isVouchedFor?: boolean, verdict?: string,
- *   isUnproved?: boolean, audits?: typeof topics, hasEvidence?: boolean }} result
+ * The first line of the report is the large text.
+ *
+ * @param {{ report: string, tone: "good" | "qualified" | "bad", audits?: typeof topics,
+ *   hasEvidence?: boolean }} result
  */
 function showResult(result) {
-  const { report, failure, isVouchedFor, isUnproved, audits = [], hasEvidence = false } = result;
-  // A single extract has no verdict for content that is missing without a proved order.
-  const verdict = isUnproved ? "unproved" : result.verdict;
-  const [sentence = "", ...lines] = report.split("\n").filter(Boolean);
+  const { report, audits = [], hasEvidence = false } = result;
+  const [headline = "", sentence = "", ...lines] = report.split("\n").filter(Boolean);
   let senders = 0;
   const items = lines.map((line) => {
     const [, kind] = /^(missing|unproved|lost|late|unwitnessed|hidden|sender)\b/.exec(line) ?? [];
     const tone = line.startsWith("warning") ? "qualified" : kind === "sender" ? undefined : kind;
     const item = element("li", line, tone);
-    if (/^(meaning|period|proved|not proved|next): /.test(line)) item.classList.add("conclusion");
+    if (/^(period|observed|proved|not proved|next): /.test(line)) item.classList.add("conclusion");
     if (line === "technical details:") item.classList.add("heading");
     senders = kind === "sender" ? senders + 1 : 0;
     if (senders > PRINTED) item.classList.add("excess");
     return item;
   });
-  const isGood = isVouchedFor && !lines.some((line) => line.startsWith("warning"));
   const omitted = items.filter((item) => item.matches(".excess")).length;
-  at("result").className = failure || isUnproved ? "bad" : isGood ? "good" : "qualified";
-  at("verdict").textContent =
-    TITLES.get(failure ?? verdict ?? "") ?? (failure ? "Not verified" : "Signed");
+  at("result").className = result.tone;
+  at("verdict").textContent = headline;
   at("sentence").textContent = sentence;
   at("report").replaceChildren(...items);
   at("omitted").textContent = omitted ? `${omitted} more senders are not printed.` : "";
@@ -121,6 +106,7 @@ function showResult(result) {
   at("topics").hidden = topics.length < 2;
   at("timeline").hidden = at("entries").hidden = topics.length === 0;
   [at("result").hidden, at("progress").hidden] = [false, true];
+  at("result").scrollIntoView();
   showTopic();
 }
 
@@ -196,7 +182,7 @@ form.addEventListener("submit", (event) => {
   at("progress").removeAttribute("value");
   at("progress").hidden = false;
   worker = new Worker(source);
-  worker.onerror = ({ message }) => showResult({ failure: "Error", report: `${message}` });
+  worker.onerror = ({ message }) => showResult({ tone: "bad", report: `Not verified\n${message}` });
   worker.onmessage = ({ data }) => {
     if ("progress" in data) at("progress").setAttribute("value", data.progress);
     else if ("report" in data) showResult(data);
@@ -209,7 +195,8 @@ form.addEventListener("submit", (event) => {
   const pathOf = (/** @type {File} */ file) => file.webkitRelativePath.replace(/^.*?\//, "");
   const paths = files.directory?.map((file) => [pathOf(file), file]);
   const [directory, pin] = [Object.fromEntries(paths ?? []), form.pin.value.trim() || undefined];
-  worker.postMessage({ check: { files, directory, maxDelayMs, pin } });
+  const typed = { topic: form.topic.value, since: form.since.value, until: form.until.value };
+  worker.postMessage({ check: { files, directory, maxDelayMs, pin, typed } });
 });
 evidence.addEventListener("input", () => {
   const { size, seed } = evidence;

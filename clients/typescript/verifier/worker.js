@@ -4,26 +4,28 @@
  * @module
  */
 
+import { ENTER_THE_SCOPE, isAgreed, parseScope, scopeOfDirectory } from "../src/agreed.js";
 import { auditExtract, auditReceipt } from "../src/audit.js";
 import { zip } from "../src/bundle-writer.js";
 import { judgeBundle, progressOf, readDirectory } from "../src/bundle.js";
 import { InvalidReceipt, quoted } from "../src/encoding.js";
 import { headOfExtract } from "../src/extract.js";
+import { describeFailure } from "../src/failures.js";
 import { verifyProof } from "../src/proof.js";
 import { verify } from "../src/receipt.js";
 import { verifyRecord } from "../src/record-proof.js";
-import { AFTER_FAILURE, lacksOrders } from "../src/report.js";
+import { lacksOrders } from "../src/report.js";
 import { Csv, toRow } from "./csv.js";
 import { useFastHashes } from "./hashes.js";
 import { Store, textIn } from "./store.js";
 import { workpapers } from "./workpapers.js";
 
-/** @import { Audit } from "../src/audit.js" */
+/** @import { Audit, Expected } from "../src/audit.js" */
 /** @import { Entry } from "../src/envelope.js" */
 /** @import { Row } from "./csv.js" */
 /**
  * @typedef {{ files: Record<string, File[]>, directory: Record<string, File>, pin?: string,
- *   maxDelayMs: number }} Inputs
+ *   maxDelayMs: number, typed: Parameters<typeof parseScope>[0] }} Inputs
  */
 
 const READ_BYTES = 1 << 20;
@@ -79,44 +81,58 @@ function keep(topic, entry) {
 }
 
 /**
- * @param {{ report: string, verdict: string }} result
+ * The page is green only if outsiders vouch for the whole of the agreed scope.
+ *
+ * @param {{ report: string, isComplete: boolean }} result
  * @param {Audit[]} all
+ * @param {Expected} scope
  */
-async function conclude({ report, verdict }, all) {
+async function conclude({ report, isComplete }, all, scope) {
   const audits = [];
   for (const audit of all) {
     const { store, histogram } = entriesOf(audit.extract.topic);
     await store.flush();
     audits.push({ audit, counts: histogram.counts });
   }
-  const isUnproved = all.some(lacksOrders);
-  return { report, verdict, isVouchedFor: verdict === "witnessed", isUnproved, audits };
+  if (!isComplete) return { report, tone: all.some(lacksOrders) ? "bad" : "qualified", audits };
+  if (isAgreed(scope)) return { report, tone: "good", audits };
+  return { report: report.replace(/^.*/, ENTER_THE_SCOPE), tone: "qualified", audits };
 }
 
 /** @param {Error} error */
-function failed({ name, message }) {
-  const report = name === "InvalidReceipt" ? `${message}\n${AFTER_FAILURE}` : message;
-  return { failure: name, report };
+function failed(error) {
+  const isRefusal = error instanceof InvalidReceipt;
+  const report = isRefusal ? describeFailure(error) : `Not verified\n${error.message}`;
+  return { tone: "bad", report };
 }
 
-/** @param {Inputs} inputs */
-async function checkBundle({ files, directory, pin }) {
-  const { bundle: [bundle] = [], directory: chosen = [], ...single } = files;
-  if (!bundle || !chosen[0]) throw new Error("Choose your directory and the owner's bundle.");
-  if (pin || Object.values(single).flat().length > 0) {
+const isExtract = async (/** @type {Blob} */ file) =>
+  (await file.slice(0, 13).text()) === "creto extract";
+
+/**
+ * @param {File} file The owner's bundle, or the extract of the directory's only topic.
+ * @param {Inputs} inputs
+ */
+async function checkBundle(file, { files, directory, pin, typed }) {
+  const others = Object.values(files).flat().length - Object.keys(directory).length - 1;
+  if (pin || others > 0) {
     throw new Error("An audit takes only the directory and the bundle. Clear the other inputs.");
   }
+  const bundle = (await isExtract(file)) ? await zip({ "1.extract": file }) : file;
   const onRead = progressOf(directory, bundle, (progress) => postMessage({ progress }));
-  const own = await readDirectory(directory, onRead);
-  const scope = { own, bundle, checkedMs: Date.now(), notes: [] };
+  const expected = parseScope(typed);
+  const own = await readDirectory(directory, onRead, expected);
+  const scope = scopeOfDirectory(own, expected);
+
+  const inputs = { own, bundle: file, checkedMs: Date.now(), notes: [] };
   try {
-    const result = await judgeBundle(own, bundle, scope.notes, { onEntry: keep, onRead });
-    checked = { ...scope, ...result };
-    return { ...(await conclude(result, result.audits)), hasEvidence: true };
+    const result = await judgeBundle(own, bundle, inputs.notes, { onEntry: keep, onRead });
+    checked = { ...inputs, ...result };
+    return { ...(await conclude(result, result.audits, scope)), hasEvidence: true };
   } catch (error) {
     if (!(error instanceof InvalidReceipt)) throw error;
     const verdict = error.name === "Conflict" ? "conflict" : "invalid";
-    checked = { ...scope, verdict, audits: [], error: error.message };
+    checked = { ...inputs, verdict, audits: [], error: error.message };
     return { ...failed(error), hasEvidence: true };
   }
 }
@@ -139,25 +155,30 @@ function respond(message) {
 async function check(inputs) {
   const { files, pin, maxDelayMs } = inputs;
   await useFastHashes();
-  if (files.bundle?.length || files.directory?.length) return checkBundle(inputs);
+  // The owner's file is checked by its content, whichever field it is in.
+  const [file, second] = [...(files.bundle ?? []), ...(files.file ?? [])];
+  if (second) throw new Error("Choose one file to check, and clear the other one.");
+  if (file && files.directory?.length) return checkBundle(file, inputs);
+  if (file && (await file.slice(0, 4).text()) === "PK\x03\x04") {
+    throw new Error("This is a ZIP file. Unpack it or, for a bundle, choose your directory too.");
+  }
+
   const read = async (/** @type {string} */ role) => files[role]?.[0] && bytesOf(files[role][0]);
-  const [file, data, genesis] = [files.file?.[0], files.data?.[0], await read("genesis")];
+  const [data, genesis] = [files.data?.[0], await read("genesis")];
   if (!file || !genesis) {
     throw new Error("Choose a directory and a bundle, or a file and its genesis.");
   }
   const earlier = Object.fromEntries((files.with ?? []).map((it) => [it.name, it]));
   const options = { pin, earlier, epochs: await read("epochs") };
   const policy = await read("policy");
-  if ((await file.slice(0, 4).text()) === "PK\x03\x04") {
-    throw new Error("This is a ZIP file. Unpack it, or choose it as the owner's bundle.");
-  }
   if ((await file.slice(0, 12).text()) === "creto record") {
     if (Object.values(files).flat().length > 2) {
       throw new Error("A record proof is verified with its genesis and a pin alone.");
     }
-    return { report: verifyRecord(await bytesOf(file), genesis, pin).report };
+    const { report } = verifyRecord(await bytesOf(file), genesis, pin);
+    return { report: `Signed\n${report}`, tone: "qualified" };
   }
-  if ((await file.slice(0, 13).text()) !== "creto extract") {
+  if (!(await isExtract(file))) {
     if (policy || files.anchors?.length) throw new Error("Anchors need an extract.");
     const [bytes, envelope] = [await bytesOf(file), await read("envelope")];
     const receipt = data
@@ -165,20 +186,26 @@ async function check(inputs) {
       : verify(bytes, genesis, options);
     const { notes, warnings } = await auditReceipt(bytes, genesis, options);
     const lines = [receipt.report, ...notes, ...warnings.map((it) => `warning: ${it}`)];
-    return { report: lines.join("\n"), isVouchedFor: Boolean(data) };
+    const report = lines.join("\n");
+    const isGood = data && !/^warning/m.test(report);
+    return { report: `Signed\n${report}`, tone: isGood ? "good" : "qualified" };
   }
   if (data) throw new Error("A document belongs to a proof; an extract holds its data.");
   const anchors = (files.anchors ?? []).map((chosen) => [chosen.name, withProgress(chosen)]);
   const topic = (await headOfExtract(file))?.topic ?? "";
+  const scope = parseScope(inputs.typed);
+  const restored = await read("restored");
   const audit = await auditExtract(withProgress(file), genesis, {
     ...options,
+    ...scope,
+    restored: restored ? [restored] : [],
     policy,
     maxDelayMs,
     allowErased: true,
     anchors: Object.fromEntries(anchors),
     onEntry: (entry) => keep(topic, entry),
   });
-  return conclude(audit, [audit]);
+  return conclude(audit, [audit], scope);
 }
 
 /**

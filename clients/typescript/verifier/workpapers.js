@@ -9,6 +9,7 @@ import { span } from "../src/audit.js";
 import { hashes, quoted } from "../src/encoding.js";
 import { chunks } from "../src/extract.js";
 import { date } from "../src/receipt.js";
+import { describeLostTails, observed } from "../src/report.js";
 import { population } from "./population.js";
 
 /** @import { Audit } from "../src/audit.js" */
@@ -83,6 +84,8 @@ function describeTopic(audit) {
       name: quoted(name),
       ...interval(silentFromMs, silentToMs),
     })),
+    observed: observed(audit),
+    lostTails: describeLostTails(audit),
     parts: payloads - entries,
     events: audit.events,
     fileEntries: audit.fileEntries,
@@ -115,12 +118,16 @@ export async function workpapers(checked, rowsOf, { assets, sample }) {
   }
   const { sinceMs, untilMs } = audits[0]?.extract ?? own.period;
   const lacksContent = topics.some((topic) => topic.withheldRows || topic.incompleteRows);
-  const isPartial = verdict === "witnessed" && lacksContent;
+  let conclusion = assets.wording.verdicts[verdict];
+  if (verdict === "witnessed" && lacksContent) conclusion = assets.wording.partial;
+  if (verdict === "witnessed" && audits.some((audit) => !audit.isComplete)) {
+    conclusion = assets.wording.doubtful;
+  }
   const report = {
     version: 1,
     program: `Creto verifier ${assets.version}`,
     checkedAt: at(checked.checkedMs),
-    ...(isPartial ? assets.wording.partial : assets.wording.verdicts[verdict]),
+    ...conclusion,
     limits: assets.wording.limits,
     ledger: quoted(own.genesis.name),
     chainId: bytesToHex(own.genesis.chainId),

@@ -8,6 +8,7 @@ mod coverage;
 mod evidence;
 mod gap;
 mod history;
+mod observation;
 mod orders;
 mod report;
 mod sightings;
@@ -21,7 +22,5 @@ pub use gap::{Gap, GapKind};
 pub use history::{History, Point};
 pub use orders::{OrderCheck, OrderProof, ProvedOrders};
 pub use report::Audit;
-#[doc(hidden)]
-pub use report::CONTENT_IS_MISSING;
 pub use sightings::CLOCK_SKEW_MS;
 pub use test_events::TestEvent;

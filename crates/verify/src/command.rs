@@ -1,10 +1,10 @@
-//! The flags and the steps that all `verify` commands share.
+//! The flags and the steps of `cretoai verify`.
 
 use crate::{
     Document, Error, FileError, MAX_TRUST_FILE, Proof, Restored, TrustFile, Verified,
     extract::EXTRACT_MAGIC, follow_restores, verify_genesis,
 };
-use cretoai_types::{EpochPin, Genesis, MAX_RECEIPT, PROOF_MAGIC};
+use cretoai_types::{EpochPin, Genesis, MAX_RECEIPT, PROOF_MAGIC, Receipt};
 use std::{
     fmt,
     fs::File,
@@ -29,17 +29,22 @@ pub struct Options {
     /// epoch is refused.
     #[arg(long, value_name = "EPOCH:HASH")]
     pub pin: Option<EpochPin>,
-    /// A trust file from `cretoai epochs`, the .timed file of an extract, or a newer long receipt. A
-    /// short receipt needs it. A record past the end of its epoch is refused.
+    /// A trust file from `cretoai epochs`, or a newer long receipt. A short receipt needs it. A
+    /// record past the end of its epoch is refused. Without anchors, the default is EXTRACT.timed.
     #[arg(long, value_name = "FILE")]
     pub epochs: Option<PathBuf>,
     /// A trust file that is already verified. It replaces `epochs`.
     #[arg(skip)]
     pub trust: Option<Arc<TrustFile>>,
     /// The genesis of a chain that was restored from this one; fails unless the payload is part of
-    /// that chain. Repeat it for each restore.
+    /// that chain. Repeat it for each restore. An extract may be signed by that chain, whose genesis
+    /// is also taken from EXTRACT.genesis.
     #[arg(long, value_name = "FILE")]
     pub restored: Vec<PathBuf>,
+    /// The genesis that came with an extract. It counts only if its chain signed the extract, and
+    /// continues the trusted one.
+    #[arg(skip)]
+    pub successor: Option<Genesis>,
     /// Accepts an extract with erased rows. The caller must then check its summary for them.
     #[arg(skip)]
     pub allow_erased: bool,
@@ -82,6 +87,32 @@ impl Options {
             bytes = proof_beside(file, &bytes).unwrap_or(bytes);
         }
         self.verify_bytes(file, &bytes, genesis)
+    }
+
+    /// The geneses of the restored chains that the caller has named or received.
+    pub(crate) fn later_geneses(&self) -> Result<Vec<Genesis>, FileError> {
+        let named = self.restored.iter().map(|path| read_genesis(path));
+        named.chain(self.successor.clone().map(Ok)).collect()
+    }
+
+    /// Returns the genesis to verify an extract's receipt against, and the checks for that chain.
+    /// The caller must check that it is or continues the `trusted` one.
+    pub(crate) fn for_signer(
+        &self,
+        receipt: &[u8],
+        trusted: &Genesis,
+    ) -> Result<(Genesis, Self), FileError> {
+        let later = self.later_geneses()?;
+        let claimed = Receipt::decode(receipt).ok().map(|receipt| receipt.chain_id);
+        let Some(signer) = later.iter().find(|genesis| Some(genesis.chain_id()) == claimed) else {
+            return Ok((trusted.clone(), self.clone()));
+        };
+
+        // Only a chain after the signer can have discarded the extract's records.
+        let mut origins = later.iter().filter_map(|genesis| genesis.origin.as_ref());
+        let is_continued = origins.any(|origin| Some(origin.chain_id) == claimed);
+        let restored = if is_continued { self.restored.clone() } else { Vec::new() };
+        Ok((signer.clone(), Self { restored, ..self.clone() }))
     }
 
     pub(crate) fn verify_bytes(

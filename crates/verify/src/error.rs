@@ -65,6 +65,20 @@ pub enum Error {
     /// An extract is malformed, incomplete or changed.
     #[error("{0}")]
     Extract(String),
+    /// An extract is of another topic or period than the caller expects.
+    #[error("{0}")]
+    OtherScope(String),
+    /// An extract claims to be restored from the trusted chain, and its own genesis is unknown.
+    #[error(
+        "it is from chain {chain}, but the genesis is that of chain {trusted}, from which it \
+         claims to be restored; ask for the new genesis, and pass it as --restored"
+    )]
+    NeedsGenesis {
+        /// The extract's chain.
+        chain: Hash,
+        /// The chain of the given genesis.
+        trusted: Hash,
+    },
     /// An otherwise valid extract has so many erased rows, and the caller has not allowed any.
     #[error("the content of {0} of its payloads is erased; set allow_erased to accept that")]
     Erased(u64),

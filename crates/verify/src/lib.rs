@@ -1,5 +1,5 @@
-//! Offline verification of receipts and proof files. `cretoai verify`, `cretoai-node verify
-//! receipt` and `kubectl creto verify` all run [`Options::verify`] and print its [`Report`].
+//! Offline verification of receipts and proof files. `cretoai verify` runs [`Options::verify`]
+//! and prints its [`Report`].
 //!
 //! ```
 //! use cretoai_verify::{Verified, verify_genesis};
@@ -27,6 +27,7 @@ mod command;
 mod document;
 mod error;
 pub mod extract;
+mod failure;
 mod genesis;
 mod inclusion;
 mod proof;
@@ -39,6 +40,7 @@ mod verified;
 pub use command::{Options, Report, read_file, read_genesis, read_trust_file};
 pub use document::{Document, Match};
 pub use error::{Error, FileError};
+pub use failure::Fault;
 pub use genesis::{decode_genesis, verify_genesis};
 pub use inclusion::Inclusion;
 pub use proof::Proof;

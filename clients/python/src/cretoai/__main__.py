@@ -7,19 +7,24 @@ import re
 import shutil
 import sys
 import tempfile
-from argparse import ArgumentParser, Namespace
+from argparse import SUPPRESS, ArgumentParser, Namespace
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
+from ._bounded import MAX_PROOF_FILE, MAX_TEXT_FILE, MAX_TRUST_FILE, read_bounded
 from ._exports import check_and_export
+from ._failures import HEADLINES
+from ._private_files import create_private
 from ._workpapers import Unwritten
 from .anchors import WITNESSED_HEADER
 from .audit import Audit, audit_extract, audit_receipt
-from .bundle import InvalidDirectory
-from .encoding import InvalidReceipt, refuse
+from .encoding import InvalidReceipt, own_file, refuse
 from .epochs import TIMED_MAGIC
 from .evidence import receipt_in
+from .extract import EXTRACT_MAGIC
 from .history import Conflict, kept_through
 from .policy import text_of
 from .proof import verify_proof
@@ -30,14 +35,11 @@ from .rows import FORMATS, Rows
 
 UNITS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000}
 SIGNERS = "chain_id epoch pin signers validators is_epoch_closed"
-AFTER_FAILURE = (
-    "next: do not rely on this file; unless the error names another fix, keep it, and ask the "
-    "owner for a new one"
+UNANCHORED = (
+    "nobody outside vouches for this extract; pass --anchors, or accept that with --unanchored"
 )
 # What could control a terminal or reorder its text.
-CONTROL = re.compile(
-    r"\r(?!\n)|[\0-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]"
-)
+CONTROL = re.compile(r"\r(?!\n)|[\0-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]")
 Result = tuple[str, dict[str, object], bool]
 """The report as text and as JSON, and whether a gap makes the command fail."""
 
@@ -64,7 +66,9 @@ def audit_parser() -> ArgumentParser:
     parser.add_argument("directory", type=Path, help="the directory from `cretoai audit init`")
     parser.add_argument("file", type=Path, metavar="bundle", help="the owner's ZIP file")
     parser.add_argument("-o", "--output", choices=["human", "json"], default="human")
-    parser.add_argument("--strict", action="store_true", help="also exit with 3 on a warning")
+    parser.add_argument("--since", type=instant, help="the agreed start, if the directory has none")
+    parser.add_argument("--until", type=instant, help="the agreed end, if the directory has none")
+    parser.add_argument("--strict", action="store_true", help=SUPPRESS)
     parser.add_argument("--report", type=Path, help="a new directory for the evidence report")
     parser.add_argument("--sample", type=int, help="add a sample of so many rows to the report")
     parser.add_argument("--seed", help="any text, which decides the sample")
@@ -85,9 +89,9 @@ def parser() -> ArgumentParser:
     add("file", type=Path, help="a receipt, proof, extract or record proof; - is standard input")
     add("--genesis", type=Path, required=True, help="the chain's genesis, or its ConfigMap")
     add("--pin", help="a trusted EPOCH:HASH")
-    add("--epochs", type=Path, help="a trust file")
+    add("--epochs", type=Path, help="a trust file; without anchors, FILE.timed by default")
     add("--data", "--payload", type=Path, help="the document or event of a proof file")
-    add("--restored", action="append", help="the genesis of a chain that must keep it", **many)
+    add("--restored", action="append", help="the genesis of a restored chain", **many)
     add("--with", dest="earlier", action="extend", nargs="+", help="earlier files", **many)
     add("--anchors", action="append", help="your monitor's anchors, or witnessed ones", **many)
     add("--policy", type=Path, help="a C2SP policy; the default anchors are FILE.anchors")
@@ -95,7 +99,8 @@ def parser() -> ArgumentParser:
     add("--topic", help="the topic that an extract must have")
     add("--since", type=instant, help="the start that its period must have")
     add("--until", type=instant, help="the end that its period must have")
-    add("--strict", action="store_true", help="exit with 3 on a gap")
+    add("--unanchored", action="store_true", help="accept an extract without anchors")
+    add("--strict", action="store_true", help="exit with 3 on a warning about a receipt too")
     add("--entries", help="where to write the entries of an extract; - is standard output")
     add("--format", choices=FORMATS, help="the format of --entries")
     home = os.environ.get("CRETO_HOME") or os.path.expanduser("~/.config/cretoai")
@@ -108,26 +113,29 @@ def fields(value: object, names: str) -> dict[str, object]:
     return {re.sub("_(.)", lambda m: m[1].upper(), it): getattr(value, it) for it in names.split()}
 
 
+def is_wrapped(receipt: Path, proof: Path) -> bool:
+    sizes = [file.stat().st_size for file in (receipt, proof)]
+    return max(sizes) <= MAX_PROOF_FILE and proof.read_bytes().endswith(receipt.read_bytes())
+
+
 def proof_beside(path: Path) -> Path:
     """The proof file that wraps this receipt, or else the file itself."""
     proof = Path(f"{str(path).removesuffix('.receipt')}.proof")
-    return proof if proof.is_file() and proof.read_bytes().endswith(path.read_bytes()) else path
+    return proof if proof.is_file() and is_wrapped(path, proof) else path
 
 
 def read_epochs(path: Path) -> bytes:
     """A trust file, or the timed one beside it if that has the same epochs."""
-    plain, beside = path.read_bytes(), Path(f"{path}.timed")
-    timed = beside.read_bytes() if beside.is_file() else b""
+    plain, beside = read_bounded(path, MAX_TRUST_FILE), Path(f"{path}.timed")
+    timed = read_bounded(beside, MAX_TRUST_FILE) if beside.is_file() else b""
     return timed if timed.startswith(TIMED_MAGIC + plain) else plain
 
 
 def read_genesis(path: Path) -> bytes:
     """Verifies it at once, so that its fault is not reported as one of the file to check."""
-    data = path.read_bytes()
-    try:
+    data = read_bounded(path)
+    with own_file(f"{path} proves nothing"):
         genesis_of(data)
-    except InvalidReceipt as error:
-        raise ValueError(f"{path} proves nothing: {error}") from error
     return data
 
 
@@ -151,7 +159,7 @@ def check_receipt(flags: Namespace, data: bytes, shared: dict[str, Any]) -> Resu
     trust = {name: shared[name] for name in ("genesis", "pin", "epochs")}
     if flags.data:
         beside = flags.file.with_suffix(".envelope")
-        envelope = beside.read_bytes() if beside.is_file() else None
+        envelope = read_bounded(beside) if beside.is_file() else None
         document = sys.stdin.buffer if str(flags.data) == "-" else flags.data
         receipt = verify_proof(data, data=document, envelope=envelope, **trust)
     else:
@@ -181,7 +189,8 @@ def check_record(flags: Namespace, data: bytes) -> Result:
 
 def entries_format(flags: Namespace) -> str:
     target = Path(flags.entries or "-")
-    inputs = [flags.file, flags.genesis, flags.epochs, flags.policy, *flags.restored]
+    beside = [Path(f"{flags.file}.{end}") for end in ("timed", "genesis")]
+    inputs = [flags.file, flags.genesis, flags.epochs, flags.policy, *flags.restored, *beside]
     if target.resolve() in [it.resolve() for it in inputs + flags.earlier + flags.anchors if it]:
         if target.exists():
             raise ValueError("--entries would overwrite an input")
@@ -212,13 +221,31 @@ def statement_of(audit: Audit) -> dict[str, object]:
 def check_bundle(flags: Namespace) -> Result:
     result = check_and_export(flags)
     topics = [statement_of(audit) | {"keptBy": None} for audit in result.audits]
-    statement: dict[str, object] = {"verdict": result.verdict, "notes": result.notes}
-    is_complete = all(audit.is_complete for audit in result.audits)
-    fails = result.verdict != "witnessed" or (flags.strict and not is_complete)
-    return result.report, statement | {"topics": topics}, fails
+    statement: dict[str, object] = {
+        "verdict": result.verdict,
+        "isComplete": result.is_complete,
+        "notes": result.notes,
+        "topics": topics,
+    }
+    return result.report, statement, not result.is_complete
 
 
-def check_extract(flags: Namespace, source: Path | bytes, shared: dict[str, Any]) -> Result:
+def with_files_beside(flags: Namespace, shared: dict[str, Any]) -> dict[str, Any]:
+    """Adds what `cretoai extract` saves beside an extract.
+
+    That is the genesis of a restored chain, and the dates of the epochs. Anchors check the dates
+    better, so with them that file is not read.
+    """
+    found = dict(shared)
+    if (genesis := Path(f"{flags.file}.genesis")).is_file():
+        found["restored"] = [*shared["restored"], read_genesis(genesis)]
+    timed = Path(f"{flags.file}.timed")
+    if not flags.epochs and not flags.anchors and timed.is_file():
+        found["epochs"] = read_bounded(timed, MAX_TRUST_FILE)
+    return found
+
+
+def check_extract(flags: Namespace, source: Path, shared: dict[str, Any]) -> Result:
     if flags.data:
         raise ValueError("--data is for proof files; an extract holds its data")
     if flags.policy and not any(map(is_witnessed, flags.anchors)):
@@ -233,11 +260,12 @@ def check_extract(flags: Namespace, source: Path | bytes, shared: dict[str, Any]
             topic=flags.topic,
             since_ms=flags.since,
             until_ms=flags.until,
-            policy=flags.policy and flags.policy.read_bytes(),
+            policy=flags.policy and read_bounded(flags.policy, MAX_TEXT_FILE),
             max_delay_ms=flags.max_delay,
             on_entry=rows.add if flags.entries else None,
             allow_erased=True,
-            **shared,
+            allow_unanchored=flags.unanchored,
+            **with_files_beside(flags, shared),
         )
         spool.seek(0)
         if flags.entries == "-" and sys.stdout.isatty():
@@ -245,27 +273,57 @@ def check_extract(flags: Namespace, source: Path | bytes, shared: dict[str, Any]
         elif flags.entries == "-":
             shutil.copyfileobj(spool, sys.stdout.buffer)
         elif flags.entries:
-            with open(flags.entries, "wb") as out:
+            with create_private(flags.entries) as out:
                 shutil.copyfileobj(spool, out)
     if rows.warning:
         print(f"cretoai: warning: {rows.warning}", file=sys.stderr)
-    fails = bool(audit.gaps or audit.extract.erased) or (flags.strict and not audit.is_complete)
-    return audit.report, statement_of(audit), fails
+    if audit.verdict == "unanchored" and not flags.unanchored:
+        print(f"cretoai: {UNANCHORED}", file=sys.stderr)
+    return audit.report, statement_of(audit), not audit.is_complete
+
+
+@contextmanager
+def regular_file(path: Path) -> Iterator[Path]:
+    """The file, or a copy of a stream. A check reads the start of its file twice."""
+    if path.is_file():
+        yield path
+        return
+
+    with tempfile.TemporaryDirectory() as directory:
+        copy = Path(directory, "input")
+        stream = nullcontext(sys.stdin.buffer) if str(path) == "-" else path.open("rb")
+        with stream as source, create_private(copy) as out:
+            start = source.read(MAX_PROOF_FILE + 1)
+            out.write(start)
+            # Nothing else is as large.
+            if start.startswith(EXTRACT_MAGIC):
+                shutil.copyfileobj(source, out)
+        yield copy
+
+
+def is_newest(data: bytes, restored: list[bytes]) -> bool:
+    """Whether a receipt is of one of the restored chains, and no other one continues that."""
+    chain_id, chains = decode(data)[0].chain_id, list(map(genesis_of, restored))
+    is_named = any(chain.chain_id == chain_id for chain in chains)
+    return is_named and all(chain.origin_id != chain_id for chain in chains)
 
 
 def check(flags: Namespace) -> Result:
-    if flags.file.is_file():
-        source: Path | bytes = proof_beside(flags.file) if flags.data else flags.file
-    else:
-        source = sys.stdin.buffer.read() if str(flags.file) == "-" else flags.file.read_bytes()
+    with regular_file(flags.file) as file:
+        return check_file(flags, proof_beside(file) if flags.data else file)
+
+
+def check_file(flags: Namespace, source: Path) -> Result:
     (data, is_extract), restored = receipt_in(source), [read_genesis(it) for it in flags.restored]
     if not is_extract and data.startswith(b"PK\3\4"):
-        refuse("it is a ZIP file; unpack it first, or give a bundle to `audit check`")
+        refuse("it is a ZIP file; unpack it first, or give a bundle to `audit check`", "input")
     if not is_extract and (flags.topic, flags.since, flags.until) != (None, None, None):
         raise ValueError("--topic, --since and --until need an extract")
     if not is_extract and data.startswith(RECORD_MAGIC):
         return check_record(flags, data)
-    chain = kept_by(data, restored) if restored else None
+    # Only a chain after the signer can have discarded an extract's records.
+    must_be_kept = restored and not (is_extract and is_newest(data, restored))
+    chain = kept_by(data, restored) if must_be_kept else None
     shared = {
         "genesis": read_genesis(flags.genesis),
         "pin": flags.pin,
@@ -293,11 +351,12 @@ def main(arguments: list[str] | None = None) -> int:
     except (OSError, ValueError) as error:
         if isinstance(error, Conflict) and is_json:
             print(json.dumps({"verdict": "conflict", "error": str(error)}), file=out)
-        is_invalid = isinstance(error, InvalidReceipt) and not isinstance(error, InvalidDirectory)
-        subject = f"{flags.file} proves nothing: " if is_invalid else ""
-        print(f"cretoai: {subject}{error}", file=sys.stderr)
-        if is_invalid and not isinstance(error, Conflict):
-            print(AFTER_FAILURE, file=sys.stderr)
+        message = f"cretoai: {error}"
+        if isinstance(error, InvalidReceipt):
+            print(HEADLINES[error.fault], file=sys.stderr)
+            if error.fault not in ("own-file", "input"):
+                message = f"cretoai: {flags.file} proves nothing: {error}"
+        print(for_terminal(message.encode(errors="backslashreplace")).decode(), file=sys.stderr)
         return 4 if isinstance(error, Unwritten) else 1
     print(json.dumps(statement) if is_json else text, file=out)
     return 3 if fails else 0

@@ -10,6 +10,7 @@ from pathlib import Path
 from tempfile import TemporaryFile
 
 from ._population import Sample
+from ._private_files import create_private
 from ._workpapers import Unwritten, Workpapers, hashed, stems
 from .bundle import BundleAudit, open_and_check, read_directory
 from .encoding import InvalidReceipt
@@ -46,10 +47,10 @@ def writing() -> Iterator[None]:
 
 def write_entries(directory: Path, topics: list[str], entries: dict[str, Rows]) -> None:
     for topic, rows in entries.items():
-        directory.mkdir(parents=True, exist_ok=True)
+        directory.mkdir(0o700, parents=True, exist_ok=True)
         name = f"{stems(topics)[topic]}.{'jsonl' if rows.form == 'jsonl' else 'csv'}"
         rows.out.seek(0)
-        with (directory / name).open("wb") as out:
+        with create_private(directory / name) as out:
             shutil.copyfileobj(rows.out, out)
         if rows.warning:
             print(f"cretoai: warning: {name}: {rows.warning}", file=sys.stderr)
@@ -57,7 +58,8 @@ def write_entries(directory: Path, topics: list[str], entries: dict[str, Rows]) 
 
 def check_and_export(flags: Namespace) -> BundleAudit:
     check_flags(flags)
-    own, notes, kinds = read_directory(flags.directory), list[str](), Counter[str]()
+    own = read_directory(flags.directory, flags.since, flags.until)
+    notes, kinds = list[str](), Counter[str]()
     bundle = hashed(flags.file) if flags.report else None
     with ExitStack() as stack:
         papers, entries = None, {}

@@ -11,60 +11,75 @@ from .receipt import date
 if TYPE_CHECKING:
     from .audit import Audit
 
-# What each verdict means, and what its reader should do next.
-ADVICE = {
-    "witnessed": (
-        "the file is intact, and outside observers vouch for this history",
-        "compare each sender's count and longest silence, below, with what you expect",
-    ),
-    "erased": (
-        "the owner hides some content, but outside observers vouch for this history",
-        "ask the owner to account for each hidden entry",
-    ),
-    "withheld": (
-        "some events were stored without content, but outside observers vouch for this history",
-        "ask the owner to account for each withheld entry",
-    ),
+# The first line for each verdict, if the check does not pass.
+HEADLINES = {
+    "witnessed": "Do not rely on this file until the warnings below are resolved.",
+    "erased": "The owner hides the content of some events: ask the owner why.",
+    "withheld": "Some events were stored without their content: ask the owner why.",
     "unanchored": (
-        "the file is intact, but nobody outside vouches for this history",
-        "if a monitor or witnesses watched the ledger, check again with their anchors; otherwise "
-        "set one up before the next period",
+        "Do not rely on this file alone: nobody outside vouches for it, so its owner could have "
+        "rewritten it."
     ),
     "unwitnessed": (
-        "outside observers do not vouch for all of this history",
-        "ask the owner what happened in each interval below, and for a new file if one starts or "
-        "ends the period",
+        "Do not rely on this file for the whole period: nobody outside confirms the intervals "
+        "below."
     ),
     "late": (
-        "outside observers first saw some entries long after their dates",
-        "ask the owner whether the validators were down, or the entries backdated",
+        "Do not rely on this file until the owner has explained why some events appeared long "
+        "after their dates."
     ),
     "lost": (
-        "the ledger was restored from a backup, so entries may be lost",
-        "ask the owner about the incident, and for the senders' own logs of the lost interval",
+        "Events may be missing, because the ledger was restored from a backup: ask the owner what "
+        "was lost."
     ),
-    "missing": (
-        "one of your test events was not found",
-        "ask the owner where that event went",
-    ),
+    "missing": "Do not rely on this file: one of your test events was not found in it.",
 }
-CONTENT_IS_MISSING = "content is missing, and anybody who handled the file could have removed it"
+CONFIRMED = (
+    "You can rely on this file for the topic and period below: outside observers confirm it."
+)
+CONFIRMED_IF_KEPT = (
+    "You can rely on this file for the topic and period below, if you kept the anchors yourself."
+)
+ONLY_INTACT = (
+    "This file is intact, but nobody outside vouches for it, so rely on it only as far as you "
+    "trust its owner."
+)
+CONTENT_IS_MISSING = (
+    "Do not rely on this file: content is missing, and anybody who handled the file could have "
+    "removed it."
+)
+# What the reader should do about each verdict, if the check does not pass.
+ADVICE = {
+    "witnessed": "ask the owner about each warning below",
+    "erased": "ask the owner to account for each hidden entry",
+    "withheld": "ask the owner to account for each withheld entry",
+    "unanchored": (
+        "if a monitor or witnesses watched the ledger, check again with their anchors; otherwise "
+        "run `cretoai audit watch` during the next period"
+    ),
+    "unwitnessed": (
+        "if an interval below ends the period, check again after the next anchor; if it stays, or "
+        "starts the period, ask the owner for a new file; for any other, ask what happened"
+    ),
+    "late": "ask the owner whether the validators were down, or the entries backdated",
+    "lost": "ask the owner about the incident, and for the senders' own logs of the lost interval",
+    "missing": "ask the owner where that event went",
+}
+COMPARE = (
+    "check that the topic and the period are the agreed ones, and compare each sender's count and "
+    "longest silence, below, with what you expect"
+)
+START_EARLIER = (
+    "anchors cannot be made afterwards; add those of an observer who started earlier, or start "
+    "the monitor before the next period"
+)
 ASK_FOR_ORDERS = "keep this file, and ask the owner for a bundle that proves the admins' orders"
-# The meanings of some verdicts, if content is missing without a proved order.
-WITHOUT_ORDERS = {
-    "unproved": "no proved order of the ledger's admins explains it",
-    "erased": "outside observers vouch for the rest of this history",
-    "unanchored": "nobody outside vouches for this history",
-}
 OBSERVED_POSITIONS = (
-    "proved: outside observers followed the ledger throughout the period, and the file has the "
-    "position and id of each entry that they saw"
+    "proved: the file has the position and id of each entry that outside observers saw"
 )
 NO_ORDER = "not proved: that the ledger's admins ordered the missing content hidden"
-OBSERVED = (
-    "proved: outside observers followed the ledger throughout the period, and nothing that they "
-    "saw was changed or removed"
-)
+OBSERVED = "proved: nothing that outside observers saw was changed or removed"
+RESUBMITTED = "if the owner has resubmitted their events, those have later dates"
 IF_KEPT = ", if you kept the unsigned anchors yourself"
 BEFORE_OBSERVED = "not proved: that nothing was removed before an observer could see it"
 UNOBSERVED = "not proved: that this history was never rewritten by those who run the validators"
@@ -108,27 +123,73 @@ def lacks_orders(audit: Audit) -> bool:
     return audit.unproved_payloads > 0
 
 
-def advice(audit: Audit) -> tuple[str, str]:
-    """Missing content outranks the verdict, which for a single extract cannot say so."""
-    verdict = audit.verdict
+def headline(audit: Audit) -> str:
+    """The first line of the report: a sentence that needs no knowledge of the ledger."""
+    # Missing content outranks the verdict, which for a single extract cannot say so.
+    if lacks_orders(audit):
+        return CONTENT_IS_MISSING
+    if audit.verdict == "unanchored" and audit.allows_unanchored:
+        return ONLY_INTACT if audit.is_complete else HEADLINES["witnessed"]
+    if audit.is_complete:
+        return CONFIRMED_IF_KEPT if audit.has_unsigned else CONFIRMED
+    return HEADLINES[audit.verdict]
+
+
+def advice(audit: Audit) -> str:
+    """What the reader should do about the verdict."""
+    if audit.verdict == "witnessed" and audit.is_complete:
+        return COMPARE
+    if audit.verdict == "unwitnessed" and audit.observation and audit.observation.is_after_period:
+        return START_EARLIER
+    return ADVICE[audit.verdict]
+
+
+def next_step(audit: Audit) -> str:
     if not lacks_orders(audit):
-        return ADVICE[verdict]
-    meaning = WITHOUT_ORDERS.get(verdict) or ADVICE[verdict][0]
-    further = "" if verdict in ("unproved", "erased") else f"; also, {ADVICE[verdict][1]}"
-    return f"{CONTENT_IS_MISSING}; {meaning}", ASK_FOR_ORDERS + further
+        return advice(audit)
+    if audit.verdict in ("unproved", "erased"):
+        return ASK_FOR_ORDERS
+    return f"{ASK_FOR_ORDERS}; also, {advice(audit)}"
+
+
+def observed(audit: Audit) -> str | None:
+    """What the observers saw, in words, if anchors were given."""
+    if audit.observation is None:
+        return None
+    first_ms, (start, end), is_after_period = audit.observation
+    if first_ms is None:
+        return "no sighting of this history"
+    remark = ", after the period" if is_after_period else ""
+    return (
+        f"first sighting at {date(first_ms)}{remark}; longest pause in the period: "
+        f"{duration(end - start)}, from {date(start)}"
+    )
+
+
+def describe_lost_tails(audit: Audit) -> list[str]:
+    """A sentence for each restore in the period, about the records that it discarded."""
+    sentences = []
+    for restore, newest in audit.lost_tails:
+        tail = f"a restore discarded any records after record {restore.last_kept}"
+        if newest:
+            time = date(newest.time_ms)
+            tail += f", which observers saw reach record {newest.sequence}, of {time}"
+        sentences.append(f"{tail}; {RESUBMITTED}")
+    return sentences
 
 
 def conclusion(audit: Audit) -> Iterator[str]:
-    extract, (meaning, next_step), is_unproved = audit.extract, advice(audit), lacks_orders(audit)
-    is_vouched_for = audit.verdict in ("witnessed", "erased", "withheld")
+    extract = audit.extract
+    is_unproved = lacks_orders(audit)
     condition = IF_KEPT if audit.has_unsigned else ""
     yield f"verdict: {audit.verdict}"
-    yield f"meaning: {meaning}{condition if is_vouched_for else ''}"
     start = date(extract.since_ms) if extract.since_ms else "the start of the ledger"
     end = f"through record {extract.last_sequence}, of {date(extract.last_time_ms)}"
     if extract.until_ms is not None:
         end = f"until before {date(extract.until_ms)}"
     yield f"period: from {start} {end}"
+    if sightings := observed(audit):
+        yield f"observed: {sightings}"
     absent = "without content" if is_unproved else "hidden"
     kinds = {absent: extract.erased_payloads, "incomplete": audit.incomplete_entries}
     lacking = ", ".join(f"{rows} {kind}" for kind, rows in kinds.items() if rows)
@@ -152,7 +213,7 @@ def conclusion(audit: Audit) -> Iterator[str]:
     if is_unproved:
         yield NO_ORDER
     yield NEVER_PROVED
-    yield f"next: {next_step}"
+    yield f"next: {next_step(audit)}"
 
 
 def coverage(audit: Audit) -> list[str]:
@@ -160,6 +221,7 @@ def coverage(audit: Audit) -> list[str]:
     if rows := audit.unproved_payloads:
         lines.append(f"unproved: no proved order covers {rows} of the entries without content")
         lines += describe_rows("unproved", rows, audit.unproved)
+    lines += (f"lost tail: {tail}" for tail in describe_lost_tails(audit))
     if not audit.is_anchored:
         return lines
     percent = divmod(audit.witnessed_ms * 10_000 // max(audit.period_ms, 1), 100)
@@ -201,6 +263,7 @@ def contents(audit: Audit) -> Iterator[str]:
 
 
 def describe(audit: Audit) -> str:
+    """The report without its headline."""
     extract = audit.extract
     summary = extract.report.split("\n")
     findings = [line for line in summary if line.startswith(("hidden: ", "warning: "))]

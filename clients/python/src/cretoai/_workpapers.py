@@ -13,6 +13,8 @@ from tempfile import TemporaryDirectory
 from typing import Any, BinaryIO
 
 from ._population import Population, Sample
+from ._private_files import create_private
+from ._report import describe_lost_tails, observed
 from .audit import Audit, span
 from .bundle import BundleAudit, Directory
 from .encoding import InvalidReceipt, quoted
@@ -76,7 +78,7 @@ def describe_interval(start: int, end: int) -> dict[str, str]:
 def stage_in(stack: ExitStack, target: Path) -> Path:
     """Stages inside the target, which may be a mounted volume or lie in a read-only directory."""
     if not target.exists():
-        target.mkdir(parents=True)
+        target.mkdir(0o700, parents=True)
         stack.callback(remove_if_empty, target)
     # A new file system has the first, and a run that was killed leaves the second.
     if any(it.name != "lost+found" and not it.name.startswith(STAGING) for it in target.iterdir()):
@@ -90,7 +92,7 @@ def open_staged(stack: ExitStack, path: Path) -> BinaryIO:
         with suppress(OSError):
             file.close()
 
-    file = path.open("wb")
+    file = create_private(path)
     stack.callback(close)
     return file
 
@@ -114,6 +116,8 @@ def describe_topic(audit: Audit) -> dict[str, object]:
         "fileEntries": audit.file_entries,
         "witnessedEntries": audit.witnessed_entries,
         "coverage": f"{share // 100}.{share % 100:02}%",
+        "observed": observed(audit),
+        "lostTails": describe_lost_tails(audit),
         "gaps": [
             {"kind": kind, "from": date(start), "to": date(end)} for kind, start, end in audit.gaps
         ],
@@ -172,7 +176,8 @@ class Workpapers:
         self._outputs: list[dict[str, str]] = []
 
     def _write(self, name: str, content: bytes) -> None:
-        (self._staging / name).write_bytes(content)
+        with create_private(self._staging / name) as file:
+            file.write(content)
         self._outputs.append(hashed(self._staging / name))
 
     def _add(self, audit: Audit) -> dict[str, object]:
@@ -195,10 +200,14 @@ class Workpapers:
         topics, wording = list(map(self._add, audits)), json.loads(asset("wording.json"))
         since, until = (None if time_ms is None else date(time_ms) for time_ms in self._period)
         lacks_content = any(topic["withheldRows"] or topic["incompleteRows"] for topic in topics)
-        is_partial = verdict == "witnessed" and lacks_content
+        conclusion = wording["verdicts"][verdict]
+        if verdict == "witnessed" and not all(audit.is_complete for audit in audits):
+            conclusion = wording["doubtful"]
+        elif verdict == "witnessed" and lacks_content:
+            conclusion = wording["partial"]
         report = {
             "verdict": verdict,
-            **(wording["partial"] if is_partial else wording["verdicts"][verdict]),
+            **conclusion,
             "error": error,
             "limits": wording["limits"],
             "since": since,

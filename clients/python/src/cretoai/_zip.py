@@ -29,7 +29,7 @@ def open_zip(file: BinaryIO) -> ZipFile:
     """The list of members must end at the last end record."""
     file.seek(0)
     if file.read(len(EXTRACT_MAGIC)) == EXTRACT_MAGIC:
-        refuse(AN_EXTRACT)
+        refuse(AN_EXTRACT, "input")
     start = file.seek(max(file.seek(0, os.SEEK_END) - TAIL_BYTES, 0))
     tail = file.read(TAIL_BYTES)
     end, fields = tail[:-18].rfind(b"PK\5\6"), "<10xHII"
@@ -44,7 +44,7 @@ def open_zip(file: BinaryIO) -> ZipFile:
         refuse(f"the bundle has more than {MAX_MEMBERS} files")
     try:
         archive = ZipFile(file)
-    except (BadZipFile, UnicodeDecodeError, NotImplementedError):
+    except BadZipFile, UnicodeDecodeError, NotImplementedError:
         refuse(NOT_ZIP)
     members = archive.infolist()
     if len(members) != count or any(member.compress_size > offset for member in members):

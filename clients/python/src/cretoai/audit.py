@@ -5,11 +5,12 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import NamedTuple
 
+from ._observation import LostTail, Observation, lost_tails, observe
 from ._order_proofs import OrderCheck
-from ._report import describe, duration, spelled
+from ._report import describe, duration, headline, spelled
 from .anchors import Anchors, AnchorSource, read_ranges
 from .coverage import find_gaps, gaps_by_origin, normalize, share
-from .encoding import InvalidReceipt, quoted, refuse
+from .encoding import own_file, quoted, refuse
 from .entries import Entry
 from .erased import ErasedRow, check_erased
 from .evidence import File, compare, receipt_history, sequences_in, time_warnings
@@ -39,13 +40,16 @@ class Expected(NamedTuple):
 
     def check(self, extract: Extract) -> None:
         if self.topic not in (None, extract.topic):
-            refuse(f"its topic is {spelled(extract.topic)}, not {spelled(self.topic or '')}")
-        if self.since_ms is not None and self.since_ms != extract.since_ms:
-            refuse(f"its period starts at {date(extract.since_ms)}, not at {date(self.since_ms)}")
-        if self.until_ms is not None and self.until_ms != extract.until_ms:
+            why = f"its topic is {spelled(extract.topic)}, not {spelled(self.topic or '')}"
+        elif self.since_ms is not None and self.since_ms != extract.since_ms:
+            why = f"its period starts at {date(extract.since_ms)}, not at {date(self.since_ms)}"
+        elif self.until_ms is not None and self.until_ms != extract.until_ms:
             end = extract.until_ms
             found = "is open-ended" if end is None else f"ends at {date(end)}"
-            refuse(f"its period {found}, and should end at {date(self.until_ms)}")
+            why = f"its period {found}, and should end at {date(self.until_ms)}"
+        else:
+            return
+        refuse(why, "other-scope")
 
 
 class TestResult(NamedTuple):
@@ -89,7 +93,8 @@ class Audit:
     `missing` if a test event is. Erased rows turn `witnessed` into `erased`, and digests that are
     not allowed into `withheld`. An erased row that no required order covers is `unproved`."""
     is_complete: bool
-    """Whether `--strict` passes."""
+    """Whether the check passes: the verdict is `witnessed`, or `unanchored` and that is allowed,
+    and no warning weakens it."""
     chain_name: str
     created_ms: int
     entries: int
@@ -112,7 +117,10 @@ class Audit:
     witnesses: list[str] = field(default_factory=list)
     files: list[tuple[str, str]] = field(default_factory=list)
     """The names of the inputs, and their SHA-256."""
-    is_anchored: bool = False
+    observation: Observation | None = None
+    """What the observers saw, if anchors were given."""
+    lost_tails: list[LostTail] = field(default_factory=list)
+    allows_unanchored: bool = False
     has_unsigned: bool = False
     """Whether the verdict rests on unsigned anchors that are not from an auditor's directory."""
     test_events: list[TestResult] = field(default_factory=list)
@@ -132,9 +140,13 @@ class Audit:
         return self.entries - self.file_entries
 
     @property
+    def is_anchored(self) -> bool:
+        return self.observation is not None
+
+    @property
     def report(self) -> str:
         """All lines that `cretoai verify` prints."""
-        return describe(self)
+        return f"{headline(self)}\n{describe(self)}"
 
     def to_json(self) -> dict[str, object]:
         """The fields that `cretoai verify -o json` adds to those of the extract."""
@@ -148,6 +160,9 @@ class Audit:
         optional: dict[str, object] = {"testEvents": tests} if tests else {}
         if erased:
             optional |= {"erasedPayloads": self.extract.erased_payloads, "erased": erased}
+        if self.observation:
+            optional["firstSightingMs"] = self.observation.first_ms
+            optional["pauseFromMs"], optional["pauseToMs"] = self.observation.pause
         if self.incomplete_entries:
             optional["incompleteEntries"] = self.incomplete_entries
         if self.orders is not None:
@@ -181,14 +196,15 @@ class Audit:
 
 
 def read_anchors(files: Mapping[str, AnchorSource], text: bytes | str | None) -> dict[str, Anchors]:
-    policy, found = None if text is None else Policy(text), {}
+    with own_file("the policy"):
+        policy = None if text is None else Policy(text)
+
+    found = {}
     for name, data in files.items():
-        try:
+        with own_file(name):
             [found[name]] = read_ranges(data, [policy] if policy else [])
-        except InvalidReceipt as error:
-            refuse(f"{name}: {error}")
     if policy and not any(it.policy for it in found.values()):
-        refuse("a policy needs witnessed anchors")
+        refuse("a policy needs witnessed anchors", "input")
     return found
 
 
@@ -210,24 +226,31 @@ def audit_extract(
     since_ms: int | None = None,
     until_ms: int | None = None,
     allow_erased: bool = False,
+    allow_unanchored: bool = False,
 ) -> Audit:
     """Verifies an extract as `verify_extract` does, and compares it with other evidence.
 
     `earlier` maps names to receipts, proof files and extracts, and `anchors` to the contents or
     paths of anchor files. Witnessed ones need `policy`. Unsigned ones count only if you kept them.
-    `restored` has the geneses of any newer chains that files in `earlier` are from. A
-    contradiction raises `Conflict`; a gap only sets the verdict.
+    `restored` has the geneses of any newer chains that the extract or files in `earlier` are from.
+    A contradiction raises `Conflict`. A gap only sets the verdict, so check `is_complete`; without
+    anchors, that is false unless `allow_unanchored` is set.
     The extract is also compared with `remembered`, and added to it. It is refused unless it has
     the `topic`, `since_ms` and `until_ms` that are given.
     """
     files, chain, trust = read_anchors(anchors or {}, policy), genesis_of(genesis), (pin, epochs)
-    wanted = {leaf.sequence for file in files.values() for leaf in file.leaves} | {chain.opening}
+    later = list(map(genesis_of, restored))
+    wanted = {leaf.sequence for file in files.values() for leaf in file.leaves}
+    wanted |= {one.opening for one in (chain, *later)}
     wanted |= remembered.sequences if remembered else set()
-    scan = Scan(extract, chain, trust, wanted | sequences_in(earlier or {}), on_entry)
+    scan = Scan(extract, chain, trust, wanted | sequences_in(earlier or {}), on_entry, later=later)
     Expected(topic, since_ms, until_ms).check(scan.extract)
-    notes, warnings = compare(scan.history, earlier or {}, trust, list(map(genesis_of, restored)))
+    notes, warnings = compare(scan.history, earlier or {}, trust, later)
     warnings += remembered.compare(scan.history, trust) if remembered else []
-    audit = judge(scan, files, max_delay_ms, now_ms, (notes, warnings), is_kept=False)
+    remarks = notes, warnings
+    audit = judge(
+        scan, files, max_delay_ms, now_ms, remarks, False, allows_unanchored=allow_unanchored
+    )
     check_erased(scan.extract.erased_payloads, allow_erased)
     if remembered:
         remembered.add(scan.extract.receipt.pin, [scan.first, scan.inside, scan.last])
@@ -243,6 +266,7 @@ def judge(
     is_kept: bool,
     orders: OrderCheck | None = None,
     allows_digests: bool = True,
+    allows_unanchored: bool = False,
 ) -> Audit:
     """If the auditor kept the unsigned files, all add up. Otherwise each must cover the period."""
     (notes, warnings), chain = remarks, scan.history.chains[0]
@@ -288,10 +312,22 @@ def judge(
     warnings += orders.warnings() if orders else []
     if scan.start < scan.began_ms:
         warnings.append(f"the period starts before the chain began, at {date(scan.began_ms)}")
-    warnings += time_warnings(scan.extract.receipt, scan.last.time_ms, now_ms, bool(files))
+    warnings += time_warnings(scan.extract.receipt, scan.last.time_ms, now_ms, bool(files), is_kept)
+    if scan.follows_restore:
+        claim = (
+            f"chain {chain.chain_id.hex()} was restored from that of your genesis, by the file's "
+            "word"
+        )
+        if files:
+            notes.append(claim)
+        else:
+            warnings.append(f"{claim}; if you trust its genesis, check against that one")
     best = "erased" if scan.extract.erased else "witnessed"
     best = "withheld" if scan.withheld and not allows_digests else best
-    is_complete = best == "witnessed" and not (warnings or gaps or missing or scan.extract.restores)
+    # Observers vouch for a period, and an open-ended extract leaves its end to the owner.
+    is_vouched_for = scan.extract.until_ms is not None if files else allows_unanchored
+    has_doubts = bool(warnings or gaps or missing or scan.extract.restores)
+    is_complete = is_vouched_for and best == "witnessed" and not has_doubts
     if not scan.entries and scan.extract.topic in EXCEPTION_TOPICS:
         notes.append("the topic is empty: the ledger recorded no such action in this period")
     elif not scan.entries:
@@ -325,7 +361,9 @@ def judge(
         test_events=tests,
         witnesses=witnesses,
         files=digests,
-        is_anchored=bool(files),
+        observation=observe(scan, [*compared.values()]) if files else None,
+        lost_tails=lost_tails(scan, [*compared.values()]),
+        allows_unanchored=allows_unanchored,
         has_unsigned=not is_kept and not witnesses,
         orders=orders.cited() if orders and scan.extract.erased else None,
         unproved_payloads=orders.unproved_payloads if orders else 0,

@@ -9,16 +9,17 @@ from dataclasses import dataclass
 from functools import partial
 from hashlib import sha256
 from pathlib import Path, PurePosixPath
-from typing import BinaryIO, cast
+from typing import BinaryIO, NoReturn, cast
 from zipfile import ZIP_DEFLATED, ZIP_STORED, BadZipFile, ZipFile
 
+from ._bounded import MAX_TEXT_FILE, read_bounded
 from ._order_proofs import TOPIC, OrderCheck, ProvedOrders
-from ._report import CONTENT_IS_MISSING, lacks_orders
+from ._report import describe, headline, lacks_orders
 from ._zip import name_of, open_zip
 from .anchors import Anchors, read_ranges
 from .audit import Audit, Expected, judge
 from .coverage import is_spanned
-from .encoding import InvalidReceipt, quoted, refuse
+from .encoding import InvalidReceipt, own_file, quoted, refuse
 from .entries import Entry
 from .erased import check_erased
 from .extract import MAX_RECEIPT, Frames
@@ -57,24 +58,37 @@ class BundleAudit:
 
     @property
     def verdict(self) -> str:
-        """The gravest verdict. Only `witnessed` passes."""
+        """The gravest verdict."""
         return min((audit.verdict for audit in self.audits), key=VERDICTS.index)
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether the check passes: each topic is `witnessed`, and no warning weakens that."""
+        return all(audit.is_complete for audit in self.audits)
 
     @property
     def report(self) -> str:
         """All lines that `cretoai audit check` prints."""
-        meaning = [f"meaning: {CONTENT_IS_MISSING}"] if any(map(lacks_orders, self.audits)) else []
-        head = "\n".join([f"verdict of the audit: {self.verdict}", *meaning, *self.notes])
-        return "\n\n".join([head, *(audit.report for audit in self.audits)])
+        gravest = min(self.audits, key=rank)
+        head = "\n".join([headline(gravest), f"verdict of the audit: {self.verdict}", *self.notes])
+        return "\n\n".join([head, *map(describe, self.audits)])
+
+
+def rank(audit: Audit) -> tuple[bool, int, bool]:
+    """The lowest audit's headline stands for the whole bundle."""
+    return not lacks_orders(audit), VERDICTS.index(audit.verdict), audit.is_complete
 
 
 @contextmanager
 def naming(name: str) -> Iterator[None]:
+    """Names a member of the bundle in its errors."""
     try:
         yield
     except Conflict:
         raise
-    except (InvalidReceipt, BadZipFile, zlib.error, EOFError, RuntimeError) as error:
+    except InvalidReceipt as error:
+        refuse(f"{name}: {error}", "altered" if error.fault == "own-file" else error.fault)
+    except (BadZipFile, zlib.error, EOFError, RuntimeError) as error:
         refuse(f"{name}: {error}")
 
 
@@ -82,24 +96,22 @@ def is_time(value: object) -> bool:
     return type(value) is int and value >= 0
 
 
-class InvalidDirectory(InvalidReceipt):
-    """The fault is in the auditor's directory, and says nothing about the bundle."""
-
-
 class Directory:
     """All that the auditor trusts."""
 
     def __init__(self, path: Path) -> None:
         if not (path / "audit.json").is_file():
-            refuse(f"{path} has no audit.json; make the directory with `cretoai audit init`")
+            why = f"{path} has no audit.json; make the directory with `cretoai audit init`"
+            refuse(why, "input")
+        data = read_bounded(path / "audit.json", MAX_TEXT_FILE)
         try:
-            settings = json.loads(text_of((path / "audit.json").read_bytes()))
+            settings = json.loads(text_of(data))
             self.topics: list[str] = settings.pop("topics")
             self.max_delay_ms: int = settings.pop("maxDelayMs")
             self.period = settings.pop("sinceMs", None), settings.pop("untilMs", None)
             origins = [parse_origin(origin) for origin in settings.pop("origins", [])]
             is_valid = settings == {"version": 1} and isinstance(self.topics, list) and self.topics
-        except (ValueError, KeyError, AttributeError, TypeError):
+        except ValueError, KeyError, AttributeError, TypeError:
             is_valid = False
         if not (
             is_valid
@@ -110,8 +122,8 @@ class Directory:
             refuse("audit.json is damaged, or of a later version")
         self.digest_topics = read_requirements(path / "requirements.json")
         """The topics that may hold digests, or `None` if the directory requires nothing of rows."""
-        with naming("genesis"):
-            self.genesis = genesis_of((path / "genesis").read_bytes())
+        with own_file("genesis"):
+            self.genesis = genesis_of(read_bounded(path / "genesis"))
         policy = path / "policy"
         # An owner with two cosigned logs must not choose between them afterwards.
         self.origins = [(Key.parse(key), max(since, added or 0)) for key, since, added in origins]
@@ -123,7 +135,7 @@ class Directory:
         ]
         self.policies: list[Policy] = []
         if policy.exists():
-            self.policies = Policy(policy.read_bytes()).with_origins(self.origins)
+            self.policies = Policy(read_bounded(policy, MAX_TEXT_FILE)).with_origins(self.origins)
         elif origins:
             refuse("a later origin needs a policy in the directory")
         self.anchors: dict[str, Anchors] = {}
@@ -136,26 +148,37 @@ class Directory:
         for file in sorted(path.iterdir(), key=str):
             self._add(file)
         events = path / "test-events.jsonl"
-        lines = text_of(events.read_bytes()).split("\n") if events.exists() else []
+        lines = text_of(read_bounded(events)).split("\n") if events.exists() else []
         self.events = [parse_event(nth, line) for nth, line in enumerate(lines, 1) if line.strip()]
+
+    def agree_on(self, since_ms: int | None, until_ms: int | None) -> None:
+        """Sets the ends of the period that the directory leaves open."""
+        ends = []
+        for name, own, given in zip(
+            ("start", "end"), self.period, (since_ms, until_ms), strict=True
+        ):
+            if None not in (own, given) and own != given:
+                raise ValueError(f"the given {name} differs from the directory's {date(own)}")
+            ends.append(own if given is None else given)
+        self.period = ends[0], ends[1]
 
     def _add(self, file: Path) -> None:
         name = os.fsencode(file.name).decode(errors="replace")
         if name.endswith(".anchors") and not name.startswith("."):
-            with naming(name):
+            with own_file(name):
                 ranges = read_ranges(file, self.policies)
             self.anchors |= named(name, ranges)
             self.hashes[name] = ranges[0].sha256
         elif name in OWN_FILES:
-            self.hashes[name] = sha256(file.read_bytes()).hexdigest()
+            self.hashes[name] = sha256(read_bounded(file)).hexdigest()
         elif name.startswith("restored") and name.endswith(".genesis"):
-            with naming(name):
-                self.restored.append(genesis_of(file.read_bytes()))
-            self.hashes[name] = sha256(file.read_bytes()).hexdigest()
+            with own_file(name):
+                self.restored.append(genesis_of(read_bounded(file)))
+            self.hashes[name] = sha256(read_bounded(file)).hexdigest()
         elif name.endswith(".anchors.conflict"):
             self.conflicts.append(name)
             for proof in filter(Path.is_file, (file / "anchored.record", file / "served.record")):
-                self.hashes[f"{name}/{proof.name}"] = sha256(proof.read_bytes()).hexdigest()
+                self.hashes[f"{name}/{proof.name}"] = sha256(read_bounded(proof)).hexdigest()
         elif not name.endswith((".anchors.lock", ".anchors.record")) and not is_empty(file):
             self.ignored.append(name)
 
@@ -164,7 +187,7 @@ def read_requirements(file: Path) -> list[str] | None:
     if not file.exists():
         return None
     with suppress(ValueError):
-        match json.loads(text_of(file.read_bytes())):
+        match json.loads(text_of(read_bounded(file, MAX_TEXT_FILE))):
             case {"version": 1, "digestTopics": list(topics), **rest} if not rest:
                 if all(isinstance(topic, str) for topic in topics):
                     return topics
@@ -176,11 +199,11 @@ def is_empty(path: Path) -> bool:
     return path.is_dir() and os.access(path, os.R_OK) and not any(path.iterdir())
 
 
-def read_directory(path: Path) -> Directory:
-    try:
-        return Directory(path)
-    except InvalidReceipt as error:
-        raise InvalidDirectory(f"cannot use the directory: {error}") from error
+def read_directory(path: Path, since_ms: int | None, until_ms: int | None) -> Directory:
+    with own_file("cannot use the directory"):
+        own = Directory(path)
+    own.agree_on(since_ms, until_ms)
+    return own
 
 
 def parse_origin(origin: object) -> tuple[str, int, int | None]:
@@ -277,14 +300,18 @@ def audit_bundle(
     now_ms: int | None = None,
     on_entry: Callable[[str, Entry], object] | None = None,
     allow_erased: bool = False,
+    since_ms: int | None = None,
+    until_ms: int | None = None,
 ) -> BundleAudit:
     """Verifies a bundle, and judges it by the auditor's directory alone.
 
     `on_entry` gets each topic's entries before they are known to be valid. A contradiction raises
-    `Conflict`, and any other fault `InvalidReceipt`; a gap only sets the verdict. Erased rows
-    raise `ErasedContent` unless `allow_erased` is set.
+    `Conflict`, and any other fault `InvalidReceipt`. A gap only sets the verdict, so check
+    `is_complete`. Erased rows raise `ErasedContent` unless `allow_erased` is set. `since_ms` and
+    `until_ms` are the agreed period, where the directory has none.
     """
-    result = open_and_check(read_directory(Path(directory)), bundle, now_ms, on_entry, [])
+    own = read_directory(Path(directory), since_ms, until_ms)
+    result = open_and_check(own, bundle, now_ms, on_entry, [])
     check_erased(sum(audit.extract.erased_payloads for audit in result.audits), allow_erased)
     return result
 
@@ -302,7 +329,7 @@ def open_and_check(
         raise Conflict(f"conflict: a monitor kept the proofs of one in {own.conflicts[0]}")
     if isinstance(bundle, str | os.PathLike):
         if Path(bundle).is_dir():
-            refuse("it is a directory; name the ZIP file itself")
+            refuse("it is a directory; name the ZIP file itself", "input")
         with open(bundle, "rb") as file, open_zip(file) as archive:
             return check(own, Bundle(archive), now_ms, on_entry, notes)
     with open_zip(bundle) as archive:
@@ -343,6 +370,10 @@ def check(
         notes.append("the directory has a policy, but the bundle has no witnessed anchors")
     chains, extracts, audits = bundle.chains(own.genesis), bundle.extracts(), []
     since, until = own.period
+    # Otherwise a wrong genesis would first fail the orders, which looks like a forgery.
+    for name, chain_id in (extracts[topic] for topic in own.topics if topic in extracts):
+        if chain_id not in chains:
+            refuse(f"{label(name)}: its chain does not continue the directory's", "other-ledger")
     shown = bundle.orders([own.genesis, *own.restored])
     # The undos must be known before the first topic is judged.
     if shown and TOPIC in own.topics and TOPIC in extracts and extracts[TOPIC][1] in chains:
@@ -356,21 +387,18 @@ def check(
     notes += [f"ignored: {label(name)}" for name in sorted(unused) if not name.endswith("/")]
     strays = (text for topic, text, _ in own.events if topic not in own.topics)
     notes += [f"ignored: test event {quoted(text)} of another topic" for text in strays]
-    hint = "; it holds a ZIP file, so unpack it once" if bundle.members(".zip") else ""
     for topic in own.topics:
-        name, chain_id = extracts.get(topic) or refuse(
-            f"the bundle has no extract of topic {quoted(topic)}{hint}"
-        )
+        name, chain_id = extracts.get(topic) or refuse_missing(bundle, topic)
+        chain = chains[chain_id]
         wanted = {leaf.sequence for file in files.values() for leaf in file.leaves}
         events = [event[1:] for event in own.events if event[0] == topic]
         rows = OrderCheck(orders, topic, chain_id) if orders else None
         with bundle.open(name) as file:
-            chain = chains.get(chain_id) or refuse("its chain does not continue the directory's")
             sink = partial(pass_on, topic, rows, on_entry)
             scan = Scan(file, chain, (None, None), wanted | {chain.opening}, sink, events)
             Expected(topic, since, until).check(scan.extract)
             if scan.extract.until_ms is None:
-                refuse("it is open-ended")
+                refuse("it is open-ended", "other-scope")
         # All topics must have one period.
         since, until = scan.extract.since_ms, scan.extract.until_ms
         restored = f"chain {chain_id.hex()} was restored from the directory's, by the bundle's word"
@@ -387,6 +415,13 @@ def check(
     if own.digest_topics is None and any(audit.withheld_entries for audit in audits):
         notes.append(UNAGREED_DIGESTS)
     return BundleAudit(audits, notes)
+
+
+def refuse_missing(bundle: Bundle, topic: str) -> NoReturn:
+    why = f"the bundle has no extract of topic {quoted(topic)}"
+    if bundle.members(".zip"):
+        refuse(f"{why}; it holds a ZIP file, so unpack it once", "input")
+    refuse(why, "other-scope")
 
 
 def open_period_note(own: Directory, since_ms: int, until_ms: int) -> str:

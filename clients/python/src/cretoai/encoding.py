@@ -1,8 +1,9 @@
 """The canonical encoding and the hashes of a chain's objects."""
 
 import re
-from collections.abc import Callable
-from typing import NoReturn, TypeVar
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import Literal, NoReturn, TypeVar
 
 from blake3 import blake3
 
@@ -19,10 +20,14 @@ ESCAPED = re.compile(
     r"\U0001bca0-\U0001bca3\U0001d173-\U0001d17a\U00040000-\U000e00ff\U000e01f0-\U0010ffff]"
 )
 SHORT_ESCAPES = {"\0": r"\0", "\t": r"\t", "\n": r"\n", "\r": r"\r"}
+Fault = Literal["altered", "other-ledger", "other-scope", "conflict", "own-file", "input"]
 
 
 class InvalidReceipt(ValueError):
     """The receipt proves nothing. The message says why."""
+
+    fault: Fault = "altered"
+    """The kind of cause. Each one has another remedy."""
 
 
 def quoted(topic: str) -> str:
@@ -37,8 +42,20 @@ def has_controls(text: str) -> bool:
     return any(ord(c) < 0x20 or 0x7F <= ord(c) < 0xA0 for c in text)
 
 
-def refuse(why: str) -> NoReturn:
-    raise InvalidReceipt(why)
+def refuse(why: str, fault: Fault = "altered") -> NoReturn:
+    error = InvalidReceipt(why)
+    error.fault = fault
+    raise error
+
+
+@contextmanager
+def own_file(name: str | None = None) -> Iterator[None]:
+    """Blames a refusal on one of the reader's own files, and not on the file that is checked."""
+    try:
+        yield
+    except InvalidReceipt as error:
+        fault: Fault = "input" if error.fault == "input" else "own-file"
+        refuse(f"{name}: {error}" if name else str(error), fault)
 
 
 class Reader:

@@ -76,7 +76,8 @@ class EpochChain:
             if pin is None or pin[0] not in epochs:
                 refuse(
                     f"it starts at epoch {epochs[0]} and not at the genesis, so it needs the pin "
-                    "of one of its epochs; pass the pin that it was saved with"
+                    "of one of its epochs; pass the pin that it was saved with",
+                    "input",
                 )
             (end, pinned), *steps = steps[epochs.index(pin[0]) :]
             self.steps, self.oldest, self.newest = [(end, pinned)], pin[0], pin[0]

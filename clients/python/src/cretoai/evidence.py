@@ -6,7 +6,7 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import BinaryIO
 
-from .encoding import InvalidReceipt, refuse
+from .encoding import own_file
 from .extract import EXTRACT_MAGIC, MAX_RECEIPT, Frames
 from .genesis import Genesis
 from .history import History, conflict_with
@@ -36,10 +36,8 @@ def receipt_in(file: File) -> tuple[bytes, bool]:
 def sequences_in(earlier: Mapping[str, File]) -> set[int]:
     found: set[int] = set()
     for name, file in earlier.items():
-        try:
+        with own_file(name):
             found.update(at for at, _ in chain_hashes(decode(receipt_in(file)[0])[0]))
-        except InvalidReceipt as error:
-            refuse(f"{name}: {error}")
     return found
 
 
@@ -68,10 +66,8 @@ def compare(
     """Returns notes and warnings, or raises `Conflict`."""
     notes, warnings = [], []
     for name, file in earlier.items():
-        try:
+        with own_file(name):
             other = history_of(file, own, trust, newer)
-        except InvalidReceipt as error:
-            refuse(f"{name}: {error}")
         relations = {own.relate(it): it for it in reversed(other.points.values())} if other else {}
         if "conflict" in relations:
             raise conflict_with(name, relations["conflict"])
@@ -86,7 +82,11 @@ def compare(
 
 
 def time_warnings(
-    receipt: Receipt, time_ms: int, now_ms: int | None, is_anchored: bool = False
+    receipt: Receipt,
+    time_ms: int,
+    now_ms: int | None,
+    is_anchored: bool = False,
+    is_in_bundle: bool = False,
 ) -> list[str]:
     warnings = []
     if time_ms > (time.time() * 1000 if now_ms is None else now_ms) + CLOCK_SKEW_MS:
@@ -96,7 +96,9 @@ def time_warnings(
             "to check them, ask the owner for the .timed file that `cretoai extract` or "
             "`cretoai epochs` writes, and pass it as --epochs"
         )
-        if receipt.undated_epoch is not None:
+        if is_in_bundle:
+            remedy = "only anchors can check those of a bundle"
+        elif receipt.undated_epoch is not None:
             remedy = (
                 f"the trust file lacks the time at which epoch {receipt.undated_epoch} ended. The "
                 "owner can add it with `cretoai epochs` if a server or an earlier .timed file has "

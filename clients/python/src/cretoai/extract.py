@@ -6,7 +6,7 @@ The file is read once, one frame at a time. `docs/reference/extracts.md` specifi
 import hashlib
 import io
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 from typing import BinaryIO, NamedTuple
@@ -192,6 +192,15 @@ class Lineage:
         if any(newer.origin_id != older.chain_id for newer, older in pairwise(self.chains)):
             refuse("an older genesis in it was changed")
 
+    def check_continues(self, trusted: Genesis) -> None:
+        """Refuses a chain that neither is the trusted one nor was restored from it."""
+        if not any(trusted.chain_id in (one.chain_id, one.origin_id) for one in self.chains):
+            refuse(
+                f"it is from chain {self.chains[0].chain_id.hex()}, but the genesis is that of "
+                f"chain {trusted.chain_id.hex()}",
+                "other-ledger",
+            )
+
     def chain_of(self, sequence: int) -> Genesis | None:
         return next((chain for chain in self.chains if chain.opening < sequence), None)
 
@@ -268,7 +277,8 @@ def check_chain(frames: Frames, chain_id: bytes, genesis: Genesis) -> None:
             refuse(
                 f"it is from chain {chain_id.hex()}, but the genesis is that of chain "
                 f"{genesis.chain_id.hex()}, from which it claims to be restored; ask for the new "
-                "genesis"
+                "genesis, and pass it as --restored",
+                "input",
             )
 
 
@@ -301,19 +311,21 @@ class RowSink:
 
 def walk_extract(
     extract: Source,
-    anchor: Genesis,
+    trusted: Genesis,
     trust: tuple[str | None, bytes | None],
     on_payload: Callable[[Extracted], object] | None,
     on_entry: Callable[[Entry], object] | None,
     on_record: Callable[[Anchor, bool, range], object] = lambda *_: None,
+    later: Sequence[Genesis] = (),
 ) -> Walk:
     """Verifies an extract.
 
-    `on_record` gets a record, whether it executed a payload, and the period.
+    `on_record` gets a record, whether it executed a payload, and the period. A chain of `later` may
+    have signed the extract, if it continues the trusted one.
     """
     if isinstance(extract, os.PathLike):
         with open(extract, "rb") as file:
-            return walk_extract(file, anchor, trust, on_payload, on_entry, on_record)
+            return walk_extract(file, trusted, trust, on_payload, on_entry, on_record, later)
     if isinstance(extract, bytes | bytearray | memoryview):
         extract = io.BytesIO(extract)
     if not hasattr(extract, "read"):
@@ -324,11 +336,13 @@ def walk_extract(
     if data.startswith(PROOF_MAGIC):
         refuse("its receipt is a proof file")
     raw, _ = decode(data)
+    anchor = next((genesis for genesis in later if genesis.chain_id == raw.chain_id), trusted)
     check_chain(frames, raw.chain_id, anchor)
     receipt, known = verify_against(data, anchor, *trust)
     last, signed = chain_hashes(raw)[0]
     ends = {end.sequence: end for end in known.ends.values() if end.epoch < receipt.epoch}
     lineage, since, until = Lineage(anchor, frames.next(MAX_RECEIPT)), frames.since, frames.until
+    lineage.check_continues(trusted)
     rows = RowSink(on_payload, on_entry)
 
     epoch, proposal, vertices, leaves = frames.head()

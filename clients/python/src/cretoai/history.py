@@ -4,7 +4,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Sequence
 from typing import Literal
 
-from .encoding import InvalidReceipt
+from .encoding import Fault, InvalidReceipt
 from .genesis import Genesis
 from .records import Anchor, Restore
 
@@ -15,6 +15,8 @@ Relation = Literal["same", "outside", "lost", "foreign", "conflict"]
 
 class Conflict(InvalidReceipt):
     """The file contradicts an earlier file or an anchor."""
+
+    fault: Fault = "conflict"
 
 
 def conflict_with(name: str, point: Point) -> Conflict:

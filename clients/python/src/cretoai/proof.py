@@ -2,14 +2,13 @@
 
 import hashlib
 import os
-import warnings
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 from typing import BinaryIO
 
 from .certificates import proposal_digest
-from .client import Client, Refused
+from .client import Client
 from .encoding import VERSION, refuse, u64
 from .entries import read_envelope
 from .files import as_bytes
@@ -60,7 +59,8 @@ def verify_proof(
     if fields is None:
         refuse(
             "a plain receipt lacks the key and validity that tie data to a payload id; "
-            "use the proof file from `fetch_proof`"
+            "use the proof file from `fetch_proof`",
+            "input",
         )
     whole, digest = read_document(data)
     named = (receipt.chain_id, fields.key, fields.valid_until, receipt.leaf.topic)
@@ -101,13 +101,7 @@ def fetch_proof(client: Client, id: str, *, short: bool = False) -> bytes:
 
 def fetch_proposal(client: Client, receipt: RawReceipt) -> bytes:
     """The proposal of a receipt's record, encoded as an option."""
-    try:
-        proposal = client.proposal(receipt.sequence)
-    except Refused as error:
-        if error.problem["code"] != "no_such_path":
-            raise
-        warnings.warn("the proof has no time; upgrade the server", stacklevel=3)
-        return b"\0"
+    proposal = client.proposal(receipt.sequence)
     if proposal_digest(receipt.chain_id, receipt.epoch, proposal) != receipt.links[0][:32]:
         refuse(f"the server's record {receipt.sequence} does not match the receipt")
     return b"\1" + proposal

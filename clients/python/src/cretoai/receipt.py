@@ -26,7 +26,7 @@ from .certificates import (
     read_validators,
     verify_quorum,
 )
-from .encoding import VERSION, InvalidReceipt, Reader, quoted, refuse, tagged, u64
+from .encoding import VERSION, InvalidReceipt, Reader, own_file, quoted, refuse, tagged, u64
 from .epochs import NOT_EPOCHS, TIMED_MAGIC, EpochChain, parse_pin, read_steps
 from .files import as_bytes, decode_file, decode_genesis, decodes
 from .genesis import Genesis
@@ -189,8 +189,9 @@ def date(time_ms: int) -> str:
 
 @lru_cache(maxsize=8)
 def verified_genesis(data: bytes) -> Genesis:
-    genesis = decode_genesis(data)
-    genesis.verify()
+    with own_file():
+        genesis = decode_genesis(data)
+        genesis.verify()
     return genesis
 
 
@@ -238,13 +239,15 @@ def trusted_epochs(epoch: int, trust: EpochChain | None) -> EpochChain:
     if trust and epoch < trust.oldest:
         refuse(
             f"it is a short receipt of epoch {epoch}, but the trust file starts at a later pin; "
-            "get a complete one from `fetch_epochs`, and pass it as `epochs`"
+            "get a complete one from `fetch_epochs`, and pass it as `epochs`",
+            "input",
         )
     if not trust or epoch > trust.newest:
         refuse(
             f"it is a short receipt, and needs the validators of epoch {epoch}, of which a pin has "
             "only the hash; get or update a trust file with `fetch_epochs` or `cretoai epochs`, "
-            "and pass it as `epochs`. With `from_pin` that file starts at the pin"
+            "and pass it as `epochs`. With `from_pin` that file starts at the pin",
+            "input",
         )
     return trust
 
@@ -257,7 +260,8 @@ def verify_signatures(
     if chain_id != genesis.chain_id:
         refuse(
             f"it is from chain {chain_id.hex()}, "
-            f"but the genesis is that of chain {genesis.chain_id.hex()}"
+            f"but the genesis is that of chain {genesis.chain_id.hex()}",
+            "other-ledger",
         )
     root = merkle_root(tagged("creto outcome v1", receipt.leaf_bytes), *receipt.path)
     is_in_record = receipt.path[0] == receipt.leaf.index and root == record[64:]
@@ -329,7 +333,10 @@ def verify_against(
     """As `verify`, with a trusted genesis. Also returns all known epochs."""
     trusted = None if pin is None else parse_pin(pin)
     raw, proof = decode(as_bytes(receipt, "receipt"))
-    trust = None if epochs is None else verified_epochs(as_bytes(epochs, "epochs"), anchor, trusted)
+    trust = None
+    if epochs is not None:
+        with own_file():
+            trust = verified_epochs(as_bytes(epochs, "epochs"), anchor, trusted)
     known = verify_signatures(raw, proof, anchor, trust)
     epoch, certificate, leaf = raw.epoch, raw.proof, raw.leaf
     if trust and not raw.is_short:

@@ -76,6 +76,7 @@ class Scan:
         wanted: set[int],
         on_entry: Callable[[Entry], object] | None = None,
         test_events: Sequence[tuple[str, int]] = (),
+        later: Sequence[Genesis] = (),
     ) -> None:
         self.entries = self.file_entries = self.withheld = self.incomplete = 0
         self.senders: dict[str, Sender] = {}
@@ -92,9 +93,13 @@ class Scan:
             if has_executed:
                 heads.add(record, period)
 
-        walk = walk_extract(source, genesis, trust, self._add_payload, self._add_entry, sample)
+        walk = walk_extract(
+            source, genesis, trust, self._add_payload, self._add_entry, sample, later
+        )
         self.extract, chains, self.first, self.inside, self.last, self._previous, self.sha256 = walk
         self.history = History(chains, [self.first, *points, self.last], self.extract.restores)
+        self.follows_restore = chains[0].chain_id != genesis.chain_id
+        """Whether it is signed by a chain that only claims to be restored from the trusted one."""
         self.has_floor = heads.before > 0
         self.floor = heads.before or self.first.sequence - 1
         """The newest record before the period that may have executed a payload."""

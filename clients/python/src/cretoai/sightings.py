@@ -133,7 +133,8 @@ class Comparison:
                 is_closed = covered[1] >= end or covered[0] == scan.last.sequence
         if track.sightings:
             first, last = track.sightings[0][0], track.sightings[-1][0]
-            track.opens_ms = first if first > start + delay else 0
+            # The delay excuses a late start only of an observer who saw the period run.
+            track.opens_ms = first if first > start + delay or first >= end else 0
             if not self.anchors.is_from_start:
                 # A leaf that the file omits may be dated up to the delay ahead, and still count.
                 track.opens_ms = first + delay

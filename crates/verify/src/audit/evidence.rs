@@ -43,6 +43,8 @@ pub struct Evidence {
     /// Whether the reader kept the unsigned files of anchors. All files then add up, so the
     /// witnessed ones must have one policy, or those of `Policy::with_origins`.
     pub are_anchors_kept: bool,
+    /// Whether the reader accepts an extract for which only its owner vouches.
+    pub allows_unanchored: bool,
     /// Whether the reader has a policy. It is then a warning if no witnessed file spans the period.
     pub expects_witnesses: bool,
     /// The events that the reader caused in the extract's topic.
@@ -77,6 +79,8 @@ pub struct Scan {
     other_topics: BTreeSet<Topic>,
     /// The hash of the file.
     pub(super) sha256: Hash,
+    /// Whether it is signed by a chain that only claims to be restored from the trusted one.
+    pub(super) follows_restore: bool,
 }
 
 /// The result of a comparison without a conflict.
@@ -131,6 +135,7 @@ impl Scan {
         let (first, inside, last) = (walk.first, walk.inside, walk.last);
         points.extend([first, last].map(|record| (record.sequence, record.into())));
         let restores = walk.summary.restores().to_vec();
+        let follows_restore = last.chain_id != genesis.chain_id();
         let history = History { chains: walk.chains, points, restores };
         let (summary, previous, other_topics) = (walk.summary, walk.previous, walk.other_topics);
         let sha256 = reader.finish();
@@ -148,6 +153,7 @@ impl Scan {
             previous,
             other_topics,
             sha256,
+            follows_restore,
         })
     }
 
@@ -173,7 +179,7 @@ impl Scan {
         } else {
             return Ok(());
         };
-        Err(Error::Extract(why))
+        Err(Error::OtherScope(why))
     }
 
     /// The first 100 other topics whose names the file reveals, sorted.
@@ -275,6 +281,7 @@ impl Evidence {
             spans,
             anchors,
             are_anchors_kept: false,
+            allows_unanchored: false,
             expects_witnesses: false,
             test_events,
             orders: None,
@@ -317,6 +324,7 @@ impl Evidence {
         let mut wanted: BTreeSet<_> = anchors.map(|anchor| anchor.sequence).collect();
         wanted.extend(self.remembered.iter().map(|(_, point)| point.sequence));
         wanted.insert(genesis.opening());
+        wanted.extend(options.later_geneses()?.iter().map(Genesis::opening));
         for file in &self.files {
             let Receipt { sequence: Sequence(first), following, .. } = receipt_of(file)?;
             wanted.extend((first..=u64::MAX).take(following.len() + 1).map(Sequence));

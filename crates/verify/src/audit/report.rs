@@ -2,12 +2,11 @@
 
 mod text;
 
-pub use text::CONTENT_IS_MISSING;
-
 use super::{
     coverage::{find_gaps, gaps_by_origin, is_spanned, share},
     evidence::{Comparison, Evidence, Scan},
     gap::{Gap, normalize},
+    observation::{LostTail, Observation},
     sightings::{CLOCK_SKEW_MS, Observed},
     test_events::{Status, TestEvent, TestResult},
     wording::{duration, span},
@@ -34,11 +33,15 @@ pub struct Audit {
     pub verdict: &'static str,
     /// The intervals for which the anchors do not vouch.
     pub gaps: Vec<Gap>,
-    /// Whether `--strict` passes.
+    /// Whether the check passes: the verdict is `witnessed`, or `unanchored` and that is allowed,
+    /// and no warning weakens it.
     pub is_complete: bool,
     remarks: Comparison,
     /// The milliseconds and the entries outside all gaps, if anchors were given.
     witnessed: Option<(u64, u64)>,
+    /// What the observers saw, if anchors were given.
+    observation: Option<Observation>,
+    lost_tails: Vec<LostTail>,
     /// How many anchored records restores discarded.
     cut_records: u64,
     missing: Vec<TestEvent>,
@@ -48,6 +51,7 @@ pub struct Audit {
     files: Vec<(String, Hash)>,
     /// Whether the verdict rests on unsigned anchors that may not be the reader's own.
     has_unsigned: bool,
+    allows_unanchored: bool,
 }
 
 impl Evidence {
@@ -56,6 +60,7 @@ impl Evidence {
     pub fn time_warnings(&self, verified: &Verified, time_ms: u64) -> Vec<String> {
         let unchecked = || {
             let remedy = match verified.undated_end() {
+                _ if self.are_anchors_kept => "only anchors can check those of a bundle".to_owned(),
                 Some(epoch) => format!(
                     "the trust file lacks the time at which epoch {epoch} ended. The owner can add \
                      it with `cretoai epochs` if a server or an earlier .timed file has it. If \
@@ -145,7 +150,25 @@ impl Evidence {
             warnings.push(format!("the period starts before the chain began, at {}", date(began)));
         }
         warnings.extend(self.time_warnings(&scan.summary.report.verified, scan.last.time_ms));
-        let is_complete = warnings.is_empty()
+        if scan.follows_restore {
+            let claim = format!(
+                "chain {} was restored from that of your genesis, by the file's word",
+                scan.last.chain_id
+            );
+            if self.anchors.is_empty() {
+                warnings.push(format!("{claim}; if you trust its genesis, check against that one"));
+            } else {
+                notes.push(claim);
+            }
+        }
+        // Observers vouch for a period, and an open-ended extract leaves its end to the owner.
+        let is_vouched_for = if self.anchors.is_empty() {
+            self.allows_unanchored
+        } else {
+            scan.summary.scope.until_ms.is_some()
+        };
+        let is_complete = is_vouched_for
+            && warnings.is_empty()
             && !has_erased
             && !has_withheld
             && gaps.is_empty()
@@ -161,6 +184,9 @@ impl Evidence {
         }
         Ok(Audit {
             witnessed: (!observed.is_empty()).then(|| share(&scan, &gaps)),
+            observation: (!observed.is_empty()).then(|| Observation::new(&scan, &observed)),
+            lost_tails: LostTail::all(&scan, &observed),
+            allows_unanchored: self.allows_unanchored,
             cut_records: scan.history.count_cut(observed.iter().flat_map(|file| &file.lost)),
             has_unsigned: !self.are_anchors_kept && witnesses.is_empty(),
             scan,
@@ -297,6 +323,11 @@ impl Audit {
             "files": self.files.iter().map(file).collect::<Value>(),
             "warnings": warnings,
         });
+        if let Some(Observation { first_ms, pause }) = self.observation {
+            fields["firstSightingMs"] = first_ms.into();
+            fields["pauseFromMs"] = pause.0.into();
+            fields["pauseToMs"] = pause.1.into();
+        }
         if tally.incomplete > 0 {
             fields["incompleteEntries"] = tally.incomplete.into();
         }

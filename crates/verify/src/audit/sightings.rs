@@ -171,7 +171,8 @@ impl<'a> Observed<'a> {
             None => end,
             // A leaf that the file omits may be dated up to the delay ahead, and still count.
             Some((first, _)) if !self.anchors.is_from_start => first.saturating_add(delay),
-            Some((first, _)) if *first > overdue => *first,
+            // The delay excuses a late start only of an observer who saw the period run.
+            Some((first, _)) if *first > overdue || *first >= end => *first,
             Some(_) => 0,
         };
         // The owner chooses where a range and an extract end, and the next leaf may be in time.

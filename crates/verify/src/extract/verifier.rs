@@ -261,13 +261,11 @@ impl<R: Read> Frames<'_, R> {
     /// Says so if the extract claims to continue the chain of the given genesis.
     fn explain_other_chain(&mut self, error: FileError) -> FileError {
         if let FileError::Invalid { error: Error::Receipt(cause), .. } = &error
-            && let ReceiptError::OtherChain { genesis, .. } = cause
+            && let ReceiptError::OtherChain { receipt, genesis } = cause
             && let Ok(older) = self.value::<Vec<Genesis>>(MAX_RECEIPT)
             && older.iter().any(|older| older.chain_id() == *genesis)
         {
-            return self.refuse(format!(
-                "{cause}, from which it claims to be restored; ask for the new genesis"
-            ));
+            return Error::NeedsGenesis { chain: *receipt, trusted: *genesis }.of(self.path);
         }
         error
     }
@@ -293,6 +291,13 @@ impl Lineage {
             newer.origin.as_ref().is_some_and(|origin| origin.chain_id == *id)
         });
         is_linked.then_some(Self(chains))
+    }
+
+    /// Whether the receipt's chain is the one with this id, or was restored from it.
+    fn includes(&self, chain_id: Hash) -> bool {
+        self.0.iter().any(|(id, genesis)| {
+            *id == chain_id || genesis.origin.as_ref().is_some_and(|old| old.chain_id == chain_id)
+        })
     }
 
     /// The chain that decided a sequence.
@@ -381,12 +386,18 @@ impl Options {
         let scope = frames.scope()?;
         let bytes = frames.bytes(MAX_RECEIPT)?;
         frames.require(!bytes.starts_with(PROOF_MAGIC), || "its receipt is a proof file".into())?;
-        let report = self.verify_bytes(path, &bytes, genesis);
+        let (signer, checks) = self.for_signer(&bytes, genesis)?;
+        let report = checks.verify_bytes(path, &bytes, &signer);
         let mut report = report.map_err(|error| frames.explain_other_chain(error))?;
         let receipt = report.verified.receipt();
         let last = receipt.sequence;
-        let lineage = Lineage::new(genesis, frames.value(MAX_RECEIPT)?);
+        let lineage = Lineage::new(&signer, frames.value(MAX_RECEIPT)?);
         let lineage = lineage.ok_or_else(|| frames.refuse("an older genesis in it was changed"))?;
+        let trusted = genesis.chain_id();
+        if !lineage.includes(trusted) {
+            let cause = ReceiptError::OtherChain { receipt: receipt.chain_id, genesis: trusted };
+            return Err(Error::from(cause).of(path));
+        }
         let (mut payloads, mut erased) = (0, ErasedRows::default());
         let mut counted = |row: ExtractRow| {
             payloads += 1;

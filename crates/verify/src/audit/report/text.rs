@@ -7,6 +7,7 @@ use crate::{
     audit::{
         evidence::{Comparison, Scan},
         gap::{Gap, GapKind},
+        observation::{LostTail, Observation},
         test_events::Status,
         wording::{duration, entries, spelled},
     },
@@ -18,18 +19,15 @@ use std::{cmp::Reverse, fmt};
 
 /// The report lists this many gaps of each kind.
 const LISTED_GAPS: usize = 5;
-/// How a report begins its meaning if [`Audit::unproved_entries`] has any.
-#[doc(hidden)]
-pub const CONTENT_IS_MISSING: &str =
-    "content is missing, and anybody who handled the file could have removed it";
+const CONTENT_IS_MISSING: &str = "Do not rely on this file: content is missing, and anybody who \
+                                  handled the file could have removed it.";
 const ASK_FOR_ORDERS: &str =
     "keep this file, and ask the owner for a bundle that proves the admins' orders";
-const OBSERVED_POSITIONS: &str = "proved: outside observers followed the ledger throughout the \
-                                  period, and the file has the position and id of each entry that \
-                                  they saw";
+const OBSERVED_POSITIONS: &str =
+    "proved: the file has the position and id of each entry that outside observers saw";
 const NO_ORDER: &str = "not proved: that the ledger's admins ordered the missing content hidden";
-const OBSERVED: &str = "proved: outside observers followed the ledger throughout the period, and \
-                        nothing that they saw was changed or removed";
+const OBSERVED: &str = "proved: nothing that outside observers saw was changed or removed";
+const RESUBMITTED: &str = "if the owner has resubmitted their events, those have later dates";
 const IF_KEPT: &str = ", if you kept the unsigned anchors yourself";
 const BEFORE_OBSERVED: &str =
     "not proved: that nothing was removed before an observer could see it";
@@ -47,75 +45,132 @@ const INCOMPLETE: &str = "is in parts that precede the period or are hidden; ask
 const IMPORTED: &str = "which describe imported files; imported events are dated by their import, \
                         and the times that they name are not proved";
 
-/// What a verdict means, and what its reader should do next.
-fn advice(verdict: &str) -> (&'static str, &'static str) {
-    match verdict {
-        "witnessed" => (
-            "the file is intact, and outside observers vouch for this history",
-            "compare each sender's count and longest silence, below, with what you expect",
-        ),
-        "erased" => (
-            "the owner hides some content, but outside observers vouch for this history",
-            "ask the owner to account for each hidden entry",
-        ),
-        "withheld" => (
-            "some events were stored without content, but outside observers vouch for this \
-             history",
-            "ask the owner to account for each withheld entry",
-        ),
-        "unanchored" => (
-            "the file is intact, but nobody outside vouches for this history",
-            "if a monitor or witnesses watched the ledger, check again with their anchors; \
-             otherwise set one up before the next period",
-        ),
-        "late" => (
-            "outside observers first saw some entries long after their dates",
-            "ask the owner whether the validators were down, or the entries backdated",
-        ),
-        "lost" => (
-            "the ledger was restored from a backup, so entries may be lost",
-            "ask the owner about the incident, and for the senders' own logs of the lost \
-             interval",
-        ),
-        "missing" => {
-            ("one of your test events was not found", "ask the owner where that event went")
-        }
-        _ => (
-            "outside observers do not vouch for all of this history",
-            "ask the owner what happened in each interval below, and for a new file if one \
-             starts or ends the period",
-        ),
-    }
-}
-
-/// As [`advice`], if content is missing without a proved order. That outranks the verdict, which for
-/// a single extract cannot say so.
-fn advice_without_orders(verdict: &str) -> (String, String) {
-    let (meaning, next_step) = advice(verdict);
-    let (meaning, next_step) = match verdict {
-        "unproved" => ("no proved order of the ledger's admins explains it", None),
-        "erased" => ("outside observers vouch for the rest of this history", None),
-        "unanchored" => ("nobody outside vouches for this history", Some(next_step)),
-        _ => (meaning, Some(next_step)),
-    };
-    let further = next_step.map(|step| format!("; also, {step}")).unwrap_or_default();
-    (format!("{CONTENT_IS_MISSING}; {meaning}"), format!("{ASK_FOR_ORDERS}{further}"))
-}
-
 impl Audit {
+    /// The first line of the report: a sentence that needs no knowledge of the ledger.
+    #[must_use]
+    pub fn headline(&self) -> &'static str {
+        // Missing content outranks the verdict, which for a single extract cannot say so.
+        if self.unproved_entries() > 0 {
+            return CONTENT_IS_MISSING;
+        }
+        match self.verdict {
+            "witnessed" if self.is_complete && self.has_unsigned => {
+                "You can rely on this file for the topic and period below, if you kept the anchors \
+                 yourself."
+            }
+            "witnessed" if self.is_complete => {
+                "You can rely on this file for the topic and period below: outside observers \
+                 confirm it."
+            }
+            "unanchored" if self.is_complete => {
+                "This file is intact, but nobody outside vouches for it, so rely on it only as far \
+                 as you trust its owner."
+            }
+            "unanchored" if !self.allows_unanchored => {
+                "Do not rely on this file alone: nobody outside vouches for it, so its owner could \
+                 have rewritten it."
+            }
+            "witnessed" | "unanchored" => {
+                "Do not rely on this file until the warnings below are resolved."
+            }
+            "erased" => "The owner hides the content of some events: ask the owner why.",
+            "withheld" => "Some events were stored without their content: ask the owner why.",
+            "late" => {
+                "Do not rely on this file until the owner has explained why some events appeared \
+                 long after their dates."
+            }
+            "lost" => {
+                "Events may be missing, because the ledger was restored from a backup: ask the \
+                 owner what was lost."
+            }
+            "missing" => "Do not rely on this file: one of your test events was not found in it.",
+            _ => {
+                "Do not rely on this file for the whole period: nobody outside confirms the \
+                 intervals below."
+            }
+        }
+    }
+
+    /// The report without its headline, as a bundle's report has it for each topic.
+    #[must_use]
+    pub fn body(&self) -> impl fmt::Display {
+        fmt::from_fn(|f| self.write_body(f))
+    }
+
+    /// What the reader should do about the verdict.
+    fn advice(&self) -> &'static str {
+        let first_ms = self.observation.and_then(|observation| observation.first_ms);
+        match self.verdict {
+            "witnessed" if self.is_complete => {
+                "check that the topic and the period are the agreed ones, and compare each \
+                 sender's count and longest silence, below, with what you expect"
+            }
+            "witnessed" => "ask the owner about each warning below",
+            "erased" => "ask the owner to account for each hidden entry",
+            "withheld" => "ask the owner to account for each withheld entry",
+            "unanchored" => {
+                "if a monitor or witnesses watched the ledger, check again with their anchors; \
+                 otherwise run `cretoai audit watch` during the next period"
+            }
+            "late" => "ask the owner whether the validators were down, or the entries backdated",
+            "lost" => {
+                "ask the owner about the incident, and for the senders' own logs of the lost \
+                 interval"
+            }
+            "missing" => "ask the owner where that event went",
+            _ if first_ms >= Some(self.scan.period().1) => {
+                "anchors cannot be made afterwards; add those of an observer who started earlier, \
+                 or start the monitor before the next period"
+            }
+            _ => {
+                "if an interval below ends the period, check again after the next anchor; if it \
+                 stays, or starts the period, ask the owner for a new file; for any other, ask \
+                 what happened"
+            }
+        }
+    }
+
+    fn next_step(&self) -> String {
+        match self.verdict {
+            _ if self.unproved_entries() == 0 => self.advice().to_owned(),
+            "unproved" | "erased" => ASK_FOR_ORDERS.to_owned(),
+            _ => format!("{ASK_FOR_ORDERS}; also, {}", self.advice()),
+        }
+    }
+
+    /// What the observers saw, in words, if anchors were given.
+    #[must_use]
+    pub fn observed(&self) -> Option<String> {
+        let Observation { first_ms, pause: (from_ms, to_ms) } = self.observation?;
+        let Some(first_ms) = first_ms else { return Some("no sighting of this history".into()) };
+        let remark = if first_ms >= self.scan.period().1 { ", after the period" } else { "" };
+        Some(format!(
+            "first sighting at {}{remark}; longest pause in the period: {}, from {}",
+            date(first_ms),
+            duration(to_ms - from_ms),
+            date(from_ms)
+        ))
+    }
+
+    /// A sentence for each restore in the period, about the records that it discarded.
+    #[must_use]
+    pub fn lost_tails(&self) -> Vec<String> {
+        let describe = |LostTail { restore, newest }: &LostTail| {
+            let seen = newest.map_or_else(String::new, |anchor| {
+                let time = date(anchor.time_ms);
+                format!(", which observers saw reach record {}, of {time}", anchor.sequence)
+            });
+            let kept = restore.last_kept;
+            format!("a restore discarded any records after record {kept}{seen}; {RESUBMITTED}")
+        };
+        self.lost_tails.iter().map(describe).collect()
+    }
+
     fn write_conclusion(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Scan { summary, tally, history, last, .. } = &self.scan;
         let lacks_orders = self.unproved_entries() > 0;
-        let (meaning, next_step) = if lacks_orders {
-            advice_without_orders(self.verdict)
-        } else {
-            let (meaning, next_step) = advice(self.verdict);
-            (meaning.to_owned(), next_step.to_owned())
-        };
-        let is_vouched_for = matches!(self.verdict, "witnessed" | "erased" | "withheld");
         let condition = if self.has_unsigned { IF_KEPT } else { "" };
         writeln!(f, "verdict: {}", self.verdict)?;
-        writeln!(f, "meaning: {meaning}{}", if is_vouched_for { condition } else { "" })?;
         match summary.scope.since_ms {
             0 => write!(f, "period: from the start of the ledger ")?,
             since => write!(f, "period: from {} ", date(since))?,
@@ -123,6 +178,9 @@ impl Audit {
         match summary.scope.until_ms {
             Some(until) => writeln!(f, "until before {}", date(until))?,
             None => writeln!(f, "through record {}, of {}", last.sequence, date(last.time_ms))?,
+        }
+        if let Some(observed) = self.observed() {
+            writeln!(f, "observed: {observed}")?;
         }
         let absent = if lacks_orders { "without content" } else { "hidden" };
         let kinds = [(summary.erased().count, absent), (tally.incomplete, "incomplete")];
@@ -156,7 +214,7 @@ impl Audit {
         if lacks_orders {
             writeln!(f, "{NO_ORDER}")?;
         }
-        writeln!(f, "{NEVER_PROVED}\nnext: {next_step}")
+        writeln!(f, "{NEVER_PROVED}\nnext: {}", self.next_step())
     }
 
     fn unproved(&self) -> Option<&ErasedRows> {
@@ -175,6 +233,7 @@ impl Audit {
             )?;
             rows.write_rows(f, "unproved")?;
         }
+        self.lost_tails().iter().try_for_each(|tail| writeln!(f, "lost tail: {tail}"))?;
         let Some((witnessed_ms, count)) = self.witnessed else { return Ok(()) };
         let (start, end) = self.scan.period();
         let share = u128::from(witnessed_ms) * 10_000 / u128::from((end - start).max(1));
@@ -228,10 +287,8 @@ impl Audit {
         let idle = interval(self.scan.heads.longest_idle(period));
         writeln!(f, "longest time without a write to any topic: {idle}")
     }
-}
 
-impl fmt::Display for Audit {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    fn write_body(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let summary = self.scan.summary.to_string();
         let is_finding =
             |line: &&str| line.starts_with("hidden: ") || line.starts_with("warning: ");
@@ -252,6 +309,12 @@ impl fmt::Display for Audit {
             writeln!(f, "record {} has chain hash {}", record.sequence, record.chain_hash)?;
         }
         self.files.iter().try_for_each(|(name, hash)| writeln!(f, "SHA-256 of {name}: {hash}"))
+    }
+}
+
+impl fmt::Display for Audit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}\n{}", self.headline(), self.body())
     }
 }
 
