@@ -1,7 +1,7 @@
 //! `cretoai-backup extract`.
 
 use crate::Place;
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use cretoai_backup::{
     extract::extract_view,
@@ -10,7 +10,8 @@ use cretoai_backup::{
     timeline::TimelineView,
 };
 use cretoai_bucket::epoch_ends::timed_trust_file;
-use cretoai_types::Topic;
+use cretoai_control::files::write_private;
+use cretoai_types::{Epoch, Hash, Topic};
 use cretoai_verify::{
     TrustFile,
     extract::{Header, Scope, parse_time},
@@ -37,12 +38,12 @@ pub struct Arguments {
     /// The end of the period, exclusive. The default is the end of the backup.
     #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     until: Option<u64>,
-    /// How far the records reach past --until. To verify with anchors, use 21m or more.
-    #[arg(long, value_name = "DURATION", default_value = "0s")]
+    /// How far the records reach past --until, so that they include an anchor.
+    #[arg(long, value_name = "DURATION", default_value = "21m")]
     #[arg(value_parser = cretoai_args::duration::signed)]
     margin: jiff::SignedDuration,
-    /// The file to write. It is not encrypted, even if the backup is. FILE.timed gets the dates of
-    /// its epochs, for `cretoai verify --epochs`.
+    /// The file to write. It is not encrypted, even if the backup is. `cretoai verify` also reads
+    /// FILE.timed and, after a restore, FILE.genesis, which are saved beside it.
     #[arg(long, value_name = "FILE")]
     file: PathBuf,
     /// The backup ID, or `latest` for all that the bucket has.
@@ -62,25 +63,44 @@ pub async fn run(arguments: Arguments) -> Result<Value> {
     let repository = place.open_for_content().await?;
     let timeline = TimelineView::load_across_gaps(&repository, &id, Paging::Eager).await?;
     let extracted = extract_view(&repository, &timeline, (scope, margin_ms), &file).await?;
-    let dates = save_dates(&repository, &timeline, &file).await;
-    // The extract is complete without them.
-    let dates = dates
-        .inspect_err(|error| tracing::warn!("the dates of the epochs were not saved: {error:#}"))
-        .ok();
+    let header = Header::read(&file, BufReader::new(File::open(&file)?))?;
+    if until.is_some() && header.scope.until_ms.is_none() {
+        std::fs::remove_file(&file)?;
+        bail!(
+            "the bucket has no payload from after the period, so nothing proves its end; choose \
+             an earlier --until, or leave it out to extract all that the bucket has"
+        );
+    }
+    let chain_id = extracted.chain_id;
+    let unsaved = |what| format!("the extract is saved, but {what} could not be saved beside it");
+    save_genesis(&timeline, chain_id, &file).with_context(|| unsaved("its genesis"))?;
+    let dates = save_dates(&repository, &timeline, (chain_id, header.receipt.epoch()), &file).await;
+    let dates = dates.with_context(|| unsaved("the dates of its epochs"))?;
     Ok(json!({
         "id": timeline.id,
         "file": file,
         "epochs": dates,
-        "chainId": extracted.chain_id.to_string(),
+        "chainId": chain_id.to_string(),
         "summary": extracted.summary,
         "warning": repository.unseen_orders_warning(),
     }))
+}
+
+/// Saves the genesis of a restored chain, for an auditor who has an older one.
+fn save_genesis(timeline: &TimelineView, chain_id: Hash, file: &Path) -> std::io::Result<()> {
+    let mut geneses = timeline.lineage.0.iter().map(|chain| &chain.genesis);
+    geneses
+        .find(|signed| signed.genesis.origin.is_some() && signed.genesis.chain_id() == chain_id)
+        .map_or(Ok(()), |signed| {
+            write_private(&file.with_added_extension("genesis"), &signed.encode())
+        })
 }
 
 /// Writes the timed trust file for the extract at `file`, and returns its path.
 async fn save_dates(
     repository: &Repository,
     timeline: &TimelineView,
+    (chain_id, epoch): (Hash, Epoch),
     file: &Path,
 ) -> Result<PathBuf> {
     let path = TrustFile::timed_path(file);
@@ -88,9 +108,7 @@ async fn save_dates(
     if path.exists() {
         std::fs::remove_file(&path)?;
     }
-    let receipt = Header::read(file, BufReader::new(File::open(file)?))?.receipt;
-    let epoch = receipt.epoch();
-    let trust = timed_trust_file(repository, timeline, receipt.chain_id, epoch).await?;
+    let trust = timed_trust_file(repository, timeline, chain_id, epoch).await?;
     if let Some(epoch) = trust.undated_ends().find(|ended| *ended == epoch || ended.next() == epoch)
     {
         tracing::warn!(
@@ -98,6 +116,6 @@ async fn save_dates(
              `cretoai epochs` can take it from the nodes, or from an earlier .timed file"
         );
     }
-    std::fs::write(&path, trust.encode_timed())?;
+    write_private(&path, &trust.encode_timed())?;
     Ok(path)
 }

@@ -2,7 +2,7 @@
 
 use crate::{bucket, chain::Chain, continuous::Cluster, mock::Mock, retention::command};
 use cretoai_verify::{Options, TrustFile};
-use std::{fs::File, io::BufReader, path::Path};
+use std::{fs::File, io::BufReader, os::unix::fs::MetadataExt, path::Path};
 
 /// The number of payloads in an extract that verifies against the chain's genesis.
 fn verified_payloads(path: &Path, chain: &Chain) -> usize {
@@ -66,6 +66,39 @@ async fn period_before_the_start_of_the_backup_is_refused() {
     let since = ["--since=1970-01-01T00:00:01.004Z"];
     command(&mock, &chain, &[&arguments[..], &since].concat()).await.unwrap();
     assert_eq!(verified_payloads(&path, &chain), 3);
+}
+
+#[tokio::test]
+async fn extract_needs_the_end_of_its_period_and_saves_private_files_beside_it() {
+    let (mock, mut chain) = (Mock::start("access-key").await, Chain::raised());
+    chain.start_ms = 1_767_225_600_000;
+    let repository = bucket("chains", &mock.url).repository(chain.id).unwrap();
+    chain.grow(4, 0).verified_backup(&repository, "prod").await;
+    let mut chain = chain.restored();
+    let repository = bucket("chains", &mock.url).repository(chain.id).unwrap();
+    chain.grow(4, 0).verified_backup(&repository, "prod").await;
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("audit.extract");
+    let arguments = ["extract", "--topic=audit", "--file", path.to_str().unwrap()];
+
+    for until in ["--until=2026-02-01", "--until=2999-01-01"] {
+        let error = command(&mock, &chain, &[&arguments[..], &[until]].concat()).await.unwrap_err();
+        assert!(error.contains("nothing proves its end"), "{error}");
+        assert_eq!(directory.path().read_dir().unwrap().count(), 0);
+    }
+
+    command(&mock, &chain, &arguments).await.unwrap();
+    let genesis = cretoai_verify::read_genesis(&path.with_added_extension("genesis")).unwrap();
+    assert_eq!(genesis.chain_id(), chain.id);
+    let files = directory.path().read_dir().unwrap();
+    let modes: Vec<_> = files.map(|file| file.unwrap().metadata().unwrap().mode() & 0o77).collect();
+    assert_eq!(modes, [0; 3]);
+
+    std::fs::remove_file(&path).unwrap();
+    std::fs::remove_file(TrustFile::timed_path(&path)).unwrap();
+    std::fs::create_dir(TrustFile::timed_path(&path)).unwrap();
+    let error = command(&mock, &chain, &arguments).await.unwrap_err();
+    assert!(error.contains("the dates of its epochs could not be saved"), "{error}");
 }
 
 #[tokio::test]
