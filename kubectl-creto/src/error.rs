@@ -67,6 +67,19 @@ pub enum Error {
         /// Where it was looked for.
         namespace: String,
     },
+    /// The cluster has no such pod.
+    #[error(
+        "{cluster} in namespace {namespace} has no pod {pod}; list its pods with `kubectl get pods \
+         -n {namespace} -l cretoai.io/cluster={cluster}`"
+    )]
+    NoPod {
+        /// The name that was given.
+        pod: String,
+        /// The CretoCluster.
+        cluster: String,
+        /// Its namespace.
+        namespace: String,
+    },
     /// The chain would pause.
     #[error(
         "{pod} is not restarted, because the chain may pause: {why}; use --force to restart it \
@@ -236,7 +249,14 @@ pub enum Error {
         /// Why.
         why: String,
     },
-    /// A receipt, a proof file or a genesis does not verify.
+    /// `verify` got a file whose name is not that of a backup.
+    #[error(
+        "{} is no .tar.zst or .tar.gz file of a backup; check a receipt or an extract with \
+         `cretoai verify`",
+        .0.display()
+    )]
+    NotABackup(std::path::PathBuf),
+    /// A genesis does not verify.
     #[error(transparent)]
     Verification(#[from] cretoai_verify::FileError),
     /// A file cannot be written or read.

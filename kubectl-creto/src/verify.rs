@@ -1,4 +1,4 @@
-//! `kubectl creto verify`: what a file proves, by its own signatures.
+//! `kubectl creto verify`: what the file of a backup proves, by its own signatures.
 //!
 //! The rule: all trust comes from the genesis or the chain id that the caller names. With files alone
 //! no server is asked.
@@ -8,64 +8,58 @@ use crate::{
     error::Error,
 };
 use cretoai_bucket::file;
-use cretoai_types::Hash;
-use cretoai_verify::{Options, read_genesis, verify_genesis};
+use cretoai_types::{EpochPin, Hash};
+use cretoai_verify::{read_genesis, verify_genesis};
 use k8s_openapi::api::core::v1::ConfigMap;
 use std::path::PathBuf;
 
 /// The file to verify, and the chain that it must be of.
 #[derive(clap::Args, Clone, Debug)]
 pub struct Verify {
-    /// A receipt, a proof file, or the file of a backup (.tar.zst, .tar.gz) that cretoai-backup
-    /// exported.
+    /// The file of a backup (.tar.zst, .tar.gz) that cretoai-backup exported.
     pub file: PathBuf,
     /// The chain's genesis, or the YAML or JSON of its ConfigMap.
     #[arg(long, value_name = "FILE")]
     pub genesis: Option<PathBuf>,
-    /// The id of that chain, which is enough for a backup.
+    /// The id of that chain.
     #[arg(long, value_name = "ID", conflicts_with = "genesis")]
     pub chain_id: Option<Hash>,
     /// The CretoCluster whose genesis is taken. This trusts the API server.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["genesis", "chain_id"])]
     pub cluster: Option<String>,
-    /// Further checks.
-    #[command(flatten)]
-    pub checks: Options,
+    /// A trusted epoch and the hash of its validators. Any history with other validators in that
+    /// epoch is refused.
+    #[arg(long, value_name = "EPOCH:HASH")]
+    pub pin: Option<EpochPin>,
 }
 
-/// Says what the file proves.
+/// Says what the backup proves.
 pub async fn verify(access: &Access, wanted: &Verify) -> Result<String, Error> {
     let path = &wanted.file;
-    let genesis = match (&wanted.genesis, &wanted.cluster) {
-        (Some(file), _) => Some(read_genesis(file)?),
+    let unproven = |why: String| Error::Unproven { path: path.clone(), why };
+    let name = path.to_string_lossy();
+    if ![".tar.zst", ".tar.gz", ".tgz"].iter().any(|end| name.ends_with(end)) {
+        return Err(Error::NotABackup(path.clone()));
+    }
+
+    let chain = match (&wanted.genesis, &wanted.cluster) {
+        (Some(file), _) => read_genesis(file)?.chain_id(),
         (None, Some(cluster)) => {
             let scope = access.connect().await?;
             let signed = verify_genesis(&of_cluster(&scope, cluster).await?);
-            Some(signed.map_err(|error| error.of(cluster))?.genesis)
+            signed.map_err(|error| error.of(cluster))?.genesis.chain_id()
         }
-        (None, None) => None,
+        (None, None) => {
+            wanted.chain_id.ok_or(Error::NoChain("--chain-id, --genesis or --cluster"))?
+        }
     };
-    let unproven = |why: String| Error::Unproven { path: path.clone(), why };
-    let name = path.to_string_lossy();
-    Ok(if [".tar.zst", ".tar.gz", ".tgz"].iter().any(|end| name.ends_with(end)) {
-        let Options { data, pin, epochs, restored, .. } = &wanted.checks;
-        if data.is_some() || epochs.is_some() || !restored.is_empty() {
-            let why = "--data, --epochs and --restored apply to receipts, not to backups";
-            return Err(unproven(why.into()));
-        }
-        let chain = genesis.as_ref().map(|genesis| genesis.chain_id()).or(wanted.chain_id);
-        let chain = chain.ok_or(Error::NoChain("--chain-id, --genesis or --cluster"))?;
-        let verified =
-            file::verify_pinned(path, chain, *pin).map_err(|error| unproven(error.to_string()))?;
-        format!(
-            "backup {}: all {} payloads up to sequence {} of chain {}\na quorum of the chain's \
-             validators signed where it ends\n",
-            verified.id, verified.payloads, verified.sequence, verified.chain_id
-        )
-    } else {
-        let genesis = genesis.ok_or(Error::NoChain("--genesis or --cluster"))?;
-        wanted.checks.verify(path, &genesis)?.to_string()
-    })
+    let verified = file::verify_pinned(path, chain, wanted.pin)
+        .map_err(|error| unproven(error.to_string()))?;
+    Ok(format!(
+        "backup {}: all {} payloads up to sequence {} of chain {}\na quorum of the chain's \
+         validators signed where it ends\n",
+        verified.id, verified.payloads, verified.sequence, verified.chain_id
+    ))
 }
 
 /// The genesis of a living chain, as its CretoCluster keeps it.

@@ -175,8 +175,8 @@ impl Proven {
         let later = if self.offence.epoch == Epoch(0) {
             ""
         } else {
-            ": the offence is of a later epoch, whose validators the genesis does not name; verify \
-             without --genesis, and compare the key with the status of a quorum"
+            ": the offence is of a later epoch, whose validators the genesis does not name; instead \
+             of --genesis, pass --key with its keyFingerprint from the status of a quorum"
         };
         Err(Refused::OtherKey { id: self.offence.accused, later })
     }

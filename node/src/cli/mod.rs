@@ -25,7 +25,7 @@ use cretoai_client::{API_PORT, LARGEST_ANSWER, api::EvidenceItem};
 use cretoai_control::{api::encode_base64, keys::MlDsa87};
 use cretoai_serve::{logging, raise_file_limit};
 use cretoai_types::{Genesis, Hash};
-use cretoai_verify::{decode_genesis, read_genesis};
+use cretoai_verify::decode_genesis;
 use db::DbArguments;
 use dev::DevArguments;
 use init::InitArguments;
@@ -101,7 +101,7 @@ pub enum Command {
     },
     /// Inspect or repair the database of a stopped node.
     Db(DbArguments),
-    /// Verify a file from a node offline.
+    /// Verify evidence from a node offline. For a receipt, use `cretoai verify`.
     Verify {
         /// The kind of file to verify.
         #[command(subcommand)]
@@ -230,23 +230,13 @@ pub enum VerifyCommand {
     Evidence {
         /// The file.
         file: PathBuf,
-        /// The chain's genesis. With it, the key and the chain must be those of the genesis.
-        #[arg(long, value_name = "FILE")]
+        /// The chain's genesis, which must name the accused's key.
+        #[arg(long, value_name = "FILE", required_unless_present = "key")]
         genesis: Option<PathBuf>,
-    },
-    /// Verify a receipt or a proof file, and print what it proves.
-    ///
-    /// This checks the file alone. Only `cretoai verify` remembers earlier files, and refuses one
-    /// that contradicts them.
-    Receipt {
-        /// The file.
-        file: PathBuf,
-        /// The chain's genesis, or the YAML or JSON of its ConfigMap.
-        #[arg(long, value_name = "FILE")]
-        genesis: PathBuf,
-        /// Further checks.
-        #[command(flatten)]
-        checks: cretoai_verify::Options,
+        /// For a key that is newer than the genesis: the accused's `keyFingerprint` in the status
+        /// of a quorum.
+        #[arg(long, value_name = "FINGERPRINT", conflicts_with = "genesis")]
+        key: Option<Hash>,
     },
 }
 
@@ -278,19 +268,22 @@ pub fn main() -> anyhow::Result<()> {
         Command::Keys { command: KeysCommand::Prove { config, chain } } => {
             prove_key(&config, &chain)
         }
-        Command::Verify { command: VerifyCommand::Evidence { file, genesis } } => {
-            verify_evidence(&file, genesis.as_deref())
-        }
-        Command::Verify { command: VerifyCommand::Receipt { file, genesis, checks } } => {
-            print(&checks.verify(&file, &read_genesis(&genesis)?)?.to_string())
+        Command::Verify { command: VerifyCommand::Evidence { file, genesis, key } } => {
+            verify_evidence(&file, genesis.as_deref(), key)
         }
         Command::Db(arguments) => {
             log("warn")?;
             raise_file_limit()?;
+            keep_files_private();
             db::run(&arguments)
         }
         Command::Version => print(&format!("cretoai-node {VERSION}\n")),
     }
+}
+
+/// Closes the files of the database to other users. RocksDB takes their mode only from the umask.
+fn keep_files_private() {
+    rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
 }
 
 fn run(arguments: RunArguments) -> anyhow::Result<()> {
@@ -298,6 +291,7 @@ fn run(arguments: RunArguments) -> anyhow::Result<()> {
     file.interval = Duration::from_millis(arguments.reload_interval_ms);
     log(&config.node.log_level)?;
     raise_file_limit()?;
+    keep_files_private();
     // The variable may be set for another program, so it is parsed only where it takes effect.
     let control = match (arguments.control_key.or(config.network.control_key), arguments.admin_key)
     {
@@ -403,20 +397,22 @@ fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn verify_evidence(file: &Path, genesis: Option<&Path>) -> anyhow::Result<()> {
+fn verify_evidence(file: &Path, genesis: Option<&Path>, key: Option<Hash>) -> anyhow::Result<()> {
     let what = || format!("{} is not the JSON of GET /v1/evidence/{{number}}", file.display());
     let text = crate::text_file::decode(&read(file)?).with_context(what)?;
     let item: EvidenceItem = serde_json::from_str(&text).with_context(what)?;
     let proven = evidence_file::verify(&item, &MlDsa87)?;
-    let told = match genesis {
-        Some(path) => {
-            let genesis = decode_genesis(&read(path)?).map_err(|error| error.of(path))?;
-            proven.check_genesis(&genesis, &MlDsa87)?;
-            "the genesis names this key for this validator\n"
-        }
-        None => {
-            "only this file says that the key is the validator's; pass --genesis FILE to check it\n"
-        }
+    let told = if let Some(path) = genesis {
+        let genesis = decode_genesis(&read(path)?).map_err(|error| error.of(path))?;
+        proven.check_genesis(&genesis, &MlDsa87)?;
+        "the genesis names this key for this validator\n"
+    } else {
+        let signer = proven.key.fingerprint();
+        anyhow::ensure!(
+            key == Some(signer),
+            "the key {signer} signed the objects, not that of --key: this proves nothing"
+        );
+        "this key is that of --key; the validator's name comes only from the file\n"
     };
     print(&format!("{}{told}", proven.told()))
 }

@@ -612,6 +612,15 @@ async fn an_attacker_is_proven_guilty_and_the_others_go_on() {
         proven.status.success()
             && String::from_utf8_lossy(&proven.stdout).contains("validator node-0 (id 0)")
     );
+    let exit_code = |flags: &[&str]| {
+        let output =
+            Command::new(binary).args(["verify", "evidence"]).arg(&file).args(flags).output();
+        output.unwrap().status.code()
+    };
+    let key = |index: usize| signed.genesis.members()[index].key.fingerprint().to_string();
+    assert_eq!(exit_code(&[]), Some(2), "the file alone does not say whose key it is");
+    assert_eq!(exit_code(&["--key", &key(0)]), Some(0));
+    assert_eq!(exit_code(&["--key", &key(1)]), Some(1));
     std::fs::write(&file, String::from_utf8_lossy(&item).replace("\"epoch\":0", "\"epoch\":1"))
         .unwrap();
     assert_eq!(verify().status.code(), Some(1));

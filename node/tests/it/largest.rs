@@ -9,7 +9,7 @@ use cretoai_types::{
     CheckpointCertificate, CheckpointState, Epoch, EpochStep, Hash, NodeId, Outcome, OutcomeLeaf,
     PublicKey, Sequence, Signature, SignedGenesis, Tip, Topic, Validators,
 };
-use std::{net::SocketAddr, process::Command, sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 const MEMBERS: u32 = 31;
 /// The most payloads that one lane adds to a decision.
@@ -87,12 +87,10 @@ async fn receipts_are_given_and_read_after_a_hundred_epochs() {
     assert!(receipt.len() > 16 << 20, "{} bytes", receipt.len());
 
     let folder = tempfile::tempdir().unwrap();
-    let [file, signed] = ["receipt", "genesis"].map(|name| folder.path().join(name));
+    let file = folder.path().join("receipt");
     std::fs::write(&file, &receipt).unwrap();
     let genesis = SignedGenesis::sign(genesis(&[[1; 32]], 1), &[&admin()]);
-    std::fs::write(&signed, genesis.encode()).unwrap();
-    let mut verify = Command::new(env!("CARGO_BIN_EXE_cretoai-node"));
-    let told = verify.args(["verify", "receipt"]).arg(&file).arg("--genesis").arg(&signed);
-    let told = String::from_utf8(told.output().unwrap().stderr).unwrap();
+    let told = cretoai_verify::Options::default().verify(&file, &genesis.genesis);
+    let told = told.unwrap_err().to_string();
     assert!(told.contains("it is from chain"), "the receipt was not read: {told}");
 }

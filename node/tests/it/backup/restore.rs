@@ -15,7 +15,7 @@ use cretoai_store_harness::{Nobody, open, options};
 use cretoai_types::{
     AdminPolicy, Genesis, GenesisMember, Hash, Origin, PublicKey, Receipt, SignedGenesis, decode,
 };
-use std::{path::Path, process::Command};
+use std::path::Path;
 
 /// A node without a chain.
 pub(super) struct Empty {
@@ -79,9 +79,9 @@ impl Empty {
     }
 }
 
-/// `cretoai-node verify receipt` with the genesis of the chain that was restored from that of the
+/// The checks of `cretoai verify` with the genesis of the chain that was restored from that of the
 /// receipt, and with one that does not go on from it.
-fn verify_by_command(receipt: &[u8], old: &SignedGenesis, new: &SignedGenesis) {
+fn verify_files(receipt: &[u8], old: &SignedGenesis, new: &SignedGenesis) {
     let folder = tempfile::tempdir().unwrap();
     let file = |name: &str, bytes: &[u8]| {
         let path = folder.path().join(name);
@@ -90,12 +90,14 @@ fn verify_by_command(receipt: &[u8], old: &SignedGenesis, new: &SignedGenesis) {
     };
     let receipt = file("receipt", receipt);
     let (old, new) = (file("old", &old.encode()), file("new", &new.encode()));
+    let genesis = cretoai_verify::read_genesis(&old).unwrap();
     let verify = |restored: &Path| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_cretoai-node"));
-        command.args(["verify", "receipt"]).arg(&receipt).arg("--genesis").arg(&old);
-        let told = command.arg("--restored").arg(restored).output().unwrap();
-        let text = [told.stdout, told.stderr].concat();
-        (told.status.success(), String::from_utf8(text).unwrap())
+        let mut checks = cretoai_verify::Options::default();
+        checks.restored.push(restored.to_owned());
+        match checks.verify(&receipt, &genesis) {
+            Ok(report) => (true, report.to_string()),
+            Err(error) => (false, error.to_string()),
+        }
     };
     let (kept, told) = verify(&new);
     assert!(kept && told.contains("continues that history"), "{told}");
@@ -156,7 +158,7 @@ async fn a_new_chain_goes_on_from_the_backup_of_an_old_one() {
         receipt.verify(&old_genesis.genesis, &MlDsa87).unwrap();
         assert!(receipt.is_kept_by(&new.genesis.genesis));
     }
-    verify_by_command(&again.1, &old_genesis, &new.genesis);
+    verify_files(&again.1, &old_genesis, &new.genesis);
     // The new node also proves the time of that payload.
     let receipt = Receipt::decode(&again.1).unwrap();
     let path = format!("GET /v1/records/{}/proposal", receipt.sequence);
