@@ -34,14 +34,14 @@ def test_bundle_is_witnessed_until_a_test_event_is_missing(lab):
     check = "cretoai", "audit", "check", "own", "audit.zip"
     report = lab.run(*check)
     assert report == audit_bundle("own", "audit.zip").report + "\n"
-    assert report.startswith("verdict of the audit: witnessed") and "holds 1 entry" in report
+    assert "\nverdict of the audit: witnessed" in report and "holds 1 entry" in report
 
     settings = json.loads(Path("own/audit.json").read_text())
     event = {"topic": "other", "text": "order-4711", "timeMs": settings["sinceMs"]}
     Path("own/test-events.jsonl").write_text(json.dumps(event))
     Path("own/audit.json").write_text(json.dumps(settings | {"maxDelayMs": 1}))
     result = lab.attempt(*check)
-    assert (result.returncode, result.stdout.split("\n")[0]) == (3, "verdict of the audit: missing")
+    assert (result.returncode, result.stdout.split("\n")[1]) == (3, "verdict of the audit: missing")
 
 
 def test_second_origin_counts_once_the_auditor_adds_it_in_both_kinds_of_bundle(lab):
@@ -125,6 +125,14 @@ def test_watch_ends_on_a_refused_token_and_otherwise_projects_the_bundle(lab):
     first = f"0 {time.time_ns() // 10**6 - 300_000} {lab.chain_id} 0 0 {lab.chain_id}"
     Path("own/monitor.anchors").write_text(f"creto anchors v1\n{first}\n")
     assert "bundle will have at least" in lab.run(*watch, "--token=monitor", "--once")
+
+
+def test_monitor_ends_on_a_refused_token(lab):
+    lab.init()
+    lab.start()
+    lab.spawn("monitor", "cretoai", "monitor", f"--server={GATEWAY}", "--token=x", "--home=home")
+    assert lab.processes["monitor"].wait(60) == 3
+    assert "valid token" in Path("monitor.log").read_text()
 
 
 def test_monitor_whose_clock_went_back_says_so_at_that_poll(lab):

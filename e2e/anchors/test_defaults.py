@@ -75,6 +75,8 @@ def test_restored_chain_begins_with_the_newest_protocol_that_keeps_its_quorum(
     server = f"http://{new.host}:8080"
     assert request("POST", f"{server}/v1/intake/audit", text, "after").status == 200
     lab.run("cretoai", f"--server={server}", "extract", "--topic=audit", "--until=now")
-    lab.run("cretoai", "verify", "audit.extract", "--genesis=new/genesis", "--entries=audit.csv")
+    flags = "--genesis=new/genesis", "--unanchored", "--entries=audit.csv"
+    result = lab.attempt("cretoai", "verify", "audit.extract", *flags)
+    assert result.returncode == 3 and "lost tail: " in result.stdout, result.stderr
     entries = Path("audit.csv").read_text()
     assert "before" in entries and "after" in entries

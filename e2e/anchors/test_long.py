@@ -141,9 +141,10 @@ def test_rotation_scaling_kills_and_a_drill_are_witnessed_and_only_a_hibernation
         admin.await_ready(lab.hosts[nth])
     assert lab.verdicts(since, "30s") == ["witnessed"] * 2
     lab.run("cretoai", "epochs", f"--server={GATEWAY}", "--token=monitor")
-    strict = "cretoai", "verify", "audit.extract", "--genesis=chain/genesis", "--strict"
-    assert lab.attempt(*strict).returncode == 3
-    lab.run(*strict, "--epochs=chain.epochs")
+    alone = "cretoai", "verify", "audit.extract", "--genesis=chain/genesis", "--unanchored"
+    Path("audit.extract.timed").unlink()
+    assert lab.attempt(*alone).returncode == 3
+    lab.run(*alone, "--epochs=chain.epochs")
     lab.stop()
     stopped = time.time()
     time.sleep(40)

@@ -22,6 +22,7 @@ from typing import Any
 
 import pytest
 from conftest import BINARIES, GATEWAY, HOST, Lab, get
+from feed import Feed
 from harness import preloadable, request, wait_for
 from harness.manual import commands
 
@@ -192,7 +193,7 @@ def restored_entries(expected: int) -> list[Any]:
 
 def check_extracts(lab: Lab, host: str) -> None:
     for server in (GATEWAY, f"http://{host}:8080"):
-        flags = f"--server={server}", "--token=token", "--topic=audit", "-ojson"
+        flags = f"--server={server}", "--token=token", "--topic=audit", "-ojson", "--stale"
         result = lab.attempt("cretoai", "extract", *flags)
         assert result.returncode == 0, result.stderr
         last = json.loads(result.stdout)["lastSequence"]
@@ -256,10 +257,16 @@ def test_four_commands_recover_a_closed_ledger_under_a_writer_and_followers(
     lab.spawn("records", "cretoai", *follow, CRETO_HOME="records")
     logs = [Path("entries.log"), Path("records.log")]
     wait_for("the followers", lambda: all(log.read_text() for log in logs))
+    selection = f"--server={GATEWAY}", "--token=token", "--topic=audit", "--since=1d"
+    running, paused = Feed(lab, "running", *selection), Feed(lab, "paused", *selection)
     with disaster.load():
         wait_for("a large event", lambda: disaster.requests > 10)
+        running.kill()
+        running.start()
         wait_for("a tail", lambda: stop_with_a_tail(lab, "node", lab.hosts))
+        paused.kill()
         result = recover_as_the_manual_says(disaster)
+        paused.start()
         before = len(disaster.acknowledged)
         wait_for("writes with the old token", lambda: len(disaster.acknowledged) >= before + 40)
 
@@ -278,6 +285,8 @@ def test_four_commands_recover_a_closed_ledger_under_a_writer_and_followers(
     saved = f"from={resume['from'] + 1}&chain={lab.chain_id}"
     assert request("GET", f"{GATEWAY}/v1/entries?{saved}", TOKEN).json()["resume"] == resume
     ids = {entry["id"] for entry in entries(HOST, port=8000)}
+    for feed in running, paused:
+        wait_for(feed.name, lambda feed=feed: ids <= set(feed.ids()))
     for log in logs:
         wait_for(log.name, lambda log=log: ids <= set(re.findall("[0-9a-f]{64}", log.read_text())))
         # A follower that had read a part of the tail has had to go back, and has said so.
@@ -333,7 +342,10 @@ def test_events_of_two_survivors_reach_the_restored_ledger_once(
     assert "resubmit.finish" in json.dumps(entries(NEW_HOSTS[0], "creto.admin")[-1])
     # The verifier assembles each large event from its parts.
     lab.run("cretoai", "extract", f"--server=http://{NEW_HOSTS[0]}:8080", "--topic=audit")
-    lab.run("cretoai", "verify", "audit.extract", "--genesis=new/genesis", "--entries=proved")
+    flags = "--genesis=chain/genesis", "--unanchored", "--entries=proved"
+    result = lab.attempt("cretoai", "verify", "audit.extract", *flags)
+    lost = f"lost tail: a restore discarded any records after record {survivor['stable']};"
+    assert result.returncode == 3 and lost in result.stdout, result.stderr
     large = sum(entry["size"] > 140_000 for entry in held)
     assert Path("proved").read_text().count("a" * 140_000) == large > 0
 

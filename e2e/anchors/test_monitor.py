@@ -13,19 +13,20 @@ from harness import ROOT, preloadable, wait_for
 # The positions of two fields in a line of the monitor's file.
 TIME, SEQUENCE = 1, 3
 ANCHORS, PROOF = Path("chain.anchors"), Path("chain.anchors.record")
+WATCHED = Path("auditor/monitor.anchors")
 
 
 def shipped_arguments() -> list[str]:
     """Returns the arguments of the sample unit, with this test's files and without TLS."""
     unit = (ROOT / "config/samples/monitor.service").read_text().replace("\\\n", "")
     [command] = re.findall(r"(?m)^ExecStart=(.*)", unit)
-    command = command.replace("/etc/creto-monitor/", "").replace("=genesis", "=chain/genesis")
+    command = command.replace("/etc/creto-monitor/", "")
     command = command.replace("%S/creto-monitor", ".").replace("127.0.0.1", HOST)
     return [word for word in shlex.split(command)[1:] if not word.startswith("--ca=")]
 
 
 def anchor_field(position: int) -> list[int]:
-    lines = Path("prod.anchors").read_text().splitlines()[1:]
+    lines = WATCHED.read_text().splitlines()[1:]
     return [int(line.split()[position]) for line in lines]
 
 
@@ -41,8 +42,9 @@ def test_monitor_that_starts_an_hour_late_witnesses_only_the_later_period(lab, m
     lab.start()
 
     Path("token").write_text("monitor")
+    lab.run("cretoai", "audit", "init", "auditor", "--genesis=chain/genesis", "--topic=audit")
     lab.spawn("monitor", "cretoai", *shipped_arguments(), "--interval=1s", CRETO_SERVER=GATEWAY)
-    wait_for("the first anchor", lambda: Path("prod.anchors").exists() and bool(anchor_field(TIME)))
+    wait_for("the first anchor", lambda: WATCHED.exists() and bool(anchor_field(TIME)))
     login = lab.log("login")
     until = time.time_ns() // 10**6 + 1
     # A poll that ends after the period may have fetched its record before the login.
@@ -53,8 +55,8 @@ def test_monitor_that_starts_an_hour_late_witnesses_only_the_later_period(lab, m
         flags = f"--server={GATEWAY}", "--token=extract", f"--since={since}", f"--until={until}"
         Path("audit.extract").unlink(missing_ok=True)
         lab.run("cretoai", "extract", "--topic=audit", "--wait=0s", *flags)
-        files = "--genesis=chain/genesis", "--anchors=prod.anchors", "--epochs=audit.extract.timed"
-        result = lab.attempt("cretoai", "verify", "audit.extract", *files, "--strict", "-ojson")
+        files = "--genesis=chain/genesis", f"--anchors={WATCHED}"
+        result = lab.attempt("cretoai", "verify", "audit.extract", *files, "-ojson")
         return result.returncode, json.loads(result.stdout)["verdict"]
 
     assert audit(anchor_field(TIME)[0]) == (0, "witnessed")

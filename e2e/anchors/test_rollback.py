@@ -17,8 +17,9 @@ def test_honest_run_is_witnessed_and_volumes_put_back_are_a_conflict(lab, capsys
     lab.observe()
     status = f"http://{HOST}:8002/status/anchors"
     wait_for("an outage in the status", lambda: b"witness classical" in get(status))
-    lab.log("exported while no witness responds")
+    exported = lab.log("exported while no witness responds")
     lab.start_witnesses()
+    lab.await_anchors(exported)
     assert lab.verdicts(since) == ["witnessed"] * 2
     assert [it["entries"] for it in lab.reports] == [2, 2]
     assert b"creto_monitor_sequence" in get(f"http://{HOST}:8003/metrics")

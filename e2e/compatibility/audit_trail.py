@@ -42,8 +42,23 @@ def upload(bucket: list[str], directory: Path) -> None:
 
 def entries(programs: Programs, extract: Path, genesis: Path) -> list[Any]:
     """The rows of an extract, which must verify."""
-    rows = programs.run("cretoai", "verify", extract, "--genesis", genesis, "--entries", "-")
-    return [json.loads(row) for row in rows.splitlines()]
+    done = programs.attempt("cretoai", "verify", extract, "--genesis", genesis, "--entries", "-")
+    # From 0.10 on, the lack of anchors alone causes the exit code 3.
+    is_unanchored = done.returncode == 3 and "accept that with --unanchored" in done.stderr
+    if done.returncode and not is_unanchored:
+        raise RuntimeError(f"{extract} does not verify: {done.stderr}")
+    return [json.loads(row) for row in done.stdout.splitlines()]
+
+
+def statement(programs: Programs, file: Path, *trust: object) -> Any:
+    """What `verify -o json` says about a file that it has no anchors for."""
+    has_flag = "--unanchored" in programs.run("cretoai", "verify", "--help")
+    flags = [*trust, *["--unanchored"] * has_flag]
+    done = programs.attempt("cretoai", "-o", "json", "verify", file, *flags)
+    result = json.loads(done.stdout) if done.returncode in (0, 3) else None
+    if result is None or (done.returncode and result["isComplete"]):
+        raise RuntimeError(f"{file} does not verify: {done.stderr}")
+    return result
 
 
 def archived(programs: Programs, place: list[str], genesis: Path) -> list[Any]:
@@ -90,4 +105,4 @@ def record(programs: Programs, saved: Path, place: list[str]) -> None:
 def report(programs: Programs, file: Path) -> Any:
     """What `verify` says about a recorded file."""
     trust = ["--genesis", file.parent / "chain/genesis", "--epochs", file.parent / "chain.epochs"]
-    return json.loads(programs.run("cretoai", "-o", "json", "verify", file, *trust))
+    return statement(programs, file, *trust)

@@ -18,12 +18,21 @@ class Correction:
         return self.text in subject and (field, value) == (self.field, self.value)
 
 
+# An extract without anchors is not proved complete.
+UNANCHORED = Correction("verify", "exit", 3)
 EXIT_CODES = {
-    # As in 0.3: the anchor is stored, and a script that rolls back is asked nothing.
+    "c3529222": [UNANCHORED],
     "78b17372": [
+        UNANCHORED,
+        # As in 0.3: the anchor is stored, and a script that rolls back is asked nothing.
         Correction("monitor whose clock went back", "exit", 0),
         Correction("restore --roll-back beside an unreadable chain", "exit", 0),
     ],
+    "b0f36f16": [UNANCHORED],
+    "1af9391f": [UNANCHORED],
+    "a21f7270": [UNANCHORED],
+    "f8387b4a": [UNANCHORED],
+    "4234a4c4": [UNANCHORED],
 }
 
 NOON = "2024-03-01T12:00:00.000Z"

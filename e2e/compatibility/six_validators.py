@@ -43,8 +43,7 @@ def wait_until_ready() -> None:
 def report(programs: Programs, directory: Path, epochs: Path) -> Any:
     """What `verify` says about the recorded extract."""
     trust = [f"--genesis={directory}/chain/genesis", f"--epochs={epochs}"]
-    output = programs.run("cretoai", "-ojson", "verify", directory / "audit.extract", *trust)
-    return json.loads(output)
+    return audit_trail.statement(programs, directory / "audit.extract", *trust)
 
 
 def fetch_ancestor_dates(programs: Programs, directory: Path, file: Path) -> Path:

@@ -98,7 +98,6 @@ def test_stored_receipts_verify(programs, saved):
     for receipt in receipts:
         arguments = [receipt, "--genesis", saved / "chain/genesis"]
         assert receipt.stem in programs.run("cretoai", "verify", *arguments)
-        assert receipt.stem in programs.run("cretoai-node", "verify", "receipt", *arguments)
 
 
 @pytest.mark.usefixtures("unencrypted")

@@ -334,7 +334,7 @@ def test_auditor_gets_the_lost_events_from_the_bucket(
     command = ["env", f"CRETO_BACKUP_KEY={state['backup_key']}", "cretoai-backup", "extract"]
     command += [f"--bucket={west.bucket.name}", f"--endpoint={west.endpoint}"]
     run(*command, f"--chain-id={state['first_chain']}", "--topic=audit", f"--file={extract}")
-    rows = run("cretoai", "verify", extract, f"--genesis={genesis}", "--entries=-")
+    rows = run("cretoai", "verify", extract, f"--genesis={genesis}", "--unanchored", "--entries=-")
     assert set(state["lost"]) <= {json.loads(row)["id"] for row in rows.splitlines()}
 
 

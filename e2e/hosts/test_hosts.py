@@ -114,7 +114,8 @@ def test_backup_and_extract_pass_the_policies(writer, tmp_path):
     extract, entries, genesis = (tmp_path / name for name in ("extract", "entries", "genesis"))
     run(*connect, "--", "cretoai", "extract", "--topic=audit", f"--file={extract}")
     genesis.write_bytes(Client("auditor").request("/v1/genesis")[1])
-    run("cretoai", "verify", extract, f"--genesis={genesis}", f"--entries={entries}")
+    flags = "--unanchored", f"--genesis={genesis}", f"--entries={entries}"
+    run("cretoai", "verify", extract, *flags)
     proved = {json.loads(row)["id"] for row in entries.read_text().splitlines()}
     assert writer.acknowledged <= proved
 

@@ -2,6 +2,7 @@
 code with the product, except for the verifiers of extracts and receipts."""
 
 import json
+import re
 import time
 from collections.abc import Generator, Iterable
 from contextlib import closing, suppress
@@ -30,7 +31,9 @@ from reads import PATIENCE, Reads, refusal_of
 # The archiver states 10 s for its inventory, and the reader 15 s. The rest is for a busy host.
 STATUS_DELAY, RECOVERY_DELAY = 45, 120
 # The exit code for an extract with hidden entries.
-ERASED = 3
+UNPROVED = 3
+# What else leaves an honest extract unproved: a restore, a start before the chain, or lost dates.
+DOUBT = re.compile("^lost tail: |^warning: (lost: |the period starts before|the dates are)", re.M)
 
 
 class RunningLedger:
@@ -55,10 +58,11 @@ class RunningLedger:
         require("conflict" not in made.stderr, f"an honest extract: {made.stderr}")
         if made.returncode:
             raise Refusal("an extract", "no_response", made.stderr[-400:])
-        flags = ["extract", "--genesis=chain/genesis", "--entries=-"]
+        flags = ["extract", "--genesis=chain/genesis", "--unanchored", "--entries=-"]
         verified = self.cluster.attempt("cretoai", "verify", *flags)
         rows = list(map(json.loads, verified.stdout.splitlines()))
-        expected = ERASED if any(row["kind"] == "erased" for row in rows) else 0
+        is_erased = any(row["kind"] == "erased" for row in rows)
+        expected = UNPROVED if is_erased or DOUBT.search(verified.stderr) else 0
         require(verified.returncode == expected, f"an extract: {verified.stderr}")
         return rows
 

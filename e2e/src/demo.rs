@@ -1,4 +1,4 @@
-//! The demo: from an empty Kubernetes to the README's ledger, with events, a verified extract and a
+//! The demo: from an empty Kubernetes to the README's ledger, with events, a witnessed bundle and a
 //! verified backup. The leader is killed at the end. The demo can be repeated safely.
 
 use crate::{
@@ -388,10 +388,10 @@ async fn audit_events(settings: &Settings) -> Result<(&'static str, String)> {
     Ok(("this namespace's Kubernetes Events", events))
 }
 
-/// Stores audit events in the ledger, and verifies an extract of them.
+/// Stores audit events in the ledger while an auditor watches, and checks a bundle of them.
 async fn audit_trail(settings: &Settings) -> Result<()> {
     let (source, events) = audit_events(settings).await?;
-    title(&format!("An audit trail: {source} go in, a verified extract comes out"));
+    title(&format!("An audit trail: {source} go in, a witnessed bundle comes out"));
     let directory = Path::new(DIRECTORY);
     let genesis = ["get", "configmap", &format!("{CLUSTER}-genesis"), "-n", NAMESPACE, "-o=yaml"];
     std::fs::write(directory.join("genesis.yaml"), kubectl(settings, &genesis).await?)?;
@@ -406,7 +406,7 @@ async fn audit_trail(settings: &Settings) -> Result<()> {
         .status()
         .await
         .context("running scripts/demo/audit-trail")?;
-    ensure!(status.success(), "the extract was not made or did not verify");
+    ensure!(status.success(), "the bundle was not made, or is not witnessed");
     println!("  the files are in {}", directory.display());
     Ok(())
 }

@@ -122,7 +122,8 @@ async fn extract(lab: &Lab, server: &str, genesis: &Path) -> Result<Vec<String>>
     let path = |suffix: &str| format!("{}.{suffix}", genesis.with_file_name(&name).display());
     let (file, entries, genesis) = (path("extract"), path("jsonl"), genesis.to_string_lossy());
     cretoai(lab, server, &["extract", "--topic", TOPIC, "--file", &file]).await?;
-    cretoai(lab, server, &["verify", &file, "--genesis", &genesis, "--entries", &entries]).await?;
+    let verify = ["verify", &file, "--unanchored", "--genesis", &genesis, "--entries", &entries];
+    cretoai(lab, server, &verify).await?;
     let data = |line: &str| {
         let row: Value = serde_json::from_str(line)?;
         row["data"].as_str().map(str::to_owned).with_context(|| format!("no event in {row}"))

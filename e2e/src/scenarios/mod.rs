@@ -109,7 +109,7 @@ pub const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "plugin",
-        about: "kubectl creto on live nodes: status, rotate, restart, logs, verify, and a report \
+        about: "kubectl creto on live nodes: status, rotate, restart, logs, and a report \
             without secrets",
         limit: Duration::from_secs(300),
         play: |lab| monitored::during(lab, async |lab| plugin::typed(lab).await).boxed_local(),

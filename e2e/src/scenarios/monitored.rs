@@ -30,6 +30,14 @@ pub(super) async fn during(
     let since = Timestamp::now().as_millisecond();
     let mut monitor = cretoai("monitor --genesis=genesis --interval=2s");
     let mut monitor = monitor.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
+    // A period without a sighting before its end is unwitnessed.
+    let anchors = directory.place("chain.anchors");
+    until(Duration::from_secs(60), "the first anchor", || async {
+        let has_anchor =
+            std::fs::read_to_string(&anchors).is_ok_and(|text| text.lines().count() > 1);
+        Ok(if has_anchor { Ok(()) } else { Err("the monitor has none".to_owned()) })
+    })
+    .await?;
     let figures = scenario(lab).await?;
     ensure!(monitor.try_wait()?.is_none(), "the monitor of an honest chain has exited");
     let end = Timestamp::now().as_millisecond();

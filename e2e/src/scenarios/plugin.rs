@@ -163,7 +163,9 @@ pub async fn typed(lab: &mut Lab) -> Result<String> {
     let file = folder.write("receipt", b"")?;
     let file = file.to_string_lossy();
     cretoai(lab, &node, &["receipt", &known.id, "--file", &file]).await?;
-    let proof = creto(lab, &["verify", &file, "--cluster", &cluster.name]).await?;
+    let genesis = folder.write("genesis", &super::attacker::genesis(&cluster).await?)?;
+    let verify = ["verify", &file, "--genesis", &genesis.to_string_lossy()];
+    let proof = cretoai(lab, &node, &verify).await?;
     ensure!(proof.contains(&known.id), "verify does not name payload {}: {proof}", known.id);
     lab.known.push(known);
 

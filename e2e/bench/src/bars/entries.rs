@@ -72,7 +72,7 @@ async fn extract(bench: &Bench<'_>, address: SocketAddr, entries: u64) -> Result
     };
     let (mut make, mut verify) = (cli(), cli());
     make.args(["--server", &format!("http://{address}"), "extract", "--topic", TOPIC, "--file"]);
-    verify.arg("verify").arg("--genesis").arg(bench.directory.join(GENESIS));
+    verify.args(["verify", "--unanchored", "--genesis"]).arg(bench.directory.join(GENESIS));
     let began = Instant::now();
     let (making, _) = peak_memory(make.arg(&file)).await?;
     let (verifying, output) = peak_memory(verify.arg(&file)).await?;

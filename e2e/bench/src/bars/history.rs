@@ -118,7 +118,10 @@ async fn extract(bench: &Bench<'_>, nodes: &Nodes<'_>, until_ms: u64) -> Result<
         .or_else(|_| bench.node(Release::New))?
         .with_file_name("cretoai"));
     verify.arg("verify").arg("--genesis").arg(nodes.folder().join(GENESIS)).arg(&file);
-    let verified = super::backups::json(&mut verify).await?;
+    // The exit code for an extract without anchors differs between releases.
+    let output = verify.output().await?;
+    let verified: serde_json::Value = serde_json::from_slice(&output.stdout)?;
+    ensure!(verified["verdict"] == "unanchored", "{verified}");
     ensure!(verified["payloads"].as_u64() >= Some(bench.arguments.payloads), "{verified}");
     fs::remove_file(&file)?;
     Ok(took)
