@@ -18,7 +18,7 @@ help-all: ## all targets
 
 ##@ Everyday
 
-quickstart: ## build node and CLI, start a chain, verify an extract; needs no root
+quickstart: ## build node and CLI, start a chain, audit a period; needs no root
 	@scripts/demo/embedded --quickstart
 
 demo: ## the operator and four validators on Kubernetes; without root or CRETO_KUBECONFIG, on the embedded chain
