@@ -218,7 +218,7 @@ pub async fn audit(
         let latest = tail.as_ref().map(|tail| &tail.timeline.lineage);
         tails = Box::pin(inventory.check_tails(latest)).await?;
     }
-    problems.extend(tails.problem);
+    problems.extend(tails.problems);
     if let Some(Tail { timeline, .. }) = tail.filter(|tail| tail.check().is_ok()) {
         if inventory.is_outdated_by(&timeline) {
             let problem = "a backup that could not be read was replaced meanwhile; check again";

@@ -282,6 +282,7 @@ impl Place {
         let repository = self.bucket.repository_with(self.chain_id, &Environment::of_process())?;
         let repository = repository.with_trust(self.trust());
         Box::pin(self.relatives(&repository).apply_orders()).await?;
+        repository.require_orders_of_later_chains()?;
         // A merge may replace the last object or the manifest while the command runs.
         repository.with_trash().await
     }

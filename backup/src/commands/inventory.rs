@@ -154,7 +154,14 @@ pub async fn run(command: Command) -> Result<Value> {
             let source = source.open(&place)?;
             let destination = place.open()?;
             encryption.check(&destination).await?;
-            json!(jobs::copy(&source, &destination).await?)
+            let copied = jobs::copy(&source, &destination).await?;
+            anyhow::ensure!(
+                copied.skipped_holds.is_empty(),
+                "all else is copied, but the held backups {} need another key, so keep the source; \
+                 add that key to CRETO_BACKUP_OLD_KEYS or release them, and copy again",
+                copied.skipped_holds.join(", ")
+            );
+            json!(copied)
         }
         Command::Adopt { place, ids } => {
             let repository = place.open()?;

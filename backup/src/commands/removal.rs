@@ -116,7 +116,7 @@ pub async fn prune(
         }
         (result["remaining"], result["keptByDesign"]) = (json!(remaining), json!(by_design));
         result["outOfReach"] = json!(OUT_OF_REACH);
-        let is_done = pruned.warning.is_none() && remaining.is_empty();
+        let is_done = pruned.warning.is_none() && remaining.is_empty() && !may_have_other_chains;
         ensure!(is_done, "not everything was deleted\n{result:#}");
     }
     Ok(result)

@@ -74,6 +74,23 @@ async fn held_backup_and_client_list_keep_their_key_and_are_named() {
 }
 
 #[tokio::test]
+async fn copy_fails_while_it_lacks_the_key_of_a_held_backup() {
+    let chain = chain_of(2);
+    let (source, _, id) = leaked(&chain).await;
+    source.run(&format!("hold {id}")).await;
+    source.back_up(&chain).await;
+
+    let mut destination = Disk::new(&chain);
+    destination.keys.clone_from(&source.keys);
+    let old_key = destination.keys.pop().unwrap();
+    let copy = format!("copy --from-bucket={}", source.url());
+    assert!(destination.attempt(&copy).await.unwrap_err().contains(&id));
+
+    destination.keys.push(old_key);
+    destination.run(&copy).await;
+}
+
+#[tokio::test]
 async fn objects_of_another_cluster_with_its_own_key_are_left_alone() {
     let chain = chain_of(2);
     let mut disk = Disk::new(&chain);

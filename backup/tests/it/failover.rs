@@ -293,7 +293,7 @@ async fn forbidden_directory_fails_the_search_for_successors_but_no_reader() {
 }
 
 #[tokio::test]
-async fn credentials_that_cannot_list_the_prefix_get_a_warning_or_name_the_successor() {
+async fn credentials_that_cannot_list_the_prefix_must_name_the_successor() {
     let (mock, old) = (Mock::start("access-key").await, chain_of(3));
     let mut new = old.restored();
     old.verified_backup(&open(&mock, &old), "prod").await;
@@ -313,12 +313,12 @@ async fn credentials_that_cannot_list_the_prefix_get_a_warning_or_name_the_succe
     let related = format!("--related-chain={}", new.id);
     assert_eq!(extract(&[]).await, Some((false, false)));
     mock.state().unlistable = Some("delimiter".into());
-    assert_eq!(extract(&[]).await, Some((true, true)));
+    assert_eq!(extract(&[]).await, None);
     assert_eq!(extract(&[&related]).await, Some((false, false)));
     let found = check(&mock, &old, &latest()).await.unwrap();
     assert!(found.restore(Vec::new()).await.unwrap().warning.is_some());
     mock.state().unlistable = Some(new.id.to_string());
-    assert_eq!((extract(&[]).await, extract(&[&related]).await), (Some((true, true)), None));
+    assert_eq!((extract(&[]).await, extract(&[&related]).await), (None, None));
 }
 
 #[tokio::test]

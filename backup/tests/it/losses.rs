@@ -132,10 +132,9 @@ async fn restore_names_a_tail_that_has_not_arrived_and_waits_for_it() {
             let (found, _) = check(&open(&mock, &chain), &request).await;
             assert_eq!(codes(&found).last(), Some(&"tail_missing"), "{}", request.id);
         }
-        let warning =
-            async || audit(&open(&mock, &chain), false, None).await.unwrap().report.warning;
+        let report = async || audit(&open(&mock, &chain), false, None).await.unwrap().report;
         if shorter.is_none() {
-            assert!(warning().await.unwrap().contains("records 3 to 5"));
+            assert!(report().await.problems.concat().contains("records 3 to 5"));
         }
         let deliver = |_: &str| mock.state().objects.clone_from(&complete);
         let patient = Request { wait: Duration::from_secs(60), ..latest() };
@@ -143,7 +142,8 @@ async fn restore_names_a_tail_that_has_not_arrived_and_waits_for_it() {
         let (_, found) = outcome.unwrap().approved().unwrap();
         assert_eq!(codes(&found), ["tail_pending"]);
         assert_eq!(found.tail.unwrap().records.last, 5);
-        assert_eq!(warning().await, None);
+        let report = report().await;
+        assert_eq!((report.problems.len(), report.warning), (0, None));
     });
     futures::future::join_all(restores).await;
 }

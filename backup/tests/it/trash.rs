@@ -53,7 +53,7 @@ impl Disk {
         Self { root: tempfile::tempdir().unwrap(), chain_id: chain.id, keys, delay: "" }
     }
 
-    fn url(&self) -> String {
+    pub fn url(&self) -> String {
         format!("file://{}", self.root.path().display())
     }
 

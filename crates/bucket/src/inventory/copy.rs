@@ -44,6 +44,9 @@ pub struct Copied {
     pub objects: usize,
     /// The ranges that the source could not supply.
     pub holes: Vec<Hole>,
+    /// The held backups that were not copied, because they need another key.
+    #[serde(skip)]
+    pub skipped_holds: Vec<String>,
 }
 
 /// Whether unencrypted records may be copied into a destination that has a key.
@@ -253,22 +256,28 @@ impl Inventory {
         covers(readable.map(|span| span.first..=span.last), &records)
     }
 
-    /// Returns the held backups of all chains that the key ring reads.
-    pub(super) async fn held_backups(&self) -> Result<Vec<SourceBackup>, BackupError> {
+    /// Returns the held backups of all chains that the key ring reads, and the IDs of the others.
+    pub(super) async fn held_backups(
+        &self,
+    ) -> Result<(Vec<SourceBackup>, Vec<String>), BackupError> {
         let mut held = Vec::new();
+        let mut skipped = Vec::new();
         for chain in &self.chains {
             for id in chain.directory.held().await? {
                 match chain.directory.view_with(&id, Paging::Eager).await {
                     Ok(manifest) if chain.directory.decrypts(manifest.lineage.key) => {
                         held.push(SourceBackup { directory: chain.directory.clone(), id })
                     }
-                    Ok(_) => warn!(id, "a held backup needs another key, and is not copied"),
+                    Ok(_) => {
+                        warn!(id, "a held backup needs another key, and is not copied");
+                        skipped.push(id);
+                    }
                     Err(error) if error.is_lost() => warn!(%error, id, "a held backup is lost"),
                     Err(error) => return Err(error),
                 }
             }
         }
-        Ok(held)
+        Ok((held, skipped))
     }
 
     /// Copies the erasure orders. They must arrive before the records that they hide.
@@ -382,7 +391,8 @@ pub(super) async fn copy_with(
     }
     records.sort_by(|one, other| one.0.cmp(&other.0));
     records.dedup();
-    let (held, mut held_objects) = (inventory.held_backups().await?, BTreeMap::new());
+    let (held, skipped_holds) = inventory.held_backups().await?;
+    let mut held_objects = BTreeMap::new();
     for SourceBackup { directory, id } in &held {
         let manifest = directory.view_with(id, Paging::Eager).await?;
         held_objects.extend(
@@ -473,5 +483,5 @@ pub(super) async fn copy_with(
         transfer.check_tails(&chains).await?;
     }
     let (first, sequence, holes) = (inventory.first(), inventory.last(), inventory.holes.clone());
-    Ok((Copied { first, sequence, objects, holes }, inventory))
+    Ok((Copied { first, sequence, objects, holes, skipped_holds }, inventory))
 }

@@ -55,7 +55,7 @@ pub async fn receive_history(
     }
     // Holds are copied only once, because they may have been released here since.
     if has_all(&target)
-        && (source.held_backups().await?.is_empty() || to.has_succeeded(from).await?)
+        && (source.held_backups().await?.0.is_empty() || to.has_succeeded(from).await?)
     {
         let target = target.replay_all().await?;
         if has_all(&target) {

@@ -14,9 +14,9 @@ use tracing::warn;
 pub struct CheckedTails {
     /// The tail that a restore would take.
     pub newest: Option<TailRecords>,
-    /// Names the records of that tail that can no longer be read.
-    pub problem: Option<String>,
-    /// Names the records without a proof, those of a tail that is missing, and the damaged tails of
+    /// Names the final records that a restore would lack, because their tail is missing or damaged.
+    pub problems: Vec<String>,
+    /// Names the records that one node has reported without a proof, and the damaged tails of
     /// ancestors. The last are no problem, because they may have been resubmitted.
     pub warnings: Vec<String>,
 }
@@ -48,7 +48,7 @@ impl Inventory {
             if depth == 0 && latest.is_some() {
                 let stored = found.as_ref().map_or(checkpoint_of(proof), |tail| tail.stored);
                 let announced = self.head.announced_tail().filter(|end| *end > stored);
-                checked.warnings.extend(announced.map(|end| {
+                checked.problems.extend(announced.map(|end| {
                     format!(
                         "a backup has stored the final records {} to {end} in a tail that the \
                          bucket lacks; back up a node that has them",
@@ -59,7 +59,8 @@ impl Inventory {
             let Some(tail) = found else { continue };
             let (records, damage) = (tail.records, tail.damage(proof.genesis.genesis.chain_id()));
             if depth == 0 {
-                (checked.newest, checked.problem) = (Some(records), damage);
+                checked.newest = Some(records);
+                checked.problems.extend(damage);
                 checked.warnings.extend(records.unproved_warning());
             } else {
                 checked.warnings.extend(damage);

@@ -109,6 +109,22 @@ impl Repository {
         (!warnings.is_empty()).then(|| warnings.join("; "))
     }
 
+    /// Fails if a later chain may have orders that this process could not look for.
+    ///
+    /// # Errors
+    /// The credentials cannot list the prefix or another chain, and nobody has named the chains.
+    pub fn require_orders_of_later_chains(&self) -> Result<(), BackupError> {
+        if !self.blind_spots().contains(&BlindSpot::LaterChains) {
+            return Ok(());
+        }
+        Err(BackupError::Settings(
+            "the credentials cannot list all chains below the prefix, so this could reveal entries \
+             that a later chain has hidden; allow that, or name each other chain with \
+             --related-chain or --unrelated-chain, and this one with --related-chain if there is none"
+                .to_owned(),
+        ))
+    }
+
     /// Notes orders that a replay has found, for [`Self::store_orders`].
     pub(crate) fn remember_orders(&self, orders: Vec<ChainOrder>) {
         for order in orders {
