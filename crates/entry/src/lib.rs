@@ -23,7 +23,7 @@ pub use envelope::{Content, Entry, Head, Metadata, Part, Stored, is_reserved, re
 pub use export::ExportFrame;
 pub use file_entry::{FILE_ENTRY_MEMBERS, IMPORT_ACTION, is_file_entry};
 pub use groups::{Group, Groups};
-pub use sources::{Bucket, ExpectedSender, Source, SourceList};
+pub use sources::{Bucket, ExpectedSender, RefusedWrite, Source, SourceList, WritingClient};
 pub use view::{
     Cursor, Delivery, EntryDetails, EntryPage, EntryView, ExecutedPayload, IntakeResult,
 };

@@ -14,6 +14,9 @@ pub struct Source {
     pub sender: Option<String>,
     /// The number of entries.
     pub entries: u64,
+    /// The size of their events before compression. Absent until the index of the whole period has it.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub bytes: Option<u64>,
     /// The time of the first, Unix milliseconds.
     pub first_ms: u64,
     /// The time of the last, Unix milliseconds.
@@ -47,6 +50,35 @@ pub struct ExpectedSender {
     pub silent: bool,
 }
 
+/// A write that a gateway refused.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "camelCase")]
+pub struct RefusedWrite {
+    /// The time of the response, Unix milliseconds.
+    pub time_ms: u64,
+    /// Its status code.
+    pub status: u16,
+    /// The topic that the request named, if the caller may know it.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub topic: Option<String>,
+}
+
+/// A client that may write, whether or not it has.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "camelCase")]
+pub struct WritingClient {
+    /// Its name, which its entries have as their sender.
+    pub sender: String,
+    /// The end of its access, Unix milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub expires_ms: Option<u64>,
+    /// Its last refused write in the period.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub last_refusal: Option<RefusedWrite>,
+}
+
 /// Who wrote to which topic, and when.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -58,6 +90,9 @@ pub struct SourceList {
     pub histogram: Vec<Bucket>,
     /// The senders that have an expected interval.
     pub expected: Vec<ExpectedSender>,
+    /// The clients of a gateway that may write to the listed topics.
+    #[serde(skip_serializing_if = "Vec::is_empty", default)]
+    pub clients: Vec<WritingClient>,
     /// The first sequence that is counted.
     pub from: u64,
     /// The last sequence that is counted.

@@ -154,7 +154,7 @@ impl IndexedRecord {
             self.weight += 8;
             at
         });
-        self.counts[at].1.add(Count::at(entry.time_ms, 1));
+        self.counts[at].1.add(Count::at(entry.time_ms, 1, Some(entry.size.unwrap_or(0))));
     }
 }
 

@@ -17,17 +17,22 @@ pub(crate) struct Count {
     pub(crate) entries: u64,
     pub(crate) first_ms: u64,
     pub(crate) last_ms: u64,
+    /// The size of their events, if it is known. A summary stores it in a block of its own.
+    #[borsh(skip)]
+    pub(crate) bytes: Option<u64>,
 }
 
 impl Count {
-    pub(crate) const NONE: Self = Self { entries: 0, first_ms: u64::MAX, last_ms: 0 };
+    pub(crate) const NONE: Self =
+        Self { entries: 0, first_ms: u64::MAX, last_ms: 0, bytes: Some(0) };
 
-    pub(crate) const fn at(time_ms: u64, entries: u64) -> Self {
-        Self { entries, first_ms: time_ms, last_ms: time_ms }
+    pub(crate) const fn at(time_ms: u64, entries: u64, bytes: Option<u64>) -> Self {
+        Self { entries, first_ms: time_ms, last_ms: time_ms, bytes }
     }
 
     pub(crate) fn add(&mut self, other: Self) {
         self.entries += other.entries;
+        self.bytes = self.bytes.zip(other.bytes).map(|(own, other)| own + other);
         self.first_ms = self.first_ms.min(other.first_ms);
         self.last_ms = self.last_ms.max(other.last_ms);
     }
@@ -92,7 +97,9 @@ impl<'a> Census<'a> {
             Fields::of(&entry, Mapping::default()).time_ms.filter(|time| period.contains(time))
         });
         if let Some(time_ms) = time_ms {
-            self.add(&(entry.topic, entry.sender), Count::at(time_ms, 1));
+            // The index has no sizes by event time, and a count must not depend on what is indexed.
+            let bytes = self.search.event.period().is_none().then_some(entry.size.unwrap_or(0));
+            self.add(&(entry.topic, entry.sender), Count::at(time_ms, 1, bytes));
         }
     }
 
@@ -103,7 +110,7 @@ impl<'a> Census<'a> {
     pub fn add_part(&mut self, part: &dyn Part, records: &RangeInclusive<u64>) -> io::Result<()> {
         match self.search.event.period() {
             Some(period) => part.event_times(records, &period, &mut |origin, _, time_ms| {
-                self.add(origin, Count::at(time_ms, 1));
+                self.add(origin, Count::at(time_ms, 1, None));
             }),
             None => part.count(records, self),
         }
@@ -112,11 +119,12 @@ impl<'a> Census<'a> {
     /// Adds the result of the same search in other records.
     pub fn merge(&mut self, other: SourceList) {
         self.truncated |= other.truncated;
-        for Source { topic, sender, entries, first_ms, last_ms } in other.sources {
+        for Source { topic, sender, entries, bytes, first_ms, last_ms } in other.sources {
             self.sources.entry((topic, sender)).or_insert(Count::NONE).add(Count {
                 entries,
                 first_ms,
                 last_ms,
+                bytes,
             });
             self.truncate();
         }
@@ -129,7 +137,8 @@ impl<'a> Census<'a> {
     /// The counts.
     #[must_use]
     pub fn finish(self) -> SourceList {
-        let source = |((topic, sender), Count { entries, first_ms, last_ms })| Source {
+        let source = |((topic, sender), Count { entries, first_ms, last_ms, bytes })| Source {
+            bytes,
             topic,
             sender,
             entries,
@@ -144,6 +153,7 @@ impl<'a> Census<'a> {
                 .map(|(time_ms, entries)| Bucket { time_ms, entries })
                 .collect(),
             expected: Vec::new(),
+            clients: Vec::new(),
             from: self.search.from,
             to: self.search.to,
             complete: true,

@@ -184,7 +184,8 @@ mod tests {
         let count = |span: Search| async move {
             read_index(&span).await?;
             let (topic, entries) = ("audit".to_owned(), span.to + 1 - span.from);
-            let source = Source { topic, sender: None, entries, first_ms: 0, last_ms: span.to };
+            let source =
+                Source { topic, sender: None, entries, bytes: None, first_ms: 0, last_ms: span.to };
             Ok(SourceList { sources: vec![source], ..Census::new(&span, None).finish() })
         };
         let all = Search { from: 1, to: RECORDS, ..Search::default() };
