@@ -199,7 +199,7 @@ def test_advice_from_the_entries_of_other_topics_is_not_listed(lab):
     assert codes("tenant") == []
 
 
-def test_gateway_reports_its_rules_and_clear_text_that_follows_a_digest(lab):
+def test_gateway_reports_its_rules_and_refuses_clear_text_after_a_digest(lab):
     lab.init()
     lab.start()
     flags = [f"--node=node-0=http://{HOST}:8080", "--genesis=chain/genesis"]
@@ -208,18 +208,21 @@ def test_gateway_reports_its_rules_and_clear_text_that_follows_a_digest(lab):
     def config() -> dict:
         return json.loads(get(f"http://{HOST}:8001/config"))
 
-    def restart_and_write(*rules: str) -> None:
+    def restart_and_write(*rules: str) -> list[int]:
         lab.kill("gateway")
         lab.spawn("gateway", "cretoai-api", *flags, *rules)
         wait_for("the gateway", lambda: bool(get(f"http://{HOST}:8001/ready")))
-        for topic in ("orders", "patients"):
-            url = f"{GATEWAY}/v1/intake/{topic}"
-            assert request("POST", url, {"Content-Type": "text/plain"}, "visit").status == 200
+        urls = [f"{GATEWAY}/v1/intake/{topic}" for topic in ("orders", "patients")]
+        return [
+            request("POST", url, {"Content-Type": "text/plain"}, "visit").status for url in urls
+        ]
 
     digests = ["--intake-digest-topic=patients", f"--intake-salt={'s' * 16}"]
-    restart_and_write(*digests, "--access-record=bestEffort")
+    assert restart_and_write(*digests, "--access-record=bestEffort") == [200, 200]
     assert config()["rules"] == {"digestTopics": ["patients"], "accessRecord": "bestEffort"}
-    restart_and_write()
-    wait_for("the warning", lambda: config()["clearTextTopics"] == ["patients"])
+    assert restart_and_write() == [200, 503]
+    raw = {"Content-Type": "application/octet-stream"}
+    assert request("POST", f"{GATEWAY}/v1/payloads?topic=patients", raw, "visit").status == 503
+    assert config()["clearTextTopics"] == ["patients"]
     assert b"\ncretoai_api_clear_text_topics 1\n" in get(f"http://{HOST}:8001/metrics")
-    assert "writing clear text" in Path("gateway.log").read_text()
+    assert restart_and_write("--intake-clear-topic=patients") == [200, 200]

@@ -128,8 +128,7 @@ class Client:
             code, body = self.request(f"/v1/entries?topic=audit&limit=1000{cursor}", seconds=60)
             page = json.loads(body) if code == 200 else None
             # A gateway may learn of the quorum a moment later than the operator does.
-            is_catching_up = page is not None and "catching_up" in page.get("warningCodes", [])
-            if is_catching_up and time.monotonic() < deadline:
+            if code == 503 and b"not_current" in body and time.monotonic() < deadline:
                 time.sleep(1)
                 continue
             if page is None or not page["complete"]:

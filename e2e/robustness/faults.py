@@ -13,7 +13,7 @@ from model import require
 DAMAGE = {"history_missing", "history_damaged"}
 TRANSIENT = {
     *("history_gap", "history_indexing", "history_unavailable", "indexing", "no_agreement"),
-    *("no_response", "not_ready", "overloaded", "receipt_not_ready"),
+    *("no_response", "not_current", "not_ready", "overloaded", "receipt_not_ready"),
 }
 NAMED_RECORDS = re.compile(r"records (\d+) to (\d+)")
 

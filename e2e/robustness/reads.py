@@ -91,11 +91,7 @@ class Reads:
         def attempt() -> Any:
             if (response := self.ledger.get(path)).status != 200:
                 raise refusal_of(path, response)
-            page = json.loads(response.body)
-            # On a busy host, the nodes may miss each other's heartbeats for a moment.
-            if "catching_up" in page.get("warningCodes", []):
-                raise Refusal(path, "not_ready", page["warning"])
-            return page
+            return json.loads(response.body)
 
         return self.persist(path, attempt, records)
 

@@ -41,9 +41,9 @@ def write(server=GATEWAY):
     return response.json()["ids"][0]
 
 
-def warns(server):
-    page = status_of(f"{server}/v1/entries")
-    return page.get("warningCodes") == ["catching_up"] and not page["complete"]
+def is_behind(server):
+    response = get(server, "/v1/entries")
+    return response.status == 503 and response.json()["code"] == "not_current"
 
 
 def await_complete(server):
@@ -80,7 +80,7 @@ def test_sick_node_is_avoided_and_named(cluster, fault):
         shown = status["peers"][3]["sequence"]
         assert shown <= cluster.node_status(SICK)["sequence"] < status["sequence"]
         assert metric(f'cretoai_api_node_sequence{{validator="{SICK}"}}') == shown
-        wait_for("the node's warning", lambda: warns(url_of(SICK)))
+        wait_for("the node's refusal", lambda: is_behind(url_of(SICK)))
         assert get(url_of(SICK), f"/v1/payloads/{ids[-1]}").status == 503
         await_complete(GATEWAY)
     await_complete(url_of(SICK))
@@ -91,35 +91,41 @@ def test_gateway_that_restarts_beside_a_stale_node_reports_no_absence(cluster):
     with cluster.grey_failure(SICK, "isolated"):
         id = [write() for _ in range(3)][-1]
         newest = status_of(f"{GATEWAY}/v1/status")["sequence"]
-        wait_for("its loss of the quorum", lambda: not cluster.node_status(SICK)["ready"])
+        wait_for("its loss of the quorum", lambda: cluster.node_status(SICK)["catchingUp"])
         cluster.kill("node-1", "node-2")
         cluster.restart("gateway")
-        wait_for("a search", lambda: status_of(f"{GATEWAY}/v1/entries"))
-        assert warns(GATEWAY)
+        wait_for("a stale search", lambda: status_of(f"{GATEWAY}/v1/entries?stale=true"))
+        assert is_behind(GATEWAY)
         for path in f"payloads/{id}", f"entries/{id}", f"records/{newest}", "vertices/0/999":
             assert get(GATEWAY, f"/v1/{path}").status == 503, path
         for path in "erasures?to=999", "scan?to=999", "extracts/audit?cursor=999.0.999":
             assert get(GATEWAY, f"/v1/{path}").status == 503, path
 
 
-def test_two_survivors_serve_searches_counts_and_exports_with_a_warning(cluster):
+def test_two_survivors_of_four_serve_a_gateway_and_alone_only_stale_reads(cluster):
     cluster.await_nodes("the record", lambda status: status["sequence"])
     wait_for("the named query", lambda: metric(QUERY_UP) == 1)
     for server in url_of("node-0"), url_of("node-1"):
         wait_for("a proof", lambda server=server: get(server, "/v1/extracts/audit").status == 200)
     cluster.kill("node-2", "node-3")
-    wait_for("the named query to be down", lambda: metric(QUERY_UP) == 0)
-    for server in url_of("node-0"), GATEWAY:
-        wait_for("the warning", lambda server=server: warns(server))
-        assert len(get(server, "/v1/entries?topic=audit").json()["entries"]) == 1
-        assert get(server, "/v1/counts?topic=audit").json()["total"] == 1
-        export = get(server, "/v1/export?topic=audit")
+    for server in url_of("node-0"), url_of("node-1"):
+        wait_for("the refusal", lambda server=server: is_behind(server))
+    wait_for("the gateway to notice", lambda: metric("cretoai_api_current_nodes") == 0)
+
+    # No quorum can decide without one of the two, so the gateway knows where the chain ends.
+    for server, stale, warning in (GATEWAY, "false", None), (url_of("node-0"), "true", "stale"):
+        query = f"?topic=audit&stale={stale}"
+        assert len(get(server, f"/v1/entries{query}").json()["entries"]) == 1
+        assert get(server, f"/v1/counts{query}").json()["total"] == 1
+        export = get(server, f"/v1/export{query}")
         assert len(export.body.splitlines()) == 1
-        assert export.headers["X-Creto-Warning-Codes"] == "catching_up"
-        assert get(server, "/v1/extracts/audit").headers["X-Creto-Warning-Codes"] == "catching_up"
-        assert get(server, "/v1/entries?to=1").json()["complete"]
-        for route in "payloads", "receipts":
-            assert get(server, f"/v1/{route}/{'0' * 64}").status == 503
+        assert export.headers["X-Creto-Warning-Codes"] == warning
+        assert get(server, f"/v1/extracts/audit{query}").headers["X-Creto-Warning-Codes"] == warning
+        assert get(server, f"/v1/payloads/{'0' * 64}?stale={stale}").status == 404
+        assert get(server, f"/v1/receipts/{'0' * 64}").status == 503
+
+    cluster.kill("node-1")
+    wait_for("the named query to be down", lambda: metric(QUERY_UP) == 0)
 
 
 def test_walk_from_the_tips_reaches_every_payload_also_of_a_dead_node(cluster):

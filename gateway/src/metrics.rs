@@ -45,7 +45,7 @@ pub struct Metrics {
     pub(crate) ready: IntGauge,
     /// Whether the fence refuses writes.
     pub(crate) fenced: IntGauge,
-    /// The topics in which clear text has followed a digest.
+    /// The topics whose writes are refused, because clear text would follow a digest.
     pub(crate) clear_text_topics: IntGauge,
     /// Whether a client still uses a token that is being replaced.
     pub(crate) retiring_token: IntGaugeVec,
@@ -183,7 +183,7 @@ impl Metrics {
             )?,
             clear_text_topics: gauge(
                 "cretoai_api_clear_text_topics",
-                "Topics in which this gateway has written clear text after a digest, up to 32",
+                "Topics whose writes this gateway refuses, because clear text would follow a digest",
             )?,
             sender_silent,
             retiring_token,
@@ -241,7 +241,7 @@ impl Metrics {
             )?,
             current: gauge(
                 "cretoai_api_current_nodes",
-                "Nodes that follow a quorum; reads warn while they are fewer than a weak quorum",
+                "Nodes that hear a quorum and lack no record that is older than two seconds",
             )?,
             followed: gauge("cretoai_api_followed_nodes", "Nodes whose records are followed")?,
             epoch: gauge("cretoai_api_epoch", "Newest epoch that this gateway has proved")?,

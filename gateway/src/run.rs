@@ -12,6 +12,7 @@ use crate::{
         middleware::{Guard, guard},
         oidc::Keys,
         redaction::Redaction,
+        refused_writes::RefusedWrites,
         rejection::LogThrottle,
         tokens::Tokens,
     },
@@ -246,6 +247,16 @@ pub struct Arguments {
     #[arg(long, env = "CRETO_INTAKE_LINGER", value_delimiter = '\n', help_heading = "Intake")]
     #[arg(value_name = "TOPIC=DURATION", value_parser = topic_linger)]
     pub intake_linger: Vec<(Topic, Duration)>,
+    /// Store clear text in this topic although its newest entry is a digest. Without it, such
+    /// writes get 503, because a rule may have been lost. Repeat for more topics.
+    #[arg(
+        long,
+        env = "CRETO_INTAKE_CLEAR_TOPICS",
+        value_delimiter = '\n',
+        help_heading = "Intake"
+    )]
+    #[arg(value_name = "TOPIC", value_parser = |name: &str| Topic::new(name))]
+    pub intake_clear_topic: Vec<Topic>,
 }
 
 impl Arguments {
@@ -449,7 +460,8 @@ pub async fn run_until(
     let redaction = Redaction { hides_names: rules.digest_topics().next().is_some() };
     let protection = Protection::new(&rules, arguments.access_record);
     let (name, linger) = (arguments.name.clone(), arguments.intake_linger.into_iter().collect());
-    let settings = Settings { name, genesis: bytes, rules, linger, anchor_log };
+    let clear_topics = arguments.intake_clear_topic.into_iter().collect();
+    let settings = Settings { name, genesis: bytes, rules, clear_topics, linger, anchor_log };
     let backend = Arc::new(QuorumBackend::new(Arc::clone(&chain), Arc::clone(&metrics), settings));
     let clear_text = Arc::clone(&backend.clear_text);
     let relay = Arc::clone(&backend.relay).run(
@@ -497,12 +509,13 @@ pub async fn run_until(
         access_log: arguments.access_log,
         access_record: access_record.clone(),
         redaction,
+        refused_writes: RefusedWrites::default(),
         log_throttle: LogThrottle::default(),
         metrics: Arc::clone(&metrics),
         stopping: Arc::clone(&stopping),
     });
     tasks.spawn(senders::watch(backend.clone(), Arc::clone(&metrics)));
-    tasks.spawn(Arc::clone(&clear_text).watch(backend.clone(), Arc::clone(&metrics)));
+    tasks.spawn(Arc::clone(&clear_text).watch(backend.clone()));
     let history = match arguments.history.zip(arguments.history_key) {
         Some((url, key)) => {
             let key = own_key(&key).context("--history-key")?;
@@ -514,7 +527,12 @@ pub async fn run_until(
         None => None,
     };
     let open = move |request: &Extensions| {
-        let live = Arc::new(backend.for_client(request.get().copied(), request.get().cloned()));
+        let live = backend.for_client(
+            request.get().copied(),
+            request.get().cloned(),
+            request.get().copied(),
+        );
+        let live = Arc::new(live);
         let reads: Arc<dyn ReadBackend> = match history.clone() {
             Some(history) => Arc::new(TieredBackend::new(Arc::clone(&live), history)),
             None => live.clone(),

@@ -1,7 +1,7 @@
 //! Decides which warnings and which advice a search gets. See [`crate::notices`] for the difference.
 
 use crate::{
-    ApiError, TopicGrant,
+    TopicGrant,
     filter::hidden_topic,
     matches::{OLDER_WARNING, UNEVALUATED_WARNING},
     notices::Notices,
@@ -38,10 +38,6 @@ pub(crate) struct FirstPage<'a> {
 
 pub(crate) fn future_period() -> Notice {
     Notice::new("future_period", "the period starts in the future")
-}
-
-pub(crate) fn catching_up() -> Notice {
-    Notice::new("catching_up", "this server is catching up, and may lack the newest records")
 }
 
 /// The warnings about entries that the backend has left out of one page.
@@ -84,13 +80,6 @@ fn prefix_advice(search: &Search, lacking: &[Lacking]) -> Option<Notice> {
 }
 
 impl Api {
-    /// Returns the notices of a list that does not say at which record it ends. Call this before
-    /// the read, because the server may catch up during it.
-    pub(crate) fn open_ended_notices(&self) -> Result<Notices, ApiError> {
-        let warnings = Vec::from_iter(self.ledger.is_catching_up()?.then(catching_up));
-        Ok(Notices { warnings, advice: Vec::new() })
-    }
-
     /// Says so if the records before a period that lacks its start have expired, and are not lost.
     pub(crate) fn expiry_advice(&self, has_start: bool) -> Option<Notice> {
         let first = self.ledger.first().ok().filter(|_| !has_start)?;
@@ -139,7 +128,6 @@ impl Api {
                 format!("topic {topic:?} stores digests only; search it by the HMAC of a subject");
             Notice::new("digests_only", message)
         }));
-        advice.extend(self.expiry_advice(page.is_held));
         // Clients show a warning instead of their own about pruned records.
         if !page.is_held && !warnings.is_empty() {
             let message = format!("the server holds no records before {}", search.from);

@@ -1,12 +1,14 @@
 //! Several payloads in one request, each with its own answer.
 //!
 //! The rule: a batch has the same effect as one request for each of its payloads, and counts as so
-//! many. Each payload becomes final, or is refused, by itself.
+//! many. Each payload becomes final, or is refused, by itself. A sender that names no key may read
+//! only the status, so its batch succeeds only if every payload has executed.
 
 use crate::{
     ApiError, Tally, json,
     naming::BatchDefaults,
     openapi::Refusal,
+    outcomes::{again, not_final_yet, with_retry_key},
     parameters::bad_query,
     payloads::{BATCH, BINARY_BATCH, check_content_type, has_type_of, read_body},
     relay::{self, ACCEPT_POST, PAYLOAD_LIST},
@@ -22,7 +24,10 @@ use axum::{
     response::{IntoResponse, Response},
     routing::post,
 };
-use cretoai_client::api::{Batch, BatchAnswer, BatchAnswers, Problem};
+use cretoai_client::{
+    Naming,
+    api::{Batch, BatchAnswer, BatchAnswers, Problem},
+};
 use cretoai_serve::Caller;
 use serde::Deserialize;
 use std::sync::Arc;
@@ -55,7 +60,9 @@ struct BatchQuery {
 ///
 /// Each payload has its own result, in the order of the request: the response that
 /// `POST /v1/payloads` would have given. Some payloads may execute although others are rejected. A
-/// server that accepts none now responds with 503 to the whole request.
+/// server that accepts none now responds with 503 to the whole request. So that no loss goes
+/// unnoticed, a batch without any key and without `wait=0` gets 200 only if all of it executed.
+/// Otherwise the problem has the results as `answers`, and the key and time for a retry.
 #[utoipa::path(
     post,
     path = "/v1/payloads:batch",
@@ -73,7 +80,7 @@ struct BatchQuery {
     request_body(content = Batch, content_type = "application/json", description = "At most 4 MiB"),
     responses(
         (status = 200, description = "A result for each payload", body = BatchAnswers),
-        Refusal<400>, Refusal<408>, Refusal<413>, Refusal<415>, Refusal<503>,
+        Refusal<400>, Refusal<408>, Refusal<410>, Refusal<413>, Refusal<415>, Refusal<503>,
     )
 )]
 async fn submit_batch(
@@ -95,23 +102,55 @@ async fn submit_batch(
         // A server that takes nothing says so before it reads the body.
         let now_ms = api.live.time_ms()?;
         let wait = api.wait(query.wait.as_deref())?;
-        let defaults = BatchDefaults::read(query.topic, request.headers(), now_ms)?;
+        let mut defaults = BatchDefaults::read(query.topic, request.headers(), now_ms)?;
         let mut batch = read(&api, caller, request).await?;
         if let Some(Extension(Tally(count))) = tally {
             count(batch.payloads.len() - 1);
         }
         let now_ms = api.live.time_ms()?;
+        let reads_outcomes = wait.is_zero() || writer.is_relay();
+        let generated =
+            if reads_outcomes { None } else { defaults.generate_key(&batch.payloads, now_ms) };
         defaults.apply(&mut batch.payloads, now_ms)?;
-        let settled = api.settle_all(caller, batch.payloads, &writer, now_ms, wait).await;
+
+        let is_new = generated.is_some();
+        let settled = api.settle_all(caller, batch.payloads, is_new, &writer, now_ms, wait).await;
+        let failure = generated.and_then(|naming| batch_failure(&settled, naming));
         let answers = settled.into_iter().map(|settled| told(&api, settled)).collect();
-        Ok(BatchAnswers { answers })
+        Ok::<_, ApiError>((BatchAnswers { answers }, failure))
     };
-    let answers = answers.await;
-    if answers.is_err() {
-        api.live.count_refusal();
+    let (answers, failure) = answers.await.inspect_err(|_| api.live.count_refusal())?;
+
+    let answers = unless_not_ready(answers)?;
+    if let Some(failure) = failure {
+        return Err(failure.member("answers", serde_json::json!(answers.answers)));
     }
     let offer = writer.is_relay().then_some([(ACCEPT_POST, PAYLOAD_LIST)]);
-    Ok((offer, Json(unless_not_ready(answers?)?)).into_response())
+    Ok((offer, Json(answers)).into_response())
+}
+
+/// Returns the error for a batch of which some payloads have not executed. It is 503 while a retry
+/// can help any of them, and otherwise the first payload's refusal.
+fn batch_failure(settled: &[Settled], naming: Naming) -> Option<ApiError> {
+    let is_temporary = |result: &&Settled| match result {
+        Ok((status, _)) => *status != StatusCode::OK,
+        Err(error) => {
+            error.status().is_server_error() || error.status() == StatusCode::TOO_MANY_REQUESTS
+        }
+    };
+    let undecided = settled.iter().filter(is_temporary).count();
+
+    let error = if undecided > 0 {
+        not_final_yet(&format!("{undecided} of {} payloads are", settled.len()), naming)
+    } else {
+        let mut results = settled.iter().enumerate();
+        let (index, error) =
+            results.find_map(|(index, result)| Some((index, result.as_ref().err()?)))?;
+        let detail = format!("payload {index} of the batch: {}", Problem::from(error).detail);
+        let fix = format!("correct what `answers` names, and {}", again(naming));
+        ApiError::new(error.status(), error.code(), detail).fix(fix)
+    };
+    Some(with_retry_key(error, naming))
 }
 
 /// Refuses the whole batch if the server takes nothing now: clients and proxies turn to another one

@@ -156,5 +156,5 @@ fn restored(own: Hash, last_kept: u64) -> ApiError {
     ApiError::new(StatusCode::CONFLICT, "chain_restored", detail)
         .field("chain")
         .fix(format!("resume with from={from} and chain={own}, and without a cursor"))
-        .resume_at(ResumePoint::new(own.to_string(), from))
+        .resume_at(&ResumePoint::new(own.to_string(), from))
 }

@@ -3,12 +3,12 @@
 use crate::{
     ApiError, TopicGrant,
     advice::{FirstPage, omissions},
-    calendar::Calendar,
+    calendar::{self, Calendar},
     cancel::end_with_caller,
     count_loop::scan_counts,
     filter::{Filter, bad, check_names},
     openapi::Refusal,
-    parameters::{LARGEST, number, period, sequence},
+    parameters::{LARGEST, number, period_in, sequence},
     request::{Api, Shared},
     search::{Period, is_descending, retry_from_first, with_resolved_times},
 };
@@ -76,15 +76,17 @@ async fn count(
 ) -> Result<Counts, ApiError> {
     let started = Instant::now();
     let (may_skip, is_first) = (search.from == 0, search.from == 0 && search.cursor.is_none());
-    let held = api.resolve(&mut search, period).await?;
+    let has_start = api.resolve(&mut search, period).await?;
     let counted = [&grouping.by[..], &grouping.group_by[..]].concat();
     let unrecognized = api.unrecognized_advice(&search, &counted, is_first);
     let lacking = join(api.lacking(&search, is_first), unrecognized);
     let untimed = search.missing_event_time();
+    let fetch_page = |scan| async move { api.scan(&scan).await };
     let fetch = |scan| async move {
-        let mut page = api.scan(&scan).await?;
-        calendar.inspect(|calendar| calendar.fold(&mut page.counts.histogram));
-        Ok(page)
+        match calendar {
+            Some(calendar) => calendar.count(scan, fetch_page).await,
+            None => fetch_page(scan).await,
+        }
     };
     let counting = scan_counts(&fetch, &search, grouping, untimed.as_ref());
     let (scanned, (lacking, unrecognized)) = join(counting, lacking).await;
@@ -103,7 +105,8 @@ async fn count(
     }
     let mut notices = omissions(scanned.unreadable, counts.unevaluated, scanned.is_other_revision);
     notices.advice.extend(unchecked);
-    notices.warnings.extend(held.warning());
+    notices.warnings.extend(api.stale_warning());
+    notices.advice.extend(api.expiry_advice(has_start));
     let (since_ms, has_from, is_empty) = (period[0], !may_skip, counts.total == 0);
     let first = FirstPage {
         grant,
@@ -112,7 +115,7 @@ async fn count(
         started,
         since_ms,
         has_from,
-        is_held: held.has_start,
+        is_held: has_start,
         is_empty,
         is_listing: false,
         is_count: true,
@@ -121,7 +124,7 @@ async fn count(
     notices.assign_to(&mut counts);
     (counts.from, counts.to, counts.lacking) =
         (search.from, search.to, lacking.unwrap_or_default());
-    counts.complete = held.is_whole() && scanned.unreadable.is_none();
+    counts.complete = has_start && scanned.unreadable.is_none();
     counts.next = scanned.next.map(|cursor| cursor.to_string());
     Ok(counts)
 }
@@ -137,11 +140,13 @@ async fn count(
     params(
         Filter, Period, GroupingParameters,
         ("top" = Option<u64>, Query, minimum = 1, maximum = 10_000,
-            description = "The most values of each field. The default is 10."),
+            description = "The most values of each field. The default is 10. With 10000, each \
+                response to a partial count lists all its values."),
         ("maxGroups" = Option<u64>, Query, minimum = 1, maximum = 100_000,
             description = "The most groups. The default is `top`."),
         ("timeZone" = Option<String>, Query, min_length = 1, max_length = 64,
-            description = "With an `interval` of whole days, each starts at midnight in this zone, \
+            description = "The zone of the dates that name none. \
+                With an `interval` of whole days, each starts at midnight in this zone, \
                 and one of whole weeks on a Monday. It is a name such as Europe/Berlin, or an \
                 offset such as +05:30."),
         ("order" = Option<String>, Query, pattern = "^(asc|desc)$",
@@ -174,7 +179,10 @@ async fn count_entries(
         ("time", &mut counted.time),
     ];
     let mut repeated = [("by", &mut counted.by), ("groupBy", &mut counted.group_by)];
-    let filter = Filter::parse_with(&uri, &mut single, &mut repeated)?;
+    let mut filter = Filter::parse_with(&uri, &mut single, &mut repeated)?;
+    let zone = time_zone.as_ref().map(|name| calendar::time_zone("timeZone", name)).transpose()?;
+    filter.date_zone = time_zone.or(filter.date_zone);
+    let date_zone = filter.zone()?;
     let now_ms = filter.now_ms()?;
     let (echo, grant) = (filter.echo()?, rights.as_deref());
     let mut search = filter.for_scan().search(grant, &api.rules())?;
@@ -185,11 +193,14 @@ async fn count_entries(
     let max_groups = max_groups.map(|text| number("maxGroups", &text, 1..=Groups::MAX_ROWS as u64));
     let top = top.unwrap_or(DEFAULT_TOP);
     let max_groups = max_groups.transpose()?.unwrap_or(top);
-    let (period, mut grouping) = (period(ends, now_ms)?, grouping(counted)?);
-    let calendar = time_zone.map(|zone| Calendar::new(&zone, &mut grouping)).transpose()?.flatten();
+    let (period, mut grouping) = (period_in(ends, now_ms, &date_zone)?, grouping(counted)?);
+    let calendar = zone.and_then(|zone| Calendar::new(&zone, &mut grouping));
     let count = || count(&api, search.clone(), period, &grouping, calendar.as_ref(), grant);
     let mut counts = retry_from_first(count).await?;
-    counts.keep_top(top as usize);
+    // The sum of several responses is exact only if each lists all its values.
+    let is_part = counts.next.is_some() || search.cursor.is_some();
+    let lists_all = is_part && top == Counts::MAX_TOP as u64;
+    counts.keep_top(if lists_all { usize::MAX } else { top as usize });
     counts.groups.iter_mut().for_each(|groups| groups.keep_top(max_groups as usize));
     let response = api.json(caller, &api.with_chain(counts))?;
     Ok((echo, with_resolved_times(response, &search, period)).into_response())

@@ -158,6 +158,10 @@ impl Follower {
             if self.rights.as_ref().is_some_and(|Rights(hold)| !hold()) {
                 return Err("the reader's rights have ended or changed");
             }
+            // The client can then go on at another server, instead of waiting here in silence.
+            if self.api.ledger.is_catching_up() == Ok(true) {
+                return Err("this server is behind");
+            }
             if self.position < end_of(newest.0) {
                 match self.read(newest).await {
                     Ok(events) if events.is_empty() => {}

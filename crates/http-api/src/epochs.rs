@@ -120,10 +120,7 @@ async fn genesis(
     responses(
         (status = 200, description = "The certificates, as many as fit into 512 KiB",
             body = inline(Binary), content_type = "application/octet-stream",
-            headers(("ETag" = String),
-                ("X-Creto-Warning" = Option<String>,
-                description = "Why the list may be incomplete, percent-encoded"),
-                ("X-Creto-Warning-Codes" = Option<String>, description = "`catching_up`"))),
+            headers(("ETag" = String))),
         (status = 304, description = "Not modified"),
         Refusal<400>, Refusal<500>, Refusal<503>,
     )
@@ -137,10 +134,9 @@ async fn list_epochs(
     let Query(query) = query.map_err(bad_query)?;
     check_spelling(&uri, PAGED)?;
     let from = query.from.map_or(Ok(0), |text| number("from", &text, 0..=LARGEST))?;
-    let notices = api.open_ended_notices()?;
     let steps = encode(&api.ledger.epochs(Epoch(from)).await?);
     let kind = [(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"))];
-    Ok((kind, tagged(&steps), notices.headers(), api.held(caller, steps)?).into_response())
+    Ok((kind, tagged(&steps), api.held(caller, steps)?).into_response())
 }
 
 /// Lists the validators of the newest epoch that the server knows.

@@ -2,7 +2,6 @@
 
 use crate::{
     ApiError, TopicGrant,
-    notices::Notices,
     openapi::Refusal,
     parameters::{bad_query, readable_topic, sequence},
     request::{Api, Shared},
@@ -95,7 +94,7 @@ struct ErasuresQuery {
         (status = 200, description = "The orders, by ascending sequence", body = Object,
             headers(("X-Creto-Warning" = Option<String>,
                 description = "Why the list may be incomplete, percent-encoded"),
-                ("X-Creto-Warning-Codes" = Option<String>, description = "`catching_up`"))),
+                ("X-Creto-Warning-Codes" = Option<String>, description = "`stale`"))),
         Refusal<400>, Refusal<404>, Refusal<410>, Refusal<500>, Refusal<503>,
     )
 )]
@@ -109,7 +108,7 @@ async fn list_erasures(
     readable_topic(Some(TOPIC), rights.as_deref())?;
     let (from, to) = (sequence("from", from.as_deref())?, sequence("to", to.as_deref())?);
     let absence = api.absence()?;
-    let notices = if to.is_none() { api.open_ended_notices()? } else { Notices::default() };
+    let notices = api.stale_notices();
     let (first, newest) = (api.ledger.first()?, *api.ledger.newest()?.borrow());
     if from.is_some_and(|from| from < first) {
         return Err(api.ledger.pruned_error("from", first));

@@ -12,6 +12,7 @@ use axum::{
 use cretoai_client::{ResumePoint, api::Problem};
 use cretoai_types::{Hash, Sequence};
 use serde::Serialize;
+use serde_json::{Map, Value, json};
 
 const ASK_ELSEWHERE: &str =
     "check the id; for an older payload, ask a server that holds older records";
@@ -25,7 +26,8 @@ pub struct ApiError {
     detail: String,
     fix: Option<String>,
     position: Option<u16>,
-    resume: Option<Box<ResumePoint>>,
+    /// The extension members of the problem document.
+    members: Option<Box<Map<String, Value>>>,
     headers: Vec<(HeaderName, HeaderValue)>,
 }
 
@@ -33,7 +35,7 @@ impl ApiError {
     /// An error with a fixed word and a sentence.
     pub fn new(status: StatusCode, code: &'static str, detail: impl Into<String>) -> Self {
         let (detail, fix, headers) = (detail.into(), None, Vec::new());
-        Self { status, code, field: None, detail, fix, position: None, resume: None, headers }
+        Self { status, code, field: None, detail, fix, position: None, members: None, headers }
     }
 
     /// The status of the response.
@@ -86,8 +88,13 @@ impl ApiError {
     }
 
     /// Names the place at which a reader resumes after a restore.
-    pub(crate) fn resume_at(mut self, resume: ResumePoint) -> Self {
-        self.resume = Some(Box::new(resume));
+    pub(crate) fn resume_at(self, resume: &ResumePoint) -> Self {
+        self.member("resume", json!(resume))
+    }
+
+    /// Adds a member to the problem document.
+    pub(crate) fn member(mut self, name: &str, value: Value) -> Self {
+        self.members.get_or_insert_default().insert(name.to_owned(), value);
         self
     }
 
@@ -143,10 +150,14 @@ impl ApiError {
             .retry_after_ms(1_000)
     }
 
-    /// The server did not find something, but may lack the record that has it.
+    /// The server may lack a record that would change the response.
     #[must_use]
-    pub fn catching_up() -> Self {
-        Self::not_ready("this server is catching up, and may still lack the record that is needed")
+    pub fn not_current() -> Self {
+        let detail = "this server is behind, or cannot tell because it reaches no quorum, so it may \
+                      lack recent events and erasure orders";
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, "not_current", detail)
+            .fix("retry, ask another server, or accept an older result with stale=true (--stale)")
+            .retry_after_ms(1_000)
     }
 
     /// The server's disk has too little free space for payloads.
@@ -232,11 +243,11 @@ impl IntoResponse for ApiError {
             problem: Problem,
             #[serde(skip_serializing_if = "Option::is_none")]
             position: Option<u16>,
-            #[serde(skip_serializing_if = "Option::is_none")]
-            resume: Option<Box<ResumePoint>>,
+            #[serde(flatten)]
+            members: Option<Box<Map<String, Value>>>,
         }
         let problem = Problem::from(&self);
-        let document = Document { problem, position: self.position, resume: self.resume };
+        let document = Document { problem, position: self.position, members: self.members };
         let body = serde_json::to_vec(&document).unwrap_or_default();
         let mut response = Response::new(Body::from(body));
         *response.status_mut() = self.status;

@@ -50,7 +50,7 @@ struct EvidenceQuery {
         (status = 200, description = "At most 64 pieces, and the next number", body = EvidenceList,
             headers(("X-Creto-Warning" = Option<String>,
                 description = "Why the list may be incomplete, percent-encoded"),
-                ("X-Creto-Warning-Codes" = Option<String>, description = "`catching_up`"))),
+                ("X-Creto-Warning-Codes" = Option<String>, description = "`stale`"))),
         Refusal<400>, Refusal<404>, Refusal<500>, Refusal<503>,
     )
 )]
@@ -64,7 +64,7 @@ async fn list_evidence(
     check_spelling(&uri, PAGED)?;
     let first = query.from.map_or(Ok(0), |text| number("from", &text, 0..=LARGEST))?;
     let first = usize::try_from(first).unwrap_or(usize::MAX);
-    let notices = api.open_ended_notices()?;
+    let notices = api.stale_notices();
     let list = api.live.evidence(first, PAGE).await?;
     Ok((notices.headers(), api.json(caller, &list)?).into_response())
 }

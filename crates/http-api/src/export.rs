@@ -137,21 +137,22 @@ async fn export_entries(
     if !reserved.grow(RESERVED_BYTES) {
         return Err(ApiError::overloaded("this server has reached its limit of exports"));
     }
-    let (mut first, (lacking, unrecognized), mut search, held) = retry_from_first(|| async {
+    let (mut first, (lacking, unrecognized), mut search, has_start) = retry_from_first(|| async {
         let mut search = search.clone();
-        let held = api.resolve(&mut search, period).await?;
+        let has_start = api.resolve(&mut search, period).await?;
         let is_first = position.is_start() && search.cursor.is_none();
         let unrecognized = api.unrecognized_advice(&search, &[], is_first);
         let lacking = join(api.lacking(&search, is_first), unrecognized);
         let (first, lacking) = join(api.locate_sorted(&search, position.clone()), lacking).await;
-        Ok((first?, lacking, search, held))
+        Ok((first?, lacking, search, has_start))
     })
     .await?;
     // An event that exceeds a bound of decoding gets a warning, because any sender can write one.
     // What is still unevaluated without the bounds has exceeded a profile's budget, and fails.
     let unevaluated = first.0.found.unevaluated;
     // Without a filter on the event, the search must stay one that reads no events.
-    search.event.ignores_bounds = search.event.is_revised();
+    // The reader of frames goes on with pages instead, which count every such event.
+    search.event.ignores_bounds = search.event.is_revised() && !is_framed;
     if unevaluated > 0 {
         first = api.locate_sorted(&search, position.clone()).await?;
     }
@@ -170,7 +171,8 @@ async fn export_entries(
         is_count: false,
     };
     let mut notices = omissions(None, unevaluated, first.0.is_other_version);
-    notices.warnings.extend(held.warning());
+    notices.warnings.extend(api.stale_warning());
+    notices.advice.extend(api.expiry_advice(has_start));
     if position.is_start() {
         api.explain(&search, page, &mut notices).await;
         notices.advice.extend(lacking.iter().flatten().filter_map(lacking_advice));
@@ -220,10 +222,7 @@ async fn export_entries(
         (header::CONTENT_TYPE, content_type),
         (header::CONTENT_DISPOSITION, disposition),
         (HeaderName::from_static("x-accel-buffering"), "no"),
-        (
-            HeaderName::from_static("x-creto-complete"),
-            if held.has_start { "true" } else { "false" },
-        ),
+        (HeaderName::from_static("x-creto-complete"), if has_start { "true" } else { "false" }),
     ];
     Ok((head, echo, notices.headers(), Body::from_stream(start.chain(chunks))).into_response())
 }

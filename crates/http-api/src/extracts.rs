@@ -3,7 +3,6 @@
 
 use crate::{
     ApiError, TopicGrant,
-    advice::catching_up,
     cancel::end_with_caller,
     epochs::own_genesis,
     history::HistoryFault,
@@ -97,7 +96,7 @@ struct ExtractQuery {
                 ("X-Creto-Cursor" = String),
                 ("X-Creto-Warning" = Option<String>,
                     description = "Names the final records that cannot be proved, percent-encoded"),
-                ("X-Creto-Warning-Codes" = Option<String>, description = "`unproved_records`"),
+                ("X-Creto-Warning-Codes" = Option<String>, description = "`unproved_records`, `stale`"),
             )),
         Refusal<400>, Refusal<404>, Refusal<410>, Refusal<500>, Refusal<503>,
     )
@@ -129,7 +128,7 @@ async fn extract(
         None if api.is_monitored.load(Ordering::Relaxed) => MONITORED_MARGIN_MS,
         None => 0,
     };
-    let mut notices = Notices::default();
+    let mut notices = api.stale_notices();
     let absence = api.absence()?;
     let page = match pinned.map(|(cursor, _)| cursor).or(query.cursor.as_deref()) {
         Some(text) => {
@@ -196,7 +195,6 @@ async fn first_page(
         first = reach_back(api, bounds, first, opening.map_or(kept, |last| last.next().max(kept)))
             .await?;
     }
-    let is_behind = api.ledger.is_catching_up()?;
     let newest = *api.ledger.newest()?.borrow();
     let newest = newest.ok_or_else(|| ApiError::not_ready("this server is stopping"))?;
     let end = match until {
@@ -218,8 +216,6 @@ async fn first_page(
             record.sequence
         );
         notices.warnings.push(Notice::new("unproved_records", message));
-    } else if is_behind && wanted < end.0 {
-        notices.warnings.push(catching_up());
     }
     if receipt.sequence.0 != record.sequence || chains.iter().all(|it| it.opening() >= first) {
         return Err(ApiError::not_ready("this server cannot prove all records of the period yet"));

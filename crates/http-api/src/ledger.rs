@@ -1,7 +1,7 @@
 //! The interface of port 8080 to the ledger behind it.
 
 use crate::{
-    ApiError, Demand, Found, IntakeMetrics, LinkedVertex, Permit, Search,
+    ApiError, Demand, Found, IntakeMetrics, LinkedVertex, Permit, Search, StaleRead,
     commit::resubmit_until_final,
 };
 use axum::http::StatusCode;
@@ -58,12 +58,22 @@ pub trait ReadBackend: Send + Sync {
         0
     }
 
-    /// Whether the chain may have records after this backend's newest, beyond the usual delay.
+    /// Whether the backend may lack a record that a weak quorum had two seconds ago.
     ///
     /// # Errors
     /// The backend is not ready.
     fn is_catching_up(&self) -> Result<bool, ApiError> {
         Ok(false)
+    }
+
+    /// The state from which the backend would serve a stale read now. By default, that is as old as
+    /// its newest record.
+    ///
+    /// # Errors
+    /// The read could return an entry that the server knows to be hidden.
+    fn stale_read(&self) -> Result<StaleRead, ApiError> {
+        let status = self.status();
+        Ok(StaleRead { sequence: status.sequence, since_ms: status.time_ms })
     }
 
     /// Counts the entries in the range, the topics and the sender of a search.

@@ -3,7 +3,8 @@
 //! nodes. The two differ in their [`Backends`] alone.
 //!
 //! The rules: 200 means that a payload executed, 202 that it may still execute, 410 that it never
-//! will. Every other answer is a problem document. The answer to an executed payload never changes.
+//! will. Only a sender that reads outcomes gets 202. Every other answer is a problem document. The
+//! answer to an executed payload never changes.
 //! Everything that a caller can make a server hold is bounded, by caller and in all.
 
 mod absent;
@@ -32,6 +33,7 @@ mod evidence;
 mod export;
 mod extracts;
 mod filter;
+mod freshness;
 mod gather;
 mod grant;
 pub mod history;
@@ -83,6 +85,7 @@ mod topic_path;
 mod unrecognized;
 mod write_state;
 mod writer;
+mod writing_clients;
 
 pub use cancel::cancel_on_drop;
 /// The former name of [`ApiBackend`].
@@ -92,6 +95,7 @@ pub use cretoai_ledger::{PAGE_PAYLOADS, ordered_payload};
 pub use cretoai_search::{Found, Search};
 pub use error::ApiError;
 pub use filter::ACCEPT_UNEVALUATED;
+pub use freshness::{ACCEPT_BEHIND, StaleRead, needs_current_server};
 pub use grant::{ResolvedTopic, TopicGrant};
 pub use hosts::Hosts;
 pub use layer::Layered;
@@ -118,5 +122,6 @@ pub use status::ServerStatus;
 pub use submission::{Settlement, Submission, not_final};
 pub use topic_path::restore_topic_path;
 pub use writer::{AuthenticatedGateway, RELAYED, RELAYED_FIELD, ReservedTopics};
+pub use writing_clients::WritingClients;
 #[doc(hidden)]
 pub use {named_queries::diagnose_except, unrecognized::UNRECOGNIZED_ENTRIES};

@@ -66,6 +66,11 @@ pub(crate) fn idempotency_keys(headers: &HeaderMap) -> Vec<&[u8]> {
     headers.get_all(KEY).iter().map(|value| value.as_bytes()).collect()
 }
 
+/// Whether a request has the header `Idempotency-Key`.
+pub(crate) fn has_key(headers: &HeaderMap) -> bool {
+    headers.contains_key(KEY)
+}
+
 /// One of the two headers, if the request has it.
 pub(crate) fn naming_header(headers: &HeaderMap) -> Option<&'static str> {
     [KEY, VALID_UNTIL].into_iter().find(|field| headers.contains_key(*field))
@@ -141,6 +146,21 @@ impl BatchDefaults {
         // Any payload may have a key of its own, and so be a retry.
         let until = header(headers, VALID_UNTIL)?.map(|text| valid_until(&text, true, now_ms));
         Ok(Self { topic, key, valid_until_ms: until.transpose()? })
+    }
+
+    /// Chooses a key and a validity for a batch that names no key, and returns them. Sent as headers,
+    /// they give the payloads of a retry the same ids.
+    pub(crate) fn generate_key(
+        &mut self,
+        payloads: &[BatchedPayload],
+        now_ms: u64,
+    ) -> Option<Naming> {
+        if self.key.is_some() || payloads.iter().any(|payload| payload.idempotency_key.is_some()) {
+            return None;
+        }
+        let key = *self.key.insert(rand::random());
+        let valid_until_ms = *self.valid_until_ms.get_or_insert(now_ms + DEFAULT_AHEAD_MS);
+        Some(Naming { key, valid_until_ms })
     }
 
     /// Fills in the missing values. A payload's key depends on how many equal payloads precede it

@@ -4,7 +4,8 @@
 //! The document is made from the handlers. `docs/openapi.json` is a copy that a test compares.
 
 use crate::{
-    ApiError, caching::tagged, linked_vertex::Edges, parameters::takes_position, posted_read,
+    ApiError, caching::tagged, freshness::offers_stale_reads, linked_vertex::Edges,
+    parameters::takes_position, posted_read,
 };
 use axum::{
     Router,
@@ -92,7 +93,10 @@ impl<const STATUS: u16> IntoResponses for Refusal<STATUS> {
             415 => ("The body has another content type", None),
             429 => ("Too many payloads are pending, or this caller sends too many requests", again),
             431 => ("The request line and the headers are too long", None),
-            503 => ("The server is not ready, overloaded, or about to stop", again),
+            503 => (
+                "The server is not ready, behind, overloaded or stopping, or a write is undecided",
+                again,
+            ),
             507 => ("The server's disk has too little free space", None),
             _ => ("The server failed", None),
         };
@@ -158,9 +162,14 @@ fn describe_node(document: &mut Written) {
             }
         }
         let catching_up = ObjectBuilder::new().schema_type(Type::Boolean).description(Some(
-            "Whether the server may lack the newest records, and therefore reports no absence.",
+            "Whether the server may lack the newest records, and therefore serves only stale reads.",
         ));
         status.properties.insert("catchingUp".to_owned(), catching_up.into());
+
+        let stale_since = ObjectBuilder::new().schema_type(Type::Integer).description(Some(
+            "While the server is catching up, the time after which it may lack records.",
+        ));
+        status.properties.insert("staleSinceMs".to_owned(), stale_since.into());
     }
 }
 
@@ -254,6 +263,49 @@ fn describe_positions(document: &mut Written) {
     }
 }
 
+/// Adds the parameter and the header of a stale read, which a layer handles.
+fn describe_stale_reads(document: &mut Written) {
+    let parameter = ParameterBuilder::new()
+        .name("stale")
+        .parameter_in(ParameterIn::Query)
+        .schema(Some(bool::schema()))
+        .description(Some(
+            "Accepts a result from a server that may be behind, instead of 503 `not_current`.",
+        ))
+        .build();
+    let time = ObjectBuilder::new().schema_type(Type::String).description(Some(
+        "Marks a stale read. What was written or hidden after this RFC 3339 time may be missing.",
+    ));
+    let header = Header::new(time);
+
+    let paths = document.paths.paths.iter_mut().filter(|(path, _)| offers_stale_reads(path));
+    for operation in paths.filter_map(|(_, path)| path.get.as_mut()) {
+        operation.parameters.get_or_insert_default().push(RefOr::T(parameter.clone()));
+        if let Some(RefOr::T(success)) = operation.responses.responses.get_mut("200") {
+            success.headers.insert("X-Creto-Stale-Since".to_owned(), RefOr::T(header.clone()));
+        }
+    }
+}
+
+/// Adds the members with which the error of a write says how to repeat it.
+fn describe_retries(document: &mut Written) {
+    let schemas = &mut document.components.get_or_insert_default().schemas;
+    let Some(RefOr::T(Schema::Object(problem))) = schemas.get_mut("Problem") else { return };
+
+    let key = ObjectBuilder::new()
+        .schema_type(Type::String)
+        .description(Some("The `Idempotency-Key` with which a retry of the write adds no copy."));
+    let valid_until = ObjectBuilder::new()
+        .schema_type(Type::Integer)
+        .description(Some("The `Valid-Until` of that retry."));
+    let answers = ArrayBuilder::new()
+        .items(Ref::from_schema_name("BatchAnswer"))
+        .description(Some("The result for each payload of a batch that has not executed whole."));
+    problem.properties.insert("idempotencyKey".to_owned(), key.into());
+    problem.properties.insert("validUntil".to_owned(), valid_until.into());
+    problem.properties.insert("answers".to_owned(), answers.into());
+}
+
 /// Adds the POST of each read that also takes its parameters in a form. It is derived from the GET.
 fn describe_posted_reads(document: &mut Written) {
     for route in posted_read::ROUTES {
@@ -307,6 +359,8 @@ fn text(mut document: Written, description: Description) -> String {
     describe_entry(&mut document);
     describe_notices(&mut document);
     describe_positions(&mut document);
+    describe_stale_reads(&mut document);
+    describe_retries(&mut document);
     describe_posted_reads(&mut document);
     describe_gateway(&mut document);
     if description.tokens {

@@ -13,13 +13,32 @@ use cretoai_types::{Hash, Sequence};
 pub(crate) const OUTCOME: HeaderName = HeaderName::from_static("x-creto-outcome");
 
 /// Tells the client how to repeat a submission so that it executes at most once.
-fn again(naming: Naming) -> String {
+pub(crate) fn again(naming: Naming) -> String {
     format!(
         "send the same bytes again, here or elsewhere, with Idempotency-Key: {} and Valid-Until: \
          {}: they execute at most once",
         hex::encode(naming.key),
         naming.valid_until_ms
     )
+}
+
+/// Adds the key and the validity with which a retry adds no copy, as headers and as members.
+pub(crate) fn with_retry_key(error: ApiError, naming: Naming) -> ApiError {
+    let key = hex::encode(naming.key);
+    let Ok(key_header) = HeaderValue::from_str(&key) else { return error };
+    error
+        .header(HeaderName::from_static("idempotency-key"), key_header)
+        .header(HeaderName::from_static("valid-until"), naming.valid_until_ms.into())
+        .member("idempotencyKey", key.into())
+        .member("validUntil", naming.valid_until_ms.into())
+}
+
+/// The error for a write that is not final when its wait ends, if its sender reads only the status.
+pub(crate) fn not_final_yet(subject: &str, naming: Naming) -> ApiError {
+    let detail = format!("{subject} not final yet, and may still execute or expire");
+    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "undecided", detail)
+        .fix(again(naming))
+        .retry_after_ms(1_000)
 }
 
 pub(crate) fn not_kept(id: &Hash, naming: Naming) -> ApiError {

@@ -1,7 +1,7 @@
 //! The admission of an intake request by a backend that has a queue.
 
 use crate::Submission;
-use cretoai_types::{Hash, Payload};
+use cretoai_types::{Hash, Payload, Topic};
 use std::{sync::Arc, time::Duration};
 
 /// The most payloads that an intake request submits at a time.
@@ -14,6 +14,8 @@ pub const WINDOW_BYTES: usize = 2 << 20;
 pub struct Demand {
     /// The authenticated caller. Senders get equal shares.
     pub sender: Arc<str>,
+    /// The topic of a client's entries.
+    pub topic: Option<Topic>,
     /// A hash that each retry of the request has too.
     pub fingerprint: Hash,
     /// The number of its entries.

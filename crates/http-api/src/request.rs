@@ -1,8 +1,8 @@
 //! The state of port 8080 that all paths share, and the caller of a request.
 
 use crate::{
-    ApiError, ReadBackend, WriteBackend, capacity::Capacity, gather::Gathering, parameters::number,
-    streams::Streams,
+    ApiError, ReadBackend, StaleRead, WriteBackend, capacity::Capacity, gather::Gathering,
+    parameters::number, streams::Streams,
 };
 use axum::{
     Extension,
@@ -51,33 +51,25 @@ pub(crate) struct Api {
     pub(crate) writes: Option<Arc<dyn WriteBackend>>,
     /// Whether a page of a search is exactly the backend's page, and so never ends by time.
     pub(crate) is_unpaced: bool,
+    /// The state that the request reads, if it is a stale read.
+    pub(crate) stale: Option<StaleRead>,
 }
 
 impl Api {
     pub(crate) fn open(shared: &Arc<Shared>, request: &Extensions) -> Self {
         let (ledger, writes) = (shared.open)(request);
-        Self { shared: Arc::clone(shared), ledger, writes, is_unpaced: false }
-    }
-
-    /// Returns the function that turns a read's error into the response. A server that is catching
-    /// up reports no absence that a newer record could refute. Call this before the read, because
-    /// the server may catch up during it.
-    pub(crate) fn absence(&self) -> Result<fn(ApiError) -> ApiError, ApiError> {
-        if !self.ledger.is_catching_up()? {
-            return Ok(|error| error);
-        }
-        Ok(|error: ApiError| match error.code() {
-            "unknown_record" | "unknown_vertex" | "unknown_evidence" | "period_not_reached" => {
-                ApiError::catching_up()
-            }
-            _ => error,
-        })
+        let stale = request.get().copied();
+        Self { shared: Arc::clone(shared), ledger, writes, is_unpaced: false, stale }
     }
 
     /// Returns the context for a streamed body, which outlives its request. All streams count as
     /// one caller, and see the archive as it grows.
     pub(crate) fn detached(&self) -> Self {
-        Self { is_unpaced: self.is_unpaced, ..Self::open(&self.shared, &Extensions::new()) }
+        let mut extensions = Extensions::new();
+        if let Some(stale) = self.stale {
+            extensions.insert(stale);
+        }
+        Self { is_unpaced: self.is_unpaced, ..Self::open(&self.shared, &extensions) }
     }
 }
 

@@ -4,7 +4,7 @@ use crate::{
     ApiError, Backends, Description, Layered, ReadBackend, anchor_log, anchors, batch,
     caching::marked,
     chains, continuity, counts, dag, entry_stream, epochs, erasures, event, evidence, export,
-    extracts, intake, is_intake_path, lookup, named_queries, openapi, page,
+    extracts, freshness, intake, is_intake_path, lookup, named_queries, openapi, page,
     posted_read::{self, is_posted_read},
     proposals, receipts, records,
     request::{Api, OpenBackends, Shared, WriteApi},
@@ -102,7 +102,11 @@ fn layered(paths: Router<Arc<Shared>>, shared: Shared) -> Layered {
             unrouted(api, request, error)
         })
         .with_state(Arc::clone(&shared));
-    let guard = {
+    let check_freshness = {
+        let shared = Arc::clone(&shared);
+        move |router, request| freshness::guard(Arc::clone(&shared), router, request)
+    };
+    let check_position = {
         let shared = Arc::clone(&shared);
         move |router, request| continuity::guard(Arc::clone(&shared), router, request)
     };
@@ -115,7 +119,7 @@ fn layered(paths: Router<Arc<Shared>>, shared: Shared) -> Layered {
         restore_topic_path(&mut request);
         marked(paths, request)
     };
-    let guarded = Layered::from(paths).within(guard);
+    let guarded = Layered::from(paths).within(check_freshness).within(check_position);
     let is_posted = |request: &Request| is_posted_read(request.method(), request.uri().path());
     let posted = {
         let guarded = guarded.clone();

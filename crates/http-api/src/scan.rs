@@ -187,7 +187,7 @@ async fn scan_page(
     let (form, listing) = ScanForm::requested(&headers).unzip();
     search.listing = listing.unwrap_or_default();
     let absence = api.absence()?;
-    let complete = api.resolve(&mut search, [None; 2]).await?.is_whole();
+    let complete = api.resolve(&mut search, [None; 2]).await?;
     if let Some(Sequence(to)) = to.filter(|to| search.to < to.0) {
         return Err(absence(ApiError::unknown_record(Sequence(to)).field("to")));
     }

@@ -5,7 +5,7 @@
 
 use crate::{
     ApiError, TopicGrant,
-    advice::{FirstPage, catching_up, omissions},
+    advice::{FirstPage, omissions},
     cancel::end_with_caller,
     filter::{Filter, MAX_COLUMNS, bad, boolean, check_names},
     matches::{Described, Matches, unevaluated_error},
@@ -22,7 +22,7 @@ use axum::{
 };
 use cretoai_entry::{EntryPage, Lacking};
 use cretoai_intake::Rules;
-use cretoai_search::{Notice, Search};
+use cretoai_search::Search;
 use cretoai_serve::Caller;
 use cretoai_types::Sequence;
 use cretoai_verify::time::parse_at;
@@ -92,26 +92,6 @@ struct Page {
     unevaluated: Option<NonZeroU64>,
 }
 
-/// How much of a search's period a server holds.
-#[derive(Clone, Copy)]
-pub(crate) struct Held {
-    /// Whether no record of the period is pruned.
-    pub(crate) has_start: bool,
-    /// False if the period reaches beyond the newest record of a server that is catching up.
-    has_end: bool,
-}
-
-impl Held {
-    pub(crate) const fn is_whole(self) -> bool {
-        self.has_start && self.has_end
-    }
-
-    /// Every page needs this warning, because clients take `complete: false` alone for pruning.
-    pub(crate) fn warning(self) -> Option<Notice> {
-        (!self.has_end).then(catching_up)
-    }
-}
-
 pub(crate) fn is_descending(order: Option<&str>) -> Result<bool, ApiError> {
     match order {
         None | Some("asc") => Ok(false),
@@ -141,23 +121,19 @@ impl Api {
         }
     }
 
-    /// Narrows a search to the records of a period.
+    /// Narrows a search to the records of a period. Returns whether the server holds its start.
     pub(crate) async fn resolve(
         &self,
         search: &mut Search,
         [since, until]: [Option<u64>; 2],
-    ) -> Result<Held, ApiError> {
-        // This is asked first, because the node may catch up right after it named its newest record.
-        let is_behind = self.ledger.is_catching_up()?;
+    ) -> Result<bool, ApiError> {
         let newest = *self.ledger.newest()?.borrow();
         let newest = newest.ok_or_else(|| ApiError::not_ready("this server is stopping"))?;
         let held = self.ledger.first()?;
-        let mut is_open_ended = search.to > newest.0;
         search.to = search.to.min(newest.0);
         if let Some(until) = until {
             let end = self.first_at(held, until).await?;
             search.to = search.to.min(end.saturating_sub(1));
-            is_open_ended &= end > newest.0;
         }
         let since = match since {
             Some(since) => self.first_at(held, since).await?,
@@ -171,7 +147,7 @@ impl Api {
         let resumed = search.cursor.filter(|_| !search.descending).map_or(0, |at| at.sequence);
         let has_start = first <= 1 || search.from.max(resumed) >= first || since > first;
         search.from = search.from.max(since).max(resumed).max(first);
-        Ok(Held { has_start, has_end: !(is_behind && is_open_ended) })
+        Ok(has_start)
     }
 
     async fn page(
@@ -185,7 +161,7 @@ impl Api {
         let started = Instant::now();
         // Readers that name their first record rely on getting every later one.
         let may_skip = search.from == 0;
-        let held = self.resolve(&mut search, period).await?;
+        let has_start = self.resolve(&mut search, period).await?;
         let is_first = may_skip && position.is_start();
         let unrecognized = self.unrecognized_advice(&search, &[], is_first);
         let lacking = join(self.lacking(&search, is_first), unrecognized);
@@ -196,7 +172,8 @@ impl Api {
             return Err(self.ledger.unreadable_error(sequence));
         }
         let mut notices = omissions(found.unreadable, found.unevaluated, is_other_version);
-        notices.warnings.extend(held.warning());
+        notices.warnings.extend(self.stale_warning());
+        notices.advice.extend(self.expiry_advice(has_start));
         let entries = self.describe_with_columns(&search, found.entries, columns).await?;
         if position.is_start() {
             let (since_ms, has_from, is_empty) = (period[0], !may_skip, entries.is_empty());
@@ -207,7 +184,7 @@ impl Api {
                 started,
                 since_ms,
                 has_from,
-                is_held: held.has_start,
+                is_held: has_start,
                 is_empty,
                 is_listing: true,
                 is_count: false,
@@ -219,7 +196,7 @@ impl Api {
             next: next.map(|position| position.to_string()),
             from: search.from,
             to: search.to,
-            complete: held.is_whole() && found.unreadable.is_none(),
+            complete: has_start && found.unreadable.is_none(),
             notices: notices.members(),
             lacking: lacking.unwrap_or_default(),
             unevaluated: NonZeroU64::new(found.unevaluated),

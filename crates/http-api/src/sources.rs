@@ -1,7 +1,7 @@
 //! Topics and senders, with their counts and the time last seen.
 
 use crate::{
-    ApiError, ReadBackend, Search, TopicGrant,
+    ApiError, ReadBackend, Search, TopicGrant, WritingClients,
     advice::future_period,
     cancel::end_with_caller,
     filter::{Filter, bad},
@@ -78,7 +78,7 @@ async fn count(
     period: [Option<u64>; 2],
     interval_ms: Option<NonZeroU64>,
 ) -> Result<Sources, ApiError> {
-    let held = api.resolve(&mut search, period).await?;
+    let has_start = api.resolve(&mut search, period).await?;
     let list = if search.is_empty() {
         Census::new(&search, None).finish()
     } else {
@@ -86,14 +86,16 @@ async fn count(
     };
     let is_future = list.sources.is_empty() && period[0] > Some(unix_ms());
     let warning = if is_future { Some(future_period()) } else { api.hidden_warning(&search).await };
-    let warnings = held.warning().into_iter().chain(warning).collect();
-    let advice = Vec::from_iter(api.expiry_advice(held.has_start));
+    let warnings = api.stale_warning().into_iter().chain(warning).collect();
+    let advice = Vec::from_iter(api.expiry_advice(has_start));
     let notices = Notices { warnings, advice }.members();
-    let list = SourceList { complete: held.is_whole() && list.complete, warning: None, ..list };
+    let list = SourceList { complete: has_start && list.complete, warning: None, ..list };
     Ok(Sources { list, notices })
 }
 
-/// Lists topics and senders, with the number of their entries and the time of the last.
+/// Lists topics and senders, with the number and size of their entries and the time of the last.
+///
+/// A gateway with tokens adds the clients that may write, each with its last refused write.
 #[utoipa::path(
     get,
     path = "/v1/sources",
@@ -121,6 +123,7 @@ async fn list_sources(
     uri: Uri,
     caller: Option<Extension<Caller>>,
     rights: Option<Extension<TopicGrant>>,
+    clients: Option<Extension<WritingClients>>,
 ) -> Result<Response, ApiError> {
     end_with_caller();
     let [mut since, mut until, mut to, mut interval] = [const { None }; 4];
@@ -171,6 +174,12 @@ async fn list_sources(
         {
             sources.list.expected.push(checked);
         }
+    }
+
+    if let Some(clients) = clients {
+        let search = Search { from: sources.list.from, to: sources.list.to, ..search };
+        sources.list.clients =
+            api.writing_clients(&clients, &search, period, rights.as_deref()).await?;
     }
     api.json(caller, &sources)
 }

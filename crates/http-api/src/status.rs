@@ -19,9 +19,12 @@ pub struct ServerStatus {
     /// The backend's account of itself.
     #[serde(flatten)]
     pub report: NodeReport,
-    /// [`crate::ReadBackend::is_catching_up`]. Absent while the server has no ledger, and in 0.6.
+    /// [`crate::ReadBackend::is_catching_up`]. Absent while the server has no ledger.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub catching_up: Option<bool>,
+    /// [`crate::StaleRead::since_ms`], while the server is catching up.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stale_since_ms: Option<u64>,
 }
 
 /// Returns the status that this server reports. No other server confirms it.
@@ -36,5 +39,7 @@ pub struct ServerStatus {
 )]
 async fn status(api: Api) -> Json<ServerStatus> {
     let catching_up = api.ledger.is_catching_up().ok();
-    Json(ServerStatus { report: api.ledger.report(), catching_up })
+    let stale_read = (catching_up == Some(true)).then(|| api.ledger.stale_read());
+    let stale_since_ms = stale_read.and_then(Result::ok).map(|read| read.since_ms);
+    Json(ServerStatus { report: api.ledger.report(), catching_up, stale_since_ms })
 }

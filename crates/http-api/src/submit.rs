@@ -8,7 +8,9 @@ use crate::{
     json,
     naming::named,
     openapi::{Binary, Refusal},
-    outcomes::{early, expired, late, maybe_pruned, not_kept, undecided},
+    outcomes::{
+        early, expired, late, maybe_pruned, not_final_yet, not_kept, undecided, with_retry_key,
+    },
     parameters::permitted_topic,
     payloads::{JSON, PAYLOAD, read_announced},
     request::{Shared, WriteApi},
@@ -47,7 +49,7 @@ pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
 
 impl WriteApi {
     async fn respond(&self, head: Head) -> Result<Response, ApiError> {
-        let Head { caller, writer, wait, prefix, form, announced, body } = head;
+        let Head { caller, writer, wait, prefix, form, mut has_key, announced, body } = head;
         let mut charge = self.receiving.charge(caller);
         let limits = if form.is_some() { &PAYLOAD } else { &JSON };
         let data = read_announced(limits, announced, body, &mut charge).await?;
@@ -59,15 +61,20 @@ impl WriteApi {
                 (self.live.time_ms()?, topic, naming, data)
             }
             None => {
-                let one = json::object(&data);
+                let one = json::object::<BatchedPayload>(&data);
                 drop(data);
                 let bad = |why| bad_payload("data", format!("the body is not a payload: {why}"));
                 let (one, now_ms) = (one.map_err(bad)?, self.live.time_ms()?);
+                has_key = one.idempotency_key.is_some();
                 let (topic, naming, data) = unpacked(one, &writer, now_ms)?;
                 (now_ms, topic, naming, data)
             }
         };
-        let (code, status) = self.settle(caller, topic, naming, data, now_ms, wait).await?;
+
+        let settled = self.settle(caller, topic, naming, data, now_ms, wait).await;
+        let reads_outcome = has_key || wait.is_zero() || writer.is_relay();
+        let (code, status) = if reads_outcome { settled? } else { require_final(settled, naming)? };
+
         let mut body = Vec::with_capacity(RESPONSE_BYTES);
         serde_json::to_writer(&mut body, &status).map_err(|e| ApiError::internal(e.to_string()))?;
         let mut response = Response::new(Body::from(body));
@@ -84,10 +91,12 @@ impl WriteApi {
     }
 
     /// Settles the payloads of a batch that came at `now_ms`. The ledger gets them together.
+    /// `is_new` says that the server has chosen their keys, so that none of them is a retry.
     pub(crate) async fn settle_all(
         &self,
         caller: Caller,
         batch: Vec<BatchedPayload>,
+        is_new: bool,
         writer: &Writer,
         now_ms: u64,
         wait: Duration,
@@ -100,7 +109,7 @@ impl WriteApi {
         let take = |one: BatchedPayload| -> Result<Option<Naming>, ApiError> {
             // A payload with a key may be a retry, and only its id shows whether the first try
             // can still execute.
-            if one.idempotency_key.is_none() {
+            if is_new || one.idempotency_key.is_none() {
                 admission.clone()?;
             }
             let (topic, naming, data) = unpacked(one, writer, now_ms)?;
@@ -250,6 +259,20 @@ impl WriteApi {
     }
 }
 
+/// Lets only a final payload succeed, for a sender such as `curl --fail` that reads just the status.
+/// The sender has chosen no key, so a temporary error tells it the one for a retry.
+fn require_final(settled: Settled, naming: Naming) -> Settled {
+    let error = match settled {
+        Ok((StatusCode::ACCEPTED, status)) => {
+            not_final_yet(&format!("payload {} is", status.id), naming)
+                .member("id", status.id.into())
+        }
+        Err(error) if error.status().is_server_error() => error,
+        settled => return settled,
+    };
+    Err(with_retry_key(error, naming))
+}
+
 /// Reads a payload that came as JSON: its topic, its name and its bytes.
 fn unpacked(
     one: BatchedPayload,
@@ -286,10 +309,11 @@ fn repeated(place: Place) -> Place {
 
 /// Submits a payload, and waits for its outcome.
 ///
-/// 200 says that the payload executed, by this or an earlier submission (`duplicate`). 202 says
-/// that the server accepted it and that it may still execute until its `validUntil`. A node that
-/// stops gives up payloads that it has not sealed yet. Send the same bytes with the same key and
-/// time again until the status is 200 or 410: they execute at most once.
+/// 200 says that the payload executed, by this or an earlier submission (`duplicate`). A payload
+/// that is still undecided gets 503 with the `Idempotency-Key` and `Valid-Until` for a retry, or 202
+/// if the request has a key or `wait=0`. It may then still execute until its `validUntil`. Send the
+/// same bytes with the same key and time again until the status is 200 or 410: they execute at most
+/// once.
 #[utoipa::path(
     post,
     path = "/v1/payloads",

@@ -208,7 +208,8 @@ async fn submit(node: SocketAddr, filling: Arc<Filling>) -> Result<Vec<Submitted
         let body = serde_json::to_vec(&batch)?.into();
         let path = "/v1/payloads:batch?wait=60000";
         let request = client.request(Method::POST, path, Some("application/json"), body)?;
-        let answers: BatchAnswers = client.call(request).await?.json()?;
+        // The problem of a batch that has not executed whole has the same member.
+        let answers: BatchAnswers = serde_json::from_slice(&client.call(request).await?.body)?;
         let mut stored: Vec<PayloadStatus> = Vec::with_capacity(BATCH);
         let mut problem: Option<Problem> = None;
         for answer in answers.answers {

@@ -150,7 +150,11 @@ impl Target {
             return Ok(vec![BatchAnswer { status: 429, payload: None, problem: None }; count]);
         }
         if self.is_batched {
-            return Ok(answer.json::<BatchAnswers>()?.answers);
+            // The problem of a batch that has not executed whole has the same member.
+            return match serde_json::from_slice(&answer.body) {
+                Ok(BatchAnswers { answers }) => Ok(answers),
+                Err(_) => Ok(answer.json::<BatchAnswers>()?.answers),
+            };
         }
         Ok(vec![BatchAnswer { status, payload: Some(answer.json()?), problem: None }])
     }

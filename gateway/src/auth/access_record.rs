@@ -1,13 +1,18 @@
-//! The access record: reads, refusals and changes of principals become entries of the ledger.
+//! The access record: reads, writes, refusals and changes of principals become entries of the ledger.
 //!
 //! The rule of `required`: the response to a read, and the 403 of an authenticated caller, is
 //! sent only after an entry for it is final. One entry covers a caller's equal requests with equal
 //! results for five minutes, and those that differ only in a later `from`.
+//!
+//! An entry does not name the credential that wrote it, because that would change its ID. Instead,
+//! one event of the record covers five minutes of writes with one credential from one address.
 
 use super::{
     access_log::Access,
+    credential::CredentialId,
     decision::decisions,
     entry_queue::{ACCESS_TOPIC, ADMIN_TOPIC, EntryQueue},
+    grants::{self, Grants},
     redaction::{Redaction, bounded},
     selection::Selection,
     tokens::Tokens,
@@ -16,9 +21,10 @@ use crate::kept::Kept;
 use axum::http::{Method, StatusCode};
 use cretoai_http_api::ApiError;
 use cretoai_types::{Hash, encode};
+use jiff::Timestamp;
 use serde_json::{Value, json};
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeMap, HashMap},
     net::IpAddr,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
@@ -70,16 +76,76 @@ pub(crate) struct AccessRecord {
     queue: EntryQueue,
     /// By the hash of a request, when its entry stops covering it, and the entry's `from`.
     covered: Mutex<HashMap<Hash, (Instant, Option<u64>)>>,
+    /// For each credential and address, the time until which its last event covers its writes.
+    writes: Mutex<HashMap<(CredentialId, IpAddr), u64>>,
     refusals: Mutex<Refusals>,
+    /// The holders of the tokens that were revoked since the start.
+    revoked: Mutex<HashMap<CredentialId, Arc<str>>>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+fn rfc3339(ms: u64) -> String {
+    Timestamp::from_millisecond(ms.cast_signed()).unwrap_or(Timestamp::MAX).to_string()
+}
+
 impl AccessRecord {
     pub(crate) fn new(mode: AccessRecordMode, redaction: Redaction, queue: EntryQueue) -> Self {
-        Self { mode, redaction, queue, covered: Mutex::default(), refusals: Mutex::default() }
+        Self {
+            mode,
+            redaction,
+            queue,
+            covered: Mutex::default(),
+            writes: Mutex::default(),
+            refusals: Mutex::default(),
+            revoked: Mutex::default(),
+        }
+    }
+
+    /// Names the caller of a request with a revoked token, so that its refusal is recorded.
+    pub(crate) fn name_revoked_caller(&self, access: &mut Access) {
+        if let (None, Some(credential)) = (&access.caller, access.credential) {
+            access.caller = lock(&self.revoked).get(&credential).cloned();
+        }
+    }
+
+    /// Records that a credential has written, unless an earlier event covers the request.
+    ///
+    /// The event is queued in every mode, because thousands of concurrent writes would otherwise
+    /// wait for it. A write that timed out may still execute, so it counts too.
+    pub(crate) fn record_write(&self, access: &Access, status: StatusCode) {
+        let (Some(caller), Some(credential)) = (&access.caller, access.credential) else { return };
+        // A batch can fail although some of its payloads have executed.
+        let is_batch = access.uri.path().starts_with("/v1/payloads:");
+        if !access.is_write() || (status.is_client_error() && !is_batch) {
+            return;
+        }
+
+        let key = (credential, access.client);
+        let mut writes = lock(&self.writes);
+        if writes.get(&key).is_some_and(|until| access.began_ms < *until) {
+            return;
+        }
+
+        let since = access.began_ms;
+        let until = since + COVERED_FOR.as_millis() as u64;
+        let event = json!({
+            "action": "write",
+            "result": "success",
+            "actor": bounded(caller),
+            "credential": credential,
+            "address": access.client,
+            "since": rfc3339(since),
+            "until": rfc3339(until),
+        });
+        if self.queue.push(ACCESS_TOPIC, event) {
+            if writes.len() >= MAX_COVERED {
+                writes.clear();
+            }
+            writes.insert(key, until);
+        }
     }
 
     /// Records a read or a refusal. After an error its response must not be sent.
@@ -96,7 +162,9 @@ impl AccessRecord {
                 StatusCode::UNAUTHORIZED => {
                     lock(&self.refusals).rejected_tokens <= MAX_REJECTED_TOKENS
                 }
-                status => status == StatusCode::FORBIDDEN,
+                // No rate limit would bound these entries.
+                StatusCode::TOO_MANY_REQUESTS => false,
+                status => status == StatusCode::FORBIDDEN || access.is_refused_write(status),
             };
         if (is_read && is_admitted) || is_refusal {
             for decision in decisions(access, is_read, status) {
@@ -120,6 +188,9 @@ impl AccessRecord {
             (true, false) => "read",
             (true, true) => "export",
         });
+        if let Some(credential) = access.credential.filter(|_| caller.is_some()) {
+            event["credential"] = json!(credential);
+        }
         let selection = Selection::of(uri);
         let (from, fixed) = (selection.from, selection.fixed());
         let target = (uri.path(), fixed, from.is_some(), last_event_id.as_deref());
@@ -145,7 +216,9 @@ impl AccessRecord {
         if let Some(id) = last_event_id {
             event["lastEventId"] = bounded(id).into();
         }
-        if self.mode == AccessRecordMode::Required {
+        // A shipper must get the cause of its failed write, also while the ledger takes none.
+        let is_denial = matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
+        if self.mode == AccessRecordMode::Required && (method.is_safe() || is_denial) {
             self.queue.commit(ACCESS_TOPIC, event).await.map_err(|error| {
                 let code = error.code();
                 ApiError::not_ready(&format!("the access record cannot be written now ({code})"))
@@ -188,25 +261,46 @@ impl AccessRecord {
         }
     }
 
-    /// Records the principals at the start, and whenever their files change.
-    async fn follow_principals(&self, tokens: &Kept<Tokens>, interval: Duration) {
-        let (mut files, mut known) = (Vec::new(), BTreeSet::new());
+    /// Records the grants at the start, whenever their files change, and when one expires.
+    async fn follow_grants(&self, tokens: &Kept<Tokens>, interval: Duration) {
+        let mut files = Vec::new();
+        let mut known = Grants::new();
         loop {
             let loaded = tokens.loaded().0;
-            if loaded != files {
-                let principals = tokens.get().principals();
-                let event = json!({"action": "loadPrincipals", "files": loaded});
-                self.queue.push(ADMIN_TOPIC, event);
-                let changes = [("revoke", &known, &principals), ("grant", &principals, &known)];
-                for (action, from, without) in changes {
-                    for principal in from.difference(without) {
-                        let event = json!({"action": action, "principal": principal});
-                        self.queue.push(ADMIN_TOPIC, event);
-                    }
-                }
-                (files, known) = (loaded, principals);
+            let now = Timestamp::now();
+            let is_reloaded = loaded != files;
+            if is_reloaded {
+                self.queue.push(ADMIN_TOPIC, json!({"action": "loadPrincipals", "files": loaded}));
+                files = loaded;
+            }
+
+            if is_reloaded || known.values().any(|grant| grant.holder.has_expired(now)) {
+                let current = grants::in_force(&tokens.get(), now);
+                self.record_changes(&known, &current, now);
+                known = current;
             }
             sleep(interval).await;
+        }
+    }
+
+    /// A grant whose roles or topics change is revoked, and then granted anew.
+    fn record_changes(&self, before: &Grants, after: &Grants, now: Timestamp) {
+        let mut revoked = lock(&self.revoked);
+        for (_, grant) in before.iter().filter(|(key, _)| !after.contains_key(*key)) {
+            let mut event = grant.event("revoke");
+            if grant.holder.has_expired(now) {
+                event["reason"] = json!("expired");
+            }
+            self.queue.push(ADMIN_TOPIC, event);
+
+            if revoked.len() >= MAX_COVERED {
+                revoked.clear();
+            }
+            revoked.extend(grant.credential.map(|id| (id, Arc::clone(&grant.holder.name))));
+        }
+
+        for (_, grant) in after.iter().filter(|(key, _)| !before.contains_key(*key)) {
+            self.queue.push(ADMIN_TOPIC, grant.event("grant"));
         }
     }
 
@@ -217,7 +311,7 @@ impl AccessRecord {
         self.queue.push(ADMIN_TOPIC, event);
         let principals = async {
             if let Some(tokens) = &tokens {
-                self.follow_principals(tokens, reload / 2).await;
+                self.follow_grants(tokens, reload / 2).await;
             }
         };
         let refusals = async {

@@ -4,7 +4,7 @@
 //! whether they send `true` or `"true"`, `42` or `"42"`.
 
 use anyhow::{Result, bail, ensure};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 /// The claims of a token (RFC 7519).
 pub(crate) type Claims = Map<String, Value>;
@@ -73,6 +73,11 @@ impl Rules {
             "claim {path:?} is empty and would match every token; give it a value or remove it"
         );
         Ok(())
+    }
+
+    /// Lists the rules for the access record.
+    pub(crate) fn to_json(&self) -> Value {
+        self.0.iter().map(|(path, value)| json!({"claim": path, "value": value})).collect()
     }
 
     /// Explains the first rule that the claims violate.

@@ -16,7 +16,8 @@ const ALLOWED_HEADERS: &str = "Accept, Authorization, Cache-Control, Content-Typ
 const EXPOSED_HEADERS: &str = "Content-Disposition, Date, ETag, Location, Retry-After, \
     WWW-Authenticate, X-Creto-Chain-Hash, X-Creto-Cursor, X-Creto-Index, X-Creto-Outcome, \
     X-Creto-Times, X-Creto-Sequence, X-Creto-Time-Ms, X-Creto-Warning, X-Creto-Warning-Codes, \
-    X-Creto-Advice, X-Creto-Advice-Codes, X-Creto-Syntax, X-Creto-Chain";
+    X-Creto-Advice, X-Creto-Advice-Codes, X-Creto-Syntax, X-Creto-Chain, X-Creto-Complete, \
+    X-Creto-Stale-Since, Idempotency-Key, Valid-Until";
 /// How long a browser may cache a preflight response, in seconds.
 const MAX_AGE: &str = "600";
 

@@ -62,6 +62,13 @@ fn requested(uri: &Uri, is_read: bool) -> Search {
     search
 }
 
+/// The topic that a write names in its URL, if that is one valid topic.
+pub(crate) fn written_topic(uri: &Uri) -> Option<String> {
+    let search = requested(uri, false);
+    let mut names = names_of(&search);
+    names.next().filter(|_| names.next().is_none()).cloned()
+}
+
 /// The topics that a search names and can return.
 fn names_of(search: &Search) -> impl Iterator<Item = &String> {
     search.topics.iter().flatten().filter(|name| {

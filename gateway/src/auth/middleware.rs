@@ -4,10 +4,12 @@ use super::{
     access_log::Access,
     access_record::AccessRecord,
     cors::Cors,
+    credential::CredentialId,
     entry_queue::{ACCESS_TOPIC, ADMIN_TOPIC},
     oidc::Keys,
     principal::{Holder, Role},
     redaction::Redaction,
+    refused_writes::RefusedWrites,
     rejection::{Check, LogThrottle, Rejection},
     tokens::Tokens,
 };
@@ -24,10 +26,12 @@ use axum::{
 };
 use cretoai_control::api::decode_base64;
 use cretoai_http_api::{
-    ApiError, Layered, ReservedTopics, Rights, Sender, SignInProviders, Tally, TopicGrant,
-    is_hec_probe, is_intake_path, is_posted_read, restore_topic_path, rewrite_posted_read,
+    ACCEPT_BEHIND, ApiError, Layered, ReservedTopics, Rights, Sender, SignInProviders, Tally,
+    TopicGrant, WritingClients, history::HistoryRange, is_hec_probe, is_intake_path,
+    is_posted_read, restore_topic_path, rewrite_posted_read,
 };
 use cretoai_serve::{Caller, PeerCertificate};
+use jiff::Timestamp;
 use std::{
     net::{IpAddr, Ipv4Addr},
     sync::{
@@ -56,6 +60,7 @@ pub(crate) struct Guard {
     pub(crate) unsaved_key: Option<String>,
     pub(crate) access_log: bool,
     pub(crate) access_record: Option<Arc<AccessRecord>>,
+    pub(crate) refused_writes: RefusedWrites,
     pub(crate) redaction: Redaction,
     pub(crate) log_throttle: LogThrottle,
     pub(crate) metrics: Arc<Metrics>,
@@ -82,6 +87,13 @@ impl Shown {
             return Some(Self::Token(token));
         }
         request.extensions().get::<PeerCertificate>().cloned().map(Self::Certificate)
+    }
+
+    fn id(&self) -> CredentialId {
+        match self {
+            Self::Token(token) => CredentialId::of(token.as_bytes()),
+            Self::Certificate(certificate) => CredentialId::of(&certificate.0),
+        }
     }
 }
 
@@ -116,8 +128,20 @@ fn no_token() -> Rejection {
 }
 
 impl Guard {
-    /// The caller, if the token or certificate that it shows is known now.
+    /// The caller, if the token or certificate that it shows is valid now.
     fn holder(&self, shown: &Shown) -> Result<Holder, Rejection> {
+        let holder = self.identify(shown)?;
+        match holder.expires_at {
+            Some(time) if holder.has_expired(Timestamp::now()) => {
+                let detail = format!("the access of {:?} expired at {time}", &*holder.name);
+                Err(Check::AccessExpired.failed(detail).with_caller(&holder))
+            }
+            _ => Ok(holder),
+        }
+    }
+
+    /// The caller, if the token or certificate that it shows is known.
+    fn identify(&self, shown: &Shown) -> Result<Holder, Rejection> {
         let tokens = self.tokens.as_ref().ok_or_else(no_token)?.get();
         match shown {
             Shown::Token(token) => match tokens.holder(token) {
@@ -213,6 +237,9 @@ impl Guard {
     fn admit(self: &Arc<Self>, request: &mut Request) -> Result<(), ApiError> {
         let shown = Shown::of(request);
         let holder = shown.as_ref().map(|shown| self.holder(shown));
+        if let Some(shown) = &shown {
+            request.extensions_mut().insert(shown.id());
+        }
         if let Some(Ok(holder)) = &holder {
             request.extensions_mut().insert(Sender(Arc::clone(&holder.name)));
             if let Some(person) = &holder.person {
@@ -224,6 +251,14 @@ impl Guard {
             && SignInProviders::apply_to(request.uri().path())
         {
             request.extensions_mut().insert(self.keys.sign_in_providers(&tokens.get().providers));
+        }
+        if let Some(tokens) = &self.tokens
+            && matches!(holder, Some(Ok(_)))
+            && request.uri().path() == "/v1/sources"
+        {
+            let clients = self.refused_writes.clients(&tokens.get());
+            let access_topic = self.access_record.as_ref().map(|_| ACCESS_TOPIC);
+            request.extensions_mut().insert(WritingClients { clients, access_topic });
         }
         let path = request.uri().path();
         if is_open(path) || is_hec_probe(request.method(), path) {
@@ -283,8 +318,11 @@ async fn admit_and_serve(
 ) -> Response {
     let client = address(&request).into();
     let (admitted, record) = (guard.admit(&mut request), guard.access_record.as_deref());
-    let is_wanted = guard.access_log || record.is_some();
-    let access = is_wanted.then(|| Access::of(&request, client)).flatten();
+    let is_wanted = guard.access_log || record.is_some() || guard.tokens.is_some();
+    let mut access = is_wanted.then(|| Access::of(&request, client)).flatten();
+    if let Some((record, access)) = record.zip(access.as_mut()) {
+        record.name_revoked_caller(access);
+    }
     let recorded = record.zip(access.as_ref());
     if let Some((_, access)) = recorded {
         request.extensions_mut().insert(ReservedTopics(RECORD_TOPICS));
@@ -296,7 +334,9 @@ async fn admit_and_serve(
     let charge = request.extensions_mut().remove::<Arc<BatchCharge>>();
     let account = request.extensions().get::<Arc<IntakeAccount>>().cloned();
     let write_refusal = || guard.write_refusal(request.method());
-    let mut response = match admitted.err().or(form_error).or_else(write_refusal) {
+    let refusal = admitted.err().or(form_error).or_else(write_refusal);
+    let is_served = refusal.is_none();
+    let mut response = match refusal {
         None => api.answer(request).await,
         Some(error) => {
             let error = uncached(error);
@@ -312,6 +352,12 @@ async fn admit_and_serve(
     }
     if let Some(account) = account {
         account.close(Instant::now());
+    }
+    if let Some(access) = &access {
+        guard.refused_writes.note(access, response.status());
+    }
+    if let Some((record, access)) = recorded.filter(|_| is_served) {
+        record.record_write(access, response.status());
     }
     // Boxed, so that the future of every other request stays small.
     if let Some((record, access)) = recorded
@@ -329,6 +375,9 @@ async fn admit_and_serve(
 pub(crate) async fn guard(guard: Arc<Guard>, api: Layered, mut request: Request) -> Response {
     let began = Instant::now();
     restore_topic_path(&mut request);
+    // With these, a gateway lets its nodes respond although they may be behind. No client may.
+    request.headers_mut().remove(ACCEPT_BEHIND);
+    request.headers_mut().remove(HistoryRange::VALID_UNTIL);
     let form_error = if is_posted_read(request.method(), request.uri().path()) {
         // Boxed, so that the future of every other request stays small.
         Box::pin(rewrite_posted_read(&mut request)).await.err()

@@ -5,6 +5,7 @@ use axum::http::Method;
 use cretoai_http_api::{TopicGrant, is_intake_path};
 use cretoai_serve::Caller;
 use cretoai_types::Hash;
+use jiff::Timestamp;
 use serde::Deserialize;
 use std::{
     collections::BTreeSet,
@@ -74,6 +75,8 @@ pub(crate) struct Holder {
     pub(crate) roles: BTreeSet<Role>,
     /// Without a grant, the caller may use all topics.
     pub(crate) topics: Option<TopicGrant>,
+    /// From this time on, the caller is refused.
+    pub(crate) expires_at: Option<Timestamp>,
 }
 
 impl Holder {
@@ -81,25 +84,14 @@ impl Holder {
         name: &str,
         roles: BTreeSet<Role>,
         topics: Option<TopicGrant>,
+        expires_at: Option<Timestamp>,
     ) -> Result<Self> {
         ensure!(!roles.is_empty(), "{name:?} has no roles; name monitor, submit, read or extract");
-        Ok(Self { name: name.into(), person: None, roles, topics })
+        Ok(Self { name: name.into(), person: None, roles, topics, expires_at })
     }
 
-    /// The roles and topics, in words.
-    pub(crate) fn rights(&self) -> String {
-        let roles: Vec<_> = self.roles.iter().map(|role| role.as_str()).collect();
-        let topics = match &self.topics {
-            None => "all topics".to_owned(),
-            Some(TopicGrant::AllExcept(excluded)) => format!("all topics but {excluded:?}"),
-            Some(TopicGrant::Only { names, prefixes }) if prefixes.is_empty() => {
-                format!("{names:?}")
-            }
-            Some(TopicGrant::Only { names, prefixes }) => {
-                format!("{names:?} and the prefixes {prefixes:?}")
-            }
-        };
-        format!("{} on {topics}", roles.join(", "))
+    pub(crate) fn has_expired(&self, now: Timestamp) -> bool {
+        self.expires_at.is_some_and(|time| time <= now)
     }
 
     /// The caller to which streams, memory and payloads of this holder at an address are charged,

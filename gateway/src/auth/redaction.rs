@@ -13,7 +13,7 @@ const PLAIN: &str = "topic since until from to cursor time vertex order limit sk
                      margin chain interval sort after select sender eventSince eventUntil rule \
                      wait ids revision syntax optional envelopeOnly \
                      overrideSubject topicPrefix excludeTopic now by top format column goal budget \
-                     groupBy maxGroups timeZone";
+                     groupBy maxGroups timeZone dateZone";
 /// Parameters that name a person or a thing. A topic that stores digests only must not reveal them.
 const NAMES: &str = "subject subjectPrefix related actor action outcome result target address";
 /// Parameters that hold searched text.

@@ -32,6 +32,8 @@ pub(crate) enum Check {
     Subject,
     Audience,
     Claim,
+    /// The client's own date of expiry has passed.
+    AccessExpired,
     Role,
 }
 
@@ -53,6 +55,7 @@ impl Check {
             Self::Subject => "subject",
             Self::Audience => "audience",
             Self::Claim => "claim",
+            Self::AccessExpired => "access_expired",
             Self::Role => "role",
         }
     }
@@ -71,6 +74,7 @@ impl Check {
                  to the client"
             }
             Self::Claim => "request a token with the required scope, role or group",
+            Self::AccessExpired => "ask the operators of this ledger for a later date of expiry",
             Self::Role => "use a token that has this role, or ask for it",
             _ => "send Authorization: Bearer TOKEN with a token from the operators of this ledger",
         }
@@ -85,7 +89,7 @@ pub(crate) struct Rejection {
     pub(crate) caller: Option<RejectedCaller>,
 }
 
-/// The subject of a valid token for this ledger, whose claims give it no rights.
+/// The holder of a genuine credential that has expired, or whose claims give it no rights.
 #[derive(Clone, Debug)]
 pub(crate) struct RejectedCaller {
     pub(crate) name: Arc<str>,

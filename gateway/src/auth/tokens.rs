@@ -11,6 +11,7 @@
 //! roles = ["submit", "read"]
 //! topics = ["invoices"]         # every topic, if this line and the next are left out
 //! topic_prefixes = ["billing/"]
+//! expires_at = 2027-03-01       # never, if this line is left out
 //!
 //! [[oidc]]
 //! issuer = "https://login.example.com"
@@ -27,6 +28,7 @@
 use super::{
     certificates::Certificates,
     claims::Rules,
+    credential::{CredentialId, parse_expiry},
     oidc::Provider,
     principal::{Holder, Role},
     retiring::Retiring,
@@ -60,6 +62,7 @@ struct TokenEntry {
     /// The tokens that are being replaced, and stay valid under the same name.
     #[serde(default, deserialize_with = "one_or_many")]
     previous_sha256: Vec<String>,
+    expires_at: Option<toml::Value>,
     roles: BTreeSet<Role>,
     topics: Option<BTreeSet<String>>,
     topic_prefixes: Option<BTreeSet<String>>,
@@ -85,6 +88,7 @@ struct ProviderEntry {
     topic_template: Option<String>,
     name_claim: Option<String>,
     sign_in: Option<SignIn>,
+    expires_at: Option<toml::Value>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -92,6 +96,7 @@ struct ProviderEntry {
 struct CertificateEntry {
     name: String,
     dns: String,
+    expires_at: Option<toml::Value>,
     roles: BTreeSet<Role>,
     topics: Option<BTreeSet<String>>,
     topic_prefixes: Option<BTreeSet<String>>,
@@ -174,23 +179,9 @@ impl Tokens {
         Ok(tokens)
     }
 
-    /// Who may do what: a line of at most 16 KiB for each principal, without any secret.
-    pub(crate) fn principals(&self) -> BTreeSet<String> {
-        let tokens = self
-            .hashes
-            .values()
-            .map(|holder| format!("token {:?}: {}", holder.name, holder.rights()));
-        let certificates = self.certificates.holders().iter().map(|(dns, holder)| {
-            format!("certificate {:?} of {}: {}", holder.name, dns.to_str(), holder.rights())
-        });
-        let providers = self.providers.iter().map(|provider| {
-            let Provider { issuer, audience, claims, rights, topic_claim, .. } = provider;
-            let claimed = topic_claim.as_ref().map(|rule| format!(" and {rule}"));
-            let rights = rights.rights() + claimed.as_deref().unwrap_or_default();
-            format!("oidc {issuer:?} for {audience:?} with {claims:?}: {rights}")
-        });
-        let line = |line: String| line[..line.floor_char_boundary(16 << 10)].to_owned();
-        tokens.chain(certificates).chain(providers).map(line).collect()
+    /// The file's own tokens, each with its holder.
+    pub(crate) fn own(&self) -> impl Iterator<Item = (CredentialId, &Holder)> {
+        self.hashes.iter().map(|(hash, holder)| (CredentialId::from_hash(hash), holder))
     }
 
     fn parse_file(file: &[u8]) -> Result<Self> {
@@ -206,9 +197,18 @@ impl Tokens {
             Ok(())
         };
         for entry in file.token {
-            let TokenEntry { name, sha256, previous_sha256, roles, topics, topic_prefixes } = entry;
+            let TokenEntry {
+                name,
+                sha256,
+                previous_sha256,
+                expires_at,
+                roles,
+                topics,
+                topic_prefixes,
+            } = entry;
             is_new(&name)?;
-            let holder = Holder::new(&name, roles, grant(&name, topics, topic_prefixes)?)?;
+            let topics = grant(&name, topics, topic_prefixes)?;
+            let holder = Holder::new(&name, roles, topics, parse_expiry(&name, expires_at)?)?;
             for (index, sha256) in [sha256].into_iter().chain(previous_sha256).enumerate() {
                 let hash = hex::decode(&sha256).ok().filter(|hash| hash.len() == 32);
                 let hash = hash.with_context(|| {
@@ -239,6 +239,7 @@ impl Tokens {
                 topic_template,
                 name_claim,
                 sign_in,
+                expires_at,
             } = entry;
             ensure!(
                 issuer.starts_with("https://") && !audience.is_empty(),
@@ -261,7 +262,8 @@ impl Tokens {
                 .with_context(|| format!("issuer {issuer:?}"))?;
             // A claim restricts an entry even if it names no topics itself.
             let topics = topics.or_else(|| topic_claim.as_ref().map(|_| BTreeSet::new()));
-            let rights = Holder::new(&issuer, roles, grant(&issuer, topics, topic_prefixes)?)?;
+            let topics = grant(&issuer, topics, topic_prefixes)?;
+            let rights = Holder::new(&issuer, roles, topics, parse_expiry(&issuer, expires_at)?)?;
             Ok(Provider {
                 issuer,
                 audience,
@@ -278,7 +280,8 @@ impl Tokens {
         let certificates = file.certificate.into_iter().map(|entry| {
             is_new(&entry.name)?;
             let topics = grant(&entry.name, entry.topics, entry.topic_prefixes)?;
-            Ok((entry.dns, Holder::new(&entry.name, entry.roles, topics)?))
+            let expires_at = parse_expiry(&entry.name, entry.expires_at)?;
+            Ok((entry.dns, Holder::new(&entry.name, entry.roles, topics, expires_at)?))
         });
         let certificates = certificates.collect::<Result<_>>()?;
         let certificates = Certificates::new(file.authorities.as_deref(), certificates)?;

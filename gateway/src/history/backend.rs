@@ -15,8 +15,8 @@ use cretoai_client::{
 use cretoai_entry::SourceList;
 use cretoai_erasure::Masks;
 use cretoai_http_api::{
-    Answer, ApiError, Found, LinkedVertex, Located, ReadBackend, Search, history::records_lost,
-    unknown_payload,
+    Answer, ApiError, Found, LinkedVertex, Located, ReadBackend, Search, StaleRead,
+    history::records_lost, unknown_payload,
 };
 use cretoai_search::{Pager, Scan, Scanned};
 use cretoai_types::{
@@ -112,10 +112,7 @@ impl TieredBackend {
 
     /// Returns the refusal for a payload that neither the nodes nor the archive have.
     pub(super) fn absent(&self, id: &Hash) -> ApiError {
-        if self.live.chain.is_catching_up() {
-            return ApiError::catching_up();
-        }
-        unknown_payload(self, id)
+        self.live.require_current().err().unwrap_or_else(|| unknown_payload(self, id))
     }
 
     async fn archived_vertex(
@@ -156,6 +153,10 @@ impl ReadBackend for TieredBackend {
         self.live.is_catching_up()
     }
 
+    fn stale_read(&self) -> Result<StaleRead, ApiError> {
+        self.live.stale_read()
+    }
+
     fn sources(&self, search: Search, interval_ms: Option<NonZeroU64>) -> Answer<'_, SourceList> {
         async move {
             self.route(search.from, |boundary| self.count_sources(&search, interval_ms, boundary.0))
@@ -175,7 +176,7 @@ impl ReadBackend for TieredBackend {
     fn hidden_payload(&self, id: Hash) -> BoxFuture<'_, ApiError> {
         async move {
             // Nodes that are catching up refuse an unknown id, so this looks one up.
-            if self.live.chain.is_catching_up()
+            if !self.live.chain.has_quorum()
                 && let Err(error) = self.find_payload(Hash::of_bytes(&id.0), None).await
             {
                 return error;
@@ -219,7 +220,10 @@ impl ReadBackend for TieredBackend {
                 if cursor.sequence >= boundary {
                     return self.live.extract_page(scope, cursor).await;
                 }
-                let response = self.history.get(&page_path(&scope, cursor)).await?;
+                let path = page_path(&scope, cursor);
+                let records = cursor.sequence.0..=cursor.last.0;
+                let includes_topic = |topic: &str| topic == scope.topic.as_str();
+                let response = self.archived_content(&path, records, includes_topic).await?;
                 parse_page(response.success().map_err(unavailable)?)
                     .ok_or_else(|| unavailable("its page is malformed"))
             }

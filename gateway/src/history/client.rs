@@ -38,6 +38,11 @@ pub(super) fn unavailable(why: impl Display) -> ApiError {
     HistoryFault::Unavailable.error(format!("the history reader failed: {why}"))
 }
 
+/// The number of erasure orders that the reader had when it made a response.
+fn order_count(response: &Answer) -> Result<usize, ApiError> {
+    response.header(COUNT_HEADER).map_or(Ok(0), str::parse).map_err(unavailable)
+}
+
 impl HistoryClient {
     /// Both sides prove the same `key`.
     pub(crate) fn new(url: &str, key: &SecretKey, live: Arc<QuorumBackend>) -> Result<Self, Error> {
@@ -66,7 +71,23 @@ impl HistoryClient {
             let refreshed = tokio::time::timeout(MASKS_TIMEOUT, self.current_range()).await;
             refreshed.map_err(unavailable)??;
         }
-        let (count, masks) = self.erasures.borrow().clone();
+        let count = self.erasures.borrow().0;
+        self.masks_with(count).await
+    }
+
+    /// Returns the masks that the reader had applied to a response.
+    pub(super) async fn masks_of(&self, response: &Answer) -> Result<Arc<Masks>, ApiError> {
+        let count = order_count(response)?;
+        let masks = self.masks_with(count).await?;
+        if masks.orders().len() != count {
+            return Err(unavailable("its erasure orders have changed").retry_after_ms(1_000));
+        }
+        Ok(masks)
+    }
+
+    /// Returns the cached masks if they have `count` orders, and otherwise the reader's current ones.
+    async fn masks_with(&self, count: usize) -> Result<Arc<Masks>, ApiError> {
+        let masks = Arc::clone(&self.erasures.borrow().1);
         if count == masks.orders().len() {
             return Ok(masks);
         }
@@ -146,8 +167,7 @@ impl HistoryClient {
         }
         self.lost
             .send_replace(LostRanges::parse(response.header(LostRanges::HEADER).unwrap_or("")));
-        let orders =
-            response.header(COUNT_HEADER).map_or(Ok(0), str::parse).map_err(unavailable)?;
+        let orders = order_count(&response)?;
         self.erasures.send_modify(|cached| cached.0 = orders);
         match problem {
             Some(problem) if problem.code == "records_lost" => {

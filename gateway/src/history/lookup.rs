@@ -41,6 +41,9 @@ impl TieredBackend {
         valid_until_ms: Option<u64>,
     ) -> Result<Option<Lookup>, ApiError> {
         let (path, chain) = (format!("/v1/payloads/{id}"), &self.live.chain);
+        // A retry needs only the position.
+        let masked =
+            async |found| if valid_until_ms.is_some() { Ok(found) } else { self.mask(found).await };
         let archived = async {
             let found = parse_lookup(self.history.get_within(&path, valid_until_ms).await.ok()?);
             let found = found.ok()?;
@@ -48,7 +51,7 @@ impl TieredBackend {
             if let Lookup::Final { payload, .. } = &found {
                 chain.check_id(payload, id, place.sequence)?;
             }
-            Some(Ok(found))
+            masked(found).await.ok().map(Ok)
         };
         let live = self.live.find_payload(id, valid_until_ms).map_ok(|it| it.found.ok_or(it.since));
         // Writers look their retries up by the thousand, just when the nodes are slow.
@@ -57,8 +60,10 @@ impl TieredBackend {
             Ok(found) => return Ok(Some(found)),
             Err(since) => since,
         };
-        let response = self.archived_payload(&path, searched, valid_until_ms).await?;
-        response.map(parse_lookup).transpose()
+        match self.archived_payload(&path, searched, valid_until_ms).await? {
+            Some(response) => masked(parse_lookup(response)?).await.map(Some),
+            None => Ok(None),
+        }
     }
 
     pub(super) async fn find_receipt(&self, id: Hash) -> Result<Box<Receipt>, ApiError> {

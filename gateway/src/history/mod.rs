@@ -7,6 +7,7 @@ mod backend;
 mod client;
 mod lookup;
 mod masks;
+mod orders;
 mod scan;
 mod search;
 

@@ -25,7 +25,7 @@ impl TieredBackend {
                 (Scanned { unreadable: Some(search.from), ..Scanned::default() }, search)
             }
             Some(Part::Archived(search)) => {
-                let page: ScanPage = self.ask_reader(&scan_path(&of(search))).await?;
+                let page: ScanPage = self.ask_reader(&scan_path(&of(search)), search).await?;
                 (page.into_scanned().map_err(unavailable)?, search)
             }
             Some(Part::Live(search)) => (self.scan_live(of(search)).await?, search),

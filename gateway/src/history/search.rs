@@ -144,12 +144,18 @@ impl TieredBackend {
         })
     }
 
-    pub(super) async fn ask_reader<T: DeserializeOwned>(&self, path: &str) -> Result<T, ApiError> {
-        self.reader_response(path).await?.json().map_err(unavailable)
+    pub(super) async fn ask_reader<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        search: &Search,
+    ) -> Result<T, ApiError> {
+        self.reader_response(path, search).await?.json().map_err(unavailable)
     }
 
-    async fn reader_response(&self, path: &str) -> Result<Answer, ApiError> {
-        let response = self.history.get(path).await?;
+    async fn reader_response(&self, path: &str, search: &Search) -> Result<Answer, ApiError> {
+        let records = Pager::new(search).records();
+        let includes_topic = |topic: &str| search.may_match_topic(topic);
+        let response = self.archived_content(path, records, includes_topic).await?;
         if response
             .problem()
             .is_some_and(|problem| matches!(&*problem.code, "bad_query" | "no_such_path"))
@@ -160,7 +166,7 @@ impl TieredBackend {
     }
 
     async fn find_archived(&self, search: &Search) -> Result<Found, ApiError> {
-        let response = self.reader_response(&entries_path(search)).await?;
+        let response = self.reader_response(&entries_path(search), search).await?;
         let (EntryPage { mut entries, next, complete, to, .. }, unevaluated) =
             entry_page(response).map_err(unavailable)?;
         if !complete || to != search.to {
@@ -181,7 +187,7 @@ impl TieredBackend {
         for part in split(search, boundary, &self.history.lost()) {
             match part {
                 Part::Archived(part) => {
-                    census.merge(self.ask_reader(&sources_path(&part, interval_ms)).await?);
+                    census.merge(self.ask_reader(&sources_path(&part, interval_ms), &part).await?);
                 }
                 Part::Lost(_) => complete = false,
                 Part::Live(part) => census.merge(self.live.sources(part, interval_ms).await?),

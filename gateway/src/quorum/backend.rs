@@ -4,12 +4,13 @@
 //! | request | reason to believe the answer |
 //! |---|---|
 //! | submit | `w` nodes reported alike the record that ordered the payload |
-//! | a payload | its bytes hash to its id, and `w` nodes name the same place |
+//! | a payload | its bytes hash to its id, and `w` fresh nodes name the same place |
 //! | that it is too late for a payload | `w` nodes that hold the records of its time say so |
 //! | the receipt of a payload that executed in this epoch | the gateway verified it |
 //! | any other receipt | the same, and `w` nodes name the same outcome |
 //! | what came before a restore | `w` nodes give the same answer, because the ids are the old chain's |
-//! | records, proposals, vertices, evidence, searches, extracts | `w` nodes give the same answer |
+//! | records, proposals, vertices | `w` nodes give the same answer |
+//! | searches, extracts, erasure orders, evidence | the same, from [fresh](super::freshness) nodes |
 
 use super::{
     follower::Chain,
@@ -25,7 +26,7 @@ use cretoai_entry::SourceList;
 use cretoai_erasure::Masks;
 use cretoai_http_api::{
     Answer, ApiError, Demand, EPOCHS_BYTES, Found, IntakeMetrics, LinkedVertex, Located, Lookup,
-    PAGE_PAYLOADS, Permit, ReadBackend, Search, Submitted, WriteBackend,
+    PAGE_PAYLOADS, Permit, ReadBackend, Search, StaleRead, Submitted, WriteBackend,
 };
 use cretoai_intake::Rules;
 use cretoai_search::{Scan, Scanned};
@@ -37,7 +38,7 @@ use cretoai_types::{
 use cretoai_verify::extract::{Cursor, Page, Scope};
 use futures::{FutureExt, future::BoxFuture};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     net::IpAddr,
     num::NonZeroU64,
     sync::{
@@ -75,6 +76,8 @@ pub(crate) struct QuorumBackend {
     pub(super) client: Option<IpAddr>,
     /// The rate limit that the admission of an intake request has to apply.
     pub(super) account: Option<Arc<IntakeAccount>>,
+    /// The state that the request reads, if it is a stale read.
+    pub(super) stale: Option<StaleRead>,
     /// Counts the client's request for as long as its handler has this backend.
     _request: Option<Arc<OpenRequest>>,
 }
@@ -104,6 +107,8 @@ pub(crate) struct Settings {
     /// The file of the chain's genesis.
     pub(crate) genesis: Vec<u8>,
     pub(crate) rules: Rules,
+    /// The topics in which clear text may follow digests.
+    pub(crate) clear_topics: BTreeSet<Topic>,
     /// How long the small intake requests of a topic may linger.
     pub(crate) linger: BTreeMap<Topic, Duration>,
     pub(crate) anchor_log: Option<cretoai_client::Server>,
@@ -111,7 +116,9 @@ pub(crate) struct Settings {
 
 impl QuorumBackend {
     pub(crate) fn new(chain: Arc<Chain>, metrics: Arc<Metrics>, settings: Settings) -> Self {
-        let clear_text = Arc::new(ClearText::new(settings.rules.clone()));
+        let permitted = settings.clear_topics.clone();
+        let clear_text = ClearText::new(settings.rules.clone(), permitted, Arc::clone(&metrics));
+        let clear_text = Arc::new(clear_text);
         let (settings, relay) = (Arc::new(settings), Arc::new(Relay::new()));
         Self {
             chain,
@@ -122,6 +129,7 @@ impl QuorumBackend {
             turn: Arc::default(),
             client: None,
             account: None,
+            stale: None,
             _request: None,
         }
     }
@@ -132,16 +140,17 @@ impl QuorumBackend {
         &self,
         client: Option<Caller>,
         account: Option<Arc<IntakeAccount>>,
+        stale: Option<StaleRead>,
     ) -> Self {
         let client = client.map(IpAddr::from);
         let request = client.is_some().then(|| Arc::new(self.relay.concurrency.open(client)));
-        Self { client, account, _request: request, ..self.clone() }
+        Self { client, account, stale, _request: request, ..self.clone() }
     }
 
     /// Returns the refusal for a payload that `w` nodes lack in the records from `since` on.
     fn absent(&self, id: &Hash, since: Sequence) -> ApiError {
-        if self.chain.is_catching_up() {
-            return ApiError::catching_up();
+        if let Err(error) = self.require_current() {
+            return error;
         }
         let (unknown, since) = (ApiError::unknown_payload(id), since.max(self.chain.first()));
         if since > Sequence(1) { unknown.for_want_of_records(since) } else { unknown }
@@ -273,7 +282,12 @@ impl ReadBackend for QuorumBackend {
     }
 
     fn is_catching_up(&self) -> Result<bool, ApiError> {
+        self.ready()?;
         Ok(self.chain.is_catching_up())
+    }
+
+    fn stale_read(&self) -> Result<StaleRead, ApiError> {
+        self.chain.stale_read()
     }
 
     fn sources(&self, search: Search, interval_ms: Option<NonZeroU64>) -> Answer<'_, SourceList> {
@@ -392,7 +406,7 @@ impl ReadBackend for QuorumBackend {
             }
             // Nodes that pruned the beginning would refuse to start there.
             let path = format!("/v1/records?time={time_ms}&limit=1");
-            let newest = self.chain.sequence();
+            let newest = self.newest_sequence();
             let covered = |page, first| self.covers(&page, first, newest).then_some(page);
             let page: RecordPage = self.read(&path, covered).await?;
             let first = page.records.first().map_or(page.next, |first| first.sequence);
@@ -467,7 +481,10 @@ impl ReadBackend for QuorumBackend {
 
     fn newest(&self) -> Result<watch::Receiver<Option<Sequence>>, ApiError> {
         self.ready()?;
-        Ok(self.chain.newest())
+        Ok(match self.stale {
+            Some(stale) => watch::channel(Some(Sequence(stale.sequence))).1,
+            None => self.chain.newest(),
+        })
     }
 
     /// A gateway follows the chain without a vote, as a learner does.
@@ -493,6 +510,7 @@ impl ReadBackend for QuorumBackend {
             }),
             peers: self.chain.peers(),
             version: env!("CARGO_PKG_VERSION").into(),
+            storage_low: self.chain.is_full(),
             ready: hindrance.is_none(),
             waiting_for: hindrance.unwrap_or_default(),
             ..NodeStatus::default()

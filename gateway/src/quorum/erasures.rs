@@ -1,5 +1,5 @@
 //! The erasure orders on which `w` nodes agree. Nodes mask their own responses, so the gateway needs
-//! the orders only to list them and to warn of hidden entries.
+//! the orders only to list them, to warn of hidden entries, and to check the history reader.
 
 use super::backend::QuorumBackend;
 use cretoai_client::Answer;
@@ -34,14 +34,14 @@ impl QuorumBackend {
             return Ok(hides(&*self.agreed_masks(first).await?));
         }
         let parse = |response| Some(hides(&Masks::from_iter(parse_orders(response)?.orders)));
-        let path = format!("{PATH}?to={}", self.chain.sequence());
+        let path = format!("{PATH}?to={}", self.newest_sequence());
         self.read_with(&path, parse, |is_hidden, _| Some(is_hidden)).await
     }
 
     /// Returns the masks of the orders from `from` on. It asks the nodes only if the records that
     /// the gateway has followed do not show that the last result still holds.
     pub(super) async fn agreed_masks(&self, from: Sequence) -> Result<Arc<Masks>, ApiError> {
-        let (chain, to) = (&self.chain, self.chain.sequence());
+        let (chain, to) = (&self.chain, self.newest_sequence());
         if self.cannot_have_orders() || from.0 > to {
             return Ok(Arc::default());
         }

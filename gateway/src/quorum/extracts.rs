@@ -109,7 +109,7 @@ impl QuorumBackend {
     /// A page that `w` nodes return identically.
     pub(super) async fn agreed_page(&self, scope: Scope, cursor: Cursor) -> Result<Page, ApiError> {
         self.ready()?;
-        if cursor.last.0 > self.chain.sequence() {
+        if cursor.last.0 > self.newest_sequence() {
             return Err(ApiError::unknown_record(cursor.last));
         }
         self.read_with(&page_path(&scope, cursor), parse_page, |page, _| Some(page)).await

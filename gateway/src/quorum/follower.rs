@@ -77,6 +77,10 @@ pub(crate) struct Chain {
     pub(super) pages: Pages,
     /// The masks of the erasure orders in a range of records.
     pub(super) masks: watch::Sender<Option<(RangeInclusive<u64>, Arc<Masks>)>>,
+    /// The sequence after which the gateway began to follow the chain.
+    start: AtomicU64,
+    /// The last record since then with a payload in the topic of erasure orders.
+    last_order: AtomicU64,
     parser: Parser,
     state: Mutex<Option<State>>,
     health: Mutex<Health>,
@@ -123,6 +127,8 @@ impl Chain {
             trust: Mutex::new(Trust { steps: Steps::new(), epochs, distrust: None }),
             pages: Pages::default(),
             masks: watch::Sender::default(),
+            start: AtomicU64::new(0),
+            last_order: AtomicU64::new(0),
             parser: Parser::default(),
             forked: Mutex::default(),
             state: Mutex::new(None),
@@ -311,6 +317,12 @@ impl Chain {
                 );
             }
         }
+        for record in &heard.believed {
+            let mut topics = record.payloads.iter().map(|payload| payload.topic.as_deref());
+            if topics.any(|topic| topic == Some(cretoai_erasure::TOPIC)) {
+                self.last_order.store(record.sequence, Ordering::Relaxed);
+            }
+        }
         if let Some(record) = heard.believed.last() {
             self.metrics.sequence.set(i64::try_from(record.sequence).unwrap_or(i64::MAX));
             self.newest.send_if_modified(|newest| {
@@ -492,6 +504,7 @@ impl Chain {
             if let Some(newest) = believed(told, members.w()) {
                 tracing::info!(sequence = newest, answered = statuses.len(), "follows the chain");
                 self.metrics.sequence.set(i64::try_from(newest).unwrap_or(i64::MAX));
+                self.start.store(newest, Ordering::Relaxed);
                 let belief = Belief::new(&members.validators, newest.saturating_add(1));
                 match &mut *self.state() {
                     Some(state) => {

@@ -8,10 +8,10 @@
 //! A silent stream may also mean an idle chain. Only the node can tell the two apart, so the
 //! gateway polls its status too.
 
-use cretoai_types::NodeId;
+use cretoai_types::{NodeId, Quorum, believed};
 use std::{
     cmp::Reverse,
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     time::{Duration, Instant},
 };
 
@@ -19,6 +19,8 @@ use std::{
 const AVOIDED: Duration = Duration::from_secs(5);
 /// How long a status counts, and how long the sequence in it may stay unconfirmed.
 const STATUS_LIFETIME: Duration = Duration::from_secs(5);
+/// How long a status shows that its node has no later record. It equals the lag of a current node.
+const RECENT_STATUS: Duration = Duration::from_secs(2);
 /// A node that streams a record this soon after its decision follows a quorum, whatever its last
 /// status said. That counts for the same time.
 pub(super) const FRESH: Duration = Duration::from_secs(1);
@@ -33,16 +35,38 @@ pub(crate) struct Ranked {
     pub(crate) is_sick: bool,
 }
 
+/// How far a node is known to have come.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Progress {
+    pub(crate) sequence: u64,
+    pub(crate) is_current: bool,
+}
+
+/// The parts of a node's status that the gateway keeps.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Status {
+    pub(super) sequence: u64,
+    pub(super) is_catching_up: bool,
+    /// The time up to which the node had all records, in Unix milliseconds.
+    pub(super) current_at_ms: u64,
+    pub(super) lacks_space: bool,
+}
+
+/// The number of nodes without which no quorum can decide. Under the crash model, that is more than
+/// a weak quorum.
+pub(super) fn blocking_set(quorum: Quorum) -> usize {
+    quorum.proves_absence().max(quorum.meets_every_quorum())
+}
+
 #[derive(Default)]
 pub(super) struct NodeHealth {
     /// The last record before the node's stream.
     stream_start: u64,
     /// The newest record of that stream, or 0.
     streamed: u64,
-    /// The sequence in its last status.
-    reported: u64,
+    /// Its last status.
+    status: Status,
     reported_at: Option<Instant>,
-    is_catching_up: bool,
     /// The oldest sequence in a status that was not confirmed then, and when it came.
     ahead: Option<(u64, Instant)>,
     streamed_fresh_at: Option<Instant>,
@@ -65,14 +89,11 @@ impl NodeHealth {
         }
     }
 
-    pub(super) fn reported(
-        &mut self,
-        now: Instant,
-        sequence: u64,
-        is_behind: bool,
-        confirmed: u64,
-    ) {
-        (self.reported, self.reported_at, self.is_catching_up) = (sequence, Some(now), is_behind);
+    pub(super) fn reported(&mut self, now: Instant, status: Status, confirmed: u64) {
+        self.status = status;
+        self.reported_at = Some(now);
+
+        let sequence = status.sequence;
         let earlier = self.ahead.filter(|(earlier, _)| *earlier > confirmed);
         self.ahead = (sequence > confirmed).then(|| earlier.unwrap_or((sequence, now)));
     }
@@ -83,7 +104,20 @@ impl NodeHealth {
 
     /// The node's newest sequence. Its status stands in for the records before its stream.
     pub(super) fn sequence(&self, confirmed: u64) -> u64 {
-        self.streamed.max(self.reported.min(self.stream_start)).min(confirmed)
+        self.streamed.max(self.status.sequence.min(self.stream_start)).min(confirmed)
+    }
+
+    /// The newest sequence that the node claims. Unlike [`Self::sequence`], it gives no rank.
+    fn claimed(&self) -> u64 {
+        self.streamed.max(self.status.sequence)
+    }
+
+    pub(super) fn progress(&self, now: Instant, confirmed: u64) -> Progress {
+        Progress { sequence: self.claimed(), is_current: self.is_current(now, confirmed) }
+    }
+
+    pub(super) const fn lacks_space(&self) -> bool {
+        self.status.lacks_space
     }
 
     /// The time since the node last sent its status.
@@ -93,7 +127,7 @@ impl NodeHealth {
 
     fn follows_quorum(&self, now: Instant) -> bool {
         is_within(self.streamed_fresh_at, now, FRESH)
-            || (!self.is_catching_up && is_within(self.reported_at, now, STATUS_LIFETIME))
+            || (!self.status.is_catching_up && is_within(self.reported_at, now, STATUS_LIFETIME))
     }
 
     /// Whether the node follows a quorum, and has no record that the gateway has long lacked.
@@ -109,6 +143,46 @@ pub(super) struct Health(BTreeMap<NodeId, NodeHealth>);
 impl Health {
     pub(super) fn of(&mut self, node: NodeId) -> &mut NodeHealth {
         self.0.entry(node).or_default()
+    }
+
+    /// Those of some nodes whose last status is not older than `age`.
+    fn responding<'a>(
+        &'a self,
+        now: Instant,
+        nodes: &'a BTreeSet<NodeId>,
+        age: Duration,
+    ) -> impl Iterator<Item = &'a NodeHealth> + Clone {
+        let nodes = nodes.iter().filter_map(|id| self.0.get(id));
+        nodes.filter(move |node| is_within(node.reported_at, now, age))
+    }
+
+    /// Whether so many nodes respond that no quorum can decide without them, and none of them has a
+    /// record after `confirmed`.
+    pub(super) fn excludes_later_records(
+        &self,
+        now: Instant,
+        followed: &BTreeSet<NodeId>,
+        quorum: Quorum,
+        confirmed: u64,
+    ) -> bool {
+        let mut nodes = self.responding(now, followed, RECENT_STATUS);
+        nodes.clone().count() >= blocking_set(quorum)
+            && nodes.all(|node| node.claimed() <= confirmed)
+    }
+
+    /// Returns the last confirmed record that `w` responding nodes have. If some of them end there,
+    /// it also returns the time up to which all of those had every record.
+    pub(super) fn last_readable(
+        &self,
+        now: Instant,
+        followed: &BTreeSet<NodeId>,
+        w: usize,
+        confirmed: u64,
+    ) -> Option<(u64, Option<u64>)> {
+        let nodes = self.responding(now, followed, RECENT_STATUS);
+        let sequence = believed(nodes.clone().map(NodeHealth::claimed), w)?.min(confirmed);
+        let ending_there = nodes.filter(|node| node.status.sequence == sequence);
+        Some((sequence, ending_there.map(|node| node.status.current_at_ms).min()))
     }
 
     /// Sorts nodes, each given with whether its stream is open. Equal ones rotate with `turn`.
@@ -139,6 +213,55 @@ impl Health {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use cretoai_types::FaultModel::{Byzantine, Crash};
+
+    fn status(sequence: u64, is_catching_up: bool) -> Status {
+        Status { sequence, is_catching_up, current_at_ms: sequence * 1_000, lacks_space: false }
+    }
+
+    /// Returns nodes that hear no quorum and have just reported these sequences, and their ids.
+    fn cut_off(now: Instant, sequences: &[u64]) -> (Health, BTreeSet<NodeId>) {
+        let mut health = Health::default();
+        for (id, sequence) in (0..).zip(sequences) {
+            health.of(NodeId(id)).reported(now, status(*sequence, true), 10);
+        }
+        let ids = health.0.keys().copied().collect();
+        (health, ids)
+    }
+
+    #[test]
+    fn later_records_are_excluded_only_by_nodes_that_every_quorum_needs() {
+        let now = Instant::now();
+        for (n, model, sequences, is_excluded) in [
+            (4, Byzantine, &[10, 10][..], true),
+            (4, Byzantine, &[10, 20], false),
+            (6, Byzantine, &[10, 10], false),
+            (6, Byzantine, &[10, 10, 10], false),
+            (6, Byzantine, &[10, 10, 3, 3], true),
+            (6, Byzantine, &[10, 10, 10, 10, 11], false),
+            (3, Crash, &[10], false),
+            (3, Crash, &[10, 9], true),
+        ] {
+            let quorum = Quorum::of_protocol(n, model, 4);
+            let (health, ids) = cut_off(now, sequences);
+            let excludes = |now| health.excludes_later_records(now, &ids, quorum, 10);
+            assert_eq!(excludes(now), is_excluded, "{sequences:?} of {n}");
+            assert!(!excludes(now + RECENT_STATUS), "old statuses prove nothing");
+        }
+    }
+
+    #[test]
+    fn stale_read_ends_where_a_weak_quorum_does() {
+        let now = Instant::now();
+        for (sequences, expected) in [
+            (&[4, 7, 10][..], Some((7, Some(7_000)))),
+            (&[12, 12], Some((10, None))),
+            (&[10], None),
+        ] {
+            let (health, ids) = cut_off(now, sequences);
+            assert_eq!(health.last_readable(now, &ids, 2, 10), expected, "{sequences:?}");
+        }
+    }
 
     #[test]
     fn lagging_node_is_last_and_a_liar_only_gets_its_turn() {
@@ -159,7 +282,7 @@ mod tests {
         let mut node = NodeHealth::default();
         node.opened_stream(21);
         for (reported, shown) in [(8, 8), (20, 20), (30, 20)] {
-            node.reported(Instant::now(), reported, false, 30);
+            node.reported(Instant::now(), status(reported, false), 30);
             assert_eq!(node.sequence(30), shown);
         }
     }
@@ -168,14 +291,14 @@ mod tests {
     fn node_is_current_on_an_idle_chain_until_it_is_silent_behind_or_long_ahead() {
         let (start, mut node) = (Instant::now(), NodeHealth::default());
         let at = |seconds| start + Duration::from_secs(seconds);
-        node.reported(at(100), 8, false, 8);
+        node.reported(at(100), status(8, false), 8);
         assert!(node.is_current(at(101), 8) && !node.is_current(at(106), 8));
-        node.reported(at(110), 8, true, 8);
+        node.reported(at(110), status(8, true), 8);
         assert!(!node.is_current(at(110), 8));
         node.streamed(at(110), 9, true);
         assert!(node.is_current(at(110), 9));
         for second in 120..130 {
-            node.reported(at(second), second, false, 9);
+            node.reported(at(second), status(second, false), 9);
             assert_eq!(node.is_current(at(second), 9), second < 125);
         }
         assert!(node.is_current(at(130), 129));

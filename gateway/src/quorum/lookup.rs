@@ -2,6 +2,7 @@
 
 use super::{
     backend::{NEXT, QuorumBackend, READ, Searched},
+    freshness::Freshness,
     members::Node,
     read::{ROUND, ROUNDS, disagree},
     verdict::{Known, Report, Tally, Verdict},
@@ -38,6 +39,7 @@ struct Wanted {
     /// The end of its validity window. A node then needs only the records of that window, so a
     /// damaged file elsewhere does not fail the lookup.
     valid_until_ms: Option<u64>,
+    freshness: Freshness,
 }
 
 /// Starts a request for JSON. A lookup reads only the validity window up to `valid_until_ms`.
@@ -46,13 +48,6 @@ pub(crate) fn request_within(path: &str, valid_until_ms: Option<u64>) -> Builder
     match valid_until_ms {
         Some(time) => request.header(HistoryRange::VALID_UNTIL, time),
         None => request,
-    }
-}
-
-impl Wanted {
-    async fn request(self, node: &Node) -> Option<Answer> {
-        let request = request_within(&format!("/v1/payloads/{}", self.id), self.valid_until_ms);
-        node.server.call(request.body(Bytes::new()).ok()?, READ).await.ok()
     }
 }
 
@@ -76,7 +71,9 @@ async fn repeat(node: &Node, submission: &Submission) -> Option<Answer> {
 impl QuorumBackend {
     /// One node's knowledge of a payload. Its bytes are kept if they may be the payload's.
     async fn ask(&self, node: &Node, wanted: Wanted, given: &Given) -> Option<Known> {
-        let Some(answer) = wanted.request(node).await else {
+        let request = request_within(&format!("/v1/payloads/{}", wanted.id), wanted.valid_until_ms);
+        let request = self.qualify(node, wanted.freshness, request).await?;
+        let Ok(answer) = node.server.call(request.body(Bytes::new()).ok()?, READ).await else {
             self.chain.failed(node.id);
             return None;
         };
@@ -110,13 +107,13 @@ impl QuorumBackend {
     /// One node's knowledge, with the records that it holds. The status is read first, so the
     /// lookup covers at least the records up to its sequence.
     async fn report(&self, node: &Node, wanted: Wanted, given: &Given) -> Option<Report> {
-        let ServerStatus { report: NodeReport { status, backfill, .. }, catching_up } =
+        let ServerStatus { report: NodeReport { status, backfill, .. }, catching_up, .. } =
             node.server.get("/v1/status", READ).await.ok()?.json().ok()?;
         let known = self.ask(node, wanted, given).await?;
         // A node that still backfills may not have copied or indexed the payload yet.
         let counts = backfill.is_none() || known != Known::Nothing;
-        let (holds, is_current) =
-            (status.first.max(1)..=status.sequence, catching_up == Some(false));
+        let holds = status.first.max(1)..=status.sequence;
+        let is_current = catching_up == Some(false) || self.stale.is_some();
         counts.then_some(Report { known, holds, is_current })
     }
 
@@ -144,15 +141,28 @@ impl QuorumBackend {
         tally
     }
 
-    /// Asks `w` nodes, which is enough for most lookups, and otherwise all of them.
+    /// Looks a payload up. A retry names its validity, and needs only the position, so any node
+    /// counts for it.
     pub(crate) async fn find_payload(
         &self,
         id: Hash,
         valid_until_ms: Option<u64>,
     ) -> Result<Searched, ApiError> {
+        let freshness = if valid_until_ms.is_some() { Freshness::Any } else { self.freshness() };
+        self.look_up(Wanted { id, valid_until_ms, freshness }).await
+    }
+
+    /// Looks up the position of a payload, which no erasure order changes. The caller must not
+    /// return the content.
+    pub(super) async fn find_position(&self, id: Hash) -> Result<Searched, ApiError> {
+        self.look_up(Wanted { id, valid_until_ms: None, freshness: Freshness::Any }).await
+    }
+
+    /// Asks `w` nodes, which is enough for most lookups, and otherwise all of them.
+    async fn look_up(&self, wanted: Wanted) -> Result<Searched, ApiError> {
         self.ready()?;
-        let wanted = Wanted { id, valid_until_ms };
-        let (given, newest) = (Given::default(), self.chain.sequence());
+        let given = Given::default();
+        let newest = self.newest_sequence();
         let found = |known: Known| {
             let mut given = given.lock().unwrap_or_else(PoisonError::into_inner);
             let found = match known {
@@ -184,6 +194,9 @@ impl QuorumBackend {
                 }
                 None => sleep(ROUND).await,
             }
+        }
+        if wanted.freshness != Freshness::Any {
+            self.require_current()?;
         }
         Err(disagree())
     }

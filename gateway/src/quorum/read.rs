@@ -2,6 +2,7 @@
 
 use super::{
     backend::{NEXT, QuorumBackend, READ},
+    freshness::Freshness,
     pages::within,
 };
 use axum::http::{Request, StatusCode};
@@ -77,6 +78,7 @@ impl QuorumBackend {
         part: impl Fn(T, u64) -> Option<T> + Send + Sync,
     ) -> Result<T, ApiError> {
         self.ready()?;
+        let freshness = self.freshness_of(path);
         let (abstained, unindexed) = (AtomicBool::new(false), Mutex::new(None));
         for round in 0..ROUNDS {
             if round > 0 {
@@ -89,7 +91,7 @@ impl QuorumBackend {
                 let (abstained, parse, unindexed) = (&abstained, &parse, &unindexed);
                 async move {
                     let request = Request::get(path).header(ACCEPT_UNEVALUATED, "true");
-                    let request = request.body(Bytes::new());
+                    let request = self.qualify(node?, freshness, request).await?.body(Bytes::new());
                     let answer = node?.server.call(request.ok()?, timeouts.response).await.ok()?;
                     match answer.problem() {
                         Some(problem) if problem.code == "pruned" => {
@@ -117,6 +119,9 @@ impl QuorumBackend {
             if round == 0 && abstained.load(Ordering::Relaxed) {
                 self.chain.learn_first().await;
             }
+        }
+        if freshness != Freshness::Any {
+            self.require_current()?;
         }
         let unindexed = unindexed.into_inner().unwrap_or_else(PoisonError::into_inner);
         Err(unindexed.map_or_else(disagree, |problem| {

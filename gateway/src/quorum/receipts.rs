@@ -55,7 +55,7 @@ impl QuorumBackend {
     /// late copy of a payload that had executed.
     async fn is_confirmed(&self, receipt: &Receipt) -> bool {
         let Ok(Some(Lookup::Final { place, .. } | Lookup::Void(place))) =
-            self.find_payload(receipt.leaf.payload, None).await.map(|searched| searched.found)
+            self.find_position(receipt.leaf.payload).await.map(|searched| searched.found)
         else {
             return false;
         };
@@ -117,7 +117,7 @@ impl QuorumBackend {
             if unknown >= self.chain.members().w() && !waits && searched.is_none() {
                 // These nodes may be behind or pruned. A receipt proves itself, so the search
                 // continues if even one node names a position.
-                match self.find_payload(id, None).await {
+                match self.find_position(id).await {
                     Ok(Searched { has_position: false, since, .. }) => {
                         return Ok(Proved::Absent { since });
                     }

@@ -62,13 +62,17 @@ impl QuorumBackend {
         listing: Listing,
     ) -> Option<Result<Scanned, &'static str>> {
         let (nodes, w) = (&self.nodes(), self.chain.members().w());
+        let freshness = self.freshness();
         let pages = &vec![OnceLock::<(Hash, Bytes)>::new(); nodes.len()];
         let ask = |nth: usize| async move {
             let form = if (1..w).contains(&nth) { ScanForm::Hash } else { ScanForm::Binary };
             let media_type = form.media_type(listing);
             let request = Request::get(path).header(ACCEPT_UNEVALUATED, "true");
-            let request = request.header(ACCEPT, &media_type).body(Bytes::new()).ok()?;
-            let response = nodes.get(nth)?.server.call(request, Timeouts::SCAN.response).await;
+            let node = nodes.get(nth)?;
+            let request =
+                self.qualify(node, freshness, request.header(ACCEPT, &media_type)).await?;
+            let request = request.body(Bytes::new()).ok()?;
+            let response = node.server.call(request, Timeouts::SCAN.response).await;
             let response = response.and_then(Answer::success).ok()?;
             let is_as_asked = response.header("content-type") == Some(&media_type);
             let body = response.body;

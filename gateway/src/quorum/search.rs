@@ -69,18 +69,24 @@ impl QuorumBackend {
         search: Search,
         interval_ms: Option<NonZeroU64>,
     ) -> Result<SourceList, ApiError> {
-        let covering = |mut list: SourceList, _| {
-            list.expected.clear();
-            list.warning = None;
-            (list.complete && (list.from, list.to) == (search.from, search.to)).then_some(list)
+        let path = &sources_path(&search, interval_ms);
+        let search = &search;
+        let read = |has_bytes: bool| {
+            self.read_if_supported(path, Timeouts::LOOKUP, json, move |mut list: SourceList, _| {
+                list.expected.clear();
+                list.warning = None;
+                for source in &mut list.sources {
+                    source.bytes = source.bytes.filter(|_| has_bytes);
+                }
+                (list.complete && (list.from, list.to) == (search.from, search.to)).then_some(list)
+            })
         };
-        self.read_if_supported(
-            &sources_path(&search, interval_ms),
-            Timeouts::LOOKUP,
-            json,
-            covering,
-        )
-        .await
+
+        match read(true).await {
+            // While nodes rebuild their indexes, each knows the bytes of other sources.
+            Err(error) if error.code() == "no_agreement" => read(false).await,
+            list => list,
+        }
     }
 
     /// As [`Self::read`], but names the cause if nodes do not know the request.

@@ -7,7 +7,8 @@ use super::{
 };
 use crate::clear_text::ClearText;
 use cretoai_http_api::{ApiError, Demand, Permit, Progress, Submission, Submitted};
-use cretoai_types::{Hash, Outcome, Payload};
+use cretoai_types::{Hash, Outcome, Payload, Topic};
+use futures::future::try_join_all;
 use std::{net::IpAddr, sync::Arc, time::Duration};
 use tokio::time::Instant;
 
@@ -109,6 +110,11 @@ impl QuorumBackend {
         if self.chain.is_stopped() {
             return Err(ApiError::not_ready("this gateway is stopping"));
         }
+        let mut topics: Vec<&Topic> =
+            payloads.iter().filter_map(|payload| payload.topic.as_ref()).collect();
+        topics.dedup();
+        try_join_all(topics.into_iter().map(|topic| self.admit_clear_text(topic))).await?;
+
         let ids = match &payloads[..] {
             [single] => vec![single.id(self.chain.id)],
             all => Payload::ids(all, self.chain.id),
@@ -125,10 +131,18 @@ impl QuorumBackend {
             .map(|(id, verdict)| Ok(Submitted { id, progress: progress(verdict)? })))
     }
 
+    async fn admit_clear_text(&self, topic: &Topic) -> Result<(), ApiError> {
+        self.clear_text.admit(self, topic, self.chain.confirmed()).await
+    }
+
     /// Waits until the relay admits an intake request.
     pub(super) async fn permit(&self, demand: Demand) -> Result<RelayPermit, ApiError> {
+        if let Some(topic) = &demand.topic {
+            self.admit_clear_text(topic).await?;
+        }
+
         let (is_named, account) = (demand.is_named, self.account.clone());
-        let ticket = self.relay.admit(demand, account, !self.chain.is_catching_up()).await?;
+        let ticket = self.relay.admit(demand, account, self.chain.has_quorum()).await?;
         let (chain, clear_text) = (Arc::clone(&self.chain), Arc::clone(&self.clear_text));
         Ok(RelayPermit { ticket, chain, clear_text, client: self.client, is_named })
     }
@@ -142,6 +156,7 @@ impl QuorumBackend {
         let bytes = payloads.iter().map(|payload| payload.data.len()).sum();
         let demand = Demand {
             sender: "creto.gateway".into(),
+            topic: None,
             fingerprint: Hash::ZERO,
             entries: payloads.len(),
             bytes,

@@ -4,10 +4,12 @@
 //! payload speaks only for the records that it holds: pruned, never copied and not yet executed
 //! records may all contain it.
 //!
-//! Where the absent nodes can be a weak quorum, `w` denials count only from nodes that hear a
-//! quorum. Otherwise a zone that is cut off could deny a payload that the other zones have
-//! acknowledged. Nodes that hear no quorum count once they are [`Quorum::proves_absence`].
+//! A denial counts only from a node that has the gateway's newest record, because the gateway may
+//! have acknowledged the payload in it. `w` denials also need nodes that are current. Otherwise a
+//! zone that is cut off could deny a payload that the other zones have acknowledged. Other nodes
+//! count once they are a [`blocking_set`], and have the newest record of any node that responds.
 
+use super::health::blocking_set;
 use cretoai_client::api::Place;
 use cretoai_types::{Hash, Quorum};
 use std::ops::RangeInclusive;
@@ -70,15 +72,20 @@ impl Tally {
     /// The first sequence from which on enough of the nodes that `deny` the payload hold the
     /// records, if they are enough at all.
     fn denied_since(&self, denies: impl Fn(&Report) -> bool) -> Option<u64> {
-        let held_by = |count: usize, only_current: bool| {
-            let counts = |report: &&Report| denies(report) && (report.is_current || !only_current);
+        let newest_of_any = self.reports.iter().map(|report| *report.holds.end()).max()?;
+        let held_by = |count: usize, qualifies: &dyn Fn(&Report) -> bool| {
+            let counts = |report: &&Report| {
+                denies(report) && *report.holds.end() >= self.newest && qualifies(report)
+            };
             let reports = self.reports.iter().filter(counts);
             let mut firsts: Vec<u64> = reports.map(|report| *report.holds.start()).collect();
             firsts.sort_unstable();
             firsts.get(count.saturating_sub(1)).copied()
         };
-        let by_current = held_by(self.quorum.w, true);
-        by_current.into_iter().chain(held_by(self.quorum.proves_absence(), false)).min()
+
+        let by_current = held_by(self.quorum.w, &|report| report.is_current);
+        let has_newest = |report: &Report| *report.holds.end() == newest_of_any;
+        by_current.into_iter().chain(held_by(blocking_set(self.quorum), &has_newest)).min()
     }
 
     /// The execution that `w` nodes report. No further response can change it.
@@ -95,9 +102,7 @@ impl Tally {
     /// history have not executed it.
     pub(super) fn is_settled(&self) -> bool {
         let denies_all = |report: &Report| {
-            !matches!(report.known, Known::Executed(..))
-                && *report.holds.start() <= 1
-                && *report.holds.end() >= self.newest
+            !matches!(report.known, Known::Executed(..)) && *report.holds.start() <= 1
         };
         (self.count_of(Known::Pending) > 0 && !self.has_position())
             || self.denied_since(denies_all).is_some()
@@ -170,9 +175,11 @@ mod tests {
                 'u' => (Known::Nothing, 1..=100),
                 'p' => (Known::Nothing, 50..=100),
                 'c' => (Known::Nothing, 1..=100),
+                'l' => (Known::Nothing, 1..=99),
+                'a' => (Known::Nothing, 1..=120),
                 _ => (Known::Nothing, 1..=4),
             };
-            Report { known, holds, is_current: !matches!(letter, 'b' | 'c') }
+            Report { known, holds, is_current: !matches!(letter, 'b' | 'c' | 'a') }
         };
         let reports = responses.chars().map(report).collect();
         Tally { quorum: Quorum::new(4, FaultModel::Byzantine), newest: 100, reports }
@@ -215,6 +222,9 @@ mod tests {
             ("cc", None, "the gateway reaches only the zone"),
             ("ccu", None, "a Byzantine node joins the zone"),
             ("cccc", absent(1), "every quorum has an honest one of them"),
+            ("bbbb", None, "all of them lack the record that the gateway has acknowledged"),
+            ("llll", None, "the zone that executed the last record has lost power"),
+            ("ccca", None, "only one has searched the newest record"),
             ("uu", absent(1), "both hear a quorum"),
             ("pppp", absent(50), "a zone is down"),
             ("bbpp", absent(50), "only the zone holds older records, and it is behind"),

@@ -123,7 +123,10 @@ async fn posted_read_has_the_rights_and_the_record_of_its_get() {
     assert_eq!(found.len(), 2 * reads.len() * callers.len());
     for event in &mut found {
         assert_eq!([&event["query"]["sha256"], &event["query"]["topic"]], ["REDACTED", "orders"]);
-        event.as_object_mut().unwrap().retain(|name, _| name != "actor" && name != "time");
+        event
+            .as_object_mut()
+            .unwrap()
+            .retain(|name, _| !["actor", "credential", "time"].contains(&&**name));
     }
     found.chunks(2).for_each(|pair| assert_eq!(pair[0], pair[1]));
 }
@@ -159,9 +162,10 @@ async fn refusals_are_summed_and_changes_of_principals_recorded_and_no_client_ca
         let events = events(&world, topic);
         events.iter().map(|event| json!([event["action"], event[field]])).collect::<Value>()
     };
-    assert_eq!(brief("creto.access", "count"), json!([["read", null], ["refuse", 50]]));
-    let (ada, bob) =
-        ("token \"ada\": submit, read on all topics", "token \"bob\": read on {\"orders\"}");
+    let accesses = json!([["write", null], ["write", null], ["read", null], ["refuse", 50]]);
+    assert_eq!(brief("creto.access", "count"), accesses);
+    let ada = json!({"kind": "token", "name": "ada", "roles": ["submit", "read"], "topics": ["*"]});
+    let bob = json!({"kind": "token", "name": "bob", "roles": ["read"], "topics": ["orders"]});
     let expected = json!([
         ["start", null],
         ["loadPrincipals", null],
@@ -197,7 +201,9 @@ async fn topic_whose_slash_a_proxy_has_decoded_is_written_and_recorded() {
     assert!(problem.status == 404 && problem.sentence().contains("?topic="), "{problem:?}");
     // This caller lacks the role for extracts.
     assert_eq!(get(&gateway, "ada", "/v1/extracts/acme/batch?topic=acme/batch").await.status, 403);
-    assert_eq!(events(&world, "creto.access")[0]["topics"], json!(["acme/batch"]));
+    let export =
+        events(&world, "creto.access").into_iter().find(|event| event["action"] == "export");
+    assert_eq!(export.unwrap()["topics"], json!(["acme/batch"]));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -211,6 +217,83 @@ async fn record_does_not_forbid_scans() {
 async fn write_status(caller: &Server) -> u16 {
     let response = caller.post("/v1/intake/audit", b"x".to_vec(), 1 << 16, LIMIT).await;
     response.unwrap().status.as_u16()
+}
+
+/// Replaces the gateway's tokens file.
+fn set_tokens(directory: &TempDir, text: &str) {
+    let new = directory.path().join("new");
+    std::fs::write(&new, text).unwrap();
+    std::fs::rename(new, directory.path().join("tokens")).unwrap();
+}
+
+/// The events of a topic that name the ID of this token.
+fn events_of_token(world: &World, topic: &str, token: &str) -> Vec<Value> {
+    let id = &cretoai_entry::sha256(token.as_bytes())[..12];
+    events(world, topic).into_iter().filter(|event| event["credential"] == id).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn record_tells_two_tokens_of_one_client_apart_from_their_grant_to_their_revocation() {
+    let (world, mut gateway, directory) = setup(Honest, "required").await;
+    let [leaked, new] = ["ada", "new"].map(|token| cretoai_entry::sha256(token.as_bytes()));
+    let entry = format!("[[token]]\nname = 'ada'\nroles = ['read', 'submit']\nsha256 = '{new}'\n");
+    let is_known = async |token| get(&gateway, token, "/v1/status").await.status == 200;
+
+    until_true("the first grant", async || events(&world, "creto.admin").len() == 3).await;
+    set_tokens(&directory, &format!("{entry}previous_sha256 = '{leaked}'"));
+    until_true("the new token", async || is_known("new").await).await;
+    for token in ["ada", "new", "ada", "ada"] {
+        assert_eq!(write_status(&caller(&gateway, token)).await, 200);
+    }
+
+    set_tokens(&directory, &entry);
+    let is_revoked = async || events_of_token(&world, "creto.admin", "ada").len() == 2;
+    until_true("the revocation", is_revoked).await;
+    assert_eq!(write_status(&caller(&gateway, "ada")).await, 401);
+    assert_eq!(write_status(&caller(&gateway, "guess")).await, 401);
+    gateway.stop();
+    gateway.ended().await;
+
+    let brief = |topic, token| -> Value {
+        let events = events_of_token(&world, topic, token);
+        events.iter().map(|event| json!([event["action"], event["result"]])).collect()
+    };
+    assert_eq!(brief("creto.admin", "ada"), json!([["grant", null], ["revoke", null]]));
+    assert_eq!(brief("creto.admin", "new"), json!([["grant", null]]));
+    assert_eq!(brief("creto.access", "ada"), json!([["write", "success"], ["write", "denied"]]));
+    assert_eq!(brief("creto.access", "new"), json!([["write", "success"]]));
+    assert_eq!(brief("creto.access", "guess"), json!([]), "it may be somebody's password");
+
+    let write = &events_of_token(&world, "creto.access", "ada")[0];
+    let time = |name: &str| write[name].as_str().unwrap().parse::<jiff::Timestamp>().unwrap();
+    assert_eq!(time("until").duration_since(time("since")).as_mins(), 5);
+    assert_eq!([&write["actor"], &write["address"]], ["ada", "127.0.0.1"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn client_is_refused_from_its_expiry_on_without_a_change_of_the_file() {
+    let (world, gateway, directory) = setup(Honest, "required").await;
+    let soon = jiff::Timestamp::now() + Duration::from_secs(2);
+    let until = |name, time: &str| token(name, &format!("roles = ['read']\nexpires_at = {time}"));
+    set_tokens(
+        &directory,
+        &(until("guest", &soon.to_string()) + "\n" + &until("staff", "9999-01-01")),
+    );
+    until_true("the tokens", async || get(&gateway, "staff", "/v1/status").await.status == 200)
+        .await;
+
+    until_true("the expiry", async || get(&gateway, "guest", "/v1/status").await.status == 401)
+        .await;
+    assert!(jiff::Timestamp::now() >= soon);
+    let problem = get(&gateway, "guest", "/v1/records/1").await.problem().unwrap();
+    assert!(problem.detail.contains(&format!("expired at {soon}")), "{problem:?}");
+
+    // On a slow machine, the grant may have expired before the file was loaded.
+    let is_recorded = async || match &events_of_token(&world, "creto.admin", "guest")[..] {
+        [] => !events_of_token(&world, "creto.admin", "staff").is_empty(),
+        [.., last] => last["action"] == "revoke" && last["reason"] == "expired",
+    };
+    until_true("its record", is_recorded).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -13,6 +13,7 @@ use axum::{
 use cretoai_client::api::{NodeStatus, PayloadStatus, Place, RecordPage};
 use cretoai_control::tls::server_config;
 use cretoai_entry::{EntryPage, EntryView};
+use cretoai_erasure::{COUNT_HEADER, OrderList};
 use cretoai_http_api::{ApiError, history::HistoryRange};
 use cretoai_serve::{Limits, Listener, Watch};
 use cretoai_types::{Hash, Outcome, Proposal, PublicKey, Sequence, View, encode};
@@ -244,4 +245,61 @@ async fn reader_confirms_an_execution_that_only_one_running_node_holds() {
     let epoch = async || get("status").await.json::<NodeStatus>().unwrap().epoch;
     crate::until_true("the next epoch", async || epoch().await == 1).await;
     assert_eq!(Some(&fetch().await), receipt.get());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn reader_that_lacks_an_erasure_order_returns_nothing_that_it_hides() {
+    let world = World::new([Pruned; 4]).await;
+    (0..10).for_each(|number| world.decide(number));
+    world.end_epoch(|next| next.protocol = cretoai_types::PROTOCOL_3);
+    let records = world.records();
+    let id = records[0].payloads[0].id.clone();
+    let place = records[0].place(&records[0].payloads[0]).unwrap();
+    let archived = PayloadStatus::ordered(&id.parse().unwrap(), &place).with(&world.payloads()[0]);
+    let chain_hash = records[9].chain_hash.parse().unwrap();
+    let range =
+        HistoryRange { chain_id: world.chain_id(), first: 1, last: 10, chain_hash, expired: false };
+
+    let (archive_order, orders) = watch::channel(OrderList::default());
+    let (flag, _reader) = start_reader(move |uri| {
+        let orders = orders.borrow().clone();
+        let headers = [
+            (HistoryRange::HEADER, range.to_string()),
+            (COUNT_HEADER, orders.orders.len().to_string()),
+        ];
+        let empty = EntryPage {
+            entries: Vec::new(),
+            next: None,
+            from: 1,
+            to: 2,
+            complete: true,
+            warning: None,
+        };
+        let body = match uri.path() {
+            "/v1/erasures" => Json(orders).into_response(),
+            "/v1/entries" => Json(empty).into_response(),
+            "/v1/records" => {
+                Json(RecordPage { records: records[..1].to_vec(), next: 2, newest: None })
+                    .into_response()
+            }
+            "/v1/scan" => ApiError::no_such_path("searches").into_response(),
+            _ => Json(&archived).into_response(),
+        };
+        (headers, body).into_response()
+    })
+    .await;
+    let gateway = start_gateway(&world, &flag, 77, 4).await;
+    let lookup = format!("/v1/payloads/{id}");
+    assert_eq!(code(&gateway, &lookup).await.0, 200);
+
+    let order = world.hide_first_entry("orders");
+    crate::until_true("the order", async || code(&gateway, "/v1/records/11").await.0 == 200).await;
+    assert_eq!(code(&gateway, &lookup).await, (410, "erased".into()));
+    for path in ["/v1/entries?from=1&to=2", "/v1/extracts/orders?cursor=1.0.2"] {
+        assert_eq!(code(&gateway, path).await, (503, "history_unavailable".into()), "{path}");
+    }
+    assert_eq!(code(&gateway, "/v1/entries?from=1&to=2&topic=other").await.0, 200);
+
+    archive_order.send_modify(|list| list.orders.push(order));
+    assert_eq!(code(&gateway, "/v1/entries?from=1&to=2").await.0, 200);
 }

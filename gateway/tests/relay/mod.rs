@@ -23,7 +23,7 @@ async fn submit(gateway: &Gateway, payloads: &[Value]) -> Vec<u16> {
         .header("content-type", "application/json")
         .body(json!({"payloads": payloads}).to_string().into());
     let response = server(gateway.clients).call(request.unwrap(), Duration::from_secs(60)).await;
-    let results: BatchAnswers = response.unwrap().json().unwrap();
+    let results: BatchAnswers = serde_json::from_slice(&response.unwrap().body).unwrap();
     results.answers.iter().map(|result| result.status).collect()
 }
 

@@ -144,6 +144,8 @@ struct Shared {
     scans: Mutex<Option<ScanHandler>>,
     /// The erasure orders of pruned records, which a node lists only without `from`.
     pruned_orders: Mutex<OrderList>,
+    /// The erasure orders of the newest records.
+    recent_orders: Mutex<OrderList>,
     /// Whether a proposal waits for a quorum.
     lacks_quorum: AtomicBool,
     /// How many more questions about payloads come to nodes that have not executed them yet.
@@ -695,6 +697,7 @@ impl World {
             older: AtomicBool::new(false),
             scans: Mutex::default(),
             pruned_orders: Mutex::default(),
+            recent_orders: Mutex::default(),
             lacks_quorum: AtomicBool::new(false),
             behind: Mutex::default(),
             unreadable: Mutex::default(),
@@ -714,6 +717,12 @@ impl World {
             let answer = move |request: Request<Body>| match &*state.scans.lock().unwrap() {
                 Some(handler) if request.uri().path() == "/v1/scan" => {
                     std::future::ready(handler(index, &request)).boxed()
+                }
+                _ if request.uri().path() == "/v1/erasures"
+                    && !state.recent_orders.lock().unwrap().orders.is_empty() =>
+                {
+                    let orders = axum::Json(&*state.recent_orders.lock().unwrap()).into_response();
+                    std::future::ready(orders).boxed()
                 }
                 _ if request.uri().to_string().contains("/v1/erasures?to=") => {
                     let orders = axum::Json(&*state.pruned_orders.lock().unwrap()).into_response();
@@ -929,6 +938,24 @@ impl World {
         let order = Order { time_ms: 1, verb: Verb::Hide, reason: Reason::Secret, targets };
         let recorded = RecordedOrder { sequence: 2, recorded_ms: 1, order };
         self.shared.pruned_orders.lock().unwrap().orders.push(recorded);
+    }
+
+    /// Adds a record with an order that hides the entry of record 1, and returns the order.
+    pub fn hide_first_entry(&self, topic: &str) -> RecordedOrder {
+        let targets = vec![Target::new(topic, [(1, 0)])];
+        let order = Order { time_ms: 1, verb: Verb::Hide, reason: Reason::Secret, targets };
+        let sequence = self.records().len() as u64 + 1;
+        let recorded = RecordedOrder { sequence, recorded_ms: 1, order };
+        self.shared.recent_orders.lock().unwrap().orders.push(recorded.clone());
+
+        let topic = Some(Topic::new(cretoai_erasure::TOPIC).unwrap());
+        self.shared.decide(Payload {
+            key: [0; 16],
+            valid_until_ms: u64::MAX,
+            topic,
+            data: vec![1],
+        });
+        recorded
     }
 
     pub fn serve_scans(

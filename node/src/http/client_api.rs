@@ -13,8 +13,8 @@ use cretoai_entry::SourceList;
 use cretoai_erasure::Masks;
 use cretoai_http_api::{
     Answer, Backends, Description, EPOCHS_BYTES, Found, IntakeMetrics, Layered, LinkedVertex,
-    Located, Progress, ReadBackend, Search, Submitted, WriteBackend, api_router, cancel_on_drop,
-    unknown_payload,
+    Located, Progress, ReadBackend, Search, StaleRead, Submitted, WriteBackend, api_router,
+    cancel_on_drop, unknown_payload,
 };
 use cretoai_intake::Rules;
 use cretoai_ledger::{Receipted, RecordPager};
@@ -172,17 +172,6 @@ impl LocalBackend {
     }
 }
 
-/// Looks a payload up, but reports no absence while the node is catching up. The node is asked
-/// first, because it may reach the payload and catch up right after the lookup.
-fn unless_behind<T>(
-    ledger: &dyn handle::NodeHandle,
-    look_up: impl FnOnce() -> Result<T, Unreadable>,
-    is_absent: impl FnOnce(&T) -> bool,
-) -> Result<T, Unreadable> {
-    let (is_behind, found) = (ledger.is_catching_up()?, look_up()?);
-    if is_behind && is_absent(&found) { Err(Unreadable::CatchingUp) } else { Ok(found) }
-}
-
 fn refused(error: SubmitError) -> ApiError {
     match error {
         SubmitError::Full { retry_after_ms } => {
@@ -321,7 +310,7 @@ impl ReadBackend for LocalBackend {
             let found = self.read(move |ledger| match valid_until_ms {
                 // The verdict on a late retry waits for a record after its validity.
                 Some(ms) => ledger.lookup_valid_until(&id, ms),
-                None => unless_behind(ledger, || ledger.lookup(&id), Option::is_none),
+                None => ledger.lookup(&id),
             });
             let found = found.await?;
             Ok(found.map_or_else(|| Located::Absent(unknown_payload(self, &id)), Located::Found))
@@ -337,9 +326,10 @@ impl ReadBackend for LocalBackend {
         async move {
             let start = Instant::now();
             loop {
-                let is_absent = |receipted: &Receipted| *receipted == Receipted::Unknown;
-                let read = self.read(move |it| unless_behind(it, || it.receipt(&id), is_absent));
-                match read.await? {
+                // This is asked first, because the node may catch up right after the lookup.
+                let is_behind = self.is_catching_up()?;
+                match self.read(move |ledger| ledger.receipt(&id)).await? {
+                    Receipted::Unknown if is_behind => return Err(ApiError::not_current()),
                     Receipted::Unknown => return Err(unknown_payload(self, &id)),
                     Receipted::Ready(receipt) => return Ok(receipt),
                     Receipted::NotYet(_) if start.elapsed() >= RECEIPT_WAIT => {
@@ -497,6 +487,12 @@ impl ReadBackend for LocalBackend {
 
     fn is_catching_up(&self) -> Result<bool, ApiError> {
         Ok(self.ledger()?.is_catching_up()?)
+    }
+
+    fn stale_read(&self) -> Result<StaleRead, ApiError> {
+        let ledger = self.ledger()?;
+        let since_ms = ledger.chain_time_ms().max(ledger.current_at_ms().unwrap_or(0));
+        Ok(StaleRead { sequence: self.status().sequence, since_ms })
     }
 
     fn status(&self) -> NodeStatus {

@@ -35,7 +35,6 @@ impl From<Unreadable> for ApiError {
             }
             Unreadable::JudgesLater
             | Unreadable::Syncing
-            | Unreadable::CatchingUp
             | Unreadable::Storage(StorageError::IdGap { .. }) => {
                 return Self::new(StatusCode::SERVICE_UNAVAILABLE, "not_ready", error.to_string())
                     .retry_after_ms(10_000);

@@ -64,13 +64,17 @@ pub trait NodeHandle: Send + Sync + 'static {
         self.lookup(id)
     }
 
-    /// Whether the node knows that it lacks decided records, so that it cannot tell that a payload
-    /// is absent. May read the disk.
+    /// Whether the node may lack a record that a weak quorum had two seconds ago. May read the disk.
     ///
     /// # Errors
     /// [`Unreadable`].
     fn is_catching_up(&self) -> Result<bool, Unreadable> {
         Ok(false)
+    }
+
+    /// The last time at which the node is known to have had all records, in Unix milliseconds.
+    fn current_at_ms(&self) -> Option<u64> {
+        None
     }
 
     /// The receipt for a payload, which may be short. May read the disk.
@@ -357,9 +361,6 @@ pub enum Unreadable {
     /// The node may hold entries whose erasure orders it has not replayed yet.
     #[error("this node is joining the chain, and serves no content until it has caught up")]
     Syncing,
-    /// The node lacks records that the others have decided.
-    #[error("this node is catching up, and the payload may be in a record that it still lacks")]
-    CatchingUp,
     /// The node began at a snapshot, and evidence counted before it.
     #[error("this node started from a snapshot and lacks earlier evidence")]
     OlderEvidence,

@@ -22,6 +22,7 @@ mod engine_thread;
 mod event;
 pub(crate) mod fair_queue;
 mod fetch_server;
+mod freshness;
 mod genesis_store;
 mod growth;
 pub mod handle;

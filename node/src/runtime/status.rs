@@ -1,6 +1,6 @@
 //! The status that a node reports.
 
-use super::progress::Progress;
+use super::{freshness::Freshness, progress::Progress};
 use crate::process::version::VERSION;
 use cretoai_consensus::{
     Status,
@@ -94,6 +94,7 @@ pub(super) struct Snapshot {
     /// The members whose disks are full.
     full: Vec<NodeId>,
     peers: BTreeMap<NodeId, Heard>,
+    freshness: Freshness,
     /// [`Self::clock_offset_ms`] after the newest turn or Status. Every submission needs it.
     ahead_ms: i64,
     clock_is_off: bool,
@@ -140,6 +141,7 @@ impl Snapshot {
             admission: engine.admission(),
             full: Vec::new(),
             peers: BTreeMap::new(),
+            freshness: Freshness::default(),
             ahead_ms: 0,
             clock_is_off: false,
             finality_ms: VecDeque::new(),
@@ -178,6 +180,7 @@ impl Snapshot {
         self.want = engine.want();
         self.leader = engine.leader();
         self.sequence = engine.executed();
+        self.freshness.advance(self.sequence);
         self.chain_hash = engine.chain_hash();
         self.time_ms = engine.time_ms();
         self.stable = engine.stable();
@@ -227,6 +230,7 @@ impl Snapshot {
                 },
             );
             self.ahead_ms = self.clock_offset_ms().unwrap_or(0);
+            self.observe_quorum();
         }
     }
 
@@ -397,16 +401,31 @@ impl Snapshot {
         Some(format!("catching up: {behind} decisions behind the others"))
     }
 
-    /// Whether the others may have decided records that this node lacks, beyond the usual delay.
-    ///
-    /// A node that has just started knows nothing of that until a correct member has reported. For
-    /// example, it may have missed a day while it was down, and now start before its peers. A node
-    /// that hears no quorum cannot tell whether the others are down or decide without it.
+    /// Notes how far a weak quorum had come when this node last heard a quorum. Without a quorum it
+    /// cannot tell whether the others are down or decide without it.
+    fn observe_quorum(&mut self) {
+        let Quorum { q, w, .. } = self.validators.quorum();
+        let mut heard_at: Vec<Instant> = self.peers.values().map(|heard| heard.at).collect();
+        heard_at.extend(self.own.map(|_| Instant::now()));
+        heard_at.sort_unstable();
+        let Some(quorum_heard_at) = heard_at.into_iter().nth_back(q - 1) else { return };
+
+        let executed = self.peers.values().map(|heard| heard.executed.0);
+        let reached = believed(executed.chain(self.own.map(|_| self.sequence.0)), w);
+        self.freshness.observe(reached.map_or(self.sequence, Sequence), quorum_heard_at);
+        self.freshness.advance(self.sequence);
+    }
+
+    /// Whether the node may lack a record that a weak quorum had two seconds ago.
     pub(super) fn may_be_behind(&self) -> bool {
-        let Quorum { n, q, w, .. } = self.validators.quorum();
-        let is_alone = n == 1 && self.own.is_some();
-        let is_informed = self.role == engine::Role::Validator || self.peers.len() >= w;
-        !(is_alone || is_informed) || self.participating() < q || self.decisions_behind().is_some()
+        let is_alone = self.validators.quorum().n == 1 && self.own.is_some();
+        !is_alone && self.freshness.is_behind(Instant::now())
+    }
+
+    /// The last time at which the node is known to have had all records, in Unix milliseconds.
+    pub(super) fn current_at_ms(&self) -> Option<u64> {
+        let lag = self.freshness.lag(Instant::now())?;
+        Some(self.judged_by_ms().saturating_sub(u64::try_from(lag.as_millis()).ok()?))
     }
 
     /// How far a correct member is ahead, if that is more than the usual delay.
@@ -611,6 +630,7 @@ mod tests {
             admission: Admission::All,
             full: Vec::new(),
             peers: BTreeMap::new(),
+            freshness: Freshness::default(),
             ahead_ms: 0,
             clock_is_off: false,
             finality_ms: VecDeque::new(),
@@ -656,27 +676,38 @@ mod tests {
     }
 
     #[test]
-    fn node_may_be_behind_until_a_correct_member_has_reported() {
+    fn node_may_be_behind_until_it_has_heard_a_quorum() {
         let (mut snapshot, _) = setting();
-        for role in [engine::Role::Checking, engine::Role::Learner, engine::Role::Stale] {
-            snapshot.role = role;
+        for (own, peers) in [(Some(NodeId(0)), 1..3), (None, 1..4)] {
+            snapshot.own = own;
             snapshot.peers.clear();
-            says(&mut snapshot, 1, true, unix_ms());
-            assert!(snapshot.may_be_behind(), "one member may lie");
-            says(&mut snapshot, 2, true, unix_ms());
+            snapshot.freshness = Freshness::default();
+            for peer in peers {
+                assert!(snapshot.may_be_behind());
+                says(&mut snapshot, peer, true, unix_ms());
+            }
             assert!(!snapshot.may_be_behind());
         }
-        snapshot.role = engine::Role::Validator;
-        for heard in snapshot.peers.values_mut() {
-            heard.executed = Sequence(snapshot.sequence.0 + CAUGHT_UP + 1);
-        }
-        assert!(snapshot.may_be_behind());
     }
 
     #[test]
-    fn validator_may_be_behind_while_it_hears_no_quorum() {
+    fn node_is_behind_if_a_weak_quorum_has_one_more_record() {
+        for (peers_ahead, is_behind) in [(1, false), (2, true)] {
+            let (mut snapshot, _) = setting();
+            snapshot.freshness = Freshness::default();
+            for heard in snapshot.peers.values_mut().take(peers_ahead) {
+                heard.executed = snapshot.sequence.next();
+            }
+            says(&mut snapshot, 3, true, unix_ms());
+            assert_eq!(snapshot.may_be_behind(), is_behind, "{peers_ahead} are ahead");
+        }
+    }
+
+    #[test]
+    fn heartbeats_of_a_minority_keep_no_node_current() {
         let (mut snapshot, _) = setting();
-        let long_ago = Instant::now() - std::time::Duration::from_millis(2 * HEARD_WITHIN_MS);
+        snapshot.freshness = Freshness::default();
+        let long_ago = Instant::now() - std::time::Duration::from_secs(3);
         snapshot.peers.values_mut().for_each(|heard| heard.at = long_ago);
         for peer in [1, 2] {
             assert!(snapshot.may_be_behind());

@@ -100,11 +100,11 @@ async fn node_that_starts_before_its_peers_reports_no_absence() {
 
     nodes.push(run(&directory, 0));
     for path in lists {
-        let page = served(path).await;
-        assert_eq!(page["warningCodes"], serde_json::json!(["catching_up"]), "{path}");
-        assert_eq!(page["complete"], false, "{path}");
-        // A gateway names the end of its range, and compares the pages of its nodes.
-        assert_eq!(served(&format!("{path}?to={}", page["to"])).await["complete"], true, "{path}");
+        let page = served(&format!("{path}?stale=true")).await;
+        assert_eq!(page["warningCodes"], serde_json::json!(["stale"]), "{path}");
+        // A later erasure order can outdate any period.
+        let (status, problem) = get(&format!("{path}?to={}", page["to"])).await.unwrap();
+        assert_eq!((status, &problem["code"]), (503, &"not_current".into()), "{path}");
     }
     assert_eq!(get(&unknown).await.unwrap().0, 503);
 }

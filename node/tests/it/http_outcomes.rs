@@ -38,10 +38,11 @@ async fn only_what_executed_is_200_in_bytes_and_in_json() {
             assert_eq!(answer.body == b"hello", word == "executed" && !accept.contains("json"));
         }
         let again = post(ports.clients, "/v1/payloads", OCTETS, b"x").await;
-        let posted = if outcome == Outcome::Early { 503 } else { status };
+        let posted =
+            if matches!(outcome, Outcome::Early | Outcome::Crowded) { 503 } else { status };
         assert_eq!(again.status, posted, "{word}: {}", again.head);
         match status {
-            202 => assert_eq!(again.json()["status"], "pending"),
+            202 => assert_eq!(again.error().1, "undecided"),
             200 => assert_eq!(again.json()["status"], "final"),
             _ => assert_eq!(again.error().1, word),
         }
@@ -79,7 +80,7 @@ async fn each_payload_of_a_batch_has_its_own_answer() {
     let batch = r#"{"payloads":[{"data":"aGVsbG8=","topic":"orders"},{"data":"?"},
         {"data":"eA==","validUntil":5},{"data":"eQ=="}]}"#;
     let answer = send(batch, json).await;
-    assert_eq!(answer.status, 200, "{}", answer.head);
+    assert_eq!(answer.status, 400, "a batch without a key succeeds only whole: {}", answer.head);
     let answers = answer.json()["answers"].clone();
     let statuses: Vec<u64> =
         answers.as_array().unwrap().iter().map(|one| one["status"].as_u64().unwrap()).collect();
@@ -102,7 +103,10 @@ async fn each_payload_of_a_batch_has_its_own_answer() {
     }
     assert_eq!(ledger.taken.lock().unwrap().len(), 2, "a refused batch was taken in");
     ledger.answers(Answer::NotReady);
-    assert_eq!(send(batch, json).await.status, 200, "some payloads are wrong wherever they go");
+    let mixed = send(batch, json).await.json();
+    assert_eq!(mixed["answers"][1]["status"], 400, "some payloads are wrong wherever they go");
+    let named = r#"{"payloads":[{"data":"?","idempotencyKey":"a"}]}"#;
+    assert_eq!(send(named, json).await.status, 200, "a sender with a key reads each result");
     let good = r#"{"payloads":[{"data":"eA=="},{"data":"eQ=="}]}"#;
     let (status, code, _) = send(good, json).await.error();
     assert_eq!((status, code.as_str()), (503, "not_ready"));

@@ -71,15 +71,7 @@ impl Caller {
         let (mut entries, mut cursor) = (Vec::new(), String::new());
         loop {
             let path = format!("/v1/entries?{query}{cursor}");
-            // A gateway says that it may be behind until enough nodes have sent their status.
-            let response = until("a gateway that has caught up", async || {
-                let response = self.get(&path).await;
-                let codes = response.clone().json::<Value>().unwrap()["warningCodes"].take();
-                let is_behind =
-                    codes.as_array().is_some_and(|it| it.contains(&json!("catching_up")));
-                (!is_behind).then_some(response)
-            });
-            let page: EntryPage = response.await.json().unwrap();
+            let page: EntryPage = self.get(&path).await.json().unwrap();
             assert!(page.complete);
             entries.extend(page.entries);
             let Some(next) = page.next else { return entries };
@@ -286,7 +278,7 @@ async fn raw_write_cannot_imitate_an_entry_and_a_bad_request_stores_nothing() {
         assert_eq!(code(&response), reserved);
         let response =
             server.try_post("/v1/payloads:batch", &[JSON, extra], batch.as_bytes()).await;
-        let results: Value = response.json().unwrap();
+        let results: Value = serde_json::from_slice(&response.body).unwrap();
         assert_eq!(results["answers"][0]["problem"]["code"], "reserved_envelope");
     }
     let valid_until_ms = unix_ms() + 40_000;

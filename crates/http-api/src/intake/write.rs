@@ -227,6 +227,7 @@ impl Write<'_> {
         let bytes = (footprint.div_ceil(self.events.max(1)) + ENVELOPE_BYTES) * entries;
         let demand = Demand {
             sender: Arc::clone(&self.shipper.sender),
+            topic: cretoai_types::Topic::new(self.shipper.topic.as_str()).ok(),
             fingerprint,
             entries,
             bytes,

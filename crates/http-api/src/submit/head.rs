@@ -2,7 +2,7 @@
 
 use crate::{
     ApiError,
-    naming::{naming, naming_header},
+    naming::{has_key, naming, naming_header},
     parameters::{bad_query, permitted_topic},
     payloads::{JSON, PAYLOAD, announced, check_content_type, has_type_of},
     request::{WriteApi, of},
@@ -44,6 +44,8 @@ pub(super) struct Head {
     pub(super) prefix: String,
     /// The topic, key and validity of a binary body. A JSON body has its own.
     pub(super) form: Option<(Option<Topic>, Naming)>,
+    /// Whether a header names the key.
+    pub(super) has_key: bool,
     /// `Content-Length`.
     pub(super) announced: Option<u64>,
     pub(super) body: Body,
@@ -77,7 +79,8 @@ impl Head {
         };
         let caller = of(parts.extensions.get::<Caller>().copied().map(Extension));
         let (prefix, announced) = (forwarded_prefix(headers), announced(headers));
-        Ok(Self { caller, writer, wait, prefix, form, announced, body })
+        let has_key = has_key(headers);
+        Ok(Self { caller, writer, wait, prefix, form, has_key, announced, body })
     }
 }
 

@@ -2,15 +2,15 @@
 
 use super::{AGAIN, ANSWER, Chain};
 use crate::quorum::{
-    health::{Health, Ranked},
+    health::{Health, Progress, Ranked, Status},
     members::Node,
 };
 use cretoai_control::api::PeerStatus;
-use cretoai_http_api::ServerStatus;
+use cretoai_http_api::{ApiError, ServerStatus, StaleRead};
 use cretoai_types::NodeId;
 use std::{
     convert::Infallible,
-    sync::{MutexGuard, PoisonError},
+    sync::{MutexGuard, PoisonError, atomic::Ordering},
     time::{Duration, Instant},
 };
 use tokio::time::sleep;
@@ -29,9 +29,13 @@ impl Chain {
 
     pub(super) fn note_status(&self, node: NodeId, response: &ServerStatus) {
         let (status, confirmed) = (&response.report.status, self.confirmed());
-        // A node of 0.6 reports only whether it is ready.
-        let is_behind = response.catching_up.unwrap_or(!status.ready && !status.storage_low);
-        self.health().of(node).reported(Instant::now(), status.sequence, is_behind, confirmed);
+        let status = Status {
+            sequence: status.sequence,
+            is_catching_up: response.catching_up != Some(false),
+            current_at_ms: response.stale_since_ms.unwrap_or(status.time_ms),
+            lacks_space: status.storage_low,
+        };
+        self.health().of(node).reported(Instant::now(), status, confirmed);
     }
 
     /// Polls a node's status until the future is dropped.
@@ -39,7 +43,7 @@ impl Chain {
         let mut last_current = Instant::now();
         loop {
             let (now, confirmed) = (Instant::now(), self.confirmed());
-            // Most faults are brief, and reads carry a warning until the gateway sees their end.
+            // Most faults are brief, and reads may fail until the gateway sees their end.
             let pause = if self.health().of(node.id).is_current(now, confirmed) {
                 last_current = now;
                 POLL_INTERVAL
@@ -82,9 +86,77 @@ impl Chain {
         followed.into_iter().filter(|id| health.of(*id).is_current(now, confirmed)).count()
     }
 
+    /// Whether a weak quorum of nodes is current, which shows that the chain has a quorum.
+    pub(crate) fn has_quorum(&self) -> bool {
+        self.current_nodes() >= self.members().w()
+    }
+
+    /// Whether enough nodes have just shown that the chain ends with the gateway's newest record.
+    pub(crate) fn excludes_later_records(&self) -> bool {
+        let followed = self.followed();
+        let quorum = self.members().validators.quorum();
+        let confirmed = self.confirmed();
+        self.health().excludes_later_records(Instant::now(), &followed, quorum, confirmed)
+    }
+
     /// Whether the chain may have records after the gateway's newest, beyond the usual delay.
     pub(crate) fn is_catching_up(&self) -> bool {
-        self.current_nodes() < self.members().w()
+        !self.has_quorum() && !self.excludes_later_records()
+    }
+
+    /// How far a node has come. That is unknown unless its stream is open.
+    pub(crate) fn progress_of(&self, node: NodeId) -> Option<Progress> {
+        let is_followed = self.state().as_ref()?.followed.contains(&node);
+        let confirmed = self.confirmed();
+        is_followed.then(|| self.health().of(node).progress(Instant::now(), confirmed))
+    }
+
+    /// Whether too few validators have disk space for a decision.
+    pub(crate) fn is_full(&self) -> bool {
+        let followed = self.followed();
+        let may_be_absent = self.members().validators.quorum().may_be_absent();
+        let mut health = self.health();
+        followed.into_iter().filter(|id| health.of(*id).lacks_space()).count() > may_be_absent
+    }
+
+    /// The newest state that the responding nodes can serve.
+    ///
+    /// # Errors
+    /// Too few nodes respond, or they may lack an erasure order that this gateway has seen.
+    pub(crate) fn stale_read(&self) -> Result<StaleRead, ApiError> {
+        let followed = self.followed();
+        let w = self.members().w();
+        let confirmed = self.confirmed();
+        let readable = self.health().last_readable(Instant::now(), &followed, w, confirmed);
+        let Some((sequence, current_at_ms)) = readable else {
+            return Err(ApiError::not_ready(&format!(
+                "fewer than {w} nodes respond to this gateway"
+            )));
+        };
+
+        if self.may_have_order_after(sequence) {
+            return Err(ApiError::not_ready(&format!(
+                "the nodes that respond end at record {sequence}, and a later one may hide entries"
+            )));
+        }
+
+        let record = self.state().as_ref().and_then(|state| state.belief.recent(sequence).cloned());
+        let since_ms = current_at_ms.max(record.map(|record| record.time_ms)).unwrap_or(0);
+        Ok(StaleRead { sequence, since_ms })
+    }
+
+    /// Whether a confirmed record after `sequence` may have an erasure order. The gateway has seen
+    /// the records since its start, and knows earlier orders only if it has fetched them.
+    fn may_have_order_after(&self, sequence: u64) -> bool {
+        if self.last_order.load(Ordering::Relaxed) > sequence {
+            return true;
+        }
+        let start = self.start.load(Ordering::Relaxed);
+        let is_excluded = self.masks.borrow().as_ref().is_some_and(|(records, masks)| {
+            let is_covered = records.contains(&(sequence + 1)) && records.contains(&start);
+            is_covered && masks.orders().iter().all(|order| order.sequence <= sequence)
+        });
+        start > sequence && !is_excluded
     }
 
     /// Each node as the gateway sees it.

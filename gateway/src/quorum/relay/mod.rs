@@ -195,7 +195,7 @@ impl Relay {
             let ranking = chain.ranking((chain.clock.time_ms() / ROTATION_MS) as usize);
             // Two holders of a batch may share a lost zone, although only one may be Byzantine.
             let faults = chain.members().validators.quorum().may_be_absent();
-            let has_quorum = !chain.is_catching_up();
+            let has_quorum = chain.has_quorum();
             let (started, next_poll) =
                 self.scheduler().poll(Instant::now(), &ranking, faults, has_quorum);
             attempts

@@ -168,6 +168,10 @@ impl NodeHandle for Node {
         Ok(self.is_joining()? || lock(&self.snapshot).may_be_behind())
     }
 
+    fn current_at_ms(&self) -> Option<u64> {
+        lock(&self.snapshot).current_at_ms()
+    }
+
     fn receipt(&self, id: &Hash) -> Result<Receipted, Unreadable> {
         let receipt = self.store.storage().short_receipt(&self.genesis, id)?;
         if let Receipted::NotYet(sequence) = receipt {

@@ -35,8 +35,8 @@ async fn a_payload_is_final_duplicate_pending_or_given_up() {
     );
 
     ledger.answers(Answer::Never);
-    for path in ["/v1/payloads", "/v1/payloads?wait=0"] {
-        let pending = post(ports.clients, path, OCTETS, b"later").await;
+    for (path, headers) in [("/v1/payloads", &*headers), ("/v1/payloads?wait=0", OCTETS)] {
+        let pending = post(ports.clients, path, headers, b"later").await;
         assert_eq!((pending.status, pending.json()["status"].as_str()), (202, Some("pending")));
         assert!(
             pending.json()["idempotencyKey"].is_string() && pending.json()["validUntil"].is_u64()
@@ -52,6 +52,31 @@ async fn a_payload_is_final_duplicate_pending_or_given_up() {
     );
     assert_eq!(ports.server.metrics.payloads_accepted.get(), 5);
     assert_eq!(ports.server.metrics.payloads_refused.get(), 1);
+}
+
+#[tokio::test]
+async fn plain_write_that_is_not_final_gets_503_and_the_headers_of_a_retry_without_a_copy() {
+    let json = "Content-Type: application/json\r\n";
+    let batch = br#"{"payloads":[{"data":"eA=="},{"data":"eQ=="},{"data":"eA=="}]}"#;
+    for (path, kind, body, count) in
+        [("/v1/payloads", OCTETS, &b"x"[..], 1), ("/v1/payloads:batch", json, batch, 3)]
+    {
+        let ledger = Arc::new(Fake::default());
+        let ports = ports(Some(ledger.clone())).await;
+        ledger.answers(Answer::Never);
+        let undecided = post(ports.clients, path, kind, body).await;
+        assert_eq!((undecided.status, &*undecided.error().1), (503, "undecided"), "{path}");
+
+        let key = undecided.header("idempotency-key").unwrap();
+        let until = undecided.header("valid-until").unwrap();
+        assert_eq!(undecided.json()["idempotencyKey"], key);
+        let headers = format!("{kind}Idempotency-Key: {key}\r\nValid-Until: {until}\r\n");
+        ledger.answers(Answer::Execute);
+        assert_eq!(post(ports.clients, path, &headers, body).await.status, 200, "{path}");
+
+        // The ledger keeps payloads by id. Equal ones of one batch stay separate.
+        assert_eq!(ledger.taken.lock().unwrap().len(), count, "{path}");
+    }
 }
 
 #[tokio::test]
@@ -233,19 +258,27 @@ async fn a_payload_is_read_back_as_bytes_or_json() {
 }
 
 #[tokio::test]
-async fn node_that_is_catching_up_serves_what_it_has_and_reports_no_absence() {
+async fn node_that_is_catching_up_reports_neither_content_nor_absence() {
     let fake = Arc::new(Fake::default());
     let ports = ports(Some(Arc::clone(&fake))).await;
     let id = post(ports.clients, "/v1/payloads", OCTETS, b"hello").await.json()["id"].clone();
+    let id = id.as_str().unwrap();
     fake.is_catching_up.store(true, Ordering::SeqCst);
-    let known = format!("/v1/payloads/{}", id.as_str().unwrap());
-    assert_eq!(get(ports.clients, &known, "").await.status, 200);
-    let by_id = ["payloads", "entries", "receipts"].map(|kind| format!("{kind}/{:064}", 0));
+
+    let known = ["payloads", "entries"].map(|kind| format!("{kind}/{id}"));
+    let unknown = ["payloads", "entries", "receipts"].map(|kind| format!("{kind}/{:064}", 0));
     let by_number = ["records/999", "records/999/proposal", "anchors/999", "evidence/999"];
-    for route in by_id.iter().map(String::as_str).chain(by_number) {
-        let path = format!("/v1/{route}");
-        let (status, code, _) = get(ports.clients, &path, "").await.error();
-        assert_eq!((status, code.as_str()), (503, "not_ready"), "{route}");
+    let lists = ["entries?to=1", "counts", "export", "sources", "scan", "erasures", "evidence"];
+    let others = ["extracts/audit", "stream/entries", "stream/entries?stale=true"];
+    let by_id = known.iter().chain(&unknown).map(String::as_str);
+    let check = async |route: &str| {
+        let (status, code, _) = get(ports.clients, &format!("/v1/{route}"), "").await.error();
+        assert_eq!((status, code.as_str()), (503, "not_current"), "{route}");
+    };
+    futures::future::join_all(by_id.chain(by_number).chain(lists).chain(others).map(check)).await;
+
+    for exempt in [format!("/v1/receipts/{id}"), "/v1/epochs?stale=true".to_owned()] {
+        assert_eq!(get(ports.clients, &exempt, "").await.status, 200, "{exempt}");
     }
 }
 
@@ -259,7 +292,7 @@ async fn read_beyond_the_newest_record_gets_404_only_from_a_current_node() {
         ("/v1/extracts/audit?cursor=999.0.999", "unknown_record"),
         ("/v1/anchors/latest", "period_not_reached"),
     ] {
-        for (is_behind, expected) in [(false, (404, absent)), (true, (503, "not_ready"))] {
+        for (is_behind, expected) in [(false, (404, absent)), (true, (503, "not_current"))] {
             fake.is_catching_up.store(is_behind, Ordering::SeqCst);
             let (status, code, _) = get(ports.clients, path, "").await.error();
             assert_eq!((status, code.as_str()), expected, "{path}");
@@ -268,15 +301,22 @@ async fn read_beyond_the_newest_record_gets_404_only_from_a_current_node() {
 }
 
 #[tokio::test]
-async fn open_ended_lists_warn_only_while_the_node_is_catching_up() {
+async fn stale_read_says_its_age_only_while_the_node_is_catching_up() {
     let fake = Arc::new(Fake::default());
     let ports = ports(Some(Arc::clone(&fake))).await;
-    for (is_behind, warning) in [(false, None), (true, Some("catching_up"))] {
+    let id = post(ports.clients, "/v1/payloads", OCTETS, b"hello").await.json()["id"].clone();
+    let lookup = format!("/v1/payloads/{}", id.as_str().unwrap());
+
+    for is_behind in [false, true] {
         fake.is_catching_up.store(is_behind, Ordering::SeqCst);
-        for path in ["/v1/erasures", "/v1/evidence", "/v1/epochs"] {
-            let list = get(ports.clients, path, "").await;
-            assert_eq!(list.status, 200, "{path}");
-            assert_eq!(list.header("x-creto-warning-codes").as_deref(), warning, "{path}");
+        for (path, has_warnings) in
+            [("/v1/erasures", true), ("/v1/evidence", true), (&lookup, false)]
+        {
+            let response = get(ports.clients, &format!("{path}?stale=true"), "").await;
+            assert_eq!(response.status, 200, "{path}");
+            assert_eq!(response.header("x-creto-stale-since").is_some(), is_behind, "{path}");
+            let warning = (is_behind && has_warnings).then_some("stale");
+            assert_eq!(response.header("x-creto-warning-codes").as_deref(), warning, "{path}");
         }
     }
 }

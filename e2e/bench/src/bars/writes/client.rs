@@ -64,7 +64,7 @@ impl Form {
     /// The number of payloads that a response calls final.
     fn finalized(self, status: u16, body: &str) -> u32 {
         match (status, self) {
-            (200, Self::PayloadBatch) => body.matches(r#""status":200"#).count() as u32,
+            (_, Self::PayloadBatch) => body.matches(r#""status":200"#).count() as u32,
             (200, _) => self.payloads(),
             _ => 0,
         }

@@ -130,6 +130,7 @@ impl Fleet {
     fn ask(&mut self, nth: usize, deadline_ms: u64) -> Step {
         let Shipper { plan, missing, request, .. } = &self.shippers[nth];
         let demand = Demand {
+            topic: None,
             sender: sender_of(plan.token),
             fingerprint: Hash::of_bytes(&request.start.to_le_bytes()),
             entries: missing.len(),
