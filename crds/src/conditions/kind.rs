@@ -62,7 +62,7 @@ pub const TOKENS: &str = "TokensCurrent";
 pub const SUPERSEDED: &str = "Superseded";
 /// False while the gateway ignores a part of `spec.api.queries`.
 pub const QUERIES: &str = "QueriesValid";
-/// False while a gateway has written clear text to a topic whose newest entry was a digest.
+/// False while a gateway refuses clear text in a topic whose newest entry was a digest.
 pub const DIGESTS: &str = "DigestsOnly";
 /// False while the API server rejects a request that a retry will not get through.
 pub const ADMITTED: &str = "Admitted";

@@ -226,14 +226,14 @@ pub const RULES: &[Rule] = &[
     },
     Rule {
         kind: kind::DIGESTS,
-        meaning: "present only as False, while a gateway has written [clear text after a \
+        meaning: "present only as False, while a gateway refuses [clear text after a \
             digest](authentication.md#a-lost-rule)",
         healthy: "True",
         severity: Warning,
         deadline_minutes: 0,
         exceptions: &[],
         command: Some("kubectl edit creto NAME"),
-        advice: "set digestOnly for that topic again; if clear text is meant, restart the gateway",
+        advice: "set digestOnly for that topic again, or to false if clear text is meant",
     },
     Rule {
         kind: kind::RECOVERY_FILE,

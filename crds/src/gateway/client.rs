@@ -1,5 +1,6 @@
 //! `spec.api.clients`: callers whose tokens the operator issues.
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -45,10 +46,13 @@ pub struct ApiClient {
     #[schemars(range(min = 0, max = 2_000_000_000))]
     pub token_generation: Option<i32>,
     /// Seconds for which the old token stays valid once the Secret has the new one. The default is
-    /// 3600.
+    /// 3600. With 0, a rotation revokes the old token at once, as a leak requires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 2_592_000))]
     pub overlap_seconds: Option<i32>,
+    /// Time from which gateways refuse the client, such as 2027-03-01T00:00:00Z.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires_at: Option<Time>,
     /// Annotations of the client's Secret, such as those that copy it into another namespace.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 16))]

@@ -112,11 +112,11 @@ impl Gateways {
         let topics = self.diagnostics.iter().flat_map(|gateway| &gateway.clear_text_topics);
         let topics = Vec::from_iter(topics.map(String::as_str).collect::<BTreeSet<_>>());
         let why = format!(
-            "a gateway without digestOnly has written clear text after digests, which cannot be \
-             deleted, to these topics: {}",
+            "a gateway without digestOnly refuses writes to these topics, because clear text would \
+             follow their digests: {}",
             topics.join(", ")
         );
-        (!topics.is_empty()).then_some(("False", "ClearTextWritten", why))
+        (!topics.is_empty()).then_some(("False", "RuleMissing", why))
     }
 
     /// Whether gateways run, and all of them report.

@@ -33,6 +33,10 @@ pub(crate) fn variables(gateway: &Gateway) -> Vec<EnvVar> {
         ("CRETO_INTAKE_TOPICS", list(|it| Some(it.name.clone()))),
         ("CRETO_INTAKE_SUBJECTS", list(|it| Some(format!("{}={}", it.name, it.subject.as_ref()?)))),
         (DIGEST_TOPICS, list(|it| it.digest_only?.then(|| it.name.clone()))),
+        (
+            "CRETO_INTAKE_CLEAR_TOPICS",
+            list(|topic| (!topic.digest_only?).then(|| topic.name.clone())),
+        ),
         ("CRETO_INTAKE_EVENTS", list(|it| Some(format!("{}={}", it.name, it.events.as_ref()?)))),
         ("CRETO_INTAKE_LINGER", list(linger)),
         ("CRETO_INTAKE_FIELDS", fields.collect::<Vec<_>>().join("\n")),
@@ -125,8 +129,7 @@ mod tests {
     #[test]
     fn intake_rules_become_variables_and_the_salt_stays_in_its_secret() {
         let salt = json!({ "name": "intake", "key": "salt" });
-        let topics =
-            json!([{ "name": "a", "subject": "/id" }, { "name": "b", "digestOnly": true }]);
+        let topics = json!([{ "name": "a", "subject": "/id", "digestOnly": false }, { "name": "b", "digestOnly": true }]);
         let api =
             json!({ "accessLog": true, "intake": { "topics": topics, "saltSecretRef": salt } });
         let expected = json!([
@@ -134,6 +137,7 @@ mod tests {
             { "name": "CRETO_INTAKE_TOPICS", "value": "a\nb" },
             { "name": "CRETO_INTAKE_SUBJECTS", "value": "a=/id" },
             { "name": "CRETO_INTAKE_DIGEST_TOPICS", "value": "b" },
+            { "name": "CRETO_INTAKE_CLEAR_TOPICS", "value": "a" },
             { "name": "CRETO_INTAKE_SALT", "valueFrom": { "secretKeyRef": salt } },
         ]);
         assert_eq!(of(api), expected);

@@ -509,6 +509,11 @@ spec:
                     items:
                       description: A caller of the gateway.
                       properties:
+                        expiresAt:
+                          description: Time from which gateways refuse the client, such as 2027-03-01T00:00:00Z.
+                          format: date-time
+                          nullable: true
+                          type: string
                         name:
                           description: Name of the client, which entries show as their sender.
                           maxLength: 63
@@ -518,7 +523,7 @@ spec:
                         overlapSeconds:
                           description: |-
                             Seconds for which the old token stays valid once the Secret has the new one. The default is
-                            3600.
+                            3600. With 0, a rotation revokes the old token at once, as a leak requires.
                           format: int32
                           maximum: 2592000.0
                           minimum: 0.0

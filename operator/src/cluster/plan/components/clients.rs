@@ -1,7 +1,8 @@
 //! Issues, rotates and revokes the tokens of `spec.api.clients`.
 //!
 //! Invariant: a client's Secret shows only a token that every gateway admits. A new token is
-//! published once all gateways have loaded it, and the old one expires an overlap after that. The
+//! published once all gateways have loaded it, and the old one expires an overlap after that. An
+//! overlap of zero is the exception: it is meant for a leak, so the old token waits for nothing. The
 //! tokens file has only the grants that [need not wait](crate::cluster::protection) for a rule. The
 //! list also has those that wait, so that their tokens survive a restore.
 
@@ -60,6 +61,10 @@ pub(crate) fn advance(
     next.sha256 = hex::encode(digest(&SHA256, next.token(seed).as_bytes()));
     let Some(before) = before else { return next };
     let overlap = i64::from(spec.overlap_seconds.unwrap_or(OVERLAP_SECONDS));
+    if overlap == 0 {
+        return next;
+    }
+
     if before.published_at.is_none_or(|at| now.saturating_sub(at) < overlap) {
         (next.retiring, next.published_at) = (before.retiring.clone(), before.published_at);
     }
@@ -81,6 +86,9 @@ pub(crate) fn tokens_file(clients: &[Issued]) -> String {
         lines.extend(spec.topics.as_ref().map(|topics| format!("topics = {}", json!(topics))));
         if let Some(prefixes) = &spec.topic_prefixes {
             lines.push(format!("topic_prefixes = {}", json!(prefixes)));
+        }
+        if let Some(time) = &spec.expires_at {
+            lines.push(format!("expires_at = {}", json!(time)));
         }
         if !retiring.is_empty() {
             lines.push(format!("previous_sha256 = {}", json!(retiring)));
@@ -310,6 +318,30 @@ mod tests {
         assert_eq!(advance(&spec(3), Some(&third), b"seed", 2_003_599), third);
         let settled = advance(&spec(3), Some(&third), b"seed", 2_003_600);
         assert_eq!((settled.retiring.len(), settled.sha256), (0, third.sha256));
+    }
+
+    #[test]
+    fn overlap_of_zero_revokes_all_earlier_tokens_before_the_new_one_is_published() {
+        let first = advance(&spec(1), None, b"seed", 0);
+        let second = advance(&spec(2), Some(&first), b"seed", 1);
+        let after_leak = ApiClient { overlap_seconds: Some(0), ..spec(3) };
+
+        let file = tokens_file(&[advance(&after_leak, Some(&second), b"seed", 2)]);
+        assert!(!file.contains(&first.sha256) && !file.contains(&second.sha256), "{file}");
+    }
+
+    #[test]
+    fn expiry_reaches_the_tokens_file_and_a_later_one_keeps_the_token() {
+        let until = |time: &str| ApiClient {
+            expires_at: serde_json::from_value(json!(time)).unwrap(),
+            ..spec(1)
+        };
+        let first = advance(&until("2027-03-01T01:00:00+01:00"), None, b"seed", 0);
+        let file = tokens_file(std::slice::from_ref(&first));
+        assert!(file.ends_with(r#"expires_at = "2027-03-01T00:00:00Z""#), "{file}");
+
+        let extended = advance(&until("2027-04-01T00:00:00Z"), Some(&first), b"seed", 1);
+        assert_eq!(extended.sha256, first.sha256);
     }
 
     #[test]

@@ -312,7 +312,7 @@ async fn invalid_query_is_a_warning_until_the_gateway_accepts_all() {
 async fn clear_text_after_a_digest_is_a_warning_while_a_gateway_reports_it() {
     let mut production = Production::new();
     production.install().await;
-    for (topics, expected) in [(json!(["patients"]), Some("ClearTextWritten")), (json!([]), None)] {
+    for (topics, expected) in [(json!(["patients"]), Some("RuleMissing")), (json!([]), None)] {
         report(&production, json!([]), json!({ "clearTextTopics": topics })).await;
         assert_eq!(reason(&production.setup, condition::DIGESTS).as_deref(), expected);
     }
