@@ -1,4 +1,4 @@
-//! `kubectl creto logs`: what all nodes of a cluster wrote, by time.
+//! `kubectl creto logs`: what all pods of a cluster wrote, by time.
 
 use crate::{
     access::{Scope, limited},
@@ -9,7 +9,7 @@ use crate::{
 };
 use futures::{AsyncBufReadExt, TryStreamExt, future::join_all};
 use k8s_openapi::{
-    api::core::v1::Pod,
+    api::core::v1::{Container, Pod},
     jiff::{SignedDuration, Timestamp},
 };
 use kube::{
@@ -19,6 +19,8 @@ use kube::{
 use std::{collections::BTreeMap, io::Write, time::Duration};
 use tokio::{sync::mpsc, task::JoinHandle};
 
+/// The names that the operator gives its containers.
+const OUR_CONTAINERS: [&str; 4] = ["node", "api", "backup", "request"];
 /// Lines that may wait for the terminal.
 const WAITING: usize = 4096;
 /// How long a live line waits for those of other pods.
@@ -52,7 +54,7 @@ pub async fn print(scope: &Scope, wanted: &Logs) -> Result<(), Error> {
     match wanted.pods.iter().find(|name| !is_there(name)) {
         Some(pod) if !wanted.follow => {
             let (pod, namespace) = (pod.clone(), scope.namespace.clone());
-            return Err(Error::NoNode { pod, namespace });
+            return Err(Error::NoPod { pod, cluster: wanted.name.clone(), namespace });
         }
         Some(pod) => eprintln!("waiting for pod {pod}, which does not exist yet"),
         None if pods.is_empty() => eprintln!("{} has no pod yet", wanted.name),
@@ -72,21 +74,21 @@ pub async fn print(scope: &Scope, wanted: &Logs) -> Result<(), Error> {
     show(&merge(logs), width)
 }
 
-/// The container whose log is meant: the node's, or else the one that kubectl chooses. Webhooks may
-/// add others, such as a service mesh's, even before ours.
+/// The container whose log is meant: ours, or else the one that kubectl chooses. Webhooks may add
+/// others, such as a service mesh's, even before ours.
 fn container(pod: &Pod) -> Option<String> {
     let containers = &pod.spec.as_ref()?.containers;
-    if let Some(node) = containers.iter().find(|container| container.name == "node") {
-        return Some(node.name.clone());
+    let is_ours = |container: &&Container| OUR_CONTAINERS.contains(&container.name.as_str());
+    if let Some(ours) = containers.iter().find(is_ours) {
+        return Some(ours.name.clone());
     }
     let named = pod.annotations().get("kubectl.kubernetes.io/default-container").cloned();
     named.or_else(|| Some(containers.first()?.name.clone()))
 }
 
 async fn pods(scope: &Scope, wanted: &Logs) -> Result<Vec<Pod>, Error> {
-    let nodes = format!("{CLUSTER}={},app.kubernetes.io/name=cretoai-node", wanted.name);
-    let nodes = ListParams::default().labels(&nodes);
-    let mut pods = limited("listing pods", scope.api::<Pod>().list(&nodes)).await?.items;
+    let of_cluster = ListParams::default().labels(&format!("{CLUSTER}={}", wanted.name));
+    let mut pods = limited("listing pods", scope.api::<Pod>().list(&of_cluster)).await?.items;
     pods.retain(|pod| wanted.pods.is_empty() || wanted.pods.contains(&pod.name_any()));
     Ok(pods)
 }

@@ -8,7 +8,7 @@ use crate::{
     error::{Error, told},
 };
 use cretoai_archive_rules::status::CUTOFF_DISPUTED;
-use cretoai_control::api::NodeStatus;
+use cretoai_control::{api::NodeStatus, report::NodeReport};
 use cretoai_crds::{CretoBackup, CretoCluster, conditions::kind};
 use futures::future::join_all;
 use http::{Request, header::HOST};
@@ -95,6 +95,8 @@ pub struct Seen {
     pub backups: Known<Vec<CretoBackup>>,
     /// The nodes' own statuses, by pod.
     pub answers: BTreeMap<String, Known<NodeStatus>>,
+    /// The bytes that the store takes on each volume, of the nodes that have reported them.
+    pub used_bytes: Vec<u64>,
 }
 
 impl Seen {
@@ -118,6 +120,7 @@ impl Seen {
             claims: Err(unread()),
             backups: Err(unread()),
             answers: BTreeMap::new(),
+            used_bytes: Vec::new(),
         }
     }
 
@@ -155,7 +158,10 @@ impl Seen {
             backups
         });
         let names: Vec<String> = seen.pods.iter().flat_map(|pods| pods.keys().cloned()).collect();
-        let answers = join_all(names.iter().map(|pod| ask(scope, pod))).await;
+        let reports = join_all(names.iter().map(|pod| ask(scope, pod))).await;
+        let volumes = reports.iter().flatten().filter_map(|report| report.storage);
+        seen.used_bytes = volumes.map(|volume| volume.used_bytes).collect();
+        let answers = reports.into_iter().map(|report| Ok(report?.status));
         seen.answers = names.into_iter().zip(answers).collect();
         seen
     }
@@ -169,7 +175,7 @@ pub async fn look(scope: &Scope, name: &str) -> Result<Seen, Error> {
 }
 
 /// A node's account of itself.
-async fn ask(scope: &Scope, pod: &str) -> Known<NodeStatus> {
+async fn ask(scope: &Scope, pod: &str) -> Known<NodeReport> {
     let text = from_port(scope, pod, 8080, "/v1/status").await?;
     serde_json::from_str(&text).map_err(|error| format!("its response is not a status: {error}"))
 }

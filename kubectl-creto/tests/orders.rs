@@ -263,6 +263,11 @@ async fn answer(
         if path.ends_with("/log") && several && !uri.to_string().contains("container=node") {
             return refusal(StatusCode::BAD_REQUEST, "a container name must be specified");
         }
+        let is_whole_cluster = path == PODS && !uri.to_string().contains("cretoai-node");
+        if let Some(other) = server.parts.get("otherPod").filter(|_| is_whole_cluster) {
+            let items = [server.pods(), vec![other.clone()]].concat();
+            return Json(json!({ "metadata": {}, "items": items })).into_response();
+        }
         let found = server.read(path, accept);
         return found.unwrap_or_else(|| refusal(StatusCode::NOT_FOUND, "not found"));
     }
@@ -440,6 +445,15 @@ async fn status_and_logs_are_read_and_nothing_is_written() {
     let pods: Vec<&str> = logs.lines().map(|line| line.split(' ').next().unwrap()).collect();
     assert_eq!(pods, ["prod-3", "prod-2", "prod-1", "prod-0"], "by time");
     assert_eq!(world.writes(), []);
+}
+
+#[tokio::test]
+async fn logs_include_the_pods_that_are_no_validators() {
+    let with_other = |parts: &mut Value| {
+        parts["otherPod"] = json!({ "metadata": { "name": "prod-archive-1" } });
+    };
+    let logs = World::new(None, with_other).await.done(&["logs", "prod"]).await;
+    assert!(logs.contains("prod-3 wrote this") && logs.contains("the report"), "{logs}");
 }
 
 #[tokio::test]
@@ -1183,7 +1197,8 @@ async fn check_of_a_standby_runs_its_preflight_and_with_the_key_replays_its_chai
             parts["exitCode"] = json!(code);
         })
         .await;
-        assert_eq!(world.run(&["check", "prod"]).await.status.code(), Some(code));
+        let exit_code = if lacks_key { 1 } else { code };
+        assert_eq!(world.run(&["check", "prod"]).await.status.code(), Some(exit_code));
         let pods = world.writes().into_iter().filter(|(method, ..)| method == Method::POST);
         let arguments = pods.map(|(.., pod)| pod["spec"]["containers"][0]["args"].clone());
         assert_eq!(json!(Vec::from_iter(arguments)), expected);

@@ -117,7 +117,9 @@ async fn check_standby(
         return Err(Error::Check(problem.into()));
     }
     if replayed.is_none() && !is_quick {
-        eprintln!("warning: no record was replayed, because the standby's last check read none");
+        let problem = "no record was replayed, because the standby's last check read none; give the \
+                       standby its backup key, or check only the listing with --quick";
+        return Err(Error::Check(problem.into()));
     }
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use super::{ACTS, ago, condition};
 use crate::seen::Seen;
-use cretoai_control::forecast::Forecast;
+use cretoai_control::forecast::{Forecast, size};
 use cretoai_crds::{CretoCluster, CretoClusterStatus, StorageStatus, TrashStatus};
 use cretoai_types::owner_of;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
@@ -55,6 +55,9 @@ fn trash(TrashStatus { records, since, until, kept_by }: &TrashStatus) -> String
 /// The volumes, with the operator's forecast if that is current.
 pub(super) fn storage(seen: &Seen, forecast: Option<&StorageStatus>) -> String {
     let mut parts = vec![volumes(seen)];
+    let fullest = seen.used_bytes.iter().max();
+    parts.extend(fullest.map(|bytes| format!("{} used on the fullest", size(*bytes))));
+
     let StorageStatus { growth_bytes_per_day, days_until_full, conversion_percent } =
         forecast.cloned().unwrap_or_default();
     let forecast = Forecast {

@@ -64,7 +64,15 @@ fn whole() -> Seen {
         claims: Ok(Vec::new()),
         backups: Ok(Vec::new()),
         answers: (0..4).map(|at| (format!("prod-{at}"), answer(at, 1000, decided))).collect(),
+        used_bytes: Vec::new(),
     }
+}
+
+#[test]
+fn storage_shows_the_used_space_of_the_fullest_volume() {
+    let seen = Seen { used_bytes: vec![900 << 20, 3 << 30, 1 << 30], ..whole() };
+    let storage = super::facts::storage(&seen, None);
+    assert!(storage.contains("3.0 GiB used"), "{storage}");
 }
 
 /// A cluster as the API server and the nodes told of it in a scenario.

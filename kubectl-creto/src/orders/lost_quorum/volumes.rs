@@ -238,6 +238,7 @@ mod tests {
             claims: Ok(Vec::new()),
             backups: Ok(Vec::new()),
             answers: [("prod-0".into(), node)].into(),
+            used_bytes: Vec::new(),
         }
     }
 

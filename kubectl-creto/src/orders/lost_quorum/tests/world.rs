@@ -236,6 +236,7 @@ impl State {
             answers.insert(name, disk.is_reachable.then_some(node).ok_or("timeout".into()));
         }
         Seen {
+            used_bytes: Vec::new(),
             now: TIME.parse().unwrap(),
             flags: String::new(),
             way: String::new(),
