@@ -1,11 +1,12 @@
 """Seeded random receipts with valid signatures, on which all three verifiers must agree.
 
-`scripts/clients` names the other two: `CRETO_NODE` is `cretoai-node`, and `CRETO_JS` the JavaScript
+`scripts/check/clients` names the other two: `CRETO_CLI` is `cretoai`, and `CRETO_JS` the JavaScript
 package with its dependencies installed. `CRETO_SEED` and `CRETO_CASES` change the run.
 """
 
 import json
 import os
+import re
 import subprocess
 from pathlib import Path
 from random import Random
@@ -15,8 +16,8 @@ import pytest
 from builder import PARAMETERS, TIME_MS, Chain, End
 from cretoai import InvalidReceipt, verify
 
-NODE, JS = os.environ.get("CRETO_NODE", ""), os.environ.get("CRETO_JS", "")
-pytestmark = pytest.mark.skipif(not (NODE and JS), reason="CRETO_NODE or CRETO_JS is not set")
+CLI, JS = os.environ.get("CRETO_CLI", ""), os.environ.get("CRETO_JS", "")
+pytestmark = pytest.mark.skipif(not (CLI and JS), reason="CRETO_CLI or CRETO_JS is not set")
 
 ODD_GENESES: list[dict[str, Any]] = [
     {"members": []},
@@ -116,10 +117,13 @@ def by_python(files: dict[str, bytes], pin: str | None) -> str | None:
 
 def by_rust(directory: Path, case: dict[str, str]) -> str | None:
     flags = [f"--{name}={value}" for name, value in case.items() if name != "file"]
-    command = [NODE, "verify", "receipt", case["file"], *flags]
+    # The cases contradict each other, so none may be remembered for the next.
+    command = [CLI, "verify", case["file"], f"--home={case['file']}.home", *flags]
     done = subprocess.run(command, cwd=directory, capture_output=True, encoding="utf-8")
     assert done.returncode in (0, 1), done.stderr
-    return done.stdout.removesuffix("\n") if done.returncode == 0 else None
+    # The programs add these warnings to the report of the libraries.
+    report = re.sub("\nwarning: (the dates are unchecked|a record is dated).*", "", done.stdout)
+    return report.removesuffix("\n") if done.returncode == 0 else None
 
 
 def test_verifiers_agree_on_seeded_cases(tmp_path: Path) -> None:
