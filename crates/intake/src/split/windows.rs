@@ -168,9 +168,9 @@ fn find_event(text: &[u8], read: &mut usize) -> Result<XmlEvent, NoXmlEvent> {
 /// libevtx prints.
 #[must_use]
 pub fn after_banner(text: &[u8]) -> &[u8] {
-    const MAX_BANNER_LINES: usize = 8;
-    let line_starts = std::iter::once(0).chain(memchr::memchr_iter(b'\n', text).map(|end| end + 1));
-    let mut rests = line_starts.take(MAX_BANNER_LINES + 1).map(|start| &text[start..]);
+    const MAX_LINE_END_BYTES: usize = 16;
+    let line_ends = memchr::memchr2_iter(b'\n', b'\r', text).take(MAX_LINE_END_BYTES);
+    let mut rests = std::iter::once(text).chain(line_ends.map(|end| &text[end + 1..]));
     rests.find(|rest| skip_space(rest).starts_with(b"<")).unwrap_or(text)
 }
 
