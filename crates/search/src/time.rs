@@ -129,7 +129,8 @@ impl Reader<'_> {
             return unix_ms(number);
         }
         let time = if text.starts_with(|first: char| first.is_ascii_alphabetic()) {
-            SYSLOG.iter().find_map(|format| self.formatted(format, text))
+            // These formats name no zone, so parsing them without one would be in vain.
+            self.zone.and_then(|_| SYSLOG.iter().find_map(|format| self.formatted(format, text)))
         } else {
             text.parse()
                 .ok()
