@@ -10,8 +10,7 @@ from pathlib import Path
 
 import httpx
 import pytest
-
-from cretoai import Client, OtherHistory, Refused, Unreachable
+from cretoai import AsyncClient, Client, OtherHistory, Refused, Unreachable
 from cretoai.client import ANSWER, SILENCE, SLOW, VALID
 
 EVENTS = {"content-type": "text/event-stream"}
@@ -22,6 +21,26 @@ def client(answer: Callable[[httpx.Request], httpx.Response]) -> Client:
     ledger = Client("http://nobody")
     ledger.http = httpx.Client(transport=httpx.MockTransport(answer))
     return ledger
+
+
+def form_of(request: httpx.Request) -> httpx.QueryParams:
+    """The parameters of a search, a count or an export."""
+    return httpx.QueryParams(request.content)
+
+
+def test_secret_goes_to_another_host_only_over_tls_unless_http_is_allowed() -> None:
+    for url, token in [
+        ("http://ledger.example", "t"),
+        ("http://localhost.example", lambda: "t"),
+        ("http://user:password@ledger.example", None),
+    ]:
+        for kind in Client, AsyncClient:
+            with pytest.raises(ValueError, match="allow_http") as refused:
+                kind(url, token=token)
+            assert "password@" not in str(refused.value)
+        assert Client(url, token=token, allow_http=True).servers == [url]
+    for url in "http://LocalHost:1", "http://127.0.0.2", "http://[::1]":
+        assert Client(url, token="t").servers == [url]
 
 
 def test_an_address_or_a_token_without_meaning_is_refused_at_once() -> None:
@@ -35,7 +54,7 @@ def test_an_address_or_a_token_without_meaning_is_refused_at_once() -> None:
 
 
 def test_a_token_from_a_file_may_end_with_a_line_feed() -> None:
-    with Client("http://nobody", token="secret\n") as ledger:
+    with Client("https://nobody", token="secret\n") as ledger:
         assert ledger.http.headers["Authorization"] == "Bearer secret"
 
 

@@ -46,6 +46,7 @@ def test_events_are_logged_once_found_followed_and_extracted(tmp_path: Path) -> 
         with pytest.raises(InvalidReceipt):
             ledger.extract(topic, tmp_path / "unproved", genesis=b"another")
         assert list(tmp_path.iterdir()) == [file]
+        assert file.stat().st_mode & 0o777 == 0o600
     assert list(live) == []
 
 
@@ -87,7 +88,7 @@ def test_relative_time_stays_fixed_while_following() -> None:
 
 def test_root_handler_stores_records_but_not_its_requests(caplog: pytest.LogCaptureFixture) -> None:
     with Client(*SERVERS) as ledger, caplog.at_level(logging.DEBUG):
-        handler = LedgerHandler(ledger, "python-handler")
+        handler = LedgerHandler(ledger, "python-handler", spool=None)
         logging.root.addHandler(handler)
         try:
             extra = {"actor": "u1", "subject": "order-7", "odd": {(1, 2): 3}}
@@ -102,7 +103,7 @@ def test_root_handler_stores_records_but_not_its_requests(caplog: pytest.LogCapt
 def test_handler_stores_a_record_with_any_subject() -> None:
     stored_as = {"caf\udce9": r"caf\udce9", "€" * 12_000: "€" * 170, "a\0\n&": "a\0\n&", " ": " "}
     with Client(*SERVERS) as ledger:
-        handler = LedgerHandler(ledger, "python-subjects")
+        handler = LedgerHandler(ledger, "python-subjects", spool=None)
         for subject in stored_as:
             handler.handle(logging.makeLogRecord({"name": "shop", "subject": subject}))
         entries = list(ledger.search(topic="python-subjects"))

@@ -9,7 +9,7 @@ from typing import Any
 
 import httpx
 import pytest
-from cretoai import Client, LedgerHandler
+from cretoai import Client, LedgerHandler, Refused
 
 TIMEOUT = 60
 
@@ -36,7 +36,7 @@ class Blocking(Client):
 
 def test_child_forked_during_a_call_logs_from_a_new_thread() -> None:
     client = Blocking()
-    handler = LedgerHandler(client, "orders")
+    handler = LedgerHandler(client, "orders", spool=None)
 
     def child() -> None:
         # glibc gives the first new thread the id of the parent's vanished one.
@@ -56,7 +56,7 @@ def test_child_forked_during_a_call_logs_from_a_new_thread() -> None:
 
 def test_call_does_not_wait_for_another_thread() -> None:
     client = Blocking()
-    handler = LedgerHandler(client, "orders")
+    handler = LedgerHandler(client, "orders", spool=None)
     threading.Thread(target=log, args=(handler, "slow")).start()
     assert client.entered.wait(TIMEOUT)
     log(handler, "quick")
@@ -78,7 +78,7 @@ def test_record_of_a_signal_handler_is_stored_but_not_that_of_the_token_function
 
     client = Client("http://127.0.0.1", token=token)
     client.http = httpx.Client(transport=httpx.MockTransport(respond))
-    handler = LedgerHandler(client, "orders")
+    handler = LedgerHandler(client, "orders", spool=None)
     before = signal.signal(signal.SIGUSR1, lambda *_: log(handler, "signal"))
     try:
         log(handler, "paid")
@@ -87,10 +87,18 @@ def test_record_of_a_signal_handler_is_stored_but_not_that_of_the_token_function
     assert messages == ["paid", "signal"]
 
 
-def test_failed_record_is_counted_and_printed_whole(capsys: pytest.CaptureFixture[str]) -> None:
+def test_handler_needs_a_spool_or_an_explicit_none() -> None:
+    with pytest.raises(TypeError, match="spool"):
+        LedgerHandler(Client("http://127.0.0.1"), "orders")  # type: ignore[call-arg]
+
+
+def test_failed_record_raises_and_is_not_printed(capsys: pytest.CaptureFixture[str]) -> None:
     client = Client("http://127.0.0.1")
     client.http = httpx.Client(transport=httpx.MockTransport(lambda _: httpx.Response(403)))
-    handler = LedgerHandler(client, "orders")
-    log(handler, "paid")
-    assert '"message": "paid", "actor": "clerk-4"' in capsys.readouterr().err
+    handler = LedgerHandler(client, "orders", spool=None)
+
+    with pytest.raises(Refused):
+        log(handler, "paid")
+
+    assert capsys.readouterr().err == ""
     assert handler.failed == 1

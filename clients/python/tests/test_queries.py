@@ -4,9 +4,9 @@ import asyncio
 import csv
 import json
 import os
-import warnings
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
+from functools import partial
 
 import httpx
 import pytest
@@ -16,6 +16,7 @@ from cretoai import (
     FieldCounts,
     Group,
     Groups,
+    Incomplete,
     IncompleteResult,
     LackingField,
     QueryAdvice,
@@ -23,7 +24,7 @@ from cretoai import (
     UnexpectedResponse,
     Unreachable,
 )
-from test_answers import client
+from test_answers import client, form_of
 
 SERVERS = os.environ.get("CRETO_SERVERS", "").split()[1:2]
 CSV = {"content-type": "text/csv"}
@@ -99,14 +100,15 @@ def test_count_adds_up_its_parts_and_is_approximate_if_one_omits_values(other: i
     requests = []
 
     def respond(request: httpx.Request) -> httpx.Response:
-        requests.append(request.url.params)
-        if "cursor" not in request.url.params:
+        requests.append(form_of(request))
+        if "cursor" not in form_of(request):
             return part({"x": 3, "y": 2}, other, ["s", "t"], next="57-1")
         return part({"y": 2, "z": 1}, 0, ["t"], complete=False)
 
-    with pytest.warns(IncompleteResult) as warned:
-        counts = client(respond).count(by="a", top=1, since="1h", interval=timedelta(seconds=1))
-    assert warned[0].filename == __file__
+    with pytest.raises(Incomplete) as raised:
+        client(respond).count(by="a", top=1, since="1h", interval=timedelta(seconds=1))
+    counts = raised.value.counts
+    assert raised.value.codes == (("pruned", "too_many_groups") if other else ("pruned",))
     assert [requests[1][name] for name in ("cursor", "to", "since")] == ["57-1", "99", "7"]
     assert counts.fields["a"] == FieldCounts({"y": 4}, 2, 4 + other, approximate=other > 0)
     assert (counts.total, counts.untimed, counts.complete) == (10 + other, 2, False)
@@ -125,11 +127,11 @@ def test_count_adds_up_groups_and_says_what_it_cuts(other: int) -> None:
     ]
 
     def respond(request: httpx.Request) -> httpx.Response:
-        assert (request.url.params["maxGroups"], request.url.params["time"]) == ("100000", "event")
+        assert (form_of(request)["maxGroups"], form_of(request)["time"]) == ("100000", "event")
         return responses.pop(0)
 
-    with warnings.catch_warnings(action="ignore"):
-        counts = client(respond).count(group_by="a", max_groups=2, time="event")
+    count = partial(client(respond).count, group_by="a", max_groups=2, time="event")
+    counts = pytest.raises(Incomplete, count).value.counts if other else count()
     one, two, four = (datetime.fromtimestamp(second, UTC) for second in (1, 2, 4))
     assert counts.groups == Groups(
         {("ada",): Group(3, one, four), (None,): Group(1, two, two)}, 3, 1 + other, other > 0
@@ -138,12 +140,12 @@ def test_count_adds_up_groups_and_says_what_it_cuts(other: int) -> None:
 
 def test_count_adds_up_unevaluated_events_and_warns_with_their_number() -> None:
     def respond(request: httpx.Request) -> httpx.Response:
-        if "cursor" not in request.url.params:
+        if "cursor" not in form_of(request):
             return part({}, 0, [], next="57-1", unevaluated=2, warning="too costly")
         return part({}, 0, [], unevaluated=3, warning="too costly")
 
     with pytest.warns(IncompleteResult, match=r"too costly \(unevaluated: [23]\)"):
-        assert client(respond).count().unevaluated == 5
+        assert pytest.raises(Incomplete, client(respond).count).value.counts.unevaluated == 5
 
 
 def test_category_of_a_warning_follows_its_member_and_never_its_wording() -> None:
@@ -152,10 +154,8 @@ def test_category_of_a_warning_follows_its_member_and_never_its_wording() -> Non
     for members, headers, kind, codes in [
         ({"advice": text, "adviceCodes": ["a"]}, {"x-creto-advice": text}, QueryAdvice, ("a",)),
         (coded, {"x-creto-warning": text}, IncompleteResult, ("a",)),
-        ({"warning": text}, {"x-creto-warning": text}, IncompleteResult, ("unknown",)),
     ]:
-        if codes == ("a",):
-            headers = headers | {f"{name}-codes": "a" for name in headers}
+        headers = headers | {f"{name}-codes": "a" for name in headers}
         export = httpx.Response(200, headers=CSV | headers, content=b"id\r\n")
         responses = [part({}, 0, [], **members), export]
         ledger = client(lambda _, responses=responses: responses.pop(0))
@@ -171,11 +171,9 @@ def test_export_retries_only_until_it_has_begun_and_then_fails_loudly() -> None:
         yield b"id\r\n"
         raise httpx.ReadError("reset")
 
-    pruned = CSV | {"x-creto-complete": "false"}
-    responses = [httpx.Response(503), httpx.Response(200, headers=pruned, content=body())]
+    responses = [httpx.Response(503), httpx.Response(200, headers=CSV, content=body())]
     file = client(lambda _: responses.pop(0)).export(format="csv")
-    with pytest.warns(IncompleteResult):
-        assert next(file) == b"id\r\n"
+    assert next(file) == b"id\r\n"
     with pytest.raises(Unreachable, match="incomplete"):
         next(file)
     with pytest.raises(UnexpectedResponse):
@@ -188,20 +186,62 @@ def test_count_keeps_the_lacking_fields_of_its_first_part() -> None:
     assert client(lambda _: responses.pop(0)).count().lacking == {"b": ["s"]}
 
 
+EXPIRED = {"adviceCodes": ["records_expired"]}
+
+
 @pytest.mark.parametrize("method", ["search", "count", "export"])
-def test_kql_fails_unless_the_server_confirms_it(method: str) -> None:
-    def run(echo: dict[str, str]) -> object:
-        def respond(request: httpx.Request) -> httpx.Response:
-            assert request.url.params["syntax"] == "kql"
-            if method == "export":
-                return httpx.Response(200, content=b"", headers=CSV | echo)
-            page = {"entries": [], "total": 0, "from": 1, "to": 1, "complete": True}
-            return httpx.Response(200, json=page, headers=echo)
+@pytest.mark.parametrize(
+    ("members", "codes"),
+    [
+        ({"complete": False}, ("pruned",)),
+        ({"complete": False, "warningCodes": ["hidden_entries"]}, ("pruned",)),
+        ({"complete": False, "warningCodes": ["damaged_records"], **EXPIRED}, ("damaged_records",)),
+        ({"warningCodes": ["unevaluated"]}, ("unevaluated",)),
+        ({"complete": False, **EXPIRED}, ()),
+        ({"warningCodes": ["hidden_entries"]}, ()),
+    ],
+)
+def test_unread_records_fail_but_expired_or_hidden_ones_do_not(method, members, codes) -> None:
+    page = {"entries": [], "total": 0, "from": 1, "to": 1, "complete": True} | members
+    headers = CSV | {
+        "x-creto-complete": json.dumps(page["complete"]),
+        "x-creto-warning-codes": ",".join(page.get("warningCodes", ())),
+        "x-creto-advice-codes": ",".join(page.get("adviceCodes", ())),
+    }
 
-        result = getattr(client(respond), method)(query="a: b c", syntax="kql")
-        return result.total if method == "count" else len(b"".join(result))
+    def respond(request: httpx.Request) -> httpx.Response:
+        assert (request.url.query, form_of(request)["q"]) == (b"", "hunter2")
+        if method == "export":
+            return httpx.Response(200, content=b"id", headers=headers)
+        return httpx.Response(200, json=page)
 
-    assert run({"x-creto-syntax": "kql"}) == 0
-    for echo in ({}, {"x-creto-syntax": "lucene"}):
-        with pytest.raises(UnexpectedResponse):
-            run(echo)
+    found = ()
+    try:
+        result = getattr(client(respond), method)(query="hunter2")
+        if method != "count":
+            list(result)
+    except Incomplete as error:
+        found = error.codes
+    assert found == codes
+
+
+def test_follower_does_not_skip_pruned_records() -> None:
+    entry = {"id": "a", "sequence": 9, "index": 0, "timeMs": 0, "topic": "t"}
+    page = {"entries": [entry], "from": 9, "to": 9, "complete": False}
+    with pytest.raises(Incomplete, match="pruned"):
+        next(client(lambda _: httpx.Response(200, json=page)).follow(cursor="2-0"))
+
+
+def test_stale_read_is_asked_for_and_tells_its_age() -> None:
+    def respond(request: httpx.Request) -> httpx.Response:
+        assert request.url.query == b"stale=true"
+        body = {"status": "final", "total": 0, "complete": True}
+        return httpx.Response(200, json=body, headers={"x-creto-stale-since": "2026-01-01T00:00Z"})
+
+    ledger = Client("http://nobody", stale=True)
+    ledger.http = httpx.Client(transport=httpx.MockTransport(respond))
+
+    ledger.count()
+    assert ledger.stale_since == datetime(2026, 1, 1, tzinfo=UTC)
+    with pytest.warns(IncompleteResult, match=r"after 2026-01-01 .* s ago"):
+        ledger.payload("aa")

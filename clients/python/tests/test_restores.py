@@ -6,16 +6,12 @@ from itertools import islice
 import httpx
 import pytest
 from cretoai import ChainRestored, Refused
-from test_answers import EVENTS, client
+from test_answers import EVENTS, client, form_of
 
 
 def restored():
     resume = {"chain": "new", "from": 6}
     return httpx.Response(409, json={"code": "chain_restored", "detail": "", "resume": resume})
-
-
-def unknown_parameter():
-    return httpx.Response(400, json={"code": "bad_query", "detail": ""})
 
 
 def page(chain, sequence, **fields):
@@ -32,17 +28,15 @@ def stream(chain, sequence):
 
 def scripted(responses, queries):
     def respond(request):
-        queries.append(dict(request.url.params))
+        queries.append(dict(request.url.params) | dict(form_of(request)))
         return responses.pop(0)
 
     return client(respond)
 
 
-def test_follow_resumes_at_the_restore_point_also_beside_older_servers():
+def test_follow_resumes_at_the_restore_point():
     status = httpx.Response(200, json={"sequence": 7}, headers={"x-creto-chain": "old"})
-    responses = [status, page("old", 8), unknown_parameter(), page(None, 9)]
-    # The page of the restored chain that is served without a check must not count.
-    responses += [unknown_parameter(), page("new", 12), restored(), page("new", 6)]
+    responses = [status, page("old", 8), page("old", 9), restored(), page("new", 6)]
     with scripted(responses, queries := []) as ledger, pytest.warns(ChainRestored) as warned:
         entries = [(entry.cursor, entry.chain) for entry in islice(ledger.follow(), 3)]
     assert entries == [("8-0", "old"), ("9-0", "old"), ("6-0", "new")]

@@ -120,7 +120,7 @@ def test_handler_overrides_the_subject_only_if_the_record_has_one() -> None:
         queries.append(request.url.query)
         return httpx.Response(200, json={"entries": 1, "ids": ["1"]})
 
-    handler = LedgerHandler(mocked(respond), "orders")
+    handler = LedgerHandler(mocked(respond), "orders", spool=None)
     for subject in (7, "", None):
         handler.handle(logging.makeLogRecord({"name": "shop", "subject": subject}))
     assert queries == [b"ids=true&subject=7&overrideSubject=true", b"ids=true", b"ids=true"]
@@ -198,8 +198,8 @@ def test_errors_name_a_redirect_target_and_no_password(clock: Clock) -> None:
     def fail(_: httpx.Request) -> httpx.Response:
         raise httpx.ConnectError("refused")
 
-    with pytest.raises(Unreachable, match=r"of http://\*\*\*@ledger.test responds"):
-        mocked(fail, "http://u:secret@ledger.test").status()
+    with pytest.raises(Unreachable, match=r"of https://\*\*\*@ledger.test responds"):
+        mocked(fail, "https://u:secret@ledger.test").status()
 
 
 def test_rate_limit_is_waited_out_and_only_unsent_payloads_are_restamped(clock: Clock) -> None:

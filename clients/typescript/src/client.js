@@ -29,14 +29,16 @@ import { Events } from "./events.js";
 import { verifyExtract, withVersion } from "./extract.js";
 import { fetchOrders } from "./order-proofs.js";
 import { InvalidReceipt, verifiedGenesis } from "./receipt.js";
-import { PAUSE, Rotation, ServerClock, bearer, parseServer } from "./servers.js";
+import { PAUSE, Rotation, ServerClock, bearer, parseServer, refuseCleartext } from "./servers.js";
 import {
+  FORM,
   Refused,
   Unreachable,
   Watchdog,
   abortable,
   chunks,
   defaultFetch,
+  encodeQuery,
   exchange,
   isPassing,
   isUnsent,
@@ -103,7 +105,7 @@ const JUDGEMENTS = [400, 410, 413, 415];
  * }} StreamOptions
  */
 
-/** A server rolled back, or one before 0.8 has a chain that was restored from a backup. */
+/** A server has rolled back: it has another record than the one that it served before. */
 export class OtherHistory extends Error {
   name = "OtherHistory";
 
@@ -157,6 +159,23 @@ async function* streamed(response, watchdog, limit) {
   }
 }
 
+/**
+ * The time after which a stale response may lack events.
+ *
+ * @param {Pick<Headers, "get">} [head]
+ */
+function staleSince(head) {
+  const since = head?.get("x-creto-stale-since");
+  return since ? new Date(since) : undefined;
+}
+
+/** @param {Date} since */
+function staleWarning(since) {
+  const age = Math.max(0, Math.round((Date.now() - since.getTime()) / 1_000));
+  const time = `${since.toJSON()} (${age} s ago)`;
+  return `this is a stale read: what happened after ${time} may be missing`;
+}
+
 /** Returns a function for the milliseconds since now. One clock can jump, the other can pause. */
 function stopwatch() {
   const [wall, monotonic] = [Date.now(), performance.now()];
@@ -170,6 +189,9 @@ export class Client {
   #token;
   #fetch;
   #coalescer;
+  #stale;
+  /** @type {Date | undefined} */
+  #staleSince;
   #first = 0;
   #clock = new ServerClock();
   #events = new Events(
@@ -183,12 +205,16 @@ export class Client {
    *   token?: string | (() => string | Promise<string>),
    *   fetch?: (url: URL, request: RequestInit) => Promise<Response>,
    *   coalesce?: boolean,
+   *   stale?: boolean,
+   *   allowHttp?: boolean,
    * }} [options] A `token` function is called for each request. `fetch` replaces the default one,
    *   for example to present a client certificate. Concurrent `submit` calls share batch requests,
-   *   unless `coalesce` is false.
+   *   unless `coalesce` is false. With `stale`, a server that cannot prove that it is current may
+   *   respond to reads all the same; such a read warns with its age, and sets `staleSince`. A token
+   *   or a password goes to another host only over TLS, unless `allowHttp` is true.
    */
   constructor(servers, options) {
-    const { token, fetch = defaultFetch, coalesce = true } = checkedOptions(options);
+    const { token, fetch = defaultFetch, coalesce = true, ...others } = checkedOptions(options);
     this.#servers = [servers].flat().map(parseServer);
     if (!this.#servers.length) {
       throw new TypeError("name at least one server, such as http://prod-api:8080");
@@ -197,9 +223,16 @@ export class Client {
     if (hasToken && this.#servers.some(({ basic }) => basic)) {
       throw new TypeError("a URL's password and a token both need the Authorization header");
     }
+    if (others.allowHttp !== true) refuseCleartext(this.#servers, Boolean(hasToken));
+    this.#stale = others.stale === true;
     this.#token = token;
     this.#fetch = fetch;
     this.#coalescer = coalesce ? new Coalescer(this.#clock) : undefined;
+  }
+
+  /** If a read was stale: the time after which the latest such read may lack events. */
+  get staleSince() {
+    return this.#staleSince;
   }
 
   /**
@@ -678,7 +711,7 @@ export class Client {
     for (;;) {
       const { server } = rotation;
       // The last record comes once more, to be compared. No server can tell that its own chain was
-      // rolled back, and one before 0.8 cannot tell of a restore.
+      // rolled back.
       const query = { from: last?.sequence === next - 1 ? next - 1 : next, topic, chain };
       const authorization = await this.#authorization(server, signal);
       const watchdog = new Watchdog(signal);
@@ -776,7 +809,14 @@ export class Client {
   #get(path, parse, { signal, ...query } = {}) {
     text("topic", query.topic);
     const call = { path, query, headers: { Accept: "application/json" }, signal };
-    return this.#ask(call, parse, Date.now() + PATIENCE);
+    /** @type {Parser} */
+    const parseAndWarn = (body, type, head) => {
+      // The body of a lookup has no place for a warning.
+      const since = staleSince(head);
+      if (since && this.#stale) console.warn(staleWarning(since));
+      return parse(body, type, head);
+    };
+    return this.#ask(call, parseAndWarn, Date.now() + PATIENCE);
   }
 
   /**
@@ -804,9 +844,8 @@ export class Client {
   #open(server, authorization, { path, query, method, headers, body }, watchdog, limit) {
     if (authorization) headers = { ...headers, Authorization: authorization };
     const url = new URL(server.base + path);
-    for (const [name, value] of Object.entries(query)) {
-      for (const one of [value].flat()) if (one != null) url.searchParams.append(name, String(one));
-    }
+    const isRead = !method || headers?.["Content-Type"] === FORM;
+    encodeQuery(isRead && this.#stale ? { ...query, stale: true } : query, url.searchParams);
     watchdog.allow(limit + (body?.length ?? 0) / SLOW);
     return exchange(this.#fetch, url, { method, headers, body, signal: watchdog.signal });
   }
@@ -926,6 +965,7 @@ export class Client {
         const result = parse(body, mediaType(response), response.headers);
         if (result === undefined) throw unexpected(server.base, response);
         this.#first = rotation.at;
+        this.#staleSince = staleSince(response.headers) ?? this.#staleSince;
         if (call.method !== "POST" || response.status !== 202) return result;
         [pending, accepted] = [result, true];
       } catch (error) {

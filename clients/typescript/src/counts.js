@@ -44,10 +44,11 @@
  *   they name none. Absent if there are none.
  * @property {{ field: string, topics: string[] }[]} lacking For each field that the filters name,
  *   the searched topics in which no entry has it.
- * @property {boolean} complete False if records of the period are pruned or damaged.
+ * @property {boolean} complete False if records of the period have expired. In `Incomplete`, also
+ *   if some are unread.
  */
 
-const MAX_TOP = 10_000;
+export const MAX_TOP = 10_000;
 export const MAX_GROUPS = 100_000;
 
 /** @param {number[]} numbers */
@@ -65,13 +66,14 @@ function sumByKey(pairs) {
 }
 
 /**
- * More values than are wanted, so that the sum of several parts is more often exact.
+ * Whether a server has dropped values, or groups that may be among the `most` largest.
  *
- * @param {number} top
+ * @param {Counts} counts
+ * @param {number} most
  */
-export function requestedTop(top) {
-  if (Number.isInteger(top) && top >= 1 && top <= MAX_TOP) return Math.min(10 * top, MAX_TOP);
-  throw new TypeError(`top must be an integer from 1 to ${MAX_TOP}`);
+export function lacksGroups({ fields, groups }, most) {
+  if (fields.some((field) => field.approximate) || groups?.approximate) return true;
+  return groups !== undefined && groups.other > 0 && groups.rows.length < most;
 }
 
 /**
@@ -118,30 +120,32 @@ export function largest(groups, most) {
 }
 
 /**
- * Adds the groups of a further part, and keeps a bounded number.
+ * The sum of the groups of all parts of one count.
  *
- * @param {Groups | undefined} before
- * @param {Groups} part
+ * @param {Groups[]} parts
  * @returns {Groups}
  */
-export function addGroups(before, part) {
-  if (!before) return part;
+export function addGroups(parts) {
   /** @type {Map<string, Group>} */
   const rows = new Map();
-  for (const row of before.rows.concat(part.rows)) {
+  for (const row of parts.flatMap((part) => part.rows)) {
     const key = JSON.stringify(row.values);
     const known = rows.get(key);
     const times = [known, row].flatMap((one) => [one?.firstMs ?? [], one?.lastMs ?? []].flat());
     const ends = times.length > 0 && { firstMs: Math.min(...times), lastMs: Math.max(...times) };
     rows.set(key, { ...row, ...ends, count: row.count + (known?.count ?? 0) });
   }
-  const other = before.other + part.other;
-  // A group that one side has left out may be listed by the other.
-  const isDoubtful = Math.min(before.distinct, part.distinct, other) > 0;
-  const approximate = before.approximate || part.approximate || isDoubtful;
-  const distinct = Math.max(before.distinct, part.distinct, rows.size);
-  const groups = { ...part, rows: [...rows.values()], distinct, other, approximate };
-  return rows.size > MAX_GROUPS ? largest(groups, MAX_GROUPS) : groups;
+
+  const other = sum(parts.map((part) => part.other));
+  // A group that one part has left out may be listed by another.
+  const isDoubtful = other > 0 && parts.filter((part) => part.distinct > 0).length > 1;
+  return {
+    fields: parts[0]?.fields ?? [],
+    rows: [...rows.values()],
+    distinct: parts.reduce((most, part) => Math.max(most, part.distinct), rows.size),
+    other,
+    approximate: isDoubtful || parts.some((part) => part.approximate),
+  };
 }
 
 /**

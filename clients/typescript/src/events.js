@@ -6,9 +6,18 @@
 
 import { naming, only, payloadBytes, randomKey, text } from "./arguments.js";
 import { isExport, json, octets } from "./bodies.js";
-import { MAX_GROUPS, addGroups, addUp, largest, requestedTop } from "./counts.js";
+import { MAX_GROUPS, MAX_TOP, addGroups, addUp, lacksGroups, largest } from "./counts.js";
+import { Omissions, noticesOfExport } from "./omissions.js";
 import { PAUSE } from "./servers.js";
-import { Refused, UnexpectedResponse, Unreachable, pause, restoreWarning } from "./transport.js";
+import {
+  FORM,
+  Refused,
+  UnexpectedResponse,
+  Unreachable,
+  encodeQuery,
+  pause,
+  restoreWarning,
+} from "./transport.js";
 
 /** @import { components } from "./api.js" */
 /** @import { Parser } from "./bodies.js" */
@@ -16,9 +25,9 @@ import { Refused, UnexpectedResponse, Unreachable, pause, restoreWarning } from 
 /** @typedef {Date | number | string} Time A date, Unix milliseconds, or text such as `1h`. */
 /**
  * @typedef {object} Filters An entry must match all of them.
- * @property {string} [query] Such as `actor:alice AND NOT result:success`. It needs 0.4.
+ * @property {string} [query] Such as `actor:alice AND NOT result:success`.
  * @property {"kql" | "lucene"} [syntax] `kql` reads `query` as Kibana does. `lucene` is the
- *   default, but without advice where KQL differs. It needs 0.6.
+ *   default, but without advice where KQL differs.
  * @property {string | string[]} [topic]
  * @property {string} [subject]
  * @property {boolean} [related] False leaves out the `deletecollection` of a Kubernetes object.
@@ -41,10 +50,9 @@ import { Refused, UnexpectedResponse, Unreachable, pause, restoreWarning } from 
  * @property {string} [chain] The `chain` of that entry. Without it, a saved `cursor` skips events
  *   after a restore.
  * @property {boolean} [newestFirst]
- * @property {"recordTime" | "eventTime"} [sort] It needs a server of 0.5.
- * @property {boolean} [exactIntegers] Gives the integers of `event` that a number would round, such
- *   as 64-bit ids, as `bigint`.
- * @property {Listener} [onWarning] Hears why the result may be incomplete, which fields of a
+ * @property {"recordTime" | "eventTime"} [sort]
+ * @property {boolean} [exactIntegers] It has no effect, because integers are always exact.
+ * @property {Listener} [onWarning] Hears of hidden entries and stale reads, which fields of a
  *   `query` a topic lacks, when `follow` waits for a server, and when it resumes after a restore.
  *   The default is `console.warn`.
  * @property {Listener} [onAdvice] Hears why the query may not ask what was meant, although its
@@ -52,9 +60,8 @@ import { Refused, UnexpectedResponse, Unreachable, pause, restoreWarning } from 
  * @property {AbortSignal} [signal]
  */
 /**
- * Takes a message for people, and its codes for programs, such as `pruned`. A warning from a
- * server before 0.6 has the code `unknown`. With `chain_restored`, `chain` and `from` are the place
- * at which the reader resumes.
+ * Takes a message for people, and its codes for programs, such as `hidden_entries`. With
+ * `chain_restored`, `chain` and `from` are the place at which the reader resumes.
  *
  * @typedef {(
  *   message: string, details: { codes: string[], chain?: string, from?: number },
@@ -62,6 +69,7 @@ import { Refused, UnexpectedResponse, Unreachable, pause, restoreWarning } from 
  */
 /**
  * An entry as a server reports it. `event` is a JSON value, the text of a line, or else `data`.
+ * An integer in it that a number would round, such as a 64-bit id, is a `bigint`.
  *
  * @typedef {Omit<EntryView, "data"> & {
  *   cursor: string, chain?: string, time: Date, eventTime?: Date, data?: Uint8Array, event: any,
@@ -101,6 +109,7 @@ const PATIENCE = 15_000;
 const COUNT_SILENCE = 30_000;
 // An export is silent while the server reads entries that do not match.
 const EXPORT_SILENCE = 600_000;
+const POSTED_READS = ["/v1/entries", "/v1/counts", "/v1/export"];
 const LISTENERS = ["onWarning", "onAdvice"];
 const FILTERS = [
   ...["topic", "subject", "related", "subjectPrefix", "sender", "actor", "action", "outcome"],
@@ -150,24 +159,15 @@ function toQuery({ topic, fields, query: q, ...others }) {
 const fieldNames = (option, value) => [value].flat().map((name) => text(option, name));
 
 /**
- * Why a page or a count may lack entries, if it may.
+ * The warning of a page or a count, if it has one.
  *
- * @param {{ warning?: string, complete: boolean, from: number, unevaluated?: number }} page
+ * @param {{ warning?: string, unevaluated?: number }} page
  */
-function incompleteness({ warning, complete, from, unevaluated }) {
-  if (unevaluated) return `${warning} (unevaluated: ${unevaluated})`;
-  return warning || (complete ? undefined : `the server holds no records before ${from}`);
-}
+const warningOf = ({ warning, unevaluated }) =>
+  warning && unevaluated ? `${warning} (unevaluated: ${unevaluated})` : warning;
 
 /**
- * The codes of the text that `incompleteness` returns.
- *
- * @param {{ warning?: string, warningCodes?: string[] }} page
- */
-const warningCodes = (page) => page.warningCodes ?? [page.warning ? "unknown" : "pruned"];
-
-/**
- * The chain of the positions in a response. Servers before 0.8 name none.
+ * The chain of the positions in a response.
  *
  * @param {Pick<Headers, "get">} [head]
  */
@@ -183,20 +183,6 @@ const toConsole = (message) => console.warn(message);
  */
 const resolvedTimes = (_body, _type, head) =>
   Object.fromEntries(new URLSearchParams(head?.get("x-creto-times") ?? ""));
-
-/**
- * Fails if a response does not confirm that its query was read as KQL. Its results would be wrong,
- * and nothing else would show that.
- *
- * @param {Record<string, any>} query
- * @param {Parser} parse
- * @returns {Parser}
- */
-const confirmingSyntax = (query, parse) => (body, type, head) => {
-  const result = parse(body, type, head);
-  if (!result || query.syntax !== "kql" || head?.get("x-creto-syntax") === "kql") return result;
-  throw new UnexpectedResponse("the server does not confirm that it read the query as KQL");
-};
 
 /**
  * @param {string} route
@@ -242,17 +228,29 @@ function parseExactly(content) {
 /**
  * @param {Uint8Array} data
  * @param {string} type
- * @param {(content: string) => unknown} parseJson
  */
-function decode(data, type, parseJson) {
+function decode(data, type) {
   try {
     const charset = /charset="?([\w-]+)/i.exec(type)?.[1];
     const content = new TextDecoder(charset, { fatal: true }).decode(data);
-    if (/^[^;]*json\s*(;|$)/i.test(type)) return parseJson(content);
+    if (/^[^;]*json\s*(;|$)/i.test(type)) return parseExactly(content);
     return type.startsWith("text/") ? content : data;
   } catch {
     return data;
   }
+}
+
+/**
+ * The request for a read. A proxy logs URLs, and a query may be the very secret that somebody looks
+ * for, so it goes into the body.
+ *
+ * @param {string} path
+ * @param {Record<string, unknown>} query
+ */
+function requestFor(path, query) {
+  if (!POSTED_READS.includes(path)) return { path, query };
+  const body = new TextEncoder().encode(`${encodeQuery(query)}`);
+  return { path, query: {}, method: "POST", headers: { "Content-Type": FORM }, body };
 }
 
 /** The calls about entries. */
@@ -297,7 +295,7 @@ export class Events {
       throw error;
     });
     if (ids?.[0]) return ids[0];
-    throw new UnexpectedResponse("the server stored the event, but needs 0.3 to return its id");
+    throw new UnexpectedResponse("the server stored the event, but did not return its id");
   }
 
   /**
@@ -309,10 +307,9 @@ export class Events {
     const names = [...FILTERS, ...LISTENERS, ...(follows ? [] : ["until", "newestFirst", "sort"])];
     const given = only(options, [...names, "exactIntegers"]);
     const { onWarning = toConsole, onAdvice = toConsole, ...rest } = given;
-    const { signal, newestFirst, exactIntegers, ...filters } = rest;
+    const { signal, newestFirst, exactIntegers: _, ...filters } = rest;
     /** @param {string} message */
     const onOutage = (message) => onWarning(message, { codes: ["outage"] });
-    const parseJson = exactIntegers ? parseExactly : JSON.parse;
     /** @type {Waiting} `onOutage` is set after a first response, so a wrong address still fails. */
     const waiting = { signal };
     const query = toQuery(filters);
@@ -333,18 +330,21 @@ export class Events {
       query.from = newest + 1;
       waiting.onOutage = onOutage;
     }
-    const get = () => this.#page(query, waiting, onWarning);
-    for (let [warned, isFirst] = [new Set(), true]; ; isFirst = false) {
-      const page = await get().catch(async (error) => {
-        const isOld = ["bad_query", "older_nodes"].includes(error.problem?.code);
-        if (!isOld || !query.related) throw error;
-        delete query.related;
-        const warning = "before 0.3, servers match only the exact subject";
-        return { warning, warningCodes: ["other_release"], ...(await get()) };
-      });
-      const warning = incompleteness(page);
+    const warned = new Set();
+    const omissions = new Omissions();
+    for (let isFirst = true; ; isFirst = false) {
+      const page = await this.#page(query, waiting, onWarning);
+      // A follower has no end at which to fail. One costly event must not stop it for good, so it
+      // only warns of those.
+      if (follows) {
+        omissions.addRecords(page);
+        omissions.check();
+      } else {
+        omissions.add(page);
+      }
+      const warning = warningOf(page);
       if (warning && (page.unevaluated || !warned.has(page.warning))) {
-        onWarning(warning, { codes: warningCodes(page) });
+        onWarning(warning, { codes: page.warningCodes ?? [] });
         warned.add(page.warning);
       }
       if (page.advice && !warned.has(page.advice)) {
@@ -360,7 +360,7 @@ export class Events {
       for (const view of page.entries) {
         // An entry in parts may have been hidden since it was listed.
         let isDiscarded = false;
-        const entry = await this.#entry(view, parseJson, waiting).catch(async (error) => {
+        const entry = await this.#entry(view, waiting).catch(async (error) => {
           const mayBeGone = follows && error.problem?.code === "unknown_payload";
           isDiscarded = mayBeGone && (await this.#isDiscarded(view, query.chain, waiting));
           if (isDiscarded) return;
@@ -373,7 +373,7 @@ export class Events {
       }
       query.cursor = page.next ?? query.cursor;
       if (page.next) continue;
-      if (!follows) return;
+      if (!follows) return omissions.check();
       // A server that is behind covers less than the one before it.
       query.from = Math.max(page.from, page.to + 1);
       await pause(PAUSE, signal);
@@ -389,37 +389,25 @@ export class Events {
    * @param {Listener} onWarning
    */
   async #page(query, waiting, onWarning) {
-    /** @type {string | undefined} */
-    let served;
-    const parse = confirmingSyntax(query, (body, type, head) => {
-      served = chainOf(head);
+    /** @type {Parser} */
+    const parse = (body, type, head) => {
+      const page = json("entries")(body, type);
+      if (page === undefined) return undefined;
       // A relative time must not move from page to page.
       Object.assign(query, resolvedTimes(body, type, head));
-      return json("entries")(body, type);
-    });
-    for (let isChecked = true; ; ) {
-      /** @type {string | undefined} */
-      const chain = isChecked ? query.chain : undefined;
+      query.chain = chainOf(head) ?? query.chain;
+      return page;
+    };
+    for (;;) {
       try {
-        const page = await this.#get("/v1/entries", { ...query, chain }, parse, waiting);
-        // A later server may have got the request without the chain.
-        if (isChecked || !served || served === query.chain) {
-          query.chain = served ?? query.chain;
-          return page;
-        }
+        return await this.#get("/v1/entries", query, parse, waiting);
       } catch (error) {
-        const { code, resume } = error instanceof Refused ? error.problem : {};
-        // A server before 0.8 refuses the parameter.
-        if (chain && code === "bad_query") {
-          isChecked = false;
-          continue;
-        }
+        const resume = error instanceof Refused ? error.problem.resume : undefined;
         // In any other order, the entries so far are not those of the older records.
         if (!resume || query.order === "desc" || query.sort === "eventTime") throw error;
         Object.assign(query, { cursor: undefined, ...resume });
         onWarning(...restoreWarning(resume));
       }
-      isChecked = true;
       await pause(PAUSE, waiting.signal);
     }
   }
@@ -450,11 +438,14 @@ export class Events {
     const { signal, by, top = 10, intervalMs: interval, ...others } = rest;
     const { groupBy, maxGroups = top, ...filters } = others;
     const query = toQuery(filters);
-    Object.assign(query, { by: fieldNames("by", by), top: requestedTop(top), interval });
-    if (!Number.isInteger(maxGroups) || maxGroups < 1 || maxGroups > MAX_GROUPS) {
-      throw new TypeError(`maxGroups must be an integer from 1 to ${MAX_GROUPS}`);
+    if (!Number.isInteger(top) || top < 1 || top > MAX_TOP) {
+      throw new TypeError(`top must be an integer from 1 to ${MAX_TOP}`);
     }
-    // The sum of several parts is exact only if each has all groups.
+    if (!Number.isInteger(maxGroups) || maxGroups < 1) {
+      throw new TypeError("maxGroups must be an integer from 1 on");
+    }
+    // The sum of several parts is exact only if each has all values and groups.
+    Object.assign(query, { by: fieldNames("by", by), top: MAX_TOP, interval });
     const grouping = { groupBy: fieldNames("groupBy", groupBy), maxGroups: MAX_GROUPS };
     if (groupBy?.length) Object.assign(query, grouping);
     /** @type {Parser} */
@@ -463,19 +454,24 @@ export class Events {
       return json("total")(body, type);
     };
     const [parts, waiting] = [/** @type {any[]} */ ([]), { signal, silenceMs: COUNT_SILENCE }];
-    let groups;
+    const omissions = new Omissions();
     do {
-      const part = await this.#get("/v1/counts", query, confirmingSyntax(query, parse), waiting);
-      if (part.groups) groups = addGroups(groups, part.groups);
-      parts.push({ ...part, groups: undefined });
+      const part = await this.#get("/v1/counts", query, parse, waiting);
+      omissions.add(part);
+      parts.push(part);
       [query.cursor, query.to] = [part.next, part.to];
     } while (query.cursor);
+
     const counts = addUp(parts, top);
-    if (groups) counts.groups = largest(groups, maxGroups);
+    const groups = parts.flatMap((part) => part.groups ?? []);
+    if (groups.length > 0) counts.groups = largest(addGroups(groups), maxGroups);
+    if (lacksGroups(counts, maxGroups)) omissions.addDroppedGroups();
+
     for (const part of parts) part.unevaluated &&= counts.unevaluated;
-    const warnings = new Map(parts.map((part) => [incompleteness(part), warningCodes(part)]));
+    const warnings = new Map(parts.map((part) => [warningOf(part), part.warningCodes ?? []]));
     for (const [warning, codes] of warnings) if (warning) onWarning(warning, { codes });
     if (parts[0].advice) onAdvice(parts[0].advice, { codes: parts[0].adviceCodes });
+    omissions.check(counts);
     return counts;
   }
 
@@ -495,21 +491,19 @@ export class Events {
     const waiting = { signal, silenceMs: EXPORT_SILENCE, onExport: (opened) => (body = opened) };
     /** @type {Parser} */
     const parse = (_, type, head) => (isExport(type) ? head : undefined);
-    const head = await this.#get("/v1/export", query, confirmingSyntax(query, parse), waiting);
-    if (head.get("x-creto-complete") === "false") {
-      onWarning("records of the period are pruned", { codes: ["pruned"] });
-    }
-    for (const [kind, listener] of Object.entries({ warning: onWarning, advice: onAdvice })) {
-      const text = head.get(`x-creto-${kind}`);
-      const codes = head.get(`x-creto-${kind}-codes`) ?? "unknown";
-      if (text) listener(decodeURIComponent(text), { codes: codes.split(",") });
-    }
+    const notices = noticesOfExport(await this.#get("/v1/export", query, parse, waiting));
+    if (notices.warning) onWarning(notices.warning, { codes: notices.warningCodes });
+    if (notices.advice) onAdvice(notices.advice, { codes: notices.adviceCodes });
     try {
       yield* body;
     } catch (cause) {
       signal?.throwIfAborted();
       throw new Unreachable("the export broke off, and is incomplete", { cause });
     }
+
+    const omissions = new Omissions();
+    omissions.add(notices);
+    omissions.check();
   }
 
   /** @param {Filters} [options] */
@@ -570,11 +564,10 @@ export class Events {
 
   /**
    * @param {EntryView} view
-   * @param {(content: string) => unknown} parseJson
    * @param {Waiting} waiting
    * @returns {Promise<LogEntry>}
    */
-  async #entry(view, parseJson, waiting) {
+  async #entry(view, waiting) {
     waiting.signal?.throwIfAborted();
     let data;
     if (view.parts && !view.incomplete) {
@@ -593,7 +586,7 @@ export class Events {
       time: new Date(view.timeMs),
       eventTime: view.eventTimeMs == null ? undefined : new Date(view.eventTimeMs),
       data,
-      event: data && decode(data, view.contentType ?? "", parseJson),
+      event: data && decode(data, view.contentType ?? ""),
     };
   }
 
@@ -607,7 +600,7 @@ export class Events {
     const end = waiting.onOutage ? Infinity : Date.now() + PATIENCE;
     for (let lagEnd = end; ; await pause(PAUSE, waiting.signal)) {
       try {
-        return await this.#ask({ path, query, ...waiting }, parse, end);
+        return await this.#ask({ ...requestFor(path, query), ...waiting }, parse, end);
       } catch (error) {
         const isEarly = error instanceof Refused && EARLY.includes(error.problem.code);
         lagEnd = Math.min(lagEnd, Date.now() + PATIENCE);

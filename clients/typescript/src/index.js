@@ -13,6 +13,7 @@ export { Client, OtherHistory, Refused, UnexpectedResponse, Unreachable } from "
 export { ErasedContent } from "./erased.js";
 export { verifyExtract } from "./extract.js";
 export { Conflict } from "./history.js";
+export { Incomplete } from "./omissions.js";
 export { fetchProof, notarize, verifyProof } from "./proof.js";
 export { InvalidReceipt, payloadId, verify } from "./receipt.js";
 export { fetchEpochs } from "./trust.js";

@@ -5,7 +5,7 @@
  */
 
 import { text } from "./arguments.js";
-import { redacted } from "./transport.js";
+import { isLoopback, redacted } from "./transport.js";
 
 /** @typedef {{ base: string, basic?: string }} Server */
 
@@ -35,6 +35,24 @@ export function parseServer(address) {
   );
   const basic = pair === ":" ? undefined : `Basic ${btoa(pair)}`;
   return { base: origin + pathname.replace(/\/+$/, ""), basic };
+}
+
+/**
+ * Throws if a token or a password would go to another host without TLS.
+ *
+ * @param {Server[]} servers
+ * @param {boolean} hasToken
+ */
+export function refuseCleartext(servers, hasToken) {
+  for (const { base, basic } of servers) {
+    const url = new URL(base);
+    if ((hasToken || basic) && url.protocol === "http:" && !isLoopback(url)) {
+      throw new TypeError(
+        `${base} has no TLS, so the network could read the token or password; use https://, or ` +
+          "pass allowHttp: true if the network encrypts by itself",
+      );
+    }
+  }
 }
 
 /** @param {unknown} token */

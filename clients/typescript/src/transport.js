@@ -8,6 +8,30 @@
 /** @typedef {components["schemas"]["Problem"]} Problem */
 /** @typedef {(url: URL, request: RequestInit) => Promise<Response>} Fetch */
 
+/** The content type of a search, a count or an export that has its parameters in its body. */
+export const FORM = "application/x-www-form-urlencoded";
+
+/**
+ * Whether a request for this URL stays on the machine.
+ *
+ * @param {URL} url
+ */
+export const isLoopback = ({ hostname }) =>
+  /^((.*\.)?localhost\.?|127(\.\d+){3}|0\.0\.0\.0|\[::1?\])$/.test(hostname);
+
+/**
+ * Encodes parameters. An array repeats its name, and a missing value leaves it out.
+ *
+ * @param {Record<string, unknown>} query
+ * @param {URLSearchParams} [encoded] The parameters to which they are added.
+ */
+export function encodeQuery(query, encoded = new URLSearchParams()) {
+  for (const [name, value] of Object.entries(query)) {
+    for (const one of [value].flat()) if (one != null) encoded.append(name, String(one));
+  }
+  return encoded;
+}
+
 /** No server responded in time. */
 export class Unreachable extends Error {
   name = "Unreachable";
@@ -241,7 +265,9 @@ export async function exchange(send, url, request) {
   const isHidden = response.type === "opaqueredirect";
   let target = response.headers.get("location");
   if (!isHidden && !(target && response.status >= 300 && response.status < 400)) return response;
-  if (isHidden || request.method !== "POST" || response.status >= 307) {
+  // As a GET, a search would succeed without its filters.
+  const isForm = new Headers(request.headers).get("content-type") === FORM;
+  if ((isHidden && !isForm) || request.method !== "POST" || response.status >= 307) {
     const followed = await send(url, request).catch(() => undefined);
     if (followed && ![404, 405].includes(followed.status)) return followed;
     if (followed?.status === 404 && mediaType(followed).endsWith("problem+json")) return followed;
@@ -266,12 +292,11 @@ export async function defaultFetch(url, request) {
   const process = Reflect.get(globalThis, "process");
   const variable = (/** @type {string} */ name) =>
     process.env[name] || process.env[name.toUpperCase()] || "";
-  const isLoopback = /^((.*\.)?localhost|127(\.\d+){3}|\[::1\])$/.test(url.hostname);
   if (process?.release?.name !== "node" || process.versions.bun || process.versions.deno) {
     return fetch(url, request);
   }
   const proxy = variable(`${url.protocol.slice(0, -1)}_proxy`) || variable("all_proxy");
-  if (isLoopback || !proxy || isBypassed(url, variable("no_proxy"), process)) {
+  if (isLoopback(url) || !proxy || isBypassed(url, variable("no_proxy"), process)) {
     return fetch(url, request);
   }
   const send = proxied.get(proxy) ?? through(proxy);

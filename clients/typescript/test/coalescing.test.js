@@ -115,7 +115,7 @@ test("a batch with an unknown outcome is retried with the same validity", async 
 
 test("calls with different tokens share no batch", async (t) => {
   const tokens = [..."ababab"];
-  const { ledger, batches } = mocked(t, { token: () => tokens.shift() });
+  const { ledger, batches } = mocked(t, { token: () => tokens.shift(), allowHttp: true });
   await submitAll(ledger, [...tokens]);
   const sent = batches.map(({ token, payloads }) => [token, ...payloads.map((p) => atob(p.data))]);
   assert.deepEqual(sent, [["Bearer a", "a", "a"], ["Bearer b", "b", "b"]]);

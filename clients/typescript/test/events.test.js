@@ -74,12 +74,11 @@ test("no option is dropped", async () => {
   }
 });
 
-test("64-bit integers are logged exactly, and read exactly on request", { skip }, async () => {
+test("64-bit integers are logged exactly, and read exactly", { skip }, async () => {
   const [ledger, topic] = [new Client(server), `js-integers-${Date.now()}`];
   const ids = [900000000000000123n, 2n ** 64n - 1n, -(2n ** 63n), 2n ** 53n];
   const others = [2 ** 53 - 1, 0.12345678901234568, 1e300, '\\"900000000000000123\\'];
   const event = { others, "900000000000000123": null, ids };
   await ledger.log(event, { topic });
-  assert.deepEqual((await all(ledger.search({ topic, exactIntegers: true })))[0].event, event);
-  assert.deepEqual((await all(ledger.search({ topic })))[0].event.ids, ids.map(Number));
+  assert.deepEqual((await all(ledger.search({ topic })))[0].event, event);
 });

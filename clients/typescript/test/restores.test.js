@@ -6,7 +6,6 @@ import { Client } from "../src/index.js";
 
 const resume = { chain: "new", from: 6 };
 const restored = () => Response.json({ code: "chain_restored", resume }, { status: 409 });
-const unknownParameter = () => Response.json({ code: "bad_query" }, { status: 400 });
 const named = (chain) => (chain ? { "x-creto-chain": chain } : {});
 
 function page(chain, sequence, fields) {
@@ -24,8 +23,9 @@ function stream(chain, sequence) {
 /** Reads `count` items from a server with these responses. */
 async function read(responses, count, open) {
   const [items, queries, warnings] = [[], [], []];
-  const fetch = async (url) => {
-    queries.push(Object.fromEntries(url.searchParams));
+  const fetch = async (url, { body }) => {
+    const form = new URLSearchParams(new TextDecoder().decode(body));
+    queries.push(Object.fromEntries([...url.searchParams, ...form]));
     return responses.shift();
   };
   const onWarning = (_, details) => warnings.push(details);
@@ -37,11 +37,9 @@ async function read(responses, count, open) {
   return { items, queries };
 }
 
-test("follow resumes at the restore point, also beside older servers", async () => {
+test("follow resumes at the restore point", async () => {
   const status = Response.json({ sequence: 7 }, { headers: named("old") });
-  const responses = [status, page("old", 8), unknownParameter(), page(undefined, 9)];
-  // The page of the restored chain that is served without a check must not count.
-  responses.push(unknownParameter(), page("new", 12), restored(), page("new", 6));
+  const responses = [status, page("old", 8), page("old", 9), restored(), page("new", 6)];
   const follow = (ledger, onWarning) => ledger.follow({ onWarning });
   const { items, queries } = await read(responses, 3, follow);
   const positions = items.map(({ chain, cursor }) => `${chain} ${cursor}`);

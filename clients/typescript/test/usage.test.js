@@ -114,7 +114,7 @@ test("a redirect is followed only if it keeps the request, and is named otherwis
 });
 
 test("a password in a URL is sent as a header and never printed", async () => {
-  const [ledger, sent] = mocked(accept, {}, "http://u:p%40ss@ledger.test/a/");
+  const [ledger, sent] = mocked(accept, { allowHttp: true }, "http://u:p%40ss@ledger.test/a/");
   await ledger.submit("x");
   assert.equal(sent[0].url.href, "http://ledger.test/a/v1/payloads?wait=500");
   assert.equal(sent[0].headers.Authorization, `Basic ${btoa("u:p@ss")}`);
@@ -124,7 +124,7 @@ test("a password in a URL is sent as a header and never printed", async () => {
 test("a token function is called for each request, and its error is not retried", async () => {
   const tokens = ["t0\n", "t1"];
   const token = async () => tokens.shift() ?? Promise.reject(new RangeError("signed out"));
-  const [ledger, sent] = mocked(accept, { token });
+  const [ledger, sent] = mocked(accept, { token }, "https://ledger.test");
   await ledger.submit("x");
   await ledger.submit("x");
   await assert.rejects(ledger.submit("x"), RangeError);

@@ -2245,7 +2245,7 @@ export interface operations {
                 top?: number;
                 /** @description The most groups. The default is `top`. */
                 maxGroups?: number;
-                /** @description With an `interval` of whole days, each starts at midnight in this zone, and one of whole weeks on a Monday. It is a name such as Europe/Berlin, or an offset such as +05:30. */
+                /** @description The zone of the dates that name none. With an `interval` of whole days, each starts at midnight in this zone, and one of whole weeks on a Monday. It is a name such as Europe/Berlin, or an offset such as +05:30. */
                 timeZone?: string;
                 /** @description With `desc`, a partial count covers the newest records. */
                 order?: string;
@@ -2461,7 +2461,7 @@ export interface operations {
                     target?: string;
                     /** @description The clock of the histogram and of the groups' times: `record`, the default, or `event`. */
                     time?: string;
-                    /** @description With an `interval` of whole days, each starts at midnight in this zone, and one of whole weeks on a Monday. It is a name such as Europe/Berlin, or an offset such as +05:30. */
+                    /** @description The zone of the dates that name none. With an `interval` of whole days, each starts at midnight in this zone, and one of whole weeks on a Monday. It is a name such as Europe/Berlin, or an offset such as +05:30. */
                     timeZone?: string;
                     /**
                      * Format: int64

@@ -15,7 +15,8 @@ export function checkScope(extract: Extract, { topic, sinceMs, untilMs }: Expect
  * @param {Source} extract
  * @param {Uint8Array | ArrayBuffer | string} genesis
  * @param {AuditOptions} [options]
- * @returns {Promise<Audit>} A contradiction rejects with `Conflict`; a gap only sets the verdict.
+ * @returns {Promise<Audit>} A contradiction rejects with `Conflict`. A gap only sets the verdict,
+ *   so check `isComplete`.
  */
 export function auditExtract(extract: Source, genesis: Uint8Array | ArrayBuffer | string, options?: AuditOptions): Promise<Audit>;
 /**
@@ -24,7 +25,8 @@ export function auditExtract(extract: Source, genesis: Uint8Array | ArrayBuffer 
  * @param {Scan} scan
  * @param {(Anchors & { name: string })[]} files
  * @param {{ maxDelayMs: number, nowMs?: number, notes: string[], warnings: string[],
- *   isKept: boolean, orders?: OrderCheck, allowsDigests?: boolean }} options
+ *   isKept: boolean, orders?: OrderCheck, allowsDigests?: boolean,
+ *   allowUnanchored?: boolean }} options
  * @returns {Audit}
  */
 export function judge(scan: Scan, files: (Anchors & {
@@ -37,6 +39,7 @@ export function judge(scan: Scan, files: (Anchors & {
     isKept: boolean;
     orders?: OrderCheck;
     allowsDigests?: boolean;
+    allowUnanchored?: boolean;
 }): Audit;
 /**
  * As `auditExtract`, for a receipt or proof file.
@@ -60,13 +63,14 @@ export type Expected = {
 };
 /**
  * `anchors` maps names to anchor files. Witnessed ones need `policy`. Unsigned ones count only if
- * you kept them yourself.
+ * you kept them yourself. `allowUnanchored` lets an extract without anchors be complete.
  */
 export type AuditOptions = Evidence & Expected & {
     anchors?: Record<string, Source | string>;
     policy?: Uint8Array | string;
     maxDelayMs?: number;
     allowErased?: boolean;
+    allowUnanchored?: boolean;
     onEntry?: (entry: Entry) => unknown;
 };
 /**
@@ -83,7 +87,8 @@ export type Audit = {
      */
     verdict: "witnessed" | "erased" | "withheld" | "unanchored" | "unproved" | "missing" | Gap["kind"];
     /**
-     * Whether `--strict` passes.
+     * Whether the check passes: the verdict is `witnessed`, or
+     * `unanchored` and that is allowed, and no warning weakens it.
      */
     isComplete: boolean;
     chainName: string;
@@ -115,6 +120,19 @@ export type Audit = {
      * The intervals for which the anchors do not vouch.
      */
     gaps: Gap[];
+    /**
+     * If anchors were given: the earliest sighting.
+     */
+    firstSightingMs?: number | null | undefined;
+    /**
+     * The start of the longest interval of the period without any.
+     */
+    pauseFromMs?: number | undefined;
+    pauseToMs?: number | undefined;
+    /**
+     * One for each restore.
+     */
+    lostTails: LostTail[];
     periodMs: number;
     witnessedMs: number;
     /**
@@ -184,6 +202,7 @@ import type { Evidence } from "./evidence.js";
 import type { Entry } from "./envelope.js";
 import type { Gap } from "./coverage.js";
 import type { Restore } from "./record.js";
+import type { LostTail } from "./observation.js";
 import type { TestEvent } from "./scan.js";
 import type { CitedOrder } from "./order-proofs.js";
 import type { ErasedRow } from "./erased.js";

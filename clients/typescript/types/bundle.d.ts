@@ -1,10 +1,14 @@
 /**
- * Reads all that the auditor trusts.
+ * Reads all that the auditor trusts. `agreed` sets the ends of the period that are left open.
  *
  * @param {Record<string, Blob>} files
  * @param {(bytes: number) => unknown} onRead
+ * @param {{ sinceMs?: number, untilMs?: number }} agreed
  */
-export function readDirectory(files: Record<string, Blob>, onRead: (bytes: number) => unknown): Promise<{
+export function readDirectory(files: Record<string, Blob>, onRead: (bytes: number) => unknown, agreed: {
+    sinceMs?: number;
+    untilMs?: number;
+}): Promise<{
     policies: Policy[];
     maxDelayMs: any;
     events: {
@@ -165,16 +169,19 @@ export function readDirectory(files: Record<string, Blob>, onRead: (bytes: numbe
  * @param {Record<string, Blob>} directory The files by their paths within the directory.
  * @param {Blob} file The bundle, such as a `File` or the result of `fs.openAsBlob`.
  * @param {{ nowMs?: number, onEntry?: (topic: string, entry: Entry) => unknown,
- *   onProgress?: (share: number) => unknown, allowErased?: boolean }} [options]
+ *   onProgress?: (share: number) => unknown, allowErased?: boolean, sinceMs?: number,
+ *   untilMs?: number }} [options] The last two are the agreed period, where the directory has none.
  * @returns {Promise<BundleAudit>} A contradiction rejects with `Conflict`, and any other fault with
- *   `InvalidReceipt`; a gap only sets the verdict. Erased rows reject with `ErasedContent` unless
- *   `allowErased` is set.
+ *   `InvalidReceipt`. A gap only sets the verdict, so check `isComplete`. Erased rows reject with
+ *   `ErasedContent` unless `allowErased` is set.
  */
 export function auditBundle(directory: Record<string, Blob>, file: Blob, options?: {
     nowMs?: number;
     onEntry?: (topic: string, entry: Entry) => unknown;
     onProgress?: (share: number) => unknown;
     allowErased?: boolean;
+    sinceMs?: number;
+    untilMs?: number;
 }): Promise<BundleAudit>;
 /**
  * Returns a function that turns the sizes of reads into the share of all bytes.
@@ -201,9 +208,14 @@ export function judgeBundle(own: Awaited<ReturnType<typeof readDirectory>>, file
 }): Promise<BundleAudit>;
 export type BundleAudit = {
     /**
-     * The gravest verdict. Only `witnessed` passes.
+     * The gravest verdict.
      */
     verdict: Audit["verdict"];
+    /**
+     * Whether the check passes: each topic is `witnessed`, and no
+     * warning weakens that.
+     */
+    isComplete: boolean;
     /**
      * Those of the directory's topics, in its order.
      */

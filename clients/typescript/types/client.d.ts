@@ -3,7 +3,7 @@
  *   from?: number, chain?: string, topic?: string, onWarning?: import("./events.js").Listener,
  * }} StreamOptions
  */
-/** A server rolled back, or one before 0.8 has a chain that was restored from a backup. */
+/** A server has rolled back: it has another record than the one that it served before. */
 export class OtherHistory extends Error {
     /** @param {number} sequence */
     constructor(sequence: number);
@@ -16,15 +16,23 @@ export class Client {
      *   token?: string | (() => string | Promise<string>),
      *   fetch?: (url: URL, request: RequestInit) => Promise<Response>,
      *   coalesce?: boolean,
+     *   stale?: boolean,
+     *   allowHttp?: boolean,
      * }} [options] A `token` function is called for each request. `fetch` replaces the default one,
      *   for example to present a client certificate. Concurrent `submit` calls share batch requests,
-     *   unless `coalesce` is false.
+     *   unless `coalesce` is false. With `stale`, a server that cannot prove that it is current may
+     *   respond to reads all the same; such a read warns with its age, and sets `staleSince`. A token
+     *   or a password goes to another host only over TLS, unless `allowHttp` is true.
      */
     constructor(servers: string | URL | (string | URL)[], options?: {
         token?: string | (() => string | Promise<string>);
         fetch?: (url: URL, request: RequestInit) => Promise<Response>;
         coalesce?: boolean;
+        stale?: boolean;
+        allowHttp?: boolean;
     });
+    /** If a read was stale: the time after which the latest such read may lack events. */
+    get staleSince(): Date | undefined;
     /**
      * Submits a payload until it is final, or until it can no longer execute.
      *

@@ -15,18 +15,38 @@ export function copyOf(bytes: Uint8Array): Uint8Array<ArrayBufferLike>;
  */
 export function encodeText(text: string): Uint8Array<ArrayBufferLike>;
 /**
+ * @typedef {"altered" | "other-ledger" | "other-scope" | "conflict" | "own-file" | "input"} Fault
+ */
+/**
  * @param {string} why
+ * @param {Fault} [fault]
  * @returns {never}
  */
-export function refuse(why: string): never;
+export function refuse(why: string, fault?: Fault): never;
 /**
- * Throws an error again. A refusal gets the name of what was refused.
+ * Throws an error again. A refusal gets the name of what was refused, which was handed over.
  *
  * @param {string} name
  * @param {unknown} error
  * @returns {never}
  */
 export function rethrowAs(name: string, error: unknown): never;
+/**
+ * Throws an error again. A refusal is blamed on one of the reader's own files.
+ *
+ * @param {unknown} error
+ * @param {string} [name]
+ * @returns {never}
+ */
+export function rethrowAsOwn(error: unknown, name?: string): never;
+/**
+ * Reads one of the reader's own files.
+ *
+ * @template T
+ * @param {() => T} read
+ * @param {string} [name]
+ */
+export function readOwn<T>(read: () => T, name?: string): T;
 /** @param {Uint8Array} bytes */
 export function decodeText(bytes: Uint8Array): string;
 /**
@@ -69,6 +89,12 @@ export function asBytes(value: unknown, name: string): Uint8Array;
 export const VERSION: 1;
 /** The receipt proves nothing. The message says why. */
 export class InvalidReceipt extends Error {
+    /**
+     * The kind of cause. Each one has another remedy.
+     *
+     * @type {Fault}
+     */
+    fault: Fault;
 }
 /** Reads canonical borsh. Every read is checked against the end of the bytes. */
 export class Reader {
@@ -131,3 +157,4 @@ export const hashes: {
         digest(): Uint8Array;
     }>;
 };
+export type Fault = "altered" | "other-ledger" | "other-scope" | "conflict" | "own-file" | "input";

@@ -58,12 +58,12 @@ export type Time = Date | number | string;
  */
 export type Filters = {
     /**
-     * Such as `actor:alice AND NOT result:success`. It needs 0.4.
+     * Such as `actor:alice AND NOT result:success`.
      */
     query?: string | undefined;
     /**
      * `kql` reads `query` as Kibana does. `lucene` is the
-     * default, but without advice where KQL differs. It needs 0.6.
+     * default, but without advice where KQL differs.
      */
     syntax?: "kql" | "lucene" | undefined;
     topic?: string | string[] | undefined;
@@ -103,17 +103,13 @@ export type Filters = {
      */
     chain?: string | undefined;
     newestFirst?: boolean | undefined;
-    /**
-     * It needs a server of 0.5.
-     */
     sort?: "recordTime" | "eventTime" | undefined;
     /**
-     * Gives the integers of `event` that a number would round, such
-     * as 64-bit ids, as `bigint`.
+     * It has no effect, because integers are always exact.
      */
     exactIntegers?: boolean | undefined;
     /**
-     * Hears why the result may be incomplete, which fields of a
+     * Hears of hidden entries and stale reads, which fields of a
      * `query` a topic lacks, when `follow` waits for a server, and when it resumes after a restore.
      * The default is `console.warn`.
      */
@@ -126,9 +122,8 @@ export type Filters = {
     signal?: AbortSignal | undefined;
 };
 /**
- * Takes a message for people, and its codes for programs, such as `pruned`. A warning from a
- * server before 0.6 has the code `unknown`. With `chain_restored`, `chain` and `from` are the place
- * at which the reader resumes.
+ * Takes a message for people, and its codes for programs, such as `hidden_entries`. With
+ * `chain_restored`, `chain` and `from` are the place at which the reader resumes.
  */
 export type Listener = (message: string, details: {
     codes: string[];
@@ -137,6 +132,7 @@ export type Listener = (message: string, details: {
 }) => void;
 /**
  * An entry as a server reports it. `event` is a JSON value, the text of a line, or else `data`.
+ * An integer in it that a number would round, such as a 64-bit id, is a `bigint`.
  */
 export type LogEntry = Omit<EntryView, "data"> & {
     cursor: string;

@@ -21,7 +21,7 @@ export function compare(own: History, evidence: Evidence): Promise<{
 }>;
 /**
  * `earlier` maps names to receipts, proof files and extracts. `restored` has the geneses of any
- * newer chains that they are from. `nowMs` replaces the clock.
+ * newer chains that they, or an extract, are from. `nowMs` replaces the clock.
  */
 export type Evidence = VerifyOptions & {
     earlier?: Record<string, Uint8Array | Blob>;

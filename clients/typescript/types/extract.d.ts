@@ -39,7 +39,8 @@ export function headOfExtract(file: Source): Promise<{
  * @param {Source} extract
  * @param {Chain} genesis
  * @param {Parameters<typeof verifyExtract>[2] & { onRecord?: (record: Anchor, hasExecuted: boolean,
- *   period: [number, number]) => unknown }} options
+ *   period: [number, number]) => unknown, later?: Chain[] }} options A chain of `later` may have
+ *   signed the extract, if it continues the trusted one.
  * @returns {Promise<{ extract: Extract, chains: Chain[], first: Anchor, last: Anchor,
  *   areDatesChecked: boolean, undatedEpoch: number | undefined,
  *   previous: string, sha256: string }>} `previous` is the chain hash
@@ -47,6 +48,7 @@ export function headOfExtract(file: Source): Promise<{
  */
 export function walkExtract(extract: Source, genesis: Chain, options: Parameters<typeof verifyExtract>[2] & {
     onRecord?: (record: Anchor, hasExecuted: boolean, period: [number, number]) => unknown;
+    later?: Chain[];
 }): Promise<{
     extract: Extract;
     chains: Chain[];

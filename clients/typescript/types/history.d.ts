@@ -86,7 +86,7 @@ export class History {
      */
     countCut(lost: Point[]): number;
     /** @param {Point} point */
-    relate({ chainId, sequence, chainHash, timeMs }: Point): "lost" | "foreign" | "conflict" | "outside" | "same";
+    relate({ chainId, sequence, chainHash, timeMs }: Point): "conflict" | "lost" | "foreign" | "outside" | "same";
     #private;
 }
 import { InvalidReceipt } from "./encoding.js";

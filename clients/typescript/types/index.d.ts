@@ -2,6 +2,7 @@ export { auditBundle } from "./bundle.js";
 export { ErasedContent } from "./erased.js";
 export { verifyExtract } from "./extract.js";
 export { Conflict } from "./history.js";
+export { Incomplete } from "./omissions.js";
 export { fetchEpochs } from "./trust.js";
 export { auditExtract, auditReceipt } from "./audit.js";
 export { Client, OtherHistory, Refused, UnexpectedResponse, Unreachable } from "./client.js";

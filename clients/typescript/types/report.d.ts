@@ -17,15 +17,35 @@ export function spelled(topic: string): string;
  */
 export function lacksOrders(audit: Omit<Audit, "report">): boolean;
 /**
+ * The first line of the report: a sentence that needs no knowledge of the ledger.
+ *
+ * @param {Omit<Audit, "report">} audit
+ * @param {Sources} sources
+ */
+export function headline(audit: Omit<Audit, "report">, { allowUnanchored, hasUnsigned }: Sources): string;
+/**
+ * What the observers saw, in words, if anchors were given.
+ *
+ * @param {Omit<Audit, "report">} audit
+ */
+export function observed(audit: Omit<Audit, "report">): string | null;
+/**
+ * A sentence for each restore in the period, about the records that it discarded.
+ *
+ * @param {Omit<Audit, "report">} audit
+ */
+export function describeLostTails({ lostTails }: Omit<Audit, "report">): string[];
+/**
+ * The report without its headline.
+ *
  * @param {Omit<Audit, "report">} audit
  * @param {Sources} sources
  */
 export function describe(audit: Omit<Audit, "report">, sources: Sources): string;
-export const CONTENT_IS_MISSING: "content is missing, and anybody who handled the file could have removed it";
-export const AFTER_FAILURE: string;
 export function at(timeMs: number): string;
 export type Sources = {
     isAnchored: boolean;
+    allowUnanchored: boolean;
     hasUnsigned: boolean;
 };
 import type { Audit } from "./audit.js";

@@ -3,11 +3,12 @@
  * @param {Chain} genesis
  * @param {Set<bigint>} wanted The sequences of the records to keep.
  * @param {VerifyOptions & { onEntry?: (entry: Entry) => unknown,
- *   testEvents?: TestEvent[] }} options
+ *   testEvents?: TestEvent[], later?: Chain[] }} options
  */
 export function scanExtract(source: Source, genesis: Chain, wanted: Set<bigint>, options: VerifyOptions & {
     onEntry?: (entry: Entry) => unknown;
     testEvents?: TestEvent[];
+    later?: Chain[];
 }): Promise<{
     extract: import("./extract.js").Extract;
     first: Required<import("./record.js").Point>;
@@ -19,6 +20,8 @@ export function scanExtract(source: Source, genesis: Chain, wanted: Set<bigint>,
     undatedEpoch: number | undefined;
     sha256: string;
     history: History;
+    /** Whether it is signed by a chain that only claims to be restored from the trusted one. */
+    followsRestore: boolean;
     /** The newest record before the period that may have executed a payload. */
     floor: bigint;
     hasFloor: boolean;
@@ -36,7 +39,7 @@ export function scanExtract(source: Source, genesis: Chain, wanted: Set<bigint>,
      *
      * @param {Anchor} anchor
      */
-    relate(anchor: Anchor): "lost" | "foreign" | "conflict" | "outside" | "same";
+    relate(anchor: Anchor): "conflict" | "lost" | "foreign" | "outside" | "same";
     withheld: number;
     incomplete: number;
     runs: Run[];

@@ -5,6 +5,13 @@
  * @returns {Server}
  */
 export function parseServer(address: string | URL): Server;
+/**
+ * Throws if a token or a password would go to another host without TLS.
+ *
+ * @param {Server[]} servers
+ * @param {boolean} hasToken
+ */
+export function refuseCleartext(servers: Server[], hasToken: boolean): void;
 /** @param {unknown} token */
 export function bearer(token: unknown): string | undefined;
 /** @typedef {{ base: string, basic?: string }} Server */

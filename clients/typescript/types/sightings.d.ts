@@ -59,6 +59,7 @@ export class Comparison {
         undatedEpoch: number | undefined;
         sha256: string;
         history: import("./history.js").History;
+        followsRestore: boolean;
         floor: bigint;
         hasFloor: boolean;
         idle: import("./scan.js").Interval;
@@ -70,7 +71,7 @@ export class Comparison {
             laterMs: number;
         }[];
         hasSkipped: boolean;
-        relate(anchor: Anchor): "lost" | "foreign" | "conflict" | "outside" | "same";
+        relate(anchor: Anchor): "conflict" | "lost" | "foreign" | "outside" | "same";
         withheld: number;
         incomplete: number;
         runs: import("./scan.js").Run[];

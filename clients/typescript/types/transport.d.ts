@@ -1,4 +1,11 @@
 /**
+ * Encodes parameters. An array repeats its name, and a missing value leaves it out.
+ *
+ * @param {Record<string, unknown>} query
+ * @param {URLSearchParams} [encoded] The parameters to which they are added.
+ */
+export function encodeQuery(query: Record<string, unknown>, encoded?: URLSearchParams): URLSearchParams;
+/**
  * A URL for messages: without its query, and with a user and a password masked.
  *
  * @param {string} url
@@ -100,6 +107,9 @@ export function defaultFetch(url: URL, request: RequestInit): Promise<Response>;
 /** @import { components } from "./api.js" */
 /** @typedef {components["schemas"]["Problem"]} Problem */
 /** @typedef {(url: URL, request: RequestInit) => Promise<Response>} Fetch */
+/** The content type of a search, a count or an export that has its parameters in its body. */
+export const FORM: "application/x-www-form-urlencoded";
+export function isLoopback({ hostname }: URL): boolean;
 /** No server responded in time. */
 export class Unreachable extends Error {
 }

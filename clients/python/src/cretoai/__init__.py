@@ -3,6 +3,7 @@
 `Client` speaks the HTTP API of a node or a gateway. `verify` checks a receipt without any server.
 """
 
+from ._omissions import Incomplete
 from ._restores import ChainRestored
 from .async_client import AsyncClient
 from .audit import Audit, audit_extract, audit_receipt
@@ -35,6 +36,7 @@ __all__ = [
     "FieldCounts",
     "Group",
     "Groups",
+    "Incomplete",
     "IncompleteResult",
     "InvalidReceipt",
     "LackingField",

@@ -11,6 +11,7 @@ import time
 import warnings
 from collections.abc import Callable, Generator, Iterable, Iterator
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from typing import Any, TypeVar, cast
 from urllib.parse import quote
 
@@ -35,6 +36,7 @@ from ._responses import (
 )
 from ._restores import CHAIN_HEADER, ChainRestored, restore_of
 from .api import BatchAnswer, BatchedPayload, PayloadStatus, Problem, RecordView
+from .search import IncompleteResult
 
 # Seconds.
 CONNECT = 1.0
@@ -91,6 +93,22 @@ def upload(content: bytes, headers: dict[str, str], topic: str | None = None) ->
     }
 
 
+def stale_since(response: httpx.Response) -> datetime | None:
+    """The time after which a stale response may lack events."""
+    since = response.headers.get("x-creto-stale-since")
+    return None if since is None else datetime.fromisoformat(since)
+
+
+def warn_of_stale_read(since: datetime) -> None:
+    """Tells the age of a response whose body has no place for a warning."""
+    age = max(0.0, (datetime.now(UTC) - since).total_seconds())
+    warning = IncompleteResult(
+        f"this is a stale read: what happened after {since} ({age:.0f} s ago) may be missing"
+    )
+    warning.codes = ("stale",)
+    warnings.warn(warning, stacklevel=6)
+
+
 class Rotation:
     """The servers in the order in which one call tries them. Calls share none of this state."""
 
@@ -119,13 +137,20 @@ class Rotation:
 class Calls:
     """The servers of a client, and the calls to them."""
 
-    def __init__(self, servers: Iterable[str]) -> None:
+    def __init__(self, servers: Iterable[str], *, stale: bool = False) -> None:
         self.servers = [arguments.base(server) for server in servers]
         if not self.servers:
             raise ValueError("name at least one server, such as http://prod-api:8080")
         # The server that a new call tries first. Threads may race for it without harm.
         self.first = 0
         self._clock = ServerClock()
+        self._stale = stale
+        self.stale_since: datetime | None = None
+        """If a read was stale: the time after which the latest such read may lack events."""
+
+    def _read_parameters(self) -> dict[str, str]:
+        """The parameters that every read has."""
+        return {"stale": "true"} if self._stale else {}
 
     def _default_validity(self) -> int:
         """The `Valid-Until` of a payload that is first sent now."""
@@ -250,7 +275,7 @@ class Calls:
         while True:
             try:
                 body = yield from self._ask(request, parse, end, restamp, accepted=bool(newest))
-            except (Refused, Unreachable):
+            except Refused, Unreachable:
                 if not newest:
                     raise
                 break
@@ -299,8 +324,16 @@ class Calls:
     def _get(self, path: str, parse: Parser[T], start: int | None = None, **query: Any) -> Call[T]:
         arguments.text("topic", query.get("topic"))
         params = {name: one for name, one in (query | {"from": start}).items() if one is not None}
+        params |= self._read_parameters()
         options = {"params": params, "headers": {"Accept": "application/json"}}
-        return self._ask(Request("GET", path, options), parse, time.monotonic() + PATIENCE)
+
+        def parse_and_warn(response: httpx.Response) -> T:
+            result = parse(response)
+            if since := stale_since(response):
+                warn_of_stale_read(since)
+            return result
+
+        return self._ask(Request("GET", path, options), parse_and_warn, time.monotonic() + PATIENCE)
 
     def _ask(
         self,
@@ -341,6 +374,7 @@ class Calls:
                 else:
                     if request.method == "GET" or response.status_code != 202:
                         self.first = rotation.at
+                        self.stale_since = stale_since(response) or self.stale_since
                         return result
                     pending, accepted = [result], True
             else:
@@ -395,7 +429,7 @@ class Follower:
         """The URL and the query of the next connection."""
         self.response, self.text, self.is_open = None, "", False
         # The last record comes once more, to be compared. No server can tell that its own chain was
-        # rolled back, and one before 0.8 cannot tell of a restore.
+        # rolled back.
         again = self.last is not None and self.last["sequence"] == self.next - 1
         query = {"from": str(self.next - again), "topic": self.topic, "chain": self.chain}
         given = {name: value for name, value in query.items() if value is not None}

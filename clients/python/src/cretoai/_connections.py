@@ -12,6 +12,7 @@ import httpx
 
 from ._arguments import authorization
 from ._calls import ANSWER, CONNECT, HANDSHAKE
+from ._responses import redacted
 
 Verify = ssl.SSLContext | str | os.PathLike[str] | None
 
@@ -32,20 +33,37 @@ def authorities() -> ssl.SSLContext:
     return accept_plain_cas(context)
 
 
+def is_loopback(host: str) -> bool:
+    """Whether a request for this host stays on the machine."""
+    try:
+        address = ip_address(host)
+    except ValueError:
+        return host.rstrip(".").rpartition(".")[2] == "localhost"
+    return address.is_loopback or address.is_unspecified
+
+
+def refuse_cleartext(servers: Iterable[str], token: object) -> None:
+    """Raises `ValueError` if a token or a password would go to another host without TLS."""
+    has_token = callable(token) or bool(authorization(token))
+    for server in servers:
+        url = httpx.URL(server)
+        if (has_token or url.userinfo) and url.scheme == "http" and not is_loopback(url.host):
+            raise ValueError(
+                f"{redacted(server)} has no TLS, so the network could read the token or password; "
+                "use https://, or pass allow_http=True if the network encrypts by itself"
+            )
+
+
 def is_direct(host: str) -> bool:
     """Whether a host bypasses proxies although httpx would use one.
 
     These are loopback hosts, and addresses in a network of `NO_PROXY`.
     """
-    try:
-        address = ip_address(host)
-    except ValueError:
-        return host.rpartition(".")[2] == "localhost"
     for entry in getproxies().get("no", "").split(","):
         with suppress(ValueError):
-            if address in ip_network(entry.strip(), strict=False):
+            if ip_address(host) in ip_network(entry.strip(), strict=False):
                 return True
-    return address.is_loopback
+    return is_loopback(host)
 
 
 def extend_handshake(event: str, arguments: dict[str, Any]) -> None:

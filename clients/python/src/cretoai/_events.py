@@ -21,6 +21,8 @@ import httpx
 
 from . import _arguments as arguments
 from ._calls import CONNECT, PATIENCE, PAUSE, Call, Calls, Request, upload
+from ._omissions import Omissions
+from ._private_files import create_private
 from ._responses import (
     Parser,
     Refused,
@@ -34,13 +36,15 @@ from ._restores import CHAIN_HEADER, restore_of
 from .api import EntryView, SourceList
 from .counts import (
     MAX_GROUPS,
+    MAX_TOP,
     Counts,
     add_groups,
     add_up,
     check_max_groups,
+    check_top,
     doubtful_in,
+    lacks_groups,
     largest,
-    requested_top,
 )
 from .extract import ERASED_VERSION, EXTRACT_MAGIC, VERSION, Extract, verify_extract
 from .receipt import InvalidReceipt
@@ -56,7 +60,7 @@ from .search import (
 
 # The codes of a server that lags behind the others.
 EARLY = ("receipt_not_ready", "unknown_record", "unknown_payload")
-UNCONFIRMED = "the server does not confirm that it read the query as KQL; that needs 0.6"
+POSTED_READS = ("/v1/entries", "/v1/counts", "/v1/export")
 # A server counts for about ten seconds before it responds with a part.
 COUNT_TIMEOUT = httpx.Timeout(30.0, connect=CONNECT)
 # An export is silent while the server reads entries that do not match.
@@ -140,36 +144,32 @@ def warn(
     warnings.warn(warning, stacklevel=stacklevel + 1)
 
 
-def warn_if_pruned(export: httpx.Response) -> None:
-    """Warns the caller of `export`."""
-    if export.headers.get("x-creto-complete") == "false":
-        warn(IncompleteResult, "records of the period are pruned", ["pruned"], 3)
-    if text := unquote(export.headers.get("x-creto-warning", "")):
-        codes = export.headers.get("x-creto-warning-codes", "unknown")
-        warn(IncompleteResult, text, codes.split(","), 3)
-    if text := unquote(export.headers.get("x-creto-advice", "")):
-        codes = export.headers.get("x-creto-advice-codes", "unknown")
-        warn(QueryAdvice, text, codes.split(","), 3)
-
-
-def warn_if_incomplete(page: dict[str, Any]) -> None:
+def report(page: dict[str, Any], stacklevel: int = 5) -> None:
     """Warns the caller of a public method whose call got this page or count."""
     if text := page.get("warning"):
         count = f" (unevaluated: {page['unevaluated']})" if page.get("unevaluated") else ""
-        warn(IncompleteResult, text + count, page.get("warningCodes") or ["unknown"], 5)
-    elif not page["complete"]:
-        warn(IncompleteResult, f"the server holds no records before {page['from']}", ["pruned"], 5)
+        warn(IncompleteResult, text + count, page.get("warningCodes") or (), stacklevel)
     if text := page.get("advice"):
-        warn(QueryAdvice, text, page.get("adviceCodes") or ["unknown"], 5)
+        warn(QueryAdvice, text, page.get("adviceCodes") or (), stacklevel)
 
 
 @contextmanager
-def exporting() -> Iterator[None]:
-    """Reports the failure of an export that has begun."""
+def exporting(export: httpx.Response) -> Iterator[None]:
+    """Reports the warnings of an export before its body is read, and its failure afterwards."""
+    notices: dict[str, Any] = {"complete": export.headers.get("x-creto-complete") != "false"}
+    for kind in "warning", "advice":
+        notices[kind] = unquote(export.headers.get(f"x-creto-{kind}", ""))
+        notices[f"{kind}Codes"] = export.headers.get_list(f"x-creto-{kind}-codes", True)
+    report(notices)
+
     try:
         yield
     except httpx.RequestError as error:
         raise Unreachable(f"the export broke off, and is incomplete: {error}") from error
+
+    omissions = Omissions()
+    omissions.add(notices)
+    omissions.check()
 
 
 class Pages:
@@ -189,6 +189,7 @@ class Pages:
         self.is_at_end = False
         self.warns_of_fields = "q" in self.query
         self.views: deque[EntryView] = deque()
+        self.omissions = Omissions()
 
 
 class EventCalls(Calls):
@@ -220,7 +221,7 @@ class EventCalls(Calls):
             error.add_note(f"a retry with idempotency_key={name!r}, valid_until={until} is safe")
             raise
         if not result.get("ids"):
-            raise UnexpectedResponse("the server stored the event, but needs 0.3 to return its id")
+            raise UnexpectedResponse("the server stored the event, but did not return its id")
         return str(result["ids"][0])
 
     def _query(
@@ -232,26 +233,18 @@ class EventCalls(Calls):
         **options: object,
     ) -> Call[Any]:
         """Also waits for a server that lags behind the others."""
-        request = Request("GET", path, {"params": query, "headers": {}, **options})
+        options = options | {"params": self._read_parameters(), "headers": {}}
+        if path in POSTED_READS:
+            # A proxy logs URLs, and a query may be the very secret that somebody looks for.
+            request = Request("POST", path, options | {"data": dict(query)})
+        else:
+            request = Request("GET", path, options | {"params": query | self._read_parameters()})
         end = math.inf if is_endless else time.monotonic() + PATIENCE
-        lag_end, is_unconfirmed = end, False
-
-        def parse_confirmed(response: httpx.Response) -> Any:
-            nonlocal is_unconfirmed
-            result = parse(response)
-            if query.get("syntax") == "kql" and response.headers.get("x-creto-syntax") != "kql":
-                is_unconfirmed = True
-                # After a ValueError the other servers are tried, by an endless call for ever.
-                raise (UnexpectedResponse if is_endless else ValueError)(UNCONFIRMED)
-            return result
+        lag_end = end
 
         while True:
             try:
-                return (yield from self._ask(request, parse_confirmed, end))
-            except UnexpectedResponse as error:
-                if is_unconfirmed:
-                    raise UnexpectedResponse(UNCONFIRMED) from error
-                raise
+                return (yield from self._ask(request, parse, end))
             except Refused as refused:
                 lag_end = min(lag_end, time.monotonic() + PATIENCE)
                 if refused.problem["code"] not in EARLY or time.monotonic() >= lag_end:
@@ -289,16 +282,11 @@ class EventCalls(Calls):
             pages.query.update(resolved_times(response))
             return document("entries")(response)
 
-        is_checked = True
         while True:
-            query = pages.query | ({"chain": pages.chain} if pages.chain and is_checked else {})
+            query = pages.query | ({"chain": pages.chain} if pages.chain else {})
             try:
                 page = yield from self._query("/v1/entries", parse, query, pages.is_endless)
             except Refused as refused:
-                if "chain" in query and refused.problem["code"] == "bad_query":
-                    # A server before 0.8 refuses the parameter.
-                    is_checked = False
-                    continue
                 # In any other order, the entries so far are not those of the older records.
                 is_in_order = query.get("order") != "desc" and query.get("sort") != "eventTime"
                 if (restored := restore_of(refused)) is None or not is_in_order:
@@ -307,11 +295,8 @@ class EventCalls(Calls):
                 pages.query["from"], pages.chain = restored.start, restored.chain
                 warnings.warn(restored, stacklevel=5)
             else:
-                # A later server may have got the request without the chain.
-                if is_checked or served in (None, pages.chain):
-                    pages.chain = served or pages.chain
-                    return page
-            is_checked = True
+                pages.chain = served or pages.chain
+                return page
             yield PAUSE
 
     def _next_entry(self, pages: Pages) -> Call[LogEntry | None]:
@@ -319,17 +304,15 @@ class EventCalls(Calls):
         while (entry := (yield from self._pop_entry(pages))) is None:
             if pages.is_at_end:
                 pages.is_at_end = False
+                pages.omissions.check()
                 return None
-            try:
-                page = yield from self._page(pages)
-            except Refused as refused:
-                is_old = refused.problem["code"] in ("bad_query", "older_nodes")
-                if not is_old or not pages.query.pop("related", None):
-                    raise
-                page = yield from self._page(pages)
-                page.setdefault("warning", "before 0.3, servers match only the exact subject")
-                page.setdefault("warningCodes", ["other_release"])
-            warn_if_incomplete(page)
+            page = yield from self._page(pages)
+            report(page)
+            # A follower has no end at which to fail. One costly event must not stop it for good,
+            # so it only warns of those.
+            pages.omissions.add(page, with_unevaluated=not pages.follows)
+            if pages.follows:
+                pages.omissions.check()
             for field, topics in doubtful_in(page).items() if pages.warns_of_fields else ():
                 lacking = f"the newest entries of {', '.join(topics)} lack the field {field}"
                 warnings.warn(lacking, LackingField, stacklevel=4)
@@ -390,7 +373,9 @@ class EventCalls(Calls):
         max_groups: int | None,
         time_zone: str | None,
     ) -> Call[Counts]:
-        query = parameters(filters) | {"by": names("by", by), "top": requested_top(top)}
+        check_top(top)
+        # The sum of several parts is exact only if each has all values.
+        query = parameters(filters) | {"by": names("by", by), "top": MAX_TOP}
         if interval is not None:
             if not isinstance(interval, timedelta):
                 raise arguments.wrong_type("interval", interval, "a timedelta")
@@ -407,15 +392,23 @@ class EventCalls(Calls):
             return document("total")(response)
 
         parts, groups = [], None
+        omissions = Omissions()
         while True:
             part = yield from self._query("/v1/counts", parse, query, timeout=COUNT_TIMEOUT)
-            warn_if_incomplete(part)
+            report(part)
+            omissions.add(part)
             if more := part.pop("groups", None):
                 groups = add_groups(groups, more)
             parts.append(part)
             if not part.get("next"):
-                return add_up(parts, top, groups and largest(groups, most))
+                break
             query |= {"cursor": part["next"], "to": part["to"]}
+
+        counts = add_up(parts, top, groups and largest(groups, most))
+        if lacks_groups(counts, most):
+            omissions.add_dropped_groups()
+        omissions.check(counts)
+        return counts
 
     def _export(
         self, filters: Filters, format: str, columns: str | Sequence[str], newest_first: bool
@@ -452,7 +445,7 @@ class EventCalls(Calls):
                 request = Request("POST", "/v1/periods:close", options)
                 times = yield from self._ask(request, resolved_times, 0)
                 query.update(times)
-        with file.open("wb") as out:
+        with create_private(file) as out:
             while query.get("cursor", "first page"):
                 content, query["cursor"] = yield from self._query(path, parse, query)
                 out.write(content)

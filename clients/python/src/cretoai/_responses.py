@@ -44,7 +44,7 @@ class Refused(Exception):
 
 
 class OtherHistory(Exception):
-    """A server rolled back, or one before 0.8 has a chain that was restored from a backup."""
+    """A server has rolled back: it has another record than the one that it served before."""
 
 
 def redacted(url: str) -> str:

@@ -4,7 +4,7 @@ from typing import Any
 
 from ._responses import Refused
 
-# Names the chain of the positions in a response. Servers before 0.8 do not send it.
+# Names the chain of the positions in a response.
 CHAIN_HEADER = "x-creto-chain"
 
 

@@ -17,8 +17,8 @@ import httpx
 from ._arguments import authorization
 from ._calls import PAUSE, PAYLOAD_STATUS, Call, Follower, Outcome, Request
 from ._coalescing import Batch, Coalescer
-from ._connections import Verify, on_async_request, settings
-from ._events import EventCalls, Pages, exporting, replacing, verify_and_set_version, warn_if_pruned
+from ._connections import Verify, on_async_request, refuse_cleartext, settings
+from ._events import EventCalls, Pages, exporting, replacing, verify_and_set_version
 from ._responses import document, evidence_bytes, is_export, octets
 from .api import (
     BatchAnswer,
@@ -48,8 +48,12 @@ class AsyncClient(EventCalls):
         token: str | Callable[[], str | Awaitable[str]] | None = None,
         verify: Verify = None,
         coalesce: bool = True,
+        stale: bool = False,
+        allow_http: bool = False,
     ) -> None:
-        super().__init__(servers)
+        super().__init__(servers, stale=stale)
+        if not allow_http:
+            refuse_cleartext(self.servers, token)
         self._token = token
         self._coalescer = Coalescer(coalesce, self._clock)
         self._batches: set[asyncio.Task[Outcome]] = set()
@@ -154,8 +158,7 @@ class AsyncClient(EventCalls):
         """As `Client.export`."""
         response = await self._run(self._export(filters, format, columns, newest_first))
         async with aclosing(response):
-            warn_if_pruned(response)
-            with exporting():
+            with exporting(response):
                 async for chunk in response.aiter_bytes():
                     yield chunk
 

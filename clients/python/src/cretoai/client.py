@@ -40,8 +40,8 @@ from ._calls import (
     Request,
 )
 from ._coalescing import Batch, Coalescer
-from ._connections import Verify, authorities, on_request, settings
-from ._events import EventCalls, Pages, exporting, replacing, verify_and_set_version, warn_if_pruned
+from ._connections import Verify, authorities, on_request, refuse_cleartext, settings
+from ._events import EventCalls, Pages, exporting, replacing, verify_and_set_version
 from ._reentry import current_scope, muted
 from ._responses import (
     OtherHistory,
@@ -108,6 +108,10 @@ class Client(EventCalls):
 
     `token` is a bearer token, or a function that is called for the token of each request. `verify`
     is a PEM file with the trusted CAs, or a TLS context, which may also hold a client certificate.
+    A token or a password goes to another host only over TLS, unless `allow_http` is true.
+
+    With `stale`, a server that cannot prove that it is current may respond to reads all the same.
+    Such a read warns with its age, and sets `stale_since`.
 
     Threads may share a client. After a fork or unpickling it opens connections of its own.
     Concurrent `submit` calls share batch requests, unless `coalesce` is false.
@@ -119,9 +123,14 @@ class Client(EventCalls):
         token: str | Callable[[], str] | None = None,
         verify: Verify = None,
         coalesce: bool = True,
+        stale: bool = False,
+        allow_http: bool = False,
     ) -> None:
-        super().__init__(servers)
+        super().__init__(servers, stale=stale)
+        if not allow_http:
+            refuse_cleartext(self.servers, token)
         self._token, self._verify, self._coalesce = token, verify, coalesce
+        self._allow_http = allow_http
         self._connect()
 
     def _connect(self) -> None:
@@ -152,8 +161,10 @@ class Client(EventCalls):
         if isinstance(self._verify, ssl.SSLContext):
             raise TypeError("an SSLContext cannot be pickled; pass the CA file's path as verify")
         options: dict[str, Any] = {"token": self._token, "verify": self._verify}
-        # A subclass need not know this argument.
+        # A subclass need not know these arguments.
         options |= {} if self._coalesce else {"coalesce": False}
+        options |= {"stale": True} if self._stale else {}
+        options |= {"allow_http": True} if self._allow_http else {}
         return partial(type(self), **options), tuple(self.servers)
 
     def __enter__(self) -> Self:
@@ -235,7 +246,10 @@ class Client(EventCalls):
     def search(
         self, *, newest_first: bool = False, **filters: Unpack[Filters]
     ) -> Iterator[LogEntry]:
-        """The entries that match, fetched page by page. It may warn with `IncompleteResult`."""
+        """The entries that match, fetched page by page.
+
+        After the last one, it raises `Incomplete` if matches may be missing.
+        """
         pages = Pages(filters, newest_first=newest_first)
         while entry := self._run(self._next_entry(pages)):
             yield entry
@@ -244,7 +258,8 @@ class Client(EventCalls):
         """The entries that match, from now on or from `since` or `cursor`, until `close`.
 
         Once a server has responded, it waits out any outage. If a restore has discarded records
-        that it has passed, it warns with `ChainRestored`, and resumes at the restore point.
+        that it has passed, it warns with `ChainRestored`, and resumes at the restore point. It
+        raises `Incomplete` instead of skipping records that the server cannot read.
         """
         pages = Pages(filters, follows=True)
         self._run(self._start(pages))
@@ -276,7 +291,7 @@ class Client(EventCalls):
 
         `group_by` adds the largest `max_groups`, or else `top`, combinations of up to four fields.
         `interval` adds a histogram, whose days and weeks follow `time_zone`. Both go by the
-        records' or the events' `time`. It may warn with `IncompleteResult`.
+        records' or the events' `time`. If matches may be missing, it raises `Incomplete`.
         """
         call = self._count(filters, by, top, interval, time, group_by, max_groups, time_zone)
         return self._run(call)
@@ -291,12 +306,11 @@ class Client(EventCalls):
     ) -> Iterator[bytes]:
         """All matches as one file, in chunks that may end within a line. `columns` are fields.
 
-        If the response breaks off, it raises `Unreachable`: discard the chunks. It may warn with
-        `IncompleteResult`.
+        If the response breaks off, it raises `Unreachable`: discard the chunks. After the last
+        chunk, it raises `Incomplete` if matches may be missing.
         """
         response = self._run(self._export(filters, format, columns, newest_first))
-        with closing(response), exporting():
-            warn_if_pruned(response)
+        with closing(response), exporting(response):
             yield from response.iter_bytes()
 
     def sources(self, **filters: Unpack[Filters]) -> SourceList:

@@ -64,7 +64,7 @@ class Counts:
     lacking: dict[str, list[str]]
     """For each field that the filters name, the searched topics in which no entry has it."""
     complete: bool
-    """False if records of the period are pruned or damaged."""
+    """False if records of the period have expired. In `Incomplete`, also if some are unread."""
     unevaluated: int = 0
     """The events that no other number includes, because a profile exceeded its budget on them."""
     missing_event_time: int = 0
@@ -72,11 +72,9 @@ class Counts:
     groups: Groups | None = None
 
 
-def requested_top(top: int) -> int:
-    """More values than are wanted, so that the sum of several parts is more often exact."""
+def check_top(top: int) -> None:
     if isinstance(top, bool) or not isinstance(top, int) or not 1 <= top <= MAX_TOP:
         raise ValueError(f"top must be an int from 1 to {MAX_TOP}")
-    return min(10 * top, MAX_TOP)
 
 
 def add_field(parts: Sequence[Part], top: int) -> FieldCounts:
@@ -95,8 +93,8 @@ def add_field(parts: Sequence[Part], top: int) -> FieldCounts:
 
 
 def check_max_groups(most: int) -> int:
-    if isinstance(most, bool) or not isinstance(most, int) or not 1 <= most <= MAX_GROUPS:
-        raise ValueError(f"max_groups must be an int from 1 to {MAX_GROUPS}")
+    if isinstance(most, bool) or not isinstance(most, int) or most < 1:
+        raise ValueError("max_groups must be an int from 1 on")
     return most
 
 
@@ -114,9 +112,9 @@ def largest(groups: Groups, most: int) -> Groups:
 
 
 def add_groups(before: Groups | None, part: Part) -> Groups:
-    """Adds the groups of a further part, and keeps a bounded number."""
+    """Adds the groups of a further part. The result takes over the rows of `before`."""
     before = before or Groups({}, 0, 0, approximate=False)
-    rows = dict(before.rows)
+    rows = before.rows
     for row in part["rows"]:
         known = rows.get(values := tuple(row["values"]), Group(0, None, None))
         ends = known.first, known.last, time_of(row.get("firstMs")), time_of(row.get("lastMs"))
@@ -128,8 +126,17 @@ def add_groups(before: Groups | None, part: Part) -> Groups:
     is_doubtful = min(before.distinct, part["distinct"], other) > 0
     approximate = before.approximate or part["approximate"] or is_doubtful
     distinct = max(before.distinct, part["distinct"], len(rows))
-    groups = Groups(rows, distinct, other, approximate)
-    return largest(groups, MAX_GROUPS) if len(rows) > MAX_GROUPS else groups
+    return Groups(rows, distinct, other, approximate)
+
+
+def lacks_groups(counts: Counts, most: int) -> bool:
+    """Whether a server has dropped values, or groups that may be among the `most` largest."""
+    if any(field.approximate for field in counts.fields.values()):
+        return True
+    groups = counts.groups
+    if groups is None:
+        return False
+    return groups.approximate or (groups.other > 0 and len(groups.rows) < most)
 
 
 def lacking_in(part: Part) -> dict[str, list[str]]:

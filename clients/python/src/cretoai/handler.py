@@ -4,6 +4,7 @@ import json
 import logging
 import os
 import threading
+from contextlib import ExitStack
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
@@ -29,7 +30,7 @@ def portable(value: object) -> object:
     """A value that JSON can hold, so that no `extra` costs its record."""
     try:
         return json.loads(json.dumps(value, default=str, allow_nan=False))
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return repr(value)
 
 
@@ -76,14 +77,16 @@ class LedgerHandler(logging.Handler):
     """Stores each record as an entry.
 
     The members of `extra`, such as `actor`, `action`, `outcome` and `subject`, become members of
-    the event. A record that fails goes to `handleError`, and is counted in `failed`.
+    the event. A record that fails is counted in `failed`.
 
     With `spool`, a directory that processes may share, a call returns once the record is queued
     there, and a thread delivers batches. `flush`, `close` and the exit wait up to `flush_timeout`
     seconds for it; a later process sends the rest. The topic's rule finds the subject, by default
-    in `subject`. While another host uses the spool, the constructor raises `OSError`.
+    in `subject`. While another host uses the spool, the constructor raises `OSError`. A record
+    that the spool cannot take goes to `handleError`.
 
-    Without `spool`, a call returns once the record is final, and `subject` overrides that rule.
+    With `spool=None`, a call returns once the record is final, and otherwise raises. `subject` then
+    overrides the topic's rule.
     """
 
     def __init__(
@@ -92,7 +95,7 @@ class LedgerHandler(logging.Handler):
         topic: str,
         level: int | str = logging.NOTSET,
         *,
-        spool: str | os.PathLike[str] | None = None,
+        spool: str | os.PathLike[str] | None,
         spool_max_bytes: int = 256 << 20,
         flush_timeout: float = 5.0,
     ) -> None:
@@ -128,17 +131,17 @@ class LedgerHandler(logging.Handler):
             with within(scope):
                 self.emit(record)
         finally:
-            for handler, later in scope.deferred:
-                # A request hook that logs would otherwise never let this end.
-                with muted():
-                    handler.emit(later)
+            # A request hook that logs would otherwise never let this end. The stack emits every
+            # record, even if one of them raises.
+            with muted(), ExitStack() as stack:
+                for handler, later in reversed(scope.deferred):
+                    stack.callback(handler.emit, later)
         return True
 
     def emit(self, record: logging.LogRecord) -> None:
         """Logs one record."""
-        event: dict[str, object] = {}
         try:
-            event = {
+            event: dict[str, object] = {
                 "time": datetime.fromtimestamp(record.created, UTC),
                 "level": record.levelname,
                 "logger": record.name,
@@ -149,9 +152,10 @@ class LedgerHandler(logging.Handler):
             self._store(event)
         except Exception as error:
             self.failed += 1
-            # `handleError` prints no `extra`, and nothing at all without `logging.raiseExceptions`.
+            if self._spool is None:
+                raise
+            # `handleError` prints nothing without `logging.raiseExceptions`.
             self._failures.notify(f"a record failed ({self.failed} so far): {error}")
-            error.add_note(f"event: {json.dumps(event, default=str, skipkeys=True):.65536}")
             self.handleError(record)
         self._start_sender()
 

@@ -17,10 +17,10 @@ class Filters(TypedDict, total=False):
     """An entry must match all filters. `None` is no filter."""
 
     query: str | None
-    """A query such as `actor:alice AND NOT result:success`. It needs a server of 0.4."""
+    """A query such as `actor:alice AND NOT result:success`."""
     syntax: Literal["kql", "lucene"] | None
     """`kql` reads `query` as Kibana does. `lucene` is the default, but without advice where KQL
-    differs. It needs a server of 0.6."""
+    differs."""
     topic: str | list[str] | None
     subject: str | None
     related: bool | None
@@ -43,7 +43,7 @@ class Filters(TypedDict, total=False):
     event_since: Time | None
     event_until: Time | None
     sort: Literal["recordTime", "eventTime"] | None
-    """The order of `search` and `export`. It needs a server of 0.5."""
+    """The order of `search` and `export`."""
     cursor: str | None
     """Continues after the entry with this `cursor`."""
     chain: str | None
@@ -51,10 +51,10 @@ class Filters(TypedDict, total=False):
 
 
 class IncompleteResult(UserWarning):
-    """A search may lack entries, for example because old records are pruned."""
+    """A result may lack what the caller expects, for example because entries are hidden."""
 
     codes: tuple[str, ...] = ()
-    """The causes, such as `pruned`. A warning from a server before 0.6 has the code `unknown`."""
+    """The causes, such as `hidden_entries` or `stale`."""
 
 
 class QueryAdvice(UserWarning):
@@ -87,7 +87,7 @@ class LogEntry:
     data: bytes | None
     """The event as it was sent, unless the topic stores digests only."""
     result: str | None = None
-    """The normalized outcome: "success", "failure" or "denied". It needs a server of 0.4."""
+    """The normalized outcome: "success", "failure" or "denied"."""
     target: str | None = None
     address: str | None = None
     actor_ids: tuple[str, ...] = ()
@@ -97,7 +97,7 @@ class LogEntry:
     incomplete: bool = False
     """True if the event is stored in parts, and one of them is pruned or hidden. `data` is None."""
     chain: str | None = None
-    """The chain that `cursor` belongs to. It needs a server of 0.8."""
+    """The chain that `cursor` belongs to."""
 
     @property
     def event(self) -> Any:
