@@ -9,6 +9,8 @@ export const launch = () =>
   chromium.launch({
     executablePath: process.env.CRETO_BROWSER,
     args: ["--disable-gpu", "--disable-background-networking", "--disable-sync"],
+    // Users have this cache, and Playwright would turn it off.
+    ignoreDefaultArgs: ["--disable-back-forward-cache"],
   });
 
 export async function ingest(server, topic, events) {

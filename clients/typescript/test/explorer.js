@@ -43,12 +43,17 @@ const page = await browser.newPage({ viewport: { width: 1440, height: 900 }, tim
 page.setDefaultTimeout(20_000);
 const faults = [];
 page.on("pageerror", (error) => faults.push(`${error}`));
+page.on("request", (request) => {
+  if (/\/v1\/(entries|counts|export)\?/.test(request.url())) faults.push(request.url());
+});
 
 const bar = page.locator("[name=query]");
 const shows = (selector, text) => page.locator(selector).getByText(text).first().waitFor();
 const total = (number) => shows("#total", new RegExp(`^${number} events?$`));
 const field = (name) => page.locator(`#fields > [data-field="${name}"]`);
 const rowOf = (name, text) => field(name).locator("li", { hasText: text });
+
+const formOf = (route) => new URLSearchParams(route.request().postData());
 
 async function narrowBySidebar() {
   await search(page, { text: MIXED });
@@ -185,10 +190,10 @@ async function chooseColumnsAndExport() {
     Array(10).fill("AccessDenied"),
   );
 
-  await page.route("**/v1/export?*", (route) => route.abort());
+  await page.route("**/v1/export", (route) => route.abort());
   await page.getByRole("button", { name: "Export CSV" }).click();
   await shows("#extracted", "No file was saved");
-  await page.unroute("**/v1/export?*");
+  await page.unroute("**/v1/export");
 
   const body = '{"order": 900000000000000123}';
   const headers = { "Content-Type": "application/json" };
@@ -269,16 +274,16 @@ async function reviewNamedQueries() {
   }
 
   // Matches that are an hour apart reach no threshold, and a warning for all rows is shown once.
-  await page.route("**/v1/counts?*", (route) => {
+  await page.route("**/v1/counts", (route) => {
     const histogram = [0, HOUR].map((startMs) => ({ startMs, count: 1 }));
     const fields = [{ values: [{ value: "ada", count: 2 }], missing: 0, other: 0 }];
     const json = { total: 2, fields, histogram, complete: true, warning: "entries are hidden" };
-    return route.fulfill({ json, headers: { "X-Creto-Syntax": "kql" } });
+    return route.fulfill({ json });
   });
   await page.goto(`${server}/#review`);
   await shows("#review-state", "Nobody");
   assert.equal(await page.locator("#view-review").getByText("entries are hidden").count(), 1);
-  await page.unroute("**/v1/counts?*");
+  await page.unroute("**/v1/counts");
   await page.getByRole("link", { name: "denied" }).click();
   await total(10);
   assert.equal(await bar.inputValue(), q.replace("\n", " "));
@@ -300,7 +305,7 @@ async function showFaultOfQuery() {
   await assertAccessible(page);
 }
 
-/** The links of 0.3 carry parameters, in which no character is an operator. */
+/** Links may carry parameters, in which no character is an operator. */
 async function openReleasedLinks() {
   for (const [query, expected] of [
     ["topic=aws&topic=shop", 163],
@@ -323,8 +328,8 @@ async function openReleasedLinks() {
 /** The server is made to stop each count early, until 13 parts are counted. */
 async function addUpPartialCounts() {
   const cursors = [];
-  await page.route("**/v1/counts?*", (route) => {
-    const query = new URL(route.request().url()).searchParams;
+  await page.route("**/v1/counts", (route) => {
+    const query = formOf(route);
     if (!query.has("q")) return route.continue();
     assert.equal(query.get("order"), "desc");
     const parts = cursors.push(query.get("cursor"));
@@ -333,64 +338,53 @@ async function addUpPartialCounts() {
     const next = parts < 13 ? `${parts}-0` : undefined;
     return route.fulfill({ json: { total: 3, fields, from: 1, to: 9, complete: true, next } });
   });
-  await page.route("**/v1/entries?cursor=*", (route) => {
-    const day = Number.parseInt(new URL(route.request().url()).searchParams.get("cursor"));
+  await page.route("**/v1/entries", (route) => {
+    const day = Number.parseInt(formOf(route).get("cursor"));
+    if (!day) return route.continue();
     return route.fulfill({ json: { entries: [{ timeMs: Date.UTC(2025, 0, 31 - day) }] } });
   });
   await search(page, { topic: "shop" });
   await page.getByRole("button", { name: "Continue counting" }).waitFor();
   await shows("#counts-note", "They cover the records after 2025-01-19 00:00:00.000 UTC.");
-  await page.unroute("**/v1/entries?cursor=*");
+  await page.unroute("**/v1/entries");
   await shows("#total", "At least 36 events");
   await shows("#counts-note", "partial");
   await page.getByRole("button", { name: "Continue counting" }).click();
   await total(39);
   assert.deepEqual(cursors, [null, ...Array.from({ length: 12 }, (_, nth) => `${nth + 1}-0`)]);
   assert.match(await field("topic").textContent(), /shop26.*13 with other values.*Approximate/);
-  await page.unroute("**/v1/counts?*");
-}
-
-/** The server is made to refuse the order of a count, as a gateway of 0.7 does. */
-async function countWithoutOrder() {
-  await page.route("**/v1/counts?*", (route) => {
-    const query = new URL(route.request().url()).searchParams;
-    if (!query.has("q")) return route.continue();
-    if (query.has("order")) return route.fulfill({ status: 400, json: { code: "bad_query" } });
-    return route.fulfill({ json: { total: 7, from: 1, to: 9, complete: true } });
-  });
-  await search(page, { topic: "kubernetes" });
-  await total(7);
-  await page.unroute("**/v1/counts?*");
+  await page.unroute("**/v1/counts");
 }
 
 /** The server is made to return one match, and to hold back the rest of the search. */
 async function showFirstMatchesEarly() {
   let release;
   const held = new Promise((resolve) => (release = resolve));
-  await page.route("**/v1/entries?*", async (route) => {
-    const url = new URL(route.request().url());
-    if (url.searchParams.has("cursor")) await held;
-    else url.searchParams.set("limit", 1);
-    return route.continue({ url: url.href });
+  await page.route("**/v1/entries", async (route) => {
+    const query = formOf(route);
+    if (query.has("cursor")) await held;
+    else query.set("limit", 1);
+    return route.continue({ postData: `${query}` });
   });
   await page.goto(`${server}/#search?topic=aws`);
   await page.waitForFunction(() => document.querySelectorAll("#entries tr").length === 1);
   release();
   await page.locator("#entries tr").nth(49).waitFor();
-  await page.unroute("**/v1/entries?*");
+  await page.unroute("**/v1/entries");
   await page.getByRole("button", { name: "Clear" }).click();
   await page.locator("#chips").waitFor({ state: "hidden" });
 }
 
 async function openOnNewestDays() {
   const since = page.locator("[name=since]");
-  await page.route("**/v1/entries?order=desc&limit=1", (route) =>
-    route.fulfill({ json: { entries: [{ timeMs: START + HOUR }] } }),
-  );
+  await page.route("**/v1/entries", (route) => {
+    if (`${formOf(route)}` !== "order=desc&limit=1") return route.continue();
+    return route.fulfill({ json: { entries: [{ timeMs: START + HOUR }] } });
+  });
   await page.goto(`${server}/`);
   await page.locator("#entries tr").first().waitFor();
   assert.equal(await since.inputValue(), "2025-02-25");
-  await page.unroute("**/v1/entries?order=desc&limit=1");
+  await page.unroute("**/v1/entries");
 
   await page.goto(`${server}/#search?q=topic:shop&since=2020-01-01&until=2020-02-01`);
   await shows("#entries-note", "No entries match since 2020-01-01 and before 2020-02-01.");
@@ -447,7 +441,6 @@ try {
   await showFaultOfQuery();
   await openReleasedLinks();
   await addUpPartialCounts();
-  await countWithoutOrder();
   await showFirstMatchesEarly();
   await showRolesAndExportCounts();
 

@@ -190,12 +190,49 @@ async function verifyDownloads(page) {
   await verdict("Verified short.proof with order.payload");
 }
 
+/** The Files tab is green only if anchors vouch for the whole of the agreed scope. */
+async function auditFiles(page) {
+  const vector = (name) => `${process.env.CRETO_VECTORS}/${name}`;
+  const choose = (...names) => page.locator("#offline-files").setInputFiles(names.map(vector));
+  const shows = (mood, text) =>
+    page.locator(`#verdict[data-mood=${mood}]`).getByText(text).waitFor();
+  const enter = async (id, text) => {
+    await page.locator(`#offline-${id}`).fill(text);
+    await page.keyboard.press("Enter");
+  };
+
+  await page.locator("#offline-clear").click();
+  await choose("audits/honest.extract", "audits/chain.genesis");
+  await shows("waits", "nobody outside vouches for it");
+  await choose("audits/honest.anchors");
+  await shows("waits", "Enter the agreed topic and period");
+  await enter("topic", "audit");
+  await enter("since", "2026-03-01 00:10");
+  await enter("until", "2026-03-01 02:00");
+  await shows("bad", "not for the agreed topic and period");
+  await enter("until", "2026-03-01 01:00");
+  await shows("good", "You can rely on this file");
+  await choose("audits/rolled-back.extract");
+  await shows("bad", "it contradicts what was seen earlier");
+  await choose("audits/cut.genesis");
+  await shows("bad", "a file on your side is damaged");
+
+  await page.locator("#offline-clear").click();
+  await choose("bundles/witnesses.zip");
+  await shows("waits", "Choose your audit directory too");
+  await page.locator("#offline-directory").setInputFiles(vector("bundles/witnesses"));
+  await shows("good", "verdict of the audit: witnessed");
+  await choose("bundles/other-period.zip");
+  await shows("bad", "not for the agreed topic and period");
+  await page.locator("#offline-clear").click();
+}
+
 /** A file above the payload limit is notarized, and only its digest leaves the browser. */
 async function notarizeFile(page) {
   const buffer = Buffer.alloc(3 << 20, "deed");
   await page.locator("#notarize-file").setInputFiles({ name: "deed.pdf", mimeType: "", buffer });
   await page.locator("#notarize-topic").fill("page-deeds");
-  const sent = page.waitForRequest((request) => request.method() === "POST");
+  const sent = page.waitForRequest(/\/v1\/payloads\?/);
   await page.keyboard.press("Enter");
   const digest = createHash("sha256").update(buffer).digest("hex");
   assert.equal((await sent).postData(), `sha256:${digest}`);
@@ -320,20 +357,23 @@ try {
   const file = (name, content) => ({ name, mimeType: "text/plain", buffer: Buffer.from(content) });
   const vectors = `${process.env.CRETO_VECTORS}/extracts`;
   const vector = (name) => file(name, readFileSync(`${vectors}/${name}`));
-  page.on("request", (request) => request.method() === "GET" || faults.push(request.url()));
+  page.on("request", (request) => {
+    const isRead = request.method() === "GET" || /v1.(entries|counts)$/.test(request.url());
+    if (!isRead) faults.push(request.url());
+  });
   faults.length = 0;
   await choose(file("a.proof", await notarize(ledger, Buffer.from("deed"))), file("a.txt", "deed"));
   await verdict.getByText("the payload is the digest of the given data").waitFor();
   await choose(file("b.txt", "dead"));
-  await verdict.getByText("a.proof with b.txt proves nothing").waitFor();
+  await verdict.getByText("not verified: a.proof with b.txt").waitFor();
   // The shared extracts. The last one leaves their genesis in place.
   const cases = Object.values(JSON.parse(readFileSync(`${vectors}/index.json`, "utf8")));
   await choose(file("none.epochs", [0, 0, 0, 0]));
   for (const one of cases.filter((one) => !one.pin && !one.epochs).reverse()) {
     if (!one.file.endsWith(".extract")) continue;
     await choose(vector(one.file), vector(one.genesis));
-    const title = one.refuses ? `${one.file} proves nothing` : `Verified ${one.file}`;
-    await verdict.getByText(title, { exact: true }).waitFor();
+    await verdict.getByText(`${one.refuses ? "not verified:" : "checked"} ${one.file}`).waitFor();
+    assert.notEqual(await verdict.getAttribute("data-mood"), "good");
     await verdict.getByText(one.refuses ?? one.says[0]).waitFor();
   }
   const dataTransfer = await page.evaluateHandle((bytes) => {
@@ -342,7 +382,8 @@ try {
     return transfer;
   }, [...vector("epochs.extract").buffer]);
   await page.dispatchEvent("body", "drop", { dataTransfer });
-  await verdict.getByText('all entries of topic "audit"').waitFor();
+  await verdict.getByText("checked march.extract").waitFor();
+  await auditFiles(page);
   assert.deepEqual(faults, []);
 
   // Whoever gave a token that is not known, or may not read, can give another one.
@@ -357,6 +398,7 @@ try {
   const json = { status: 403, code: "forbidden_role", detail: "the role submit is required" };
   const forbidden = { status: 403, json, contentType: "application/problem+json" };
   await page.route("**/v1/payloads?*", (route) => route.fulfill(forbidden));
+  await page.locator("#notarize-file").setInputFiles(file("deed.txt", "deed"));
   await page.getByRole("button", { name: "Notarize", exact: true }).click();
   await page.locator("#notarized").getByText(json.detail).waitFor();
   await page.locator("#token-text").fill("another");

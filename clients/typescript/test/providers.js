@@ -67,11 +67,13 @@ const server = createServer(tls, async (request, response) => {
     const idToken = signsCorrectly ? jwt(claims) : spoilt(jwt(claims));
     const tokens = { id_token: idToken, access_token: access(claims), refresh_token: "refresh" };
     reply({ ...tokens, token_type: "Bearer", expires_in: 86_400 });
+  } else if (endpoint === "logout") {
+    response.writeHead(200, { "Content-Type": "text/html" }).end("<p>Signed out</p>");
   } else if (endpoint === "keys") {
     reply({ keys: [{ ...publicKey.export({ format: "jwk" }), kid: "published" }] });
   } else {
     const flow = { authorization_endpoint: `${iss}/authorize`, token_endpoint: `${iss}/token` };
-    reply({ issuer: iss, jwks_uri: `${iss}/keys`, ...flow });
+    reply({ issuer: iss, jwks_uri: `${iss}/keys`, end_session_endpoint: `${iss}/logout`, ...flow });
   }
 });
 const spoilt = (token) => token.replace(/[^.]*$/, "AAAA");
@@ -146,6 +148,19 @@ for (const [name, { person }] of Object.entries(PROVIDERS)) {
     }
   });
 }
+
+test("Back from the provider's page does not undo a sign-out", async (context) => {
+  const page = await signIn(context, "okta");
+  await page.getByRole("button", { name: "Sign out" }).click();
+  await page.getByText("Signed out").waitFor();
+
+  const reloaded = page.waitForEvent("load");
+  await page.evaluate(() => history.back());
+  await reloaded;
+
+  await page.getByRole("button", { name: "Sign in with okta" }).waitFor();
+  assert.doesNotMatch(await page.content(), /raise|payroll/);
+});
 
 test("a refused token is renewed, but only once", async (context) => {
   const page = await signIn(context, "auth0");

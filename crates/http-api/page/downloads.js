@@ -5,12 +5,16 @@
  * @module
  */
 
-import { typedView } from "./form.js";
+import { currentFilters, currentView, periodText } from "./entries.js";
 import { fetchCounts, fetchExport, ledger } from "./ledger.js";
-import { clockOf, filtersOf, isKql, orderOf, timeFieldOf } from "./query.js";
+import { Omissions, noticesOfExport } from "./omissions.js";
+import { clockOf, filtersOf, isKql, orderOf, otherFilters, timeFieldOf } from "./query.js";
 import { at, count, escaped, save, showResult } from "./text.js";
-import { currentCounts } from "./totals.js";
+import { currentCounts, isExact as areExact } from "./totals.js";
 
+const MEBIBYTE = 2 ** 20;
+const QUOTE = 0x22;
+const LINE_FEED = 0x0a;
 const ONLY_A_TOPIC = /^(creto\.)?topic:(?:"([^"\\]+)"|([\w.-]+))$/;
 
 /** The topic, if the query names one and nothing else. */
@@ -27,40 +31,81 @@ function show(...result) {
   showResult(at("extracted"), ...result);
 }
 
+/** The search that is shown, as the end of a sentence. */
+function searchText(view) {
+  const others = otherFilters(view).map(([name, value]) => `${name}: ${value}`);
+  const filters = [view.get("q"), ...others].filter(Boolean).join(", ");
+  return `${filters ? ` that match ${filters}` : ""}${periodText()}`;
+}
+
+/** Counts the bytes and the lines of an export, and calls `onMebibyte` as they pass. */
+function measuring(format, onMebibyte) {
+  const size = { bytes: 0, lines: 0 };
+  let isQuoted = false;
+  const transform = (chunk, stream) => {
+    for (const byte of chunk) {
+      // A quoted cell of CSV may have line breaks.
+      if (byte === QUOTE && format === "csv") isQuoted = !isQuoted;
+      else if (byte === LINE_FEED && !isQuoted) size.lines += 1;
+    }
+    const before = Math.floor(size.bytes / MEBIBYTE);
+    size.bytes += chunk.length;
+    if (size.bytes >= (before + 1) * MEBIBYTE) onMebibyte(Math.floor(size.bytes / MEBIBYTE));
+    stream.enqueue(chunk);
+  };
+  return { size, stream: new TransformStream({ transform }) };
+}
+
+/** Why an export lacks matches, if it does. */
+function omissionOf(notices) {
+  const omissions = new Omissions();
+  omissions.add(notices);
+  try {
+    omissions.check();
+    return undefined;
+  } catch (error) {
+    return error.message;
+  }
+}
+
+/** Saves the matches of the search that is shown, whatever has been typed since. */
 async function exportMatches(format) {
   exporting?.abort();
   exporting = new AbortController();
-  const [{ signal }, view, name] = [exporting, typedView(), `entries.${format}`];
-  const query = new URLSearchParams([...filtersOf(view), ["format", format]]);
+  const { signal } = exporting;
+  const view = currentView();
+  const selection = searchText(view);
+  const query = currentFilters();
+  query.set("format", format);
   query.set("order", orderOf(view));
   if (clockOf(view) === "event") query.set("sort", "eventTime");
   if (format === "csv" && view.has("column")) {
     const columns = new Set([timeFieldOf(view), ...view.getAll("column"), "id"]);
     for (const column of columns) query.append("column", column);
   }
+
+  const title = `Exporting entries.${format}`;
   at("export-cancel").hidden = false;
-  show("waits", `Exporting ${name}`);
+  show("waits", title);
   try {
     const response = await fetchExport(query, signal);
-    let bytes = 0;
-    const mebibytes = () => Math.floor(bytes / 2 ** 20);
-    const transform = (chunk, stream) => {
-      const before = mebibytes();
-      bytes += chunk.length;
-      if (mebibytes() > before) show("waits", `Exporting ${name}`, `${mebibytes()} MiB so far`);
-      stream.enqueue(chunk);
-    };
+    const showProgress = (done) => show("waits", title, `${done} MiB so far`);
+    const { size, stream } = measuring(format, showProgress);
     // The server aborts a response that it cannot finish, so no file lacks its end.
-    const body = response.body.pipeThrough(new TransformStream({ transform }));
-    save(name, await new Response(body).blob());
-    const isComplete = response.headers.get("X-Creto-Complete") !== "false";
-    const gap = isComplete ? "" : " It omits the records of this period that the server lacks.";
-    const notices = ["X-Creto-Warning", "X-Creto-Advice"]
-      .map((header) => response.headers.get(header))
-      .filter(Boolean)
-      .map((text) => `Note: ${escaped(decodeURIComponent(text))}. `);
-    const note = `${notices.join("")}An export proves nothing; an extract does.`;
-    show(isComplete ? "good" : "waits", `Saved ${name}`, `${count(bytes, "byte")}.${gap}`, note);
+    const content = await new Response(response.body.pipeThrough(stream)).blob();
+
+    const notices = noticesOfExport(response.headers);
+    const omission = omissionOf(notices);
+    // The name says so wherever the file is passed on.
+    const name = `entries${omission ? "-incomplete" : ""}.${format}`;
+    save(name, content);
+
+    const events = count(size.lines - (format === "csv" ? 1 : 0), "event");
+    const summary = `${events}${selection}, in ${count(size.bytes, "byte")}.`;
+    const remarks = [omission, notices.warning].filter(Boolean);
+    const note = remarks.map((text) => `Note: ${escaped(text)}. `).join("");
+    const proof = "An export proves nothing; an extract does.";
+    show(omission ? "bad" : "good", `Saved ${name}`, summary, note + proof);
   } catch (error) {
     if (signal !== exporting.signal) return;
     show("bad", "No file was saved", signal.aborted ? "The export was cancelled." : error.message);
@@ -78,7 +123,7 @@ function cell(value) {
 function exportCounts() {
   const counts = currentCounts();
   if (!counts) return show("waits", "No file was saved", "The matches are not counted yet.");
-  const isExact = !counts.next && counts.complete && !counts.unevaluated;
+  const isExact = areExact(counts);
   const rows = [["total", "", "", counts.total, isExact]];
   for (const { field, values, missing, other, approximate } of counts.fields) {
     const exact = isExact && !approximate;
@@ -107,7 +152,7 @@ async function topicsOf(filters) {
 }
 
 async function makeExtract(isBundle) {
-  const filters = filtersOf(typedView());
+  const filters = filtersOf(currentView());
   try {
     const [topic, another] = new Set(await topicsOf(filters));
     const advice = `Click it, or type ${isKql(filters) ? "creto." : ""}topic:NAME.`;

@@ -9,7 +9,7 @@
 
 import { Refused } from "./client.js";
 import "./downloads.js";
-import { openSearch, refreshEntries, searchNewestDays } from "./entries.js";
+import { openSearch, refreshEntries, repeatSearch, searchNewestDays } from "./entries.js";
 import { ledger } from "./ledger.js";
 import { acceptDocuments } from "./notarize.js";
 import { acceptFiles } from "./offline.js";
@@ -17,8 +17,9 @@ import { openPayload, openRecord } from "./payload.js";
 import { addRecord, clearRecords, setRange, showRecords } from "./records.js";
 import { openAlert, refreshReview } from "./review.js";
 import { Score } from "./score.js";
-import { startSession, usePasted } from "./session.js";
+import { restart, startSession, usePasted } from "./session.js";
 import { refreshSources } from "./sources.js";
+import { noteStatus, offerStaleReads } from "./stale.js";
 import { at, element, escaped } from "./text.js";
 
 const LOOK_MS = 1_000;
@@ -38,6 +39,10 @@ let since = Date.now();
 let before;
 /** Whether the token may read, but was refused for a write. */
 let needsToken = false;
+/** Whether the server has accepted the credential of this page, so that it may show results. */
+let wasAccepted = false;
+/** Whether the server was down or behind at the last look, so that a view may show an error. */
+let isInterrupted = false;
 
 const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 const visible = () =>
@@ -53,9 +58,33 @@ function say(mood, text) {
 }
 
 function complain(error) {
-  // A token that may only submit gives way to another one.
-  at("token").hidden = !(error instanceof Refused && [401, 403].includes(error.problem.status));
-  say("bad", error instanceof Refused ? error.problem.detail : "This server does not respond");
+  if (!(error instanceof Refused)) return say("bad", "This server does not respond");
+  heard = Date.now();
+  return say("bad", error.problem.detail);
+}
+
+/** Asks for a token, or stops asking. A token that may only submit gives way to another one. */
+function setRefused(isRefused) {
+  if (isRefused && wasAccepted) restart();
+  wasAccepted = !isRefused;
+  at("token").hidden = !isRefused && !needsToken;
+  at("token").parentNode.classList.toggle("refused", isRefused);
+}
+
+/** Repeats the requests of the open view and details. The search repeats its own. */
+function refreshViews() {
+  if (!at("details").hidden) {
+    const key = at("details").dataset.key;
+    if (key) openDetails(key);
+  }
+  if (!at("view-review").hidden) open();
+  refreshSources({ force: true });
+}
+
+/** Replaces all results, when stale reads begin or end. */
+function refreshAll() {
+  repeatSearch();
+  refreshViews();
 }
 
 /** The members, with what this server knows of each. A gateway knows only which ones it follows. */
@@ -110,7 +139,9 @@ function showStatus(status) {
   at("sequence").textContent = status.sequence.toLocaleString("en");
   const { required, members: all } = status.quorum ?? {};
   at("quorum").textContent = all ? `${required} of ${all}` : "–";
-  say(status.ready ? "good" : "waits", status.ready ? "Ready" : status.waitingFor);
+  if (!status.ready) say("waits", status.waitingFor);
+  else if (status.storageLow) say("waits", "Too little disk space for writes");
+  else say("good", "Ready");
   showMembers(status);
   setRange(status);
   refreshEntries(status);
@@ -142,10 +173,16 @@ async function look() {
   for (;;) {
     await visible();
     try {
-      showStatus(await ledger.status());
-      at("token").hidden = !needsToken;
+      const status = await ledger.status();
+      setRefused(false);
       heard = Date.now();
+      showStatus(status);
+      if (noteStatus(status)) refreshAll();
+      else if (isInterrupted && !status.catchingUp) refreshViews();
+      isInterrupted = Boolean(status.catchingUp);
     } catch (error) {
+      isInterrupted = true;
+      if ([401, 403].includes(error.problem?.status)) setRefused(true);
       complain(error);
     }
     showRates();
@@ -170,7 +207,8 @@ async function follow() {
         if (document.hidden || newest - record.sequence > LAG) break;
       }
     } catch (error) {
-      complain(error);
+      // The status tells of a server that is behind.
+      if (error.problem?.code !== "not_current") complain(error);
     }
     await pause(LOOK_MS);
   }
@@ -188,11 +226,16 @@ function showView(name) {
   if (name === "sources") refreshSources({ force: true });
 }
 
-function showDetails(key) {
+function openDetails(key) {
   const [, sequence] = /^record\/(\d+)$/.exec(key) ?? [];
-  if (!at("details").contains(document.activeElement)) opener = document.activeElement;
+  at("details").dataset.key = key;
   if (sequence) openRecord(sequence);
   else openPayload(key);
+}
+
+function showDetails(key) {
+  if (!at("details").contains(document.activeElement)) opener = document.activeElement;
+  openDetails(key);
   if (!at("search").contains(document.activeElement)) at("payload-title").focus();
 }
 
@@ -252,9 +295,8 @@ acceptDocuments(() => {
 at("token").addEventListener("submit", (event) => {
   event.preventDefault();
   usePasted(at("token-text").value.trim());
-  needsToken = false;
-  open();
 });
+offerStaleReads(refreshAll);
 addEventListener("hashchange", open);
 setInterval(() => {
   if (heard && !document.hidden && Date.now() - heard > SILENT_MS) {

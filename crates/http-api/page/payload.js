@@ -40,6 +40,12 @@ let serverGenesis;
 /** The trust file of the server's chain, as far as it was fetched. */
 let serverEpochs;
 
+/** Shows one part of the details, or none. `id` is that of a payload. */
+function showPanel(name, id) {
+  for (const panel of ["record", "payload", "details-loading"]) at(panel).hidden = panel !== name;
+  current = id;
+}
+
 async function updateEpochs() {
   serverGenesis ??= await ledger.genesis();
   serverEpochs = await fetchEpochs(ledger, serverGenesis, { known: serverEpochs });
@@ -160,7 +166,7 @@ async function showPayload(id, isNewest) {
   ];
   at("downloads").replaceChildren(...downloads.filter(Boolean));
   at("entry-hint").hidden = !envelope;
-  [at("payload").hidden, at("record").hidden, current] = [false, true, id];
+  showPanel("payload", id);
   showEntry(id, payload, isNewest);
   if (isOrdered) return prove(id, payload, isNewest);
   showResult(at("receipt"), "waits", "No receipt yet", "It exists once the payload is ordered.");
@@ -193,7 +199,7 @@ async function showRecord(sequence, isNewest) {
   list.replaceChildren();
   listMore();
   at("record-more").onclick = () => listMore().querySelector("a").focus();
-  [at("payload").hidden, at("record").hidden, current] = [true, false, undefined];
+  showPanel("record");
 }
 
 async function run(view, key) {
@@ -201,11 +207,13 @@ async function run(view, key) {
   const isNewest = () => mine === newest;
   [at("id").value, at("details").hidden] = [key, false];
   showMessage("complaint");
+  // The previous event must not stand in for this one while it loads.
+  if (key !== current) showPanel("details-loading");
   try {
     await view(key, isNewest);
   } catch (error) {
     if (!isNewest()) return;
-    [at("payload").hidden, at("record").hidden, current] = [true, true, undefined];
+    showPanel(undefined);
     showMessage("complaint", error.message);
   }
 }

@@ -29,6 +29,17 @@ export function fragment(view, changes = {}) {
 export const filtersOf = (view) =>
   new URLSearchParams([...view].filter(([name]) => !PRESENTATION.includes(name)));
 
+/**
+ * The filters of a view as the server resolved them for its rows: with fixed `times`, and up to the
+ * sequence `to`. Further pages, counts and exports use these, and so agree with the rows.
+ */
+export function pinnedFilters(view, { times = {}, to } = {}) {
+  const filters = filtersOf(view);
+  for (const [name, value] of Object.entries(times)) filters.set(name, value);
+  if (to) filters.set("to", to);
+  return filters;
+}
+
 /** Whether the rows, the period and the histogram go by `record` time or by `event` time. */
 export function clockOf(view) {
   if (Object.hasOwn(PERIODS, view.get("time"))) return view.get("time");
@@ -89,5 +100,11 @@ export const including = (view, field, value) => narrowed(view, term(view, field
 /** The fragment for the entries of a view that have one of several values. */
 export const includingAny = (view, field, values) =>
   narrowed(view, `(${values.map((value) => term(view, field, value)).join(" OR ")})`);
+/** The fragments for the entries that have a value and none of some `others`, and for the rest. */
+export function splitting(view, field, value, others) {
+  const terms = [term(view, field, value), ...others.map((one) => `NOT ${term(view, field, one)}`)];
+  const all = terms.join(" AND ");
+  return { including: narrowed(view, all), excluding: narrowed(view, `NOT (${all})`) };
+}
 /** The fragment for the other entries of the view. */
 export const excluding = (view, field, value) => narrowed(view, `NOT ${term(view, field, value)}`);

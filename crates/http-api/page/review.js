@@ -10,6 +10,7 @@
 import { fetchCounts, fetchQueries } from "./ledger.js";
 import { filtersOf, fragment, including, includingAny } from "./query.js";
 import { at, count, element, escaped, showItems, showMessage, tableRow } from "./text.js";
+import { isExact } from "./totals.js";
 
 const PERIOD = "24h";
 /** One count takes at most so many parts, of a few seconds each. */
@@ -49,7 +50,7 @@ async function countParts(view, grouping, signal) {
     for (const [name, value] of Object.entries({ ...times, to, cursor })) query.set(name, value);
     parts.push(await fetchCounts(query, signal));
   }
-  const isPartial = parts.at(-1).next || parts.some((part) => !part.complete || part.unevaluated);
+  const isPartial = parts.at(-1).next || parts.some((part) => !isExact({ ...part, next: null }));
   return { parts, isPartial };
 }
 
@@ -60,8 +61,8 @@ function frequentValues({ parts, isPartial }, threshold) {
     sums.set(value, (sums.get(value) ?? 0) + count);
   }
   const frequent = [...sums].filter(([, sum]) => sum >= threshold).sort((a, b) => b[1] - a[1]);
-  const isExact = ({ fields: [field] }) => !field.approximate && (parts.length < 2 || !field.other);
-  return { values: frequent.map(([value]) => value), isAll: !isPartial && parts.every(isExact) };
+  const hasAll = ({ fields: [field] }) => !field.approximate && (parts.length < 2 || !field.other);
+  return { values: frequent.map(([value]) => value), isAll: !isPartial && parts.every(hasAll) };
 }
 
 /** The most matches of a histogram within one window. As in a gateway, that has one more step. */

@@ -5,6 +5,9 @@
  * Tokens stay in the tab's session storage. Local storage only names the provider, so that a new
  * tab can sign in without a click while the provider's own session lasts.
  *
+ * Invariant: one load of the page has one credential. Whenever that ends or changes, the page takes
+ * everything off the screen and loads anew, so no module has to forget its own results.
+ *
  * @module
  */
 
@@ -175,12 +178,21 @@ async function finishSignIn(callback) {
   localStorage.signedInAt = keyOf(provider);
 }
 
+/** Loads the page anew. Nothing of the old one stays on the screen while that takes. */
+export function restart() {
+  document.body?.remove();
+  location.reload();
+}
+
 function signOut() {
   const { provider, idToken } = stored("session") ?? {};
   for (const name of ["session", "token"]) sessionStorage.removeItem(name);
   localStorage.removeItem("signedInAt");
   const endpoint = provider?.metadata.end_session_endpoint;
-  if (!endpoint) return location.reload();
+  // The fragment has the user's query.
+  history.replaceState(null, "", base);
+  if (!endpoint) return restart();
+  document.body.remove();
   const parameters = { id_token_hint: idToken, post_logout_redirect_uri: base };
   return location.assign(withQuery(endpoint, { ...clientOf(provider), ...parameters }));
 }
@@ -189,13 +201,20 @@ function signOut() {
 export function usePasted(text) {
   sessionStorage.removeItem("session");
   sessionStorage.token = text;
-  showMessage("sign-in-error");
-  showUser();
+  at("token-text").value = "";
+  restart();
 }
 
 /** Offers the providers, and finishes or repeats a sign-in. Call it before any request. */
 export async function startSession() {
   at("sign-out").addEventListener("click", signOut);
+  // The back/forward cache keeps a page with all its results, whoever has signed in since.
+  addEventListener("pagehide", () => document.body?.remove());
+  addEventListener("pageshow", ({ persisted }) => persisted && restart());
+  // A browser counts loopback as secure.
+  at("cleartext").hidden = isSecureContext;
+  at("cleartext").firstChild.required = !isSecureContext;
+
   const callback = new URLSearchParams(location.search);
   const isCallback = callback.has("state") && (callback.has("code") || callback.has("error"));
   try {

@@ -6,7 +6,8 @@
 
 import { BUILT_IN, eventFields, valueLink } from "./fields.js";
 import { completeFields } from "./form.js";
-import { excluding, fragment, including, timeFieldOf } from "./query.js";
+import { fetchCounts } from "./ledger.js";
+import { excluding, filtersOf, fragment, including, splitting, timeFieldOf } from "./query.js";
 import { columnsOf } from "./table.js";
 import { at, element, escaped, showItems } from "./text.js";
 
@@ -16,6 +17,11 @@ const MAX_LISTED = 300;
 const FIRST_VALUES = 5;
 /** These are columns, but have no values to count. */
 const UNCOUNTED = ["eventTime", "recordTime", "event"];
+
+/** An entry is counted by the first of its values in these fields, but a filter matches any. */
+const COUNTED_BY_FIRST = ["actor", "action"];
+/** The most values that a click excludes one by one. */
+const MAX_NAMESAKES = 50;
 
 /** The open fields, in the order in which they were opened. */
 const open = new Set(BUILT_IN.slice(0, 4));
@@ -60,6 +66,29 @@ function valueRow(link, number, total) {
   return row;
 }
 
+/**
+ * Makes a link select exactly the entries that are counted under a value. Its filter would also
+ * match those that have the value as a further name, so the click excludes their first ones.
+ */
+function refineOnClick(link, field, value, side) {
+  link.addEventListener("click", async (event) => {
+    if (event.ctrlKey || event.metaKey || event.shiftKey) return;
+    event.preventDefault();
+    const clicked = view;
+    const query = filtersOf(new URLSearchParams(including(view, field, value).split("?")[1]));
+    query.set("by", field);
+    query.set("top", MAX_NAMESAKES + 1);
+    query.set("order", "desc");
+
+    // The search that follows reports a failure.
+    const found = await fetchCounts(query).catch(() => undefined);
+    if (view !== clicked) return;
+    const firsts = found?.fields[0]?.values.map((one) => one.value) ?? [];
+    const others = firsts.filter((first) => first !== value);
+    location.hash = others.length ? splitting(view, field, value, others)[side] : link.hash;
+  });
+}
+
 function valueRows({ field, values, missing, other, approximate }, total) {
   const exclude = (text, href) => {
     const label = escaped(`Exclude ${field} ${text}`);
@@ -69,6 +98,10 @@ function valueRows({ field, values, missing, other, approximate }, total) {
   const rows = listed.map(({ value, count }) => {
     const row = valueRow(valueLink(value, including(view, field, value)), count, total);
     row.append(exclude(value, excluding(view, field, value)));
+    if (COUNTED_BY_FIRST.includes(field)) {
+      refineOnClick(row.firstChild, field, value, "including");
+      refineOnClick(row.lastChild, field, value, "excluding");
+    }
     return row;
   });
   if (missing) {

@@ -13,6 +13,8 @@ import { at, count, element, escaped, fromBase64, showItems, tableRow } from "./
 const PREVIEW = 240;
 /** Widths of columns, in characters. */
 const [WIDEST, TIME_WIDTH, EVENT_WIDTH, MESSAGE_WIDTH] = [22, 23, 14, 30];
+/** The width to which a column may shrink, while the event has a line of its own. */
+const NARROWEST = 8;
 /** An event time that differs more from the record's gets a column. */
 const LATE_MS = 60_000;
 const DEFAULT_COLUMNS = ["actor", "action", "subject", "target", "address", "outcome", "topic"];
@@ -89,22 +91,50 @@ function widthOf(field, entries) {
 /** The width of cells with so many average characters, and their padding. */
 const length = (characters, cells) => `calc(${characters} * .57em + ${cells} * 16px)`;
 
+/** The track of a column in a row whose event is on a second line. */
+function track(field, width) {
+  if (isTime(field)) return length(width, 1);
+  return `minmax(${length(Math.min(width, NARROWEST), 1)}, ${width}fr)`;
+}
+
+/** Gives the event a line of its own, if the table would otherwise be wider than its box. */
+function fitTable() {
+  const table = at("log");
+  table.classList.remove("stacked");
+  const hasEvent = Boolean(table.querySelector('th[data-column="event"]'));
+  table.classList.toggle("stacked", hasEvent && table.offsetWidth > table.parentNode.clientWidth);
+}
+
+// The box also changes its width when its view is shown.
+let boxWidth;
+new ResizeObserver(([{ contentRect }]) => {
+  if (contentRect.width !== boxWidth) requestAnimationFrame(fitTable);
+  boxWidth = contentRect.width;
+}).observe(at("log").parentNode);
+
 export function showTable(view, entries) {
   const columns = columnsOf(view, entries);
   let total = 0;
+  const tracks = [];
   const headings = [timeFieldOf(view), ...columns].map((field) => {
     const zone = isTime(field) ? ` (${isLocal(view) ? "local" : "UTC"})` : "";
     const heading = element("th", titleOf(field) + zone, { title: titleOf(field) });
     const width = widthOf(field, entries);
+    heading.dataset.column = field;
     if (field !== "event") heading.style.width = length(width, 1);
+    // The other time joins the event on the second line.
+    const isOnFirstLine = field !== "event" && (!isTime(field) || field === timeFieldOf(view));
+    if (isOnFirstLine) tracks.push(track(field, width));
     total += width;
     return heading;
   });
   at("log").style.minWidth = length(total, headings.length);
+  at("log").style.setProperty("--columns", tracks.join(" "));
   at("log").tHead.rows[0].replaceChildren(...headings);
   showItems(
     at("entries"),
     entries.map((entry) => row(view, entry, columns)),
   );
+  fitTable();
   highlight("rows", view, at("entries").querySelectorAll("td + td"));
 }

@@ -9,7 +9,10 @@ const HIDDEN = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu;
 
 const escape = (char) => `\\u{${char.codePointAt(0).toString(16)}}`;
 
-export const at = (id) => document.getElementById(id);
+/** Requests that end after the body has left the document still find their elements in it. */
+const { body } = document;
+
+export const at = (id) => body.querySelector(`#${CSS.escape(id)}`);
 export const count = (number, noun) =>
   `${number.toLocaleString("en")} ${noun}${number === 1 ? "" : "s"}`;
 export const utc = (ms) => new Date(ms).toISOString().replace("T", " ").replace("Z", " UTC");

@@ -8,8 +8,9 @@
  */
 
 import { BARS, intervalFor, showHistogram, spanOf } from "./histogram.js";
-import { fetchCounts, fetchSources, searchEntries } from "./ledger.js";
-import { clockOf, filtersOf, periodOf } from "./query.js";
+import { fetchCounts, fetchSources, mayPass, searchEntries } from "./ledger.js";
+import { furtherNotices } from "./notes.js";
+import { clockOf, periodOf, pinnedFilters } from "./query.js";
 import { openFields, showValues } from "./sidebar.js";
 import { at, count, showMessage, utc } from "./text.js";
 
@@ -27,9 +28,11 @@ const LIVE_MS = 2_000;
 const SOURCES_TIMEOUT_MS = 2_000;
 const DAY_MS = 86_400_000;
 
-/** The view, and the last sequence that its rows cover. */
+/** The view, and the `scope` of its rows: their resolved times and their last sequence. */
 let wanted;
 let counts;
+/** The value of `wanted` for which `counts` were made. */
+let counted;
 let running;
 let timer;
 let due = 0;
@@ -61,6 +64,7 @@ function added(before, part) {
     missingEventTime: (before.missingEventTime ?? 0) + (part.missingEventTime ?? 0),
     complete: before.complete && part.complete,
     warning: before.warning ?? part.warning,
+    warningCodes: [before.warningCodes ?? [], part.warningCodes ?? []].flat(),
     next: part.next,
     edgeMs: part.edgeMs,
   };
@@ -81,30 +85,34 @@ export function showLacking(lacking = [], view = undefined) {
   showMessage("lacking", absent.map(lackingSentence).join(" "));
 }
 
-function coveredPeriod({ query, edgeMs }) {
-  const isNewestFirst = query.has("order");
-  if (!edgeMs) return isNewestFirst && "They cover the newest records.";
-  return `They cover the records ${isNewestFirst ? "after" : "before"} ${utc(edgeMs)}.`;
-}
+const coveredPeriod = ({ edgeMs }) =>
+  edgeMs ? `They cover the records after ${utc(edgeMs)}.` : "They cover the newest records.";
+
+/** Whether records of a count are unread. Expired ones are no longer part of the ledger. */
+const lacksRecords = ({ complete, adviceCodes = [], warningCodes = [] }) =>
+  !complete &&
+  (!adviceCodes.includes("records_expired") || warningCodes.includes("damaged_records"));
+
+/** Whether counts cover all matches. */
+export const isExact = (sum) => !sum.next && !sum.unevaluated && !lacksRecords(sum);
 
 function show(failure) {
-  const { total, next, untimed, unevaluated, complete, warning, advice } = counts ?? {};
+  const { total, next, untimed, unevaluated, warning, advice } = counts ?? {};
   const number = counts && count(total, "event");
   const state = failure ? "Not counted" : "Counting…";
-  const isPartial = next || !complete || unevaluated;
-  at("total").textContent = counts ? `${isPartial ? "At least " : ""}${number}` : state;
+  const bound = counts && !isExact(counts) ? "At least " : "";
+  const lag = !next && counted !== wanted ? ", updating" : "";
+  at("total").textContent = counts ? `${bound}${number}${lag}` : state;
   const notes = [
     failure && `Counting failed: ${failure.message}.`,
-    next && `The counts and the histogram are partial${running ? "; counting goes on" : ""}.`,
-    next && coveredPeriod(counts),
-    complete === false && "Records that this server lacks are not counted.",
-    unevaluated && `The counts may omit ${count(unevaluated, "event")} too costly to evaluate.`,
     counts?.missingEventTime &&
       `The period omits ${count(counts.missingEventTime, "event")} without an event time.`,
+    next && `The counts and the histogram are partial${running ? "; counting goes on" : ""}.`,
+    next && coveredPeriod(counts),
+    counts && lacksRecords(counts) && "Records that this server lacks are not counted.",
+    unevaluated && `The counts may omit ${count(unevaluated, "event")} too costly to evaluate.`,
     untimed && `The histogram omits ${count(untimed, "event")} without an event time.`,
-    ...[warning, advice].map(
-      (text) => text && !at("entries-warning").textContent.includes(text) && `Note: ${text}.`,
-    ),
+    furtherNotices(String(counts?.warningCodes) !== "stale" && warning, advice),
   ];
   showMessage("counts-note", notes.filter(Boolean).join(" "));
   at("count-more").hidden = Boolean(running) || !(next || failure);
@@ -128,35 +136,29 @@ async function firstInterval(view, signal) {
 }
 
 /** The record time of the first entry that a partial count has not reached, whatever the filters. */
-async function edgeOf(cursor, order, signal) {
-  const query = new URLSearchParams({ cursor, order: order ?? "asc", limit: 1 });
+async function edgeOf(cursor, signal) {
+  const query = new URLSearchParams({ cursor, order: "desc", limit: 1 });
   const page = await searchEntries(query, signal).catch(() => undefined);
   return page?.entries[0]?.timeMs;
 }
 
 async function countPart(query, signal) {
   const part = await fetchCounts(query, signal);
-  if (part.next) part.edgeMs = await edgeOf(part.next, query.get("order"), signal);
+  if (part.next) part.edgeMs = await edgeOf(part.next, signal);
   signal.throwIfAborted();
   const interval = Number(query.get("interval"));
   return { fields: [], histogram: [], untimed: 0, ...part, query, interval };
 }
 
-async function firstPart({ view, to }, signal) {
-  const query = filtersOf(view);
+async function firstPart({ view, scope }, signal) {
+  const query = pinnedFilters(view, scope);
   for (const field of openFields()) query.append("by", field);
   query.set("top", TOP);
   query.set("order", "desc");
   query.set("time", clockOf(view));
-  if (to) query.set("to", to);
   for (let interval = await firstInterval(view, signal); ; ) {
     query.set("interval", interval);
-    const part = await countPart(query, signal).catch((error) => {
-      if (error.problem?.code !== "bad_query") throw error;
-      // A gateway of 0.7 knows no order, and counts from the oldest record.
-      query.delete("order");
-      return countPart(query, signal);
-    });
+    const part = await countPart(query, signal);
     const span = spanOf(part);
     const finer = intervalFor(span, BARS);
     if (part.next || !span || span >= LEAST_BUCKETS * interval || finer >= interval) return part;
@@ -188,6 +190,7 @@ async function run(before) {
       if (sum) show();
       sum = await (sum ? nextPart(sum, signal) : firstPart(mine, signal));
       counts = sum;
+      counted = mine;
     }
   } catch (error) {
     if (signal.aborted) return;
@@ -197,7 +200,9 @@ async function run(before) {
   }
   [running, due] = [undefined, Date.now() + Math.max(LIVE_MS, 10 * (Date.now() - began))];
   show(failure);
-  if (wanted !== mine) schedule();
+  // A count that was too slow would be so again.
+  const isWorthRetrying = failure && mayPass(failure) && failure.name !== "TimeoutError";
+  if (wanted !== mine || isWorthRetrying) schedule();
 }
 
 function schedule() {
@@ -213,19 +218,18 @@ export function clearCounts(view) {
   [wanted, counts] = [undefined, undefined];
   at("total").textContent = "";
   at("count-more").hidden = true;
-  showMessage("counts-note");
+  showMessage("counts-note", furtherNotices());
   showLacking();
   showValues();
   showHistogram(view);
 }
 
-/** Counts a view up to a sequence: at once the first time, and then as the chain grows. */
-export function showCounts(view, to) {
+/** Counts the scope of a view's rows: at once the first time, and then as the chain grows. */
+export function showCounts(view, scope) {
   const isFirst = !wanted;
-  wanted = { view, to };
-  if (!isFirst) return schedule();
+  wanted = { view, scope };
   show();
-  return run();
+  return isFirst ? run() : schedule();
 }
 
 /** Keeps the counts for a view that differs only in its columns. */
