@@ -21,7 +21,7 @@ class Feed:
         self.start()
 
     def start(self) -> None:
-        command = [BINARIES / "cretoai", "search", "--follow", f"--home={self.name}", "-ojson"]
+        command = [str(BINARIES / "cretoai"), "search", "--follow", f"--home={self.name}", "-ojson"]
         command += [f"--cursor-file={self.cursor_file}", *self.arguments]
         with self.output.open("ab") as output, Path(f"{self.name}.log").open("ab") as log:
             self.lab.processes[self.name] = subprocess.Popen(command, stdout=output, stderr=log)

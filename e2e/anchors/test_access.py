@@ -133,16 +133,17 @@ def test_plan_names_what_its_client_could_not_search(lab):
     lab.log("login pat4711")
     lab.run("cretoai", "search", "--subject=pat4711", f"--server={GATEWAY}", "--token=default")
 
-    def plan(client: str) -> tuple[str, str]:
+    def plan(client: str, *more: str, exit_code: int = 0) -> tuple[str, str]:
         Path("token").write_text(client)
         flags = f"--server={GATEWAY}", "--token-file=token", "--dry-run"
-        result = lab.attempt("cretoai-node", "erase", "plan", "pat4711", *flags)
-        assert result.returncode == 0, result.stderr
+        result = lab.attempt("cretoai-node", "erase", "plan", "pat4711", *flags, *more)
+        assert result.returncode == exit_code, result.stderr
         return result.stdout, result.stderr
 
     _, warnings = plan("default")
     assert "creto.access" in warnings and '"web"' not in warnings
-    _, warnings = plan("limited")
+    _, warnings = plan("limited", exit_code=3)
     assert "creto.access" in warnings and '"web"' in warnings
+    plan("limited", "--topic=audit")
     selected, warnings = plan("officer")
     assert '"creto.access"' in selected and "creto.access" not in warnings

@@ -25,10 +25,10 @@ def store(topic: str, event: dict[str, str]) -> None:
     assert request("POST", f"{NODE}/v1/intake/{topic}", headers, json.dumps(event)).status == 200
 
 
-def plan(lab: Lab, *arguments: str) -> str:
+def plan(lab: Lab, *arguments: str, exit_code: int = 0) -> str:
     """Returns the warnings of a plan that has one match."""
     result = lab.attempt("cretoai-node", "erase", "plan", f"--server={NODE}", *arguments)
-    assert result.returncode == 0 and "matches 1," in result.stdout, result.stderr
+    assert result.returncode == exit_code and "matches 1," in result.stdout, result.stderr
     return result.stderr
 
 
@@ -111,25 +111,21 @@ def proxy(refusals: dict[str, tuple[int, str | None]]) -> Iterator[tuple[str, li
         yield f"--server=http://{HOST}:{server.server_port}", urls
 
 
-def test_plan_puts_its_query_into_a_url_only_after_a_warning(lab: Lab) -> None:
+def test_plan_never_puts_its_query_into_a_url(lab: Lab) -> None:
     lab.init()
     start(lab)
     store("app", {"password": "hunter2"})
-    for refusals, exit_code, is_in_url in [
-        ({}, 0, False),
-        ({"POST": (405, None)}, 0, True),
-        ({"POST": (405, "wrong_method")}, 0, True),
-        ({"POST": (403, "forbidden_role")}, 0, True),
-        ({"POST": (403, "forbidden_topic")}, 1, False),
-        ({"POST": (403, "forbidden_role"), "GET": (403, "forbidden_role")}, 1, False),
+    for refusals, exit_code in [
+        ({}, 0),
+        ({"POST": (405, None)}, 1),
+        ({"POST": (403, "forbidden_role")}, 1),
     ]:
         with proxy(refusals) as (server, urls):
             command = "erase", "plan", server, "contains:hunter2", "--topic=app", "--dry-run"
             result = lab.attempt("cretoai-node", *command)
         assert result.returncode == exit_code, (refusals, result.stderr)
         assert ("matches 1," in result.stdout) == (exit_code == 0), refusals
-        assert any("hunter2" in url for url in urls) == is_in_url, refusals
-        assert result.stderr.count("sent in URLs") == is_in_url, refusals
+        assert not any("hunter2" in url for url in urls), refusals
 
 
 def test_person_stays_hidden_by_their_own_order_after_an_undo_and_an_import(lab: Lab) -> None:
@@ -195,7 +191,7 @@ def test_lost_segment_keeps_no_intact_entry_from_being_hidden(lab: Lab) -> None:
     lost.unlink()
     start(lab)
     for word in ("early", "late"):
-        assert "65 to 128" in plan(lab, f"password:{word}", f"--output={word}.json")
+        assert "65 to 128" in plan(lab, f"password:{word}", f"--output={word}.json", exit_code=3)
     hide = "erase", "hide", "late.json", "--dir=chain", "--no-bucket", f"--server={NODE}"
     lab.run("cretoai-node", *hide)
     wait_for("the order", lambda: b'"total":0' in get(f"{NODE}/v1/counts?q=password:late"))

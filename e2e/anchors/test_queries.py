@@ -13,7 +13,7 @@ from collections import Counter
 from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from urllib.parse import parse_qs, urlsplit
+from urllib.parse import parse_qs
 
 import httpx
 import pytest
@@ -206,9 +206,9 @@ def test_documented_query_finds_the_failed_sign_ins_of_each_source(client):
     ingest("samples", samples())
     found = Counter(entry.profile for entry in client.search(query=query))
     once = "gcp microsoft-365 google-workspace github gitlab vault ecs cef fortigate".split()
-    once += "1password slack teleport snowflake mysql mariadb generic".split()
-    twice = "auditd pgaudit keycloak ocsf salesforce".split()
-    more = Counter(cloudtrail=3, entra=3, okta=3, windows=6, sshd=5)
+    once += "1password slack teleport snowflake mysql generic".split()
+    twice = "auditd mariadb keycloak ocsf salesforce".split()
+    more = Counter(cloudtrail=3, entra=3, okta=4, pgaudit=3, windows=8, sshd=5)
     assert found == Counter(once + 2 * twice) + more
 
 
@@ -240,7 +240,7 @@ def test_period_counts_the_events_without_a_time_and_mixed_topics_get_one_note(l
 
     ingest("shop", ['{"order": 1}'])
     [note] = lab.attempt(*count, "actor:ada").stderr.splitlines()
-    assert "1 entry that no profile recognized lacks the field actor" in note
+    assert "1 entry lacks the field actor" in note
     assert "acter" in lab.attempt(*count, "acter:ada").stderr
     assert client.count(query="actor:ada").lacking == {"actor": ["shop"]}
 
@@ -252,8 +252,9 @@ def run_long_count(home: Path, pages: int, stdout: int, stderr: int, status: int
     """
 
     class Handler(BaseHTTPRequestHandler):
-        def do_GET(self) -> None:
-            [cursor] = parse_qs(urlsplit(self.path).query).get("cursor", ["1-0"])
+        def do_POST(self) -> None:
+            form = self.rfile.read(int(self.headers["Content-Length"])).decode()
+            [cursor] = parse_qs(form).get("cursor", ["1-0"])
             sequence = int(cursor.partition("-")[0])
             page = {"total": 10, "fields": [], "histogram": [], "untimed": 0}
             page |= {"from": 1, "to": pages, "complete": True}

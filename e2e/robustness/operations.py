@@ -157,7 +157,10 @@ def hide(run: Run, events: list[Event]) -> str:
     """Hides some events, and returns the file of the plan."""
     plan = f"{run.random.randbytes(4).hex()}.json"
     query = " OR ".join(f"sha256:{it.sha256}" for it in events)
-    run.cluster.run("cretoai-node", "erase", "plan", query, f"--output={plan}")
+    command = "erase", "plan", query, f"--output={plan}"
+    planned = run.cluster.attempt("cretoai-node", *command, kill_after=120)
+    # Other records may be pruned or damaged. The oracle checks that these events are hidden.
+    require(planned.returncode in (0, 3), f"the plan failed: {planned.stderr[-1500:]}")
     require(": hidden" in run.cluster.erase("hide", plan), "the order is not in force")
     run.oracle.model.hidden.update(events)
     return plan

@@ -72,7 +72,7 @@ enum Verb {
         #[arg(long)]
         check: bool,
     },
-    /// Prints the logs of all nodes, merged by time.
+    /// Prints the logs of all pods of a cluster, merged by time.
     #[command(after_help = "Examples:
   kubectl creto logs prod --since 10m --follow")]
     Logs(Logs),
@@ -133,11 +133,9 @@ enum Verb {
     /// Raises the protocol version permanently, once all validators support a higher one.
     #[command(hide = PROTOCOL == 1)]
     Protocol(Protocol),
-    /// Verifies a receipt or the file of a backup without trusting any server, and says what it
-    /// proves.
+    /// Verifies the file of a backup without trusting any server, and says what it proves.
     ///
-    /// This checks the file alone. Only `cretoai verify` remembers earlier files, and refuses one
-    /// that contradicts them.
+    /// For a receipt or an extract, use `cretoai verify`.
     Verify(Verify),
     /// Writes a support bundle: resources, Events, logs, metrics, and no secrets.
     Report(Report),
@@ -172,8 +170,13 @@ fn ended(result: Result<(), Error>) -> ExitCode {
         // A reader that closed the pipe has seen enough.
         Err(Error::Output(error)) if error.kind() == ErrorKind::BrokenPipe => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("error: {error}");
-            ExitCode::FAILURE
+            eprintln!("error: {}", cretoai_args::text::message(&error.to_string()));
+            match error {
+                Error::Erase(error) if cretoai_erasure_cli::is_incomplete(&error) => {
+                    ExitCode::from(3)
+                }
+                _ => ExitCode::FAILURE,
+            }
         }
     }
 }

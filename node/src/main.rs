@@ -17,11 +17,14 @@ fn main() -> ExitCode {
     if std::process::id() == 1 {
         termination::tell_in(TERMINATION_LOG.into());
     }
-    let ended = cretoai_node::cli::main().map_err(|error| described(&error));
+    let result = cretoai_node::cli::main();
+    let is_incomplete = result.as_ref().is_err_and(cretoai_erasure_cli::is_incomplete);
+    let ended = result.map_err(|error| described(&error));
     if let Err(reason) = &ended {
         termination::tell(reason);
     }
-    logging::ended(ended)
+    let code = logging::ended(ended);
+    if is_incomplete { ExitCode::from(3) } else { code }
 }
 
 /// Has the allocator return free memory to the system. By itself it returns only whole huge pages,

@@ -17,7 +17,8 @@ use std::{collections::BTreeSet, ops::ControlFlow, time::Duration};
 /// No index helps a search for substrings, and it must not hold up an urgent order.
 const SUBSTRING_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Returns a warning for each place in which the plan's content may remain.
+/// Returns a warning for each place in which the plan's content may remain. What could not be
+/// searched at all is also noted as a [gap](Source::has_gap).
 pub(crate) async fn blind_spots(
     source: &Source,
     filter: &Filter,
@@ -67,7 +68,10 @@ pub(crate) async fn blind_spots(
         ("subjects and attributes", envelopes(source, filter, &query, selected).await),
     ];
     warnings.extend(checks.into_iter().filter_map(|(what, result)| {
-        result.unwrap_or_else(|error| Some(format!("checking for {what} failed: {error:#}")))
+        result.unwrap_or_else(|error| {
+            source.note_gap();
+            Some(format!("checking for {what} failed: {error:#}"))
+        })
     }));
     warnings
 }
@@ -78,7 +82,10 @@ async fn empty_topic(source: &Source, topic: &str) -> Option<String> {
     match source.probe(&Filter::of_topic(topic)).await {
         Ok(page) if !page.entries.is_empty() || page.next.is_some() => None,
         Ok(_) => Some(format!("topic {name} has no visible entry; check its spelling")),
-        Err(error) => Some(format!("topic {name} cannot be searched: {error:#}")),
+        Err(error) => {
+            source.note_gap();
+            Some(format!("topic {name} cannot be searched: {error:#}"))
+        }
     }
 }
 
@@ -91,7 +98,11 @@ async fn confinement(source: &Source, filter: &Filter) -> Result<Option<String>>
             }
             response => response.is_err_and(|error| is_forbidden(&error)),
         };
-    let warning = "the client is limited to some topics, and no other topic was searched";
+    if is_confined {
+        source.note_gap();
+    }
+    let warning = "the client is limited to some topics, and no other topic was searched; name \
+                   those that you mean with --topic";
     Ok(is_confined.then(|| warning.into()))
 }
 

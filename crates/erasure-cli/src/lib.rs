@@ -21,7 +21,7 @@ mod survey;
 
 pub use control_ports::ControlPorts;
 pub use deployment::{AdminKey, Components, Deployment, Endpoint};
-pub use plan::{PlanArguments, plan};
+pub use plan::{PlanArguments, is_incomplete, plan};
 pub use source::ServerArguments;
 pub use status::{StatusArguments, status};
 pub use submit::{OrderArguments, hide, show};

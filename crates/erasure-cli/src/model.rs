@@ -12,7 +12,7 @@ use crate::{
     plan::reverse,
     plan_file::{PlanFile, RecordId},
     selection::{Additions, Selection},
-    source::{Filter, Ledger, Row, Surroundings},
+    source::{Filter, Key, Leaf, Ledger, Row, Surroundings},
 };
 use anyhow::Result;
 use cretoai_entry::EntryView;
@@ -95,10 +95,16 @@ impl Ledger for World {
             if payload.topic == topic {
                 each(payload.row.clone());
             } else {
-                around.topics.insert(payload.topic.into());
+                let Row { at, id, .. } = payload.row;
+                let leaf = Leaf { at, id, time_ms: at.0 * RECORD_MS };
+                around.topics.entry(payload.topic.into()).or_default().add(leaf);
             }
         }
         Ok(around)
+    }
+
+    async fn key_of(&self, id: Hash) -> Result<Option<Key>> {
+        Ok(self.visible().find(|payload| payload.row.id == id).map(|payload| payload.row.key))
     }
 }
 

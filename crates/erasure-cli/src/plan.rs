@@ -15,7 +15,7 @@ use cretoai_client::Server;
 use cretoai_erasure::{Masks, OrderList, PATH, Positions, REASONS, Standing, Target, Verb};
 use cretoai_types::quoted;
 use cretoai_verify::time::parse_at;
-use std::{io, path::PathBuf};
+use std::{fmt, io, path::PathBuf};
 
 /// The arguments of `erase plan`.
 #[derive(Args, Clone, Debug)]
@@ -84,7 +84,8 @@ impl PlanArguments {
 /// Searches `server`, prints what it selects and what it may have missed, and writes the plan.
 ///
 /// # Errors
-/// The search fails, it matches nothing, or the file cannot be written.
+/// The search fails, it matches nothing, or the file cannot be written. After a partial search
+/// the plan is written, and the error is one for which [`is_incomplete`] holds.
 pub async fn plan(arguments: &PlanArguments, server: Server) -> Result<()> {
     let output = arguments.output.display();
     ensure!(
@@ -103,11 +104,34 @@ pub async fn plan(arguments: &PlanArguments, server: Server) -> Result<()> {
         plan
     };
     if arguments.dry_run {
-        return print("dry run: no plan was written");
+        print("dry run: no plan was written")?;
+    } else {
+        plan.write(&arguments.output)?;
+        let verb = if plan.undoes.is_empty() { Verb::Hide } else { Verb::Show };
+        print(format_args!("wrote {output}; nothing changes until you pass it to `erase {verb}`"))?;
     }
-    plan.write(&arguments.output)?;
-    let verb = if plan.undoes.is_empty() { Verb::Hide } else { Verb::Show };
-    print(format_args!("wrote {output}; nothing changes until you pass it to `erase {verb}`"))
+
+    ensure!(!source.has_gap(), Incomplete);
+    Ok(())
+}
+
+/// A plan whose search has left something out.
+#[derive(Debug)]
+struct Incomplete;
+
+impl fmt::Display for Incomplete {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(
+            "the search was incomplete, as the warnings say, so further matches may stay visible; \
+             hide what this plan has, and then plan for the rest",
+        )
+    }
+}
+
+/// Whether an error says that a plan was made, but may lack matches. The exit code is then 3.
+#[must_use]
+pub fn is_incomplete(error: &anyhow::Error) -> bool {
+    error.is::<Incomplete>()
 }
 
 /// Returns the records that some sequences name. Of two with one sequence, it takes the one whose
@@ -182,7 +206,11 @@ async fn select(arguments: &PlanArguments, source: &Source) -> Result<PlanFile> 
     let missed = blind_spots(source, &filter, &selection).await;
     selection.warnings.iter().chain(&missed).for_each(|warning| eprintln!("warning: {warning}"));
     let targets = selection.positions().targets();
-    ensure!(!targets.is_empty(), "no entry that can be hidden matches, so no plan was written");
+    let scope = if source.has_gap() { " in what could be searched" } else { "" };
+    ensure!(
+        !targets.is_empty(),
+        "no entry that can be hidden matches{scope}, so no plan was written"
+    );
     let reason = serde_json::from_value(arguments.reason.as_str().into())?;
     Ok(PlanFile::new(source.chain_id.clone(), reason, targets))
 }

@@ -1,6 +1,6 @@
 //! The other payloads that hold the content of a match, or that confirm a guess of it.
 
-use crate::source::{Filter, Ledger, Row, is_forbidden};
+use crate::source::{Filter, Key, Leaf, Ledger, Row, is_forbidden};
 use anyhow::{Result, bail};
 use cretoai_entry::{EntryView, IMPORT_ACTION};
 use cretoai_erasure::{PROTECTED_TOPICS, Position};
@@ -19,6 +19,9 @@ const RETRY_MS: u64 = 3_600_000;
 /// With more distinct events than this, one listing is cheaper than a search for each.
 const MAX_DIGEST_SEARCHES: usize = 100;
 
+/// The lookup of one payload costs about as much as so many rows of an extract.
+const LOOKUP_COST: usize = 100;
+
 /// The sender, the subject and the attributes of an entry.
 type Names = (Option<String>, Option<String>, Vec<(String, String)>);
 
@@ -33,6 +36,39 @@ pub(crate) fn own_attributes(entry: &EntryView) -> impl Iterator<Item = (&String
 fn names_of(entry: &EntryView) -> Names {
     let attributes = own_attributes(entry).map(|(name, value)| (name.clone(), value.clone()));
     (entry.sender.clone(), entry.subject.clone(), attributes.collect())
+}
+
+/// Finds the payloads of another topic that have one of the keys, within some periods.
+///
+/// An extract lists the payloads of all topics, so one for each topic would take quadratic time. A
+/// topic with a small share comes with its `leaves`, which are looked up instead. At most
+/// [`LOOKUP_COST`] topics have a larger share.
+async fn neighbours(
+    ledger: &impl Ledger,
+    topic: &str,
+    leaves: Option<&[Leaf]>,
+    periods: &[&Range<u64>],
+    keys: &HashSet<Key>,
+) -> Result<BTreeSet<Position>> {
+    let mut found = BTreeSet::new();
+    let mut needs_extract = leaves.is_none();
+    let is_near = |leaf: &&Leaf| periods.iter().any(|period| period.contains(&leaf.time_ms));
+    for leaf in leaves.unwrap_or_default().iter().filter(is_near) {
+        // The extract tells a hidden payload from a forbidden topic and from a damaged record.
+        let Some(key) = ledger.key_of(leaf.id).await? else {
+            needs_extract = true;
+            break;
+        };
+        found.extend(keys.contains(&key).then_some(leaf.at));
+    }
+
+    if needs_extract {
+        for period in periods {
+            let add = |row: Row| found.extend(keys.contains(&row.key).then_some(row.at));
+            ledger.payloads(topic, period, add).await?;
+        }
+    }
+    Ok(found)
 }
 
 /// The selected entries of one topic.
@@ -190,27 +226,28 @@ impl Matches {
             let keys = self.relate(topic, &rows, &mut related);
             related.without_topic.extend(around.without_topic);
             // One batch can have payloads of several topics. Servers choose the keys of their own.
-            let others = around.topics.into_iter().filter(|other| {
-                !PROTECTED_TOPICS.contains(&other.as_str())
-                    && ![ACCESS_TOPIC, CLOSE_TOPIC].contains(&other.as_str())
+            let payloads: usize = around.topics.values().map(|other| other.count).sum();
+            let others = around.topics.into_iter().filter(|(name, _)| {
+                !PROTECTED_TOPICS.contains(&name.as_str())
+                    && ![ACCESS_TOPIC, CLOSE_TOPIC].contains(&name.as_str())
             });
-            for other in others {
-                for request in requests.iter().filter(|request| period.contains(&request.start)) {
-                    if related.forbidden.contains(&other) {
-                        break;
+            let requests = requests.iter().filter(|request| period.contains(&request.start));
+            let requests: Vec<&Range<u64>> = requests.collect();
+            for (name, other) in others {
+                if related.forbidden.contains(&name) {
+                    continue;
+                }
+                let is_small =
+                    other.count == other.leaves.len() && other.count * LOOKUP_COST < payloads;
+                let leaves = Some(other.leaves.as_slice()).filter(|_| is_small);
+                match neighbours(ledger, &name, leaves, &requests, &keys).await {
+                    Ok(found) => {
+                        related.neighbours.extend(found.into_iter().map(|at| (name.clone(), at)))
                     }
-                    let add = |row: Row| {
-                        if keys.contains(&row.key) {
-                            related.neighbours.insert((other.clone(), row.at));
-                        }
-                    };
-                    match ledger.payloads(&other, request, add).await {
-                        Ok(_) => {}
-                        Err(error) if is_forbidden(&error) => {
-                            related.forbidden.insert(other.clone());
-                        }
-                        Err(error) => return Err(error),
+                    Err(error) if is_forbidden(&error) => {
+                        related.forbidden.insert(name);
                     }
+                    Err(error) => return Err(error),
                 }
             }
         }
@@ -229,7 +266,7 @@ impl Matches {
     }
 
     /// Classifies the rows of the entries' own topic, and returns the keys of the entries.
-    fn relate(&self, topic: &str, rows: &[Row], related: &mut Related) -> HashSet<([u8; 16], u64)> {
+    fn relate(&self, topic: &str, rows: &[Row], related: &mut Related) -> HashSet<Key> {
         let (own, others): (Vec<&Row>, Vec<&Row>) =
             rows.iter().partition(|row| self.entries.contains_key(&row.at));
         let parts_of = |rows: &[&Row]| -> HashSet<Hash> {
@@ -261,6 +298,70 @@ impl Matches {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::source::Surroundings;
+    use std::{cell::Cell, ops::ControlFlow};
+
+    /// One payload in each of many topics. The first and the last share a key.
+    #[derive(Default)]
+    struct ManyTopics {
+        extracts: Cell<usize>,
+    }
+
+    impl ManyTopics {
+        const TOPICS: u8 = 200;
+
+        fn row(number: u8) -> Row {
+            let key = ([number % (Self::TOPICS - 1); 16], 0);
+            Row { at: (1, number.into()), id: Hash([number; 32]), key, part: None, parts: vec![] }
+        }
+    }
+
+    impl Ledger for ManyTopics {
+        async fn search(
+            &self,
+            _: &Filter,
+            _: impl FnMut(EntryView) -> ControlFlow<()>,
+        ) -> Result<()> {
+            Ok(())
+        }
+
+        async fn payloads(
+            &self,
+            topic: &str,
+            _: &Range<u64>,
+            mut each: impl FnMut(Row),
+        ) -> Result<Surroundings> {
+            self.extracts.update(|count| count + 1);
+            let mut around = Surroundings::default();
+            for number in 0..Self::TOPICS {
+                let row = Self::row(number);
+                if number.to_string() == topic {
+                    each(row);
+                } else {
+                    let leaf = Leaf { at: row.at, id: row.id, time_ms: 0 };
+                    around.topics.entry(number.to_string()).or_default().add(leaf);
+                }
+            }
+            Ok(around)
+        }
+
+        async fn key_of(&self, id: Hash) -> Result<Option<Key>> {
+            // The server refuses the lookup of one payload.
+            Ok(Some(id.0[0]).filter(|number| *number != 7).map(|number| Self::row(number).key))
+        }
+    }
+
+    #[tokio::test]
+    async fn neighbours_among_many_topics_need_no_extract_for_each() -> Result<()> {
+        let ledger = ManyTopics::default();
+        let selection = Matches { entries: [((1, 0), (0, false))].into(), ..Matches::default() };
+
+        let related = selection.related(&ledger, "0").await?;
+
+        assert_eq!(related.neighbours, [("199".into(), (1, 199))].into());
+        assert_eq!(ledger.extracts.get(), 2);
+        Ok(())
+    }
 
     #[test]
     fn file_entries_are_those_of_the_same_import_and_of_the_grown_file() {

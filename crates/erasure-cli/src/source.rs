@@ -3,8 +3,9 @@
 use anyhow::{Context, Result};
 use clap::Args;
 use cretoai_client::{
-    Answer, Credentials, Error, Options, Proxies, Server, api::NodeStatus, encoded,
-    with_topic_parameter,
+    Answer, Credentials, Error, Options, Proxies, Server,
+    api::{NodeStatus, PayloadStatus},
+    encoded, idempotency_key, with_topic_parameter,
 };
 use cretoai_control::clock::unix_ms;
 use cretoai_entry::{Content, EntryPage, EntryView, Lacking, Stored, read};
@@ -13,7 +14,7 @@ use cretoai_types::{Hash, Outcome, decode_text_lossy, quoted};
 use cretoai_verify::extract::{self, Cursor, PageReader};
 use std::{
     cell::{Cell, RefCell},
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     fs,
     ops::{ControlFlow, Range},
     path::PathBuf,
@@ -43,6 +44,9 @@ pub struct ServerArguments {
     /// A file with its CA certificate.
     #[arg(long, value_name = "FILE", env = "CRETO_CA")]
     pub ca: Option<PathBuf>,
+    /// Sends the token to another host over plain HTTP, as within a service mesh that encrypts.
+    #[arg(long, env = "CRETO_ALLOW_HTTP", value_parser = clap::builder::BoolishValueParser::new())]
+    pub allow_http: bool,
 }
 
 impl ServerArguments {
@@ -58,15 +62,30 @@ impl ServerArguments {
         let token = token.or_else(|| std::env::var("CRETO_TOKEN").ok());
         let credentials =
             Credentials { token, authorities: self.ca.as_ref().map(read).transpose()? };
-        Ok(Server::with_options(url, &Options::new(credentials).proxies(Proxies::from_env()))?)
+        let options =
+            Options::new(credentials).proxies(Proxies::from_env()).allow_http(self.allow_http);
+        Server::with_options(url, &options).map_err(|error| match error {
+            cretoai_client::Error::Cleartext(_) => anyhow::anyhow!("{error}, or pass --allow-http"),
+            error => error.into(),
+        })
     }
 }
+
+/// The most payloads of one other topic that are remembered for lookups.
+const MAX_LEAVES: usize = 10_000;
 
 /// The members of a page for which [`EntryPage`] has no place. They name entries that a query may
 /// have missed, and that would stay visible.
 #[derive(serde::Deserialize)]
+#[serde(rename_all = "camelCase")]
 struct Advised {
     advice: Option<String>,
+    #[serde(default)]
+    advice_codes: Vec<String>,
+    #[serde(default)]
+    warning_codes: Vec<String>,
+    #[serde(default)]
+    unevaluated: u64,
     #[serde(default)]
     lacking: Vec<Lacking>,
 }
@@ -105,11 +124,6 @@ impl Filter {
         Self { since_ms: Some(period.start), until_ms: Some(period.end), ..Self::of_topic(topic) }
     }
 
-    /// Whether its parameters may hold a secret, or a digest that would confirm a guess of one.
-    const fn is_confidential(&self) -> bool {
-        self.query.is_some() || self.sha256.is_some()
-    }
-
     fn parameters(&self, now_ms: u64, limit: usize) -> String {
         let now_ms = self.query.as_ref().map(|_| now_ms);
         let numbers = [
@@ -134,13 +148,15 @@ impl Filter {
     }
 }
 
+/// The idempotency key and the validity, which the payloads of a request may share.
+pub(crate) type Key = ([u8; 16], u64);
+
 /// A visible payload without its data.
 #[derive(Clone, Debug)]
 pub(crate) struct Row {
     pub(crate) at: Position,
     pub(crate) id: Hash,
-    /// The key and the validity, which the payloads of a request may share.
-    pub(crate) key: ([u8; 16], u64),
+    pub(crate) key: Key,
     /// The hash of its bytes, if it is a part.
     pub(crate) part: Option<Hash>,
     /// The ids of its parts, if it is an entry.
@@ -161,10 +177,35 @@ impl Row {
     }
 }
 
+/// A payload of another topic, of which an extract shows no key.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Leaf {
+    pub(crate) at: Position,
+    pub(crate) id: Hash,
+    pub(crate) time_ms: u64,
+}
+
+/// The payloads that one other topic has in a period.
+#[derive(Debug, Default)]
+pub(crate) struct OtherTopic {
+    pub(crate) count: usize,
+    /// The first [`MAX_LEAVES`] of them.
+    pub(crate) leaves: Vec<Leaf>,
+}
+
+impl OtherTopic {
+    pub(crate) fn add(&mut self, leaf: Leaf) {
+        self.count += 1;
+        if self.leaves.len() < MAX_LEAVES {
+            self.leaves.push(leaf);
+        }
+    }
+}
+
 /// What else the records of a period have executed.
 #[derive(Debug, Default)]
 pub(crate) struct Surroundings {
-    pub(crate) topics: BTreeSet<String>,
+    pub(crate) topics: BTreeMap<String, OtherTopic>,
     /// The records that have a payload without a topic.
     pub(crate) without_topic: BTreeSet<u64>,
     /// Whether some records could not be read.
@@ -188,6 +229,9 @@ pub(crate) trait Ledger {
         each: impl FnMut(Row),
     ) -> Result<Surroundings>;
 
+    /// Returns the key and the validity of a payload, or `None` if the server does not tell them.
+    async fn key_of(&self, id: Hash) -> Result<Option<Key>>;
+
     /// Passes all matches of a search to `each`, oldest first.
     async fn search_all(&self, filter: &Filter, mut each: impl FnMut(EntryView)) -> Result<()> {
         let each = |entry| {
@@ -203,16 +247,6 @@ pub(crate) fn is_forbidden(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref(), Some(Error::Refused { status, .. }) if *status == 403)
 }
 
-/// Whether a response may refuse the method POST, and not the search. A node of 0.7 has no such
-/// route. A gateway of 0.7 takes every POST for a write, which needs the role `submit` and which a
-/// fence stops. A proxy responds without a problem document.
-fn may_refuse_post(response: &Answer) -> bool {
-    match response.problem() {
-        Some(problem) => ["wrong_method", "forbidden_role", "superseded"].contains(&&*problem.code),
-        None => matches!(response.status.as_u16(), 400..=407 | 411 | 413 | 415 | 501),
-    }
-}
-
 /// A gateway or a node.
 pub(crate) struct Source {
     server: Server,
@@ -223,15 +257,13 @@ pub(crate) struct Source {
     warnings: RefCell<BTreeSet<String>>,
     /// Some records that the server has failed to read.
     unreadable: RefCell<BTreeSet<u64>>,
-    /// Whether the server or a proxy has refused a search by POST, and the user has been warned.
-    is_get_only: Cell<bool>,
+    has_gap: Cell<bool>,
 }
 
 impl Source {
     pub(crate) async fn connect(server: Server) -> Result<Self> {
-        let (chain_id, warnings, unreadable, is_get_only) = Default::default();
-        let source =
-            Self { server, chain_id, now_ms: unix_ms(), warnings, unreadable, is_get_only };
+        let (chain_id, warnings, unreadable, has_gap) = Default::default();
+        let source = Self { server, chain_id, now_ms: unix_ms(), warnings, unreadable, has_gap };
         let status: NodeStatus = source.get("/v1/status").await?.json()?;
         Ok(Self { chain_id: status.chain_id.context("the server runs no chain yet")?, ..source })
     }
@@ -267,27 +299,12 @@ impl Source {
         Ok(response)
     }
 
-    /// Returns one page of a search. Confidential parameters go into the body of a POST, because
+    /// Returns one page of a search. Its parameters go into the body of a POST, because
     /// the log of a proxy would keep a URL, and may itself be shipped to the ledger.
     async fn page(&self, filter: &Filter, limit: usize, cursor: Option<&str>) -> Result<Answer> {
         let mut parameters = filter.parameters(self.now_ms, limit);
         parameters.extend(cursor.map(|cursor| format!("&cursor={cursor}")));
-        if filter.is_confidential() && !self.is_get_only.get() {
-            let response =
-                self.call(ENTRIES, Some(&parameters), |code| code == "superseded").await?;
-            if !may_refuse_post(&response) {
-                return Ok(response.success()?);
-            }
-            // If this fails too, the method was not the cause, and no URL gets the secret.
-            self.get(&format!("{ENTRIES}?limit=1")).await?;
-            eprintln!(
-                "warning: the server or a proxy refuses a search by POST ({}), so the query is now \
-                 sent in URLs; remove it from the logs of proxies",
-                response.status
-            );
-            self.is_get_only.set(true);
-        }
-        self.get(&format!("{ENTRIES}?{parameters}")).await
+        Ok(self.call(ENTRIES, Some(&parameters), |_| false).await?.success()?)
     }
 
     /// Returns the first page of a search, with at most one entry.
@@ -331,7 +348,10 @@ impl Source {
                 match (content, leaf.topic) {
                     (Some(content), _) => each(Row::new(at, leaf.payload, &content)),
                     _ if leaf.outcome != Outcome::Executed => {}
-                    (None, Some(other)) => around.topics.extend([String::from(other)]),
+                    (None, Some(other)) => {
+                        let leaf = Leaf { at, id: leaf.payload, time_ms: head.proposal.time_ms };
+                        around.topics.entry(other.into()).or_default().add(leaf);
+                    }
                     (None, None) => around.without_topic.extend([at.0]),
                 }
             })?;
@@ -340,12 +360,33 @@ impl Source {
         Ok(true)
     }
 
-    fn note_warnings(&self, page: &EntryPage) {
-        let incomplete = "the server lacks some records of the period, so entries may be missing; \
-                          pruned ones need a gateway with a history reader, and damaged ones a \
-                          repair";
-        let incomplete = (!page.complete).then(|| incomplete.to_owned());
-        self.warnings.borrow_mut().extend(page.warning.iter().cloned().chain(incomplete));
+    /// Notes that the plan has not searched all that it was asked to.
+    pub(crate) fn note_gap(&self) {
+        self.has_gap.set(true);
+    }
+
+    /// Whether a search so far has left out records, events or topics.
+    pub(crate) const fn has_gap(&self) -> bool {
+        self.has_gap.get()
+    }
+
+    fn note_warnings(&self, page: &EntryPage, advised: &Advised) {
+        let mut warnings = self.warnings.borrow_mut();
+        warnings.extend(page.warning.clone());
+
+        // Records that have expired are no longer part of the ledger.
+        let has_expired = advised.advice_codes.iter().any(|code| code == "records_expired");
+        let is_damaged = advised.warning_codes.iter().any(|code| code == "damaged_records");
+        let lacks_records = is_damaged || !(page.complete || has_expired);
+        if lacks_records {
+            let warning = "the server lacks some records of the period, so entries may be missing; \
+                           pruned ones need a gateway with a history reader, and damaged ones a \
+                           repair";
+            warnings.insert(warning.to_owned());
+        }
+        if lacks_records || advised.unevaluated > 0 {
+            self.note_gap();
+        }
     }
 }
 
@@ -358,15 +399,26 @@ impl Ledger for Source {
         let mut response = self.page(filter, PAGE_ENTRIES, None).await?;
         loop {
             let page: EntryPage = response.clone().json()?;
-            self.note_warnings(&page);
+            let advised: Advised = response.json()?;
+            self.note_warnings(&page, &advised);
             if filter.query.is_some() {
-                self.warnings.borrow_mut().extend(response.json::<Advised>()?.warnings());
+                self.warnings.borrow_mut().extend(advised.warnings());
             }
             let flow = page.entries.into_iter().try_for_each(&mut each);
             let Some(cursor) = page.next.filter(|_| flow.is_continue()) else { return Ok(()) };
             let fixed = Filter { to: Some(page.to), ..filter.clone() };
             response = self.page(&fixed, PAGE_ENTRIES, Some(&cursor)).await?;
         }
+    }
+
+    async fn key_of(&self, id: Hash) -> Result<Option<Key>> {
+        let response = self.call(&format!("/v1/payloads/{id}"), None, |_| true).await?;
+        if !response.status.is_success() {
+            return Ok(None);
+        }
+        let payload: PayloadStatus = response.json()?;
+        let key = payload.idempotency_key.as_deref().and_then(idempotency_key);
+        Ok(key.zip(payload.valid_until))
     }
 
     /// A damaged record must not keep a secret elsewhere from being hidden. So a range that fails
@@ -403,6 +455,9 @@ impl Ledger for Source {
         }));
         around.topics.remove(topic);
         around.is_partial = !skipped.is_empty();
+        if around.is_partial {
+            self.note_gap();
+        }
         Ok(around)
     }
 }

@@ -73,7 +73,7 @@ async fn order(deployment: &impl Deployment, arguments: &OrderArguments, verb: V
     ensure!(
         protocol >= PROTOCOL_3,
         "hiding needs protocol version 3, so that no rollback serves an entry again, and the chain \
-         runs version {protocol}; upgrade every component to 0.5 or later, then run `{}`",
+         runs version {protocol}; run `{}`",
         deployment.raise_command()
     );
     let change = if verb == Verb::Hide {

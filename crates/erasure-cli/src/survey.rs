@@ -156,7 +156,7 @@ impl Survey {
             if is_shared { self.confirmations() } else { validators.quorum().proves_absence() };
         ensure!(
             lists.count() >= needed,
-            "too few validators list their orders; they must be running, with release 0.5 or later"
+            "too few validators list their orders; they must be running"
         );
         Ok(Masks::from_iter(self.orders()))
     }
