@@ -34,11 +34,11 @@ def status(host: str) -> Any:
     return json.loads(get(f"http://{host}:8080/v1/status") or "{}")
 
 
-def entries(host: str, topic: str = "audit", port: int = 8080) -> list[Any]:
+def entries(host: str, topic: str = "audit", port: int = 8080, stale: bool = False) -> list[Any]:
     found, cursor = [], ""
     while True:
         url = f"http://{host}:{port}/v1/entries?topic={topic}&order=asc&from=1&limit=1000{cursor}"
-        page = request("GET", url, TOKEN).json()
+        page = request("GET", url + "&stale=true" * stale, TOKEN).json()
         found += page["entries"]
         if not page.get("next"):
             return found
@@ -135,9 +135,9 @@ class Disaster:
         self.lab.kill(f"node-{nth}")
         Path(f"chain/node-{nth}/gateway").unlink()
         self.lab.start_node(nth)
-        url = f"http://{host}:8080/v1/entries?topic=audit&from=1&limit=1"
+        url = f"http://{host}:8080/v1/entries?topic=audit&from=1&limit=1&stale=true"
         wait_for("the survivor", lambda: json.loads(get(url) or "{}").get("to", 0) >= last)
-        return entries(host)
+        return entries(host, stale=True)
 
     def start_new_node(self, nth: int) -> None:
         flags = f"--config=new/node-{nth}/node.toml", f"--api-listen={NEW_HOSTS[nth]}:8080"
@@ -186,6 +186,8 @@ def pending_tail(host: str) -> Any:
 
 
 def restored_entries(expected: int) -> list[Any]:
+    url = f"http://{NEW_HOSTS[0]}:8080/v1/entries?topic=audit&limit=1"
+    wait_for("a current node", lambda: request("GET", url, TOKEN).status == 200)
     with suppress(TimeoutError):
         wait_for("the search index", lambda: len(entries(NEW_HOSTS[0])) >= expected)
     return entries(NEW_HOSTS[0])
@@ -382,7 +384,7 @@ def test_tails_of_two_restores_are_resubmitted_in_order_and_not_after_a_third(
     disaster.make_checkpoint(NEW_HOSTS)
     with disaster.load():
         wait_for("another tail", lambda: stop_with_a_tail(lab, "new", NEW_HOSTS))
-    newer = [event for event in events(entries(NEW_HOSTS[0])) if event not in oldest]
+    newer = [event for event in events(entries(NEW_HOSTS[0], stale=True)) if event not in oldest]
 
     result, resubmit = disaster.restore_again()
     assert result["warningCodes"] == ["tail_pending", "tail_inherited"]

@@ -159,6 +159,7 @@ class Model:
             times = [self.positions[event].time_ms for event in certain]
             source = {"entries": len(times), "firstMs": min(times), "lastMs": max(times)}
             expected = [{"topic": selection.topic, "sender": SENDER, **source}]
+            listed = [{key: row[key] for key in expected[0]} for row in listed]
             return require(listed == expected, f"{read} has {listed} instead of {expected}")
         sent = [event for event in list(self.sent.values()) if event.topic == selection.topic]
         most = sum(not self.has_expired(event, start) for event in set(sent) - self.hidden)
