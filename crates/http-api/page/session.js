@@ -180,7 +180,9 @@ async function finishSignIn(callback) {
 
 /** Loads the page anew. Nothing of the old one stays on the screen while that takes. */
 export function restart() {
-  document.body?.remove();
+  // A page without a body is leaving already. A reload would cancel its sign-out at the provider.
+  if (!document.body) return;
+  document.body.remove();
   location.reload();
 }
 
@@ -210,7 +212,7 @@ export async function startSession() {
   at("sign-out").addEventListener("click", signOut);
   // The back/forward cache keeps a page with all its results, whoever has signed in since.
   addEventListener("pagehide", () => document.body?.remove());
-  addEventListener("pageshow", ({ persisted }) => persisted && restart());
+  addEventListener("pageshow", ({ persisted }) => persisted && location.reload());
   // A browser counts loopback as secure.
   at("cleartext").hidden = isSecureContext;
   at("cleartext").firstChild.required = !isSecureContext;
