@@ -225,7 +225,10 @@ fn token_goes_over_plain_http_to_another_host_only_on_request() {
     let variables = [("HTTP_PROXY", proxy.as_str()), ("CRETO_TOKEN", "secret")];
     let command = ["-s", "http://ledger.invalid", "get", "aa"];
 
-    assert!(stderr(cretoai(&home, &variables, &command)).contains("--allow-http"));
+    for unset in [("OTHER", ""), ("CRETO_ALLOW_HTTP", "")] {
+        let variables = [variables[0], variables[1], unset];
+        assert!(stderr(cretoai(&home, &variables, &command)).contains("has no TLS"));
+    }
 
     let allowed = [variables[0], variables[1], ("CRETO_ALLOW_HTTP", "true")];
     assert!(stdout(cretoai(&home, &allowed, &command)).contains("Bearer secret"));
