@@ -145,5 +145,5 @@ def test_plan_names_what_its_client_could_not_search(lab):
     _, warnings = plan("limited", exit_code=3)
     assert "creto.access" in warnings and '"web"' in warnings
     plan("limited", "--topic=audit")
-    selected, warnings = plan("officer")
+    selected, warnings = plan("officer", exit_code=3)
     assert '"creto.access"' in selected and "creto.access" not in warnings
