@@ -64,10 +64,10 @@ class Lab(ProcessGroup):
     def chain_id(self) -> str:
         return genesis_of(Path("chain/genesis").read_bytes()).chain_id.hex()
 
-    def init(self, nodes: int = 1, first_host: int = 1) -> None:
+    def init(self, nodes: int = 1, first_host: int = 1, is_open: bool = True) -> None:
         self.hosts = [f"127.0.80.{first_host + nth}" for nth in range(nodes)]
         hosts = ",".join(self.hosts)
-        flags = "--anonymous", f"--nodes={nodes}", f"--host={hosts}"
+        flags = [f"--nodes={nodes}", f"--host={hosts}"] + (["--anonymous"] if is_open else [])
         self.run("cretoai-node", "init", *flags, "chain")
         for nth in range(nodes):
             file = Path(f"chain/node-{nth}/node.toml")

@@ -18,15 +18,16 @@ CLIENTS = {
 
 def start_gateway(lab, name, port):
     flags = gateway_arguments(
-        "chain", [f"http://{HOST}:8080"], f"{HOST}:{port}", f"{HOST}:{port + 1}"
+        "chain", [f"https://{HOST}:8080"], f"{HOST}:{port}", f"{HOST}:{port + 1}"
     )
-    lab.spawn(name, "cretoai-api", *flags, "--tokens=tokens.toml", "--access-record=bestEffort")
+    flags += ["--key=chain/gateway/gateway.key", "--tokens=tokens.toml"]
+    lab.spawn(name, "cretoai-api", *flags, "--access-record=bestEffort")
     wait_for(name, lambda: bool(get(f"http://{HOST}:{port + 1}/ready")))
     return f"http://{HOST}:{port}"
 
 
 def test_another_gateway_shows_the_writes_of_a_token_and_the_refusals_of_a_client(lab):
-    lab.init()
+    lab.init(is_open=False)
     lab.start_node(0)
     wait_for("the node", lambda: bool(get(f"http://{HOST}:9090/ready")))
     entries = (
@@ -60,5 +61,5 @@ def test_another_gateway_shows_the_writes_of_a_token_and_the_refusals_of_a_clien
     query = f"credential:{sha256(b'token-of-billing').hexdigest()[:12]} action:write result:success"
     found = cretoai("security", "search", "--topic=creto.access", "-ojson", query)
     [write] = [json.loads(line) for line in found.splitlines()]
-    assert write["address"].startswith("127.")
+    assert write["event"]["address"].startswith("127.")
     assert write["event"]["since"] < write["event"]["until"]

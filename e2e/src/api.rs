@@ -131,13 +131,17 @@ impl Client {
         self.call(request).await
     }
 
-    /// Submits a payload and waits for its outcome at most `wait`.
+    /// Submits a payload and waits for its outcome at most `wait`. The request has a key, so that a
+    /// pending payload gets 202.
     ///
     /// # Errors
     /// No answer.
     pub async fn post(&mut self, data: Bytes, wait: Duration) -> Result<Answer> {
         let path = format!("/v1/payloads?wait={}", wait.as_millis());
-        let request = self.request(Method::POST, &path, Some(OCTETS), data)?;
+        let mut request = self.request(Method::POST, &path, Some(OCTETS), data)?;
+        let naming = cretoai_client::Naming::valid_for(Duration::from_secs(30));
+        request.headers_mut().insert("idempotency-key", hex::encode(naming.key).parse()?);
+        request.headers_mut().insert("valid-until", naming.valid_until_ms.into());
         self.call(request).await
     }
 

@@ -122,6 +122,8 @@ struct Config {
     query_error: Option<String>,
     rules: Protection,
     clear_text_topics: Vec<String>,
+    /// Whether a tokens file may have `expires_at`.
+    supports_expiry: bool,
 }
 
 async fn config(State(probes): State<Arc<Probes>>) -> Json<Config> {
@@ -147,6 +149,7 @@ async fn config(State(probes): State<Arc<Probes>>) -> Json<Config> {
         query_error: probes.query_error.clone(),
         rules: probes.protection.clone(),
         clear_text_topics: probes.clear_text.topics(),
+        supports_expiry: true,
     })
 }
 

@@ -39,6 +39,10 @@ const MOST: usize = 256;
 /// The same path as generated clients may write it.
 const ENCODED: [&str; 2] = ["/v1/payloads%3Abatch", "/v1/payloads%3abatch"];
 
+/// Marks the error response to a batch of which some payloads have executed, or may still.
+#[derive(Clone, Copy, Debug)]
+pub struct PartlyAccepted;
+
 /// The path with its document.
 pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
     let router = OpenApiRouter::new().routes(routes!(submit_batch));
@@ -123,7 +127,10 @@ async fn submit_batch(
 
     let answers = unless_not_ready(answers)?;
     if let Some(failure) = failure {
-        return Err(failure.member("answers", serde_json::json!(answers.answers)));
+        let is_accepted = |answer: &BatchAnswer| answer.payload.is_some();
+        let mark = answers.answers.iter().any(is_accepted).then_some(Extension(PartlyAccepted));
+        let failure = failure.member("answers", serde_json::json!(answers.answers));
+        return Ok((mark, failure).into_response());
     }
     let offer = writer.is_relay().then_some([(ACCEPT_POST, PAYLOAD_LIST)]);
     Ok((offer, Json(answers)).into_response())
@@ -142,6 +149,7 @@ fn batch_failure(settled: &[Settled], naming: Naming) -> Option<ApiError> {
 
     let error = if undecided > 0 {
         not_final_yet(&format!("{undecided} of {} payloads are", settled.len()), naming)
+            .fix(format!("{}; repeat until each of `answers` has the status 200", again(naming)))
     } else {
         let mut results = settled.iter().enumerate();
         let (index, error) =

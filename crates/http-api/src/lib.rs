@@ -87,6 +87,7 @@ mod write_state;
 mod writer;
 mod writing_clients;
 
+pub use batch::PartlyAccepted;
 pub use cancel::cancel_on_drop;
 /// The former name of [`ApiBackend`].
 pub use compat::ApiBackend as Ledger;

@@ -37,7 +37,7 @@ pub(crate) fn with_retry_key(error: ApiError, naming: Naming) -> ApiError {
 pub(crate) fn not_final_yet(subject: &str, naming: Naming) -> ApiError {
     let detail = format!("{subject} not final yet, and may still execute or expire");
     ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "undecided", detail)
-        .fix(again(naming))
+        .fix(format!("{}; repeat while the status is 202", again(naming)))
         .retry_after_ms(1_000)
 }
 

@@ -13,8 +13,9 @@ use std::{collections::BTreeMap, sync::Arc};
 
 /// The entries of the access record that describe a refused write.
 const REFUSED_WRITES: &str = "action:write result:(denied OR failure)";
-/// The most such entries that a request reads, from the newest one back.
-const MAX_REFUSALS: usize = 10_000;
+/// The most pages of such entries that a request reads, from the newest one back. A page ends after
+/// about a second, so this also bounds the time.
+const MAX_PAGES: usize = 2;
 
 /// The clients with the role `submit`. A gateway adds them to the extensions of a request for sources.
 #[derive(Clone, Debug)]
@@ -54,7 +55,12 @@ impl Api {
         period: [Option<u64>; 2],
         grant: Option<&TopicGrant>,
     ) -> Result<Vec<WritingClient>, ApiError> {
-        let mut recorded = match configured.access_topic {
+        let is_listed = |(client, topics): &&(WritingClient, Option<TopicGrant>)| {
+            let is_requested = search.sender.as_ref().is_none_or(|sender| *sender == client.sender);
+            is_requested && may_write_to(topics.as_ref(), search)
+        };
+        let clients: Vec<_> = configured.clients.iter().filter(is_listed).collect();
+        let mut recorded = match configured.access_topic.filter(|_| !clients.is_empty()) {
             Some(topic) => self.recorded_refusals(topic, search).await?,
             None => BTreeMap::new(),
         };
@@ -72,12 +78,7 @@ impl Api {
         };
 
         let mut listed = Vec::new();
-        for (client, topics) in configured.clients.iter() {
-            let is_requested = search.sender.as_ref().is_none_or(|sender| *sender == client.sender);
-            if !is_requested || !may_write_to(topics.as_ref(), search) {
-                continue;
-            }
-
+        for (client, _) in clients {
             let refusals = [client.last_refusal.clone(), recorded.remove(&client.sender)];
             let refusals = refusals.into_iter().flatten().filter(is_in_period);
             let last_refusal = refusals
@@ -88,7 +89,7 @@ impl Api {
         Ok(listed)
     }
 
-    /// Returns each client's last refused write in the records of `range`.
+    /// Returns each client's last refused write in the newest records of `range` that nodes hold.
     async fn recorded_refusals(
         &self,
         topic: &str,
@@ -98,7 +99,7 @@ impl Api {
         let query = query.map_err(|error| ApiError::internal(format!("{error:?}")))?;
         let mut search = Search {
             topics: Some([topic.to_owned()].into()),
-            from: range.from,
+            from: range.from.max(self.ledger.archived_before()),
             to: range.to,
             descending: true,
             limit: MAX_LIMIT as usize,
@@ -107,10 +108,8 @@ impl Api {
         };
 
         let mut refusals = BTreeMap::new();
-        let mut read = 0;
-        loop {
+        for _ in 0..MAX_PAGES {
             let page = self.locate(&search).await?.found;
-            read += page.entries.len();
             for entry in page.entries {
                 // While the record was off, a client may have written other events to its topic.
                 let event = EntryView::from(entry).event().unwrap_or_default();
@@ -125,10 +124,9 @@ impl Api {
                 }
             }
 
-            if page.next.is_none() || read >= MAX_REFUSALS {
-                return Ok(refusals);
-            }
-            search.cursor = page.next;
+            let Some(next) = page.next else { break };
+            search.cursor = Some(next);
         }
+        Ok(refusals)
     }
 }

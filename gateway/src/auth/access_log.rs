@@ -71,12 +71,12 @@ impl Access {
         self.is_write() && status.is_client_error()
     }
 
-    pub(crate) fn log(self, status: StatusCode, redaction: Redaction) {
+    pub(crate) fn log(&self, status: StatusCode, redaction: Redaction) {
         let Self { caller, credential, client, method, is_posted_read, uri, .. } = self;
-        let method = if is_posted_read { Method::POST } else { method };
+        let method = if *is_posted_read { &Method::POST } else { method };
         let credential = credential.filter(|_| caller.is_some()).map(tracing::field::display);
         let (caller, status) = (caller.as_deref().unwrap_or("-"), status.as_u16());
-        let uri = redaction.uri(&uri);
+        let uri = redaction.uri(uri);
         tracing::info!(caller, %client, %method, %uri, status, credential, "access");
     }
 }

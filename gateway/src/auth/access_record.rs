@@ -18,8 +18,11 @@ use super::{
     tokens::Tokens,
 };
 use crate::kept::Kept;
-use axum::http::{Method, StatusCode};
-use cretoai_http_api::ApiError;
+use axum::{
+    http::{Method, StatusCode},
+    response::Response,
+};
+use cretoai_http_api::{ApiError, PartlyAccepted};
 use cretoai_types::{Hash, encode};
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -83,6 +86,29 @@ pub(crate) struct AccessRecord {
     revoked: Mutex<HashMap<CredentialId, Arc<str>>>,
 }
 
+/// A write that is being served. The handler of a client that disconnects is dropped, but its
+/// payloads may still execute. So the write is recorded unless its response shows that none will.
+pub(crate) struct PendingWrite<'a> {
+    record: &'a AccessRecord,
+    access: &'a Access,
+    may_have_stored: bool,
+}
+
+impl PendingWrite<'_> {
+    pub(crate) fn finish(mut self, response: &Response) {
+        let is_partial = response.extensions().get::<PartlyAccepted>().is_some();
+        self.may_have_stored = is_partial || !response.status().is_client_error();
+    }
+}
+
+impl Drop for PendingWrite<'_> {
+    fn drop(&mut self) {
+        if self.may_have_stored {
+            self.record.record_write(self.access);
+        }
+    }
+}
+
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -111,17 +137,15 @@ impl AccessRecord {
         }
     }
 
-    /// Records that a credential has written, unless an earlier event covers the request.
-    ///
-    /// The event is queued in every mode, because thousands of concurrent writes would otherwise
-    /// wait for it. A write that timed out may still execute, so it counts too.
-    pub(crate) fn record_write(&self, access: &Access, status: StatusCode) {
+    /// Returns a guard that records an admitted write when it is dropped.
+    pub(crate) const fn begin_write<'a>(&'a self, access: &'a Access) -> PendingWrite<'a> {
+        PendingWrite { record: self, access, may_have_stored: true }
+    }
+
+    /// Records that a credential has written, unless an earlier event covers the request. The event
+    /// is queued in every mode, because thousands of concurrent writes would otherwise wait for it.
+    fn record_write(&self, access: &Access) {
         let (Some(caller), Some(credential)) = (&access.caller, access.credential) else { return };
-        // A batch can fail although some of its payloads have executed.
-        let is_batch = access.uri.path().starts_with("/v1/payloads:");
-        if !access.is_write() || (status.is_client_error() && !is_batch) {
-            return;
-        }
 
         let key = (credential, access.client);
         let mut writes = lock(&self.writes);

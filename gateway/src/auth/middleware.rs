@@ -26,9 +26,9 @@ use axum::{
 };
 use cretoai_control::api::decode_base64;
 use cretoai_http_api::{
-    ACCEPT_BEHIND, ApiError, Layered, ReservedTopics, Rights, Sender, SignInProviders, Tally,
-    TopicGrant, WritingClients, history::HistoryRange, is_hec_probe, is_intake_path,
-    is_posted_read, restore_topic_path, rewrite_posted_read,
+    ACCEPT_BEHIND, ApiError, Layered, PartlyAccepted, ReservedTopics, Rights, Sender,
+    SignInProviders, Tally, TopicGrant, WritingClients, history::HistoryRange, is_hec_probe,
+    is_intake_path, is_posted_read, restore_topic_path, rewrite_posted_read,
 };
 use cretoai_serve::{Caller, PeerCertificate};
 use jiff::Timestamp;
@@ -335,7 +335,8 @@ async fn admit_and_serve(
     let account = request.extensions().get::<Arc<IntakeAccount>>().cloned();
     let write_refusal = || guard.write_refusal(request.method());
     let refusal = admitted.err().or(form_error).or_else(write_refusal);
-    let is_served = refusal.is_none();
+    let write = recorded.filter(|(_, access)| refusal.is_none() && access.is_write());
+    let write = write.map(|(record, access)| record.begin_write(access));
     let mut response = match refusal {
         None => api.answer(request).await,
         Some(error) => {
@@ -347,7 +348,8 @@ async fn admit_and_serve(
             }
         }
     };
-    if let Some(charge) = charge.filter(|_| !response.status().is_success()) {
+    let is_partial = response.extensions().get::<PartlyAccepted>().is_some();
+    if let Some(charge) = charge.filter(|_| !response.status().is_success() && !is_partial) {
         charge.refund();
     }
     if let Some(account) = account {
@@ -356,8 +358,8 @@ async fn admit_and_serve(
     if let Some(access) = &access {
         guard.refused_writes.note(access, response.status());
     }
-    if let Some((record, access)) = recorded.filter(|_| is_served) {
-        record.record_write(access, response.status());
+    if let Some(write) = write {
+        write.finish(&response);
     }
     // Boxed, so that the future of every other request stays small.
     if let Some((record, access)) = recorded
@@ -365,7 +367,7 @@ async fn admit_and_serve(
     {
         response = uncached(error).into_response();
     }
-    if let Some(access) = access.filter(|_| guard.access_log) {
+    if let Some(access) = access.as_ref().filter(|_| guard.access_log) {
         access.log(response.status(), guard.redaction);
     }
     response

@@ -184,6 +184,9 @@ impl WriteBackend for QuorumBackend {
 
     fn submit(&self, payload: Payload, wait: Duration) -> Answer<'_, Submitted> {
         async move {
+            if let Some(topic) = &payload.topic {
+                self.admit_clear_text(topic).await?;
+            }
             let result = self.submit_payloads(vec![payload], wait).await?.next();
             result.ok_or_else(|| ApiError::internal("a payload got no result"))?
         }
@@ -195,14 +198,7 @@ impl WriteBackend for QuorumBackend {
         payloads: Vec<Payload>,
         wait: Duration,
     ) -> BoxFuture<'_, Vec<Result<Submitted, ApiError>>> {
-        async move {
-            let count = payloads.len();
-            match self.submit_payloads(payloads, wait).await {
-                Ok(results) => results.collect(),
-                Err(refusal) => vec![Err(refusal); count],
-            }
-        }
-        .boxed()
+        self.submit_batch(payloads, wait).boxed()
     }
 
     fn admit_payloads(&self) -> Result<(), ApiError> {

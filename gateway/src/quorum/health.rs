@@ -156,8 +156,8 @@ impl Health {
         nodes.filter(move |node| is_within(node.reported_at, now, age))
     }
 
-    /// Whether so many nodes respond that no quorum can decide without them, and none of them has a
-    /// record after `confirmed`.
+    /// Whether so many nodes respond that no quorum can decide without them, none of them has a
+    /// record after `confirmed`, and a weak quorum has that one.
     pub(super) fn excludes_later_records(
         &self,
         now: Instant,
@@ -165,9 +165,11 @@ impl Health {
         quorum: Quorum,
         confirmed: u64,
     ) -> bool {
-        let mut nodes = self.responding(now, followed, RECENT_STATUS);
-        nodes.clone().count() >= blocking_set(quorum)
-            && nodes.all(|node| node.claimed() <= confirmed)
+        let nodes = self.responding(now, followed, RECENT_STATUS);
+        let sequences: Vec<u64> = nodes.map(NodeHealth::claimed).collect();
+        sequences.len() >= blocking_set(quorum)
+            && sequences.iter().all(|sequence| *sequence <= confirmed)
+            && believed(sequences, quorum.w) == Some(confirmed)
     }
 
     /// Returns the last confirmed record that `w` responding nodes have. If some of them end there,
@@ -235,6 +237,7 @@ mod tests {
         for (n, model, sequences, is_excluded) in [
             (4, Byzantine, &[10, 10][..], true),
             (4, Byzantine, &[10, 20], false),
+            (4, Byzantine, &[10, 9], false),
             (6, Byzantine, &[10, 10], false),
             (6, Byzantine, &[10, 10, 10], false),
             (6, Byzantine, &[10, 10, 3, 3], true),

@@ -8,8 +8,13 @@ use super::{
 use crate::clear_text::ClearText;
 use cretoai_http_api::{ApiError, Demand, Permit, Progress, Submission, Submitted};
 use cretoai_types::{Hash, Outcome, Payload, Topic};
-use futures::future::try_join_all;
-use std::{net::IpAddr, sync::Arc, time::Duration};
+use futures::future::join_all;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    sync::Arc,
+    time::Duration,
+};
 use tokio::time::Instant;
 
 /// How long admitted entries may wait to be sent. They are then still valid for half their time.
@@ -110,11 +115,6 @@ impl QuorumBackend {
         if self.chain.is_stopped() {
             return Err(ApiError::not_ready("this gateway is stopping"));
         }
-        let mut topics: Vec<&Topic> =
-            payloads.iter().filter_map(|payload| payload.topic.as_ref()).collect();
-        topics.dedup();
-        try_join_all(topics.into_iter().map(|topic| self.admit_clear_text(topic))).await?;
-
         let ids = match &payloads[..] {
             [single] => vec![single.id(self.chain.id)],
             all => Payload::ids(all, self.chain.id),
@@ -131,7 +131,44 @@ impl QuorumBackend {
             .map(|(id, verdict)| Ok(Submitted { id, progress: progress(verdict)? })))
     }
 
-    async fn admit_clear_text(&self, topic: &Topic) -> Result<(), ApiError> {
+    /// Submits the payloads of a batch, except those whose topic must get no clear text.
+    pub(super) async fn submit_batch(
+        &self,
+        mut payloads: Vec<Payload>,
+        wait: Duration,
+    ) -> Vec<Result<Submitted, ApiError>> {
+        let refused = self.refused_topics(&payloads).await;
+        let refusal_of = |payload: &Payload| refused.get(payload.topic.as_ref()?);
+        let refusals: Vec<Option<&ApiError>> = payloads.iter().map(refusal_of).collect();
+        payloads.retain(|payload| refusal_of(payload).is_none());
+
+        let count = payloads.len();
+        let mut submitted = Vec::with_capacity(count);
+        if count > 0 {
+            match self.submit_payloads(payloads, wait).await {
+                Ok(results) => submitted.extend(results),
+                Err(refusal) => submitted.resize(count, Err(refusal)),
+            }
+        }
+
+        let mut submitted = submitted.into_iter();
+        let result = |refusal: Option<&ApiError>| match refusal {
+            Some(refusal) => Some(Err(refusal.clone())),
+            None => submitted.next(),
+        };
+        refusals.into_iter().map_while(result).collect()
+    }
+
+    /// Returns the refusal for each topic of these payloads that must get no clear text.
+    async fn refused_topics(&self, payloads: &[Payload]) -> BTreeMap<Topic, ApiError> {
+        let topics: BTreeSet<&Topic> =
+            payloads.iter().filter_map(|payload| payload.topic.as_ref()).collect();
+        let checks: Vec<_> = topics.iter().map(|topic| self.admit_clear_text(topic)).collect();
+        let results = topics.into_iter().zip(join_all(checks).await);
+        results.filter_map(|(topic, result)| Some((topic.clone(), result.err()?))).collect()
+    }
+
+    pub(super) async fn admit_clear_text(&self, topic: &Topic) -> Result<(), ApiError> {
         self.clear_text.admit(self, topic, self.chain.confirmed()).await
     }
 

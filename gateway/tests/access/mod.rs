@@ -15,6 +15,7 @@ use cretoai_types::Payload;
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, time::Duration};
 use tempfile::TempDir;
+use tokio::{io::AsyncWriteExt, net::TcpStream};
 
 const LIMIT: Duration = Duration::from_secs(60);
 
@@ -268,6 +269,25 @@ async fn record_tells_two_tokens_of_one_client_apart_from_their_grant_to_their_r
     let time = |name: &str| write[name].as_str().unwrap().parse::<jiff::Timestamp>().unwrap();
     assert_eq!(time("until").duration_since(time("since")).as_mins(), 5);
     assert_eq!([&write["actor"], &write["address"]], ["ada", "127.0.0.1"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn write_is_recorded_although_its_client_resets_the_connection() {
+    let (world, gateway, _directory) = setup(Manner::Slow, "bestEffort").await;
+    until_true("the first grant", async || events(&world, "creto.admin").len() == 3).await;
+    world.chosen();
+
+    let mut connection = TcpStream::connect(gateway.clients).await.unwrap();
+    let request = "POST /v1/payloads?topic=audit HTTP/1.1\r\nHost: localhost\r\n\
+        Authorization: Bearer ada\r\nContent-Type: application/octet-stream\r\n\
+        Content-Length: 1\r\n\r\nx";
+    connection.write_all(request.as_bytes()).await.unwrap();
+    until_true("the payload at a node", async || !world.chosen().is_empty()).await;
+    connection.set_zero_linger().unwrap();
+    drop(connection);
+
+    until_true("its record", async || !events_of_token(&world, "creto.access", "ada").is_empty())
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
