@@ -9,6 +9,9 @@
 //! reached. Once it has executed that sequence, it was current at that time. A node that is cut off
 //! gets no new evidence, and one with a full volume never reaches the sequence. On an idle chain,
 //! each heartbeat renews the evidence.
+//!
+//! After a stall or a partition, the first heartbeats may be old ones that have waited in a queue.
+//! They would call the node current, so its evidence counts again only after a short pause.
 
 use cretoai_types::Sequence;
 use std::{
@@ -18,6 +21,8 @@ use std::{
 
 /// How long a node may lack a record that a weak quorum has.
 const MAX_LAG: Duration = Duration::from_secs(2);
+/// How long heartbeats are ignored after a gap of more than [`MAX_LAG`].
+const BACKLOG_PAUSE: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Default)]
 pub(super) struct Freshness {
@@ -26,11 +31,22 @@ pub(super) struct Freshness {
     /// The sequences that the node has yet to execute, in ascending order. Each has the last time
     /// at which a weak quorum had no later one.
     targets: VecDeque<(Sequence, Instant)>,
+    /// The last time at which the node heard a quorum.
+    heard_at: Option<Instant>,
+    /// The end of the pause after the last gap.
+    ignored_until: Option<Instant>,
 }
 
 impl Freshness {
     /// Notes that no weak quorum was beyond `sequence` at the time `at`.
     pub(super) fn observe(&mut self, sequence: Sequence, at: Instant) {
+        if self.heard_at.replace(at).is_some_and(|before| at > before + MAX_LAG) {
+            self.ignored_until = Some(at + BACKLOG_PAUSE);
+        }
+        if self.ignored_until.is_some_and(|until| at < until) {
+            return;
+        }
+
         self.targets.retain(|(target, time)| *target < sequence && *time + MAX_LAG >= at);
         self.targets.push_back((sequence, at));
     }
@@ -89,6 +105,17 @@ mod tests {
     fn node_that_hears_no_quorum_is_behind_after_two_seconds() {
         let others = |tick| (10..=100).contains(&tick).then_some(7);
         assert_eq!(ticks_behind(others, |_| 7), Vec::from_iter((0..10).chain(121..600)));
+    }
+
+    #[test]
+    fn old_heartbeats_after_a_stall_do_not_make_a_node_current() {
+        let others = |tick| match tick {
+            ..100 | 300..303 => Some(7),
+            100..300 => None,
+            _ => Some(8),
+        };
+        let own = |tick| if tick < 310 { 7 } else { 8 };
+        assert_eq!(ticks_behind(others, own), Vec::from_iter(120..310));
     }
 
     #[test]

@@ -709,10 +709,11 @@ mod tests {
         snapshot.freshness = Freshness::default();
         let long_ago = Instant::now() - std::time::Duration::from_secs(3);
         snapshot.peers.values_mut().for_each(|heard| heard.at = long_ago);
-        for peer in [1, 2] {
-            assert!(snapshot.may_be_behind());
-            says(&mut snapshot, peer, true, unix_ms());
-        }
+        says(&mut snapshot, 1, true, unix_ms());
+        assert!(snapshot.may_be_behind());
+
+        snapshot.freshness = Freshness::default();
+        says(&mut snapshot, 2, true, unix_ms());
         assert!(!snapshot.may_be_behind());
     }
 

@@ -145,8 +145,9 @@ async fn joining_node_serves_no_content_before_it_has_caught_up() {
     learner.args(["run", "--learner", "--config"]).arg(home.join("node.toml"));
     let _learner = learner.kill_on_drop(true).spawn().unwrap();
     until("the refusal", async || {
-        let (status, body) =
-            try_http(chain.address(0, 8080), "GET /v1/extracts/a?cursor=1.0.1", b"").await?;
+        // Not even a stale read gets content, whose erasure orders the node may still lack.
+        let request = "GET /v1/extracts/a?cursor=1.0.1&stale=true";
+        let (status, body) = try_http(chain.address(0, 8080), request, b"").await?;
         assert_eq!(status, 503);
         String::from_utf8_lossy(&body).contains("until it has caught up").then_some(())
     })

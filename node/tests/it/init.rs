@@ -203,7 +203,8 @@ async fn a_node_whose_key_was_replaced_starts_with_its_genesis_file() {
     let stale = Turn { writes: vec![Write::Stale], sync: true, ..Turn::default() };
     open(&folder.join("node-0/db")).write(&stale).unwrap();
     let _node = run(&folder, 0);
-    let path = format!("GET /v1/payloads/{}", answer["id"].as_str().unwrap());
+    // The chain has lost its only validator.
+    let path = format!("GET /v1/payloads/{}?stale=true", answer["id"].as_str().unwrap());
     let read = until("an answer", async || {
         try_http(to, &path, b"").await.filter(|(status, _)| *status != 503)
     });
