@@ -20,8 +20,10 @@ pub(crate) struct Diagnostics {
     fenced: bool,
     /// Why it ignores a part of `spec.api.queries`.
     query_error: Option<String>,
-    /// The topics in which it has written clear text after a digest.
+    /// The topics whose writes it refuses, because clear text would follow a digest.
     clear_text_topics: Vec<String>,
+    /// Whether it can load a tokens file with `expires_at`.
+    supports_expiry: bool,
 }
 
 /// The reports of the running gateways, including terminating ones.
@@ -132,6 +134,11 @@ impl Gateways {
     /// Whether a gateway is known to be older than 0.4.
     pub(crate) fn lacks_topic_prefixes(&self) -> bool {
         self.is_outdated() || self.reports.iter().any(|report| !report.supports_topic_prefixes)
+    }
+
+    /// Whether a gateway is known to reject a tokens file with `expires_at`.
+    pub(crate) fn lacks_expiry(&self) -> bool {
+        self.diagnostics.iter().any(|gateway| !gateway.supports_expiry)
     }
 
     /// Whether every gateway has the tokens file with this hash in force.

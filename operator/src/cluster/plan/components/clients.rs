@@ -22,7 +22,7 @@ use cretoai_crds::{
     client_list::{ClientList, Issued, LIST_KEY, SEED_KEY, TOKENS_KEY, list_secret, seed_secret},
 };
 use cretoai_types::Hash;
-
+use k8s_openapi::jiff::Timestamp;
 use serde_json::json;
 
 /// The default of `overlapSeconds`.
@@ -95,6 +95,17 @@ pub(crate) fn tokens_file(clients: &[Issued]) -> String {
         }
     }
     lines.join("\n")
+}
+
+/// Returns the clients as the gateways of the previous release can load them during an upgrade. They
+/// would reject a file with `expires_at`, and with it every revocation, so expired clients are left out.
+fn without_expiry(clients: &[Issued], now: Timestamp) -> Vec<Issued> {
+    let unless_expired = |client: &Issued| {
+        let mut spec = client.granted().clone();
+        let has_expired = spec.expires_at.take().is_some_and(|time| time.0 <= now);
+        (!has_expired).then(|| Issued { spec, narrowed: None, ..client.clone() })
+    };
+    clients.iter().filter_map(unless_expired).collect()
 }
 
 /// A client as a 0.3 gateway can load it: with only the topics that it names, which may be none.
@@ -248,8 +259,13 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
         list.settings = Some(collected.encrypted);
         result = result.and(collected.problem.map_or(Ok(()), Err));
     }
-    let mut file = tokens_file(&list.clients);
-    let by_name = tokens_file(&list.clients.iter().map(without_prefixes).collect::<Vec<_>>());
+    // A gateway that cannot load the file never starts, so it could not report what it supports.
+    let unexpired = without_expiry(&list.clients, now);
+    let is_unchanged = !gateways.is_reported() && tokens_file(&unexpired) == text(live, TOKENS_KEY);
+    let loadable = if gateways.lacks_expiry() || is_unchanged { &unexpired } else { &list.clients };
+
+    let mut file = tokens_file(loadable);
+    let by_name = tokens_file(&loadable.iter().map(without_prefixes).collect::<Vec<_>>());
     let withholds_prefixes = by_name != file
         && (gateways.lacks_topic_prefixes()
             || (!gateways.is_reported() && by_name == text(live, TOKENS_KEY)));
@@ -257,7 +273,7 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
         file = by_name;
     }
     if !gateways.is_reported() {
-        let older = downgraded_file(secrets, cluster, &list.clients)?;
+        let older = downgraded_file(secrets, cluster, &unexpired)?;
         // A gateway that cannot load the file never starts, so it could not report its version.
         if gateways.is_outdated() || older == text(live, TOKENS_KEY) {
             file = older;
@@ -342,6 +358,10 @@ mod tests {
 
         let extended = advance(&until("2027-04-01T00:00:00Z"), Some(&first), b"seed", 1);
         assert_eq!(extended.sha256, first.sha256);
+
+        let now = "2027-03-15T00:00:00Z".parse().unwrap();
+        let file = tokens_file(&without_expiry(&[first, extended], now));
+        assert_eq!((file.matches("[[token]]").count(), file.contains("expires_at")), (1, false));
     }
 
     #[test]
