@@ -116,8 +116,13 @@ pub async fn prune(
         }
         (result["remaining"], result["keptByDesign"]) = (json!(remaining), json!(by_design));
         result["outOfReach"] = json!(OUT_OF_REACH);
-        let is_done = pruned.warning.is_none() && remaining.is_empty() && !may_have_other_chains;
+        let is_done = pruned.warning.is_none() && remaining.is_empty();
         ensure!(is_done, "not everything was deleted\n{result:#}");
+        ensure!(
+            !may_have_other_chains,
+            "this chain is done, but other chains below the prefix may have the same records; \
+             repeat the command with credentials that may list the prefix\n{result:#}"
+        );
     }
     Ok(result)
 }

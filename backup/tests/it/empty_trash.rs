@@ -22,7 +22,7 @@ async fn leaked(chain: &Chain) -> (Disk, String, String) {
 /// Returns the result in the error of a run that has to fail.
 async fn failure(disk: &Disk, line: &str) -> Value {
     let error = disk.attempt(line).await.unwrap_err();
-    serde_json::from_str(&error[error.find("\n{").unwrap()..]).unwrap()
+    serde_json::from_str(&error[error.find("\n  {").unwrap()..]).unwrap()
 }
 
 /// Returns the paths in some groups of a result, without their chain.
