@@ -15,7 +15,13 @@ use std::{
 pub(crate) fn write(path: &Path, bytes: &[u8]) -> Result<()> {
     let written = match fs::symlink_metadata(path) {
         Ok(old) if !old.is_file() => write_private(path, bytes),
-        old => replace(path, bytes, old.is_ok()),
+        old => replace(path, bytes).or_else(|error| match error.kind() {
+            // The file may be writable although its directory is not.
+            ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem if old.is_ok() => {
+                write_private(path, bytes)
+            }
+            _ => Err(error),
+        }),
     };
     written.with_context(|| format!("writing {}", path.display()))
 }
@@ -38,13 +44,10 @@ pub(crate) fn sync_parent(path: &Path) -> io::Result<()> {
     })
 }
 
-fn replace(path: &Path, bytes: &[u8], exists: bool) -> io::Result<()> {
+/// Replaces a file by a rename, so that any failure leaves its old content.
+pub(crate) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let temporary = path.with_file_name(format!(".cretoai-{}.tmp", std::process::id()));
-    let mut file = match create_private(&temporary) {
-        // The file may be writable although its directory is not.
-        Err(_) if exists => return write_private(path, bytes),
-        file => file?,
-    };
+    let mut file = create_private(&temporary)?;
     let written = file
         .write_all(bytes)
         .and_then(|()| file.sync_all())

@@ -2,6 +2,7 @@
 
 import json
 import os
+import select
 import subprocess
 from itertools import count
 
@@ -24,6 +25,25 @@ def store(*events: object) -> list[str]:
     response = request("POST", f"{NODE}/v1/intake/audit?ids=true", headers, body)
     assert response.status == 200, response.body
     return response.json()["ids"]
+
+
+def test_lines_that_a_pipe_held_when_its_reader_died_come_again(lab: Lab) -> None:
+    lab.init()
+    start_node(lab)
+    expected = store({"verdict": "alarm"})
+    selection = f"--server={NODE}", "--since=1h", "verdict:alarm"
+
+    command = BINARIES / "cretoai", "search", "--follow", "--cursor-file=feed.cursor", "-ojson"
+    with subprocess.Popen([*command, "--home=feed", *selection], stdout=subprocess.PIPE) as process:
+        try:
+            assert select.select([process.stdout], [], [], 60)[0]
+            process.stdout.close()
+            assert process.wait(60) == 1
+        finally:
+            process.kill()
+
+    feed = Feed(lab, "feed", *selection)
+    wait_for("the unread line", lambda: expected[0] in feed.ids())
 
 
 def test_feed_misses_nothing_and_repeats_at_most_a_batch(lab: Lab) -> None:

@@ -4,7 +4,7 @@ use cretoai_entry::{EntryView, ExportFrame};
 use serde_json::{Value, json};
 use std::{
     fs::{self, File},
-    io::{self, BufRead, BufReader, Write},
+    io::{self, BufRead, BufReader, Read, Write},
     net::{TcpListener, TcpStream},
     process::Command,
     sync::atomic::{AtomicBool, Ordering},
@@ -13,15 +13,26 @@ use std::{
 
 const ENTRIES: u32 = 9;
 
+/// Returns the request line and the form of a request.
+fn read_request(stream: &TcpStream) -> io::Result<String> {
+    let mut reader = BufReader::new(stream);
+    let lines = reader.by_ref().lines().map_while(Result::ok);
+    let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+    let length = head.iter().find_map(|line| line.strip_prefix("content-length: "));
+    let length = length.map_or(0, |length| length.parse().unwrap());
+
+    let mut request = head.first().cloned().unwrap_or_default();
+    reader.take(length).read_to_string(&mut request)?;
+    Ok(request)
+}
+
 /// Each page or frame has one entry, whose topic is `p` or `f`. Exports end after `cut` bytes.
 fn respond(mut stream: TcpStream, export_head: &str, cut: usize) -> io::Result<()> {
-    let lines = BufReader::new(&stream).lines().map_while(Result::ok);
-    let request: String = lines.take_while(|line| !line.is_empty()).collect();
-    let request = request.replace("%2D", "-");
+    let request = read_request(&stream)?.replace("%2D", "-");
     let cursor = request.split_once("cursor=0-").map(|(_, rest)| rest[..1].parse::<u32>().unwrap());
     let first = cursor.map_or(0, |index| index + 1);
     let next = |index| (index + 1 < ENTRIES).then(|| format!("0-{index}"));
-    if !request.starts_with("GET /v1/export") {
+    if !request.starts_with("POST /v1/export") {
         let entries = [EntryView { index: first, topic: "p".into(), ..EntryView::default() }];
         let next = next(first);
         let page =
@@ -52,8 +63,7 @@ fn search_after(page: Value, flags: &[&str]) -> String {
         if !is_first.swap(false, Ordering::Relaxed) {
             return respond(stream, &framed(), 1_000);
         }
-        let lines = BufReader::new(&stream).lines().map_while(Result::ok);
-        lines.take_while(|line| !line.is_empty()).for_each(drop);
+        read_request(&stream)?;
         write!(stream, "HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{page}")
     });
     let home = tempfile::tempdir().unwrap();

@@ -372,6 +372,8 @@ export class Events {
         if (entry) yield query.chain ? { ...entry, chain: query.chain } : entry;
       }
       query.cursor = page.next ?? query.cursor;
+      // A server that no longer has the cursor's record then refuses, and skips nothing.
+      if (page.next && follows) query.from = Number.parseInt(page.next, 10);
       if (page.next) continue;
       if (!follows) return omissions.check();
       // A server that is behind covers less than the one before it.

@@ -325,6 +325,9 @@ class EventCalls(Calls):
                 pages.query["from"] = max(page["from"], page["to"] + 1)
             else:
                 pages.query["cursor"] = page["next"]
+                if pages.follows:
+                    # A server that no longer has this record then refuses, and skips nothing.
+                    pages.query["from"] = int(page["next"].partition("-")[0])
         return entry
 
     def _is_discarded(self, view: EntryView, pages: Pages) -> Call[bool]:

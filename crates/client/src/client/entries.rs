@@ -170,6 +170,16 @@ impl Entries {
         &self.position
     }
 
+    /// Continues a query after a cursor. A follower also names the cursor's record as its first one,
+    /// so that a server which no longer has it refuses, and does not skip to a later one.
+    fn after(&self, query: Query, cursor: &str) -> Query {
+        let query = query.with("cursor", cursor);
+        match cursor.parse::<Cursor>() {
+            Ok(cursor) if self.follows => query.with("from", cursor.sequence),
+            _ => query,
+        }
+    }
+
     /// Moves the position to the request for the next page, once the current one is used up.
     fn end_page(&mut self) {
         if let Some(query) = self.query.as_ref().filter(|_| self.page.is_empty()) {
@@ -212,7 +222,7 @@ impl Entries {
         self.details = details.unwrap_or_default();
         self.has_ended = entry.is_none();
         if let Some(entry) = &entry {
-            self.position = Query::new().with("cursor", entry.cursor());
+            self.position = self.after(Query::new(), &entry.cursor().to_string());
             if let Some(chain) = &self.chain {
                 self.position = self.position.clone().with("chain", chain);
             }
@@ -404,7 +414,7 @@ impl Entries {
         self.omissions.unevaluated = self.omissions.unevaluated.saturating_add(details.unevaluated);
         self.range.get_or_insert((page.from, page.to));
         self.query = match page.next {
-            Some(next) => Some(query.with("cursor", next)),
+            Some(next) => Some(self.after(query, &next)),
             // A server that is behind covers less than the one before it.
             None => {
                 self.follows.then(|| query.with("from", page.from.max(page.to.saturating_add(1))))
