@@ -110,13 +110,15 @@ struct Response {
     advice: Option<String>,
     #[serde(default)]
     advice_codes: Vec<String>,
+    #[serde(default)]
+    warning_codes: Vec<String>,
 }
 
 pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Result<()> {
     let period = [("since", options.since.map(time)), ("until", options.until.map(time))];
     let query = with(of_topics(&options.topic), period);
     let response = client.get(&format!("/v1/sources?{query}")).await?;
-    let Response { list, advice, advice_codes } = response.json()?;
+    let Response { list, advice, advice_codes, warning_codes } = response.json()?;
     if list.sources.is_empty() {
         eprintln!("cretoai: {}", no_match(&query));
     }
@@ -126,7 +128,9 @@ pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Resul
     advice.as_deref().into_iter().for_each(advise);
     print(if json { serde_json::to_string(&list)? + "\n" } else { table(&list) }.as_bytes())?;
 
-    let (code, reason) = if !list.complete && !has_expired(&advice_codes) {
+    let (code, reason) = if warning_codes.iter().any(|code| code == "damaged_records") {
+        ("damaged_records", "the server could not read some records of this period")
+    } else if !list.complete && !has_expired(&advice_codes) {
         ("pruned", "the server lacks some records of this period; start it later with --since")
     } else if list.truncated {
         ("too_many_groups", "there are more sources; narrow the list with --topic")

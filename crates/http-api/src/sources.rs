@@ -13,7 +13,7 @@ use crate::{
 };
 use axum::{Extension, http::Uri, response::Response};
 use cretoai_entry::{ExpectedSender, SourceList};
-use cretoai_search::Census;
+use cretoai_search::{Census, Notice};
 use cretoai_serve::Caller;
 use serde::Serialize;
 use std::{num::NonZeroU64, sync::Arc};
@@ -86,7 +86,9 @@ async fn count(
     };
     let is_future = list.sources.is_empty() && period[0] > Some(unix_ms());
     let warning = if is_future { Some(future_period()) } else { api.hidden_warning(&search).await };
-    let warnings = api.stale_warning().into_iter().chain(warning).collect();
+    let damaged =
+        (!list.complete).then(|| Notice::new("damaged_records", "damaged records were skipped"));
+    let warnings = [api.stale_warning(), damaged, warning].into_iter().flatten().collect();
     let advice = Vec::from_iter(api.expiry_advice(has_start));
     let notices = Notices { warnings, advice }.members();
     let list = SourceList { complete: has_start && list.complete, warning: None, ..list };
