@@ -38,21 +38,12 @@ pub(crate) struct Flags {
     #[arg(long, global = true, env = "CRETO_CERT_KEY", value_name = "FILE")]
     cert_key: Option<OsString>,
     /// Sends the token to another host over plain HTTP, as within a service mesh that encrypts.
-    #[arg(long, global = true, env = "CRETO_ALLOW_HTTP", value_parser = switch)]
+    #[arg(long, global = true, env = "CRETO_ALLOW_HTTP", value_parser = cretoai_args::switch::parse)]
     allow_http: bool,
     /// Reads from a server that cannot prove that it is current, such as during an outage. The
     /// result may lack new events, and show entries that were hidden since.
     #[arg(long, global = true)]
     pub(crate) stale: bool,
-}
-
-/// Reads a flag from its variable. An empty one is unset, and a typo must not turn the flag on.
-fn switch(text: &str) -> Result<bool, &'static str> {
-    match text.trim().to_ascii_lowercase().as_str() {
-        "true" | "yes" | "on" | "1" => Ok(true),
-        "false" | "no" | "off" | "0" | "" => Ok(false),
-        _ => Err("use true or false"),
-    }
 }
 
 fn path(value: Option<&OsString>) -> Option<&Path> {

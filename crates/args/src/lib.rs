@@ -4,6 +4,7 @@ pub mod bucket_url;
 pub mod duration;
 mod help;
 pub mod programs;
+pub mod switch;
 pub mod text;
 pub mod zone;
 

@@ -239,7 +239,7 @@ impl Matches {
                 }
                 let is_small =
                     other.count == other.leaves.len() && other.count * LOOKUP_COST < payloads;
-                let leaves = Some(other.leaves.as_slice()).filter(|_| is_small);
+                let leaves = is_small.then_some(other.leaves.as_slice());
                 match neighbours(ledger, &name, leaves, &requests, &keys).await {
                     Ok(found) => {
                         related.neighbours.extend(found.into_iter().map(|at| (name.clone(), at)))

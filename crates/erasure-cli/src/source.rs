@@ -45,7 +45,7 @@ pub struct ServerArguments {
     #[arg(long, value_name = "FILE", env = "CRETO_CA")]
     pub ca: Option<PathBuf>,
     /// Sends the token to another host over plain HTTP, as within a service mesh that encrypts.
-    #[arg(long, env = "CRETO_ALLOW_HTTP", value_parser = clap::builder::BoolishValueParser::new())]
+    #[arg(long, env = "CRETO_ALLOW_HTTP", value_parser = cretoai_args::switch::parse)]
     pub allow_http: bool,
 }
 

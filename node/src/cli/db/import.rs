@@ -33,7 +33,7 @@ pub(super) struct ImportArguments {
     #[arg(long, env = "CRETO_TOKEN", hide_env_values = true)]
     token: Option<String>,
     /// Sends the token to another host over plain HTTP, as within a service mesh that encrypts.
-    #[arg(long, env = "CRETO_ALLOW_HTTP", value_parser = clap::builder::BoolishValueParser::new())]
+    #[arg(long, env = "CRETO_ALLOW_HTTP", value_parser = cretoai_args::switch::parse)]
     allow_http: bool,
     /// The file that maps each old ID, position and time to the new ID. An interrupted import
     /// resumes from it [default: FILE.imported].
