@@ -167,7 +167,7 @@ impl Settings {
 
     /// Whether the elements of a JSON array are events of a profile.
     fn has_events_of(&self, profile: &Profile, array: &[u8]) -> bool {
-        self.mapping().has_events_of(profile, &self.topic, array)
+        self.mapping().has_events_of(&[profile], &self.topic, array)
     }
 
     fn is_recognized_by(&self, profile: &Profile, event: &[u8]) -> bool {

@@ -216,7 +216,7 @@ def test_named_query_gets_the_advice_of_a_search(lab: Lab) -> None:
     wait_for("the end of the advice", lambda: series("advice") == [set(), set()])
 
 
-def test_shipped_queries_count_each_source_and_only_a_misspelt_one_has_advice(lab: Lab) -> None:
+def test_shipped_queries_count_each_source_and_advise_only_of_lacking_fields(lab: Lab) -> None:
     lab.init()
     lab.start_node(0)
     typo = '[[query]]\nname = "typo"\nq = "adress:192.0.2.1"\n'
@@ -239,7 +239,9 @@ def test_shipped_queries_count_each_source_and_only_a_misspelt_one_has_advice(la
         queries = json.loads(get(f"http://{HOST}:8000/v1/queries"))["queries"]
         return [(one["name"], note["code"]) for one in queries for note in one.get("advice", [])]
 
-    wait_for("the advice", lambda: advised() == [("typo", LACKING)])
+    # The events of Office name no user.
+    expected = [("failed-sign-ins-by-actor", "unrecognized_entries"), ("typo", LACKING)]
+    wait_for("the advice", lambda: advised() == expected)
 
 
 @pytest.mark.skipif(not ADDRESSES, reason="scripts/long/alerts runs it")

@@ -20,6 +20,9 @@ const WRAPPER_BYTES: usize = 1 << 20;
 const CHECKED_DOCUMENTS: usize = 100;
 /// The most names of discarded members that a file reports.
 const MAX_DISCARDED: usize = 10;
+/// The events of a `CloudWatch` subscription. Only the members beside them say where they are from,
+/// and an import cannot keep those, so it cuts this array only if `--events` names it.
+const SUBSCRIPTION_EVENTS: &str = "/logEvents";
 
 impl Window<'_> {
     fn invalid(&self, lines_on: u64, why: &str) -> anyhow::Error {
@@ -237,6 +240,7 @@ fn read_documents(
     let known = settings.all_profiles().filter(|_| named.is_none()).flat_map(|profile| {
         profile.events.iter().map(move |pointer| (pointer.as_str(), Some(profile)))
     });
+    let known = known.filter(|(pointer, _)| *pointer != SUBSCRIPTION_EVENTS);
     let wrappers = named.map(|pointer| (pointer, None)).into_iter().chain(known);
     let wrappers: Vec<_> = wrappers
         .map(|(pointer, profile)| Wrapper {

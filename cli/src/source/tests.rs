@@ -227,10 +227,12 @@ fn members_that_the_flag_for_events_discards_are_named_before_and_afterwards() {
     let (_, ending) = read("log --events /data/list", content, Tail::Complete).unwrap();
     assert!(ending.discarded.iter().eq(["n", "site", "to", "z"]));
 
-    let line = format!(r#"{{"id":"{}","timestamp":1,"message":"started"}}"#, "7".repeat(56));
-    let batch = format!(r#"{{"logGroup":"shop","logEvents":[{line}]}}"#);
-    let (found, ending) = read("log", batch, Tail::Complete).unwrap();
-    assert!(found == [line] && ending.discarded.iter().eq(["logGroup"]));
+    let line =
+        format!(r#"{{"id":"{}","timestamp":1772323200000,"message":"started"}}"#, "7".repeat(56));
+    let batch = format!(r#"{{"logGroup":"shop","logEvents":[{line},{line}]}}"#);
+    let error = events("log", &batch).unwrap_err().to_string();
+    assert!(error.contains(r#"discard the members "logGroup""#), "{error}");
+    assert_eq!(events("log --accept whole-documents", &batch).unwrap(), [batch]);
 }
 
 #[test]

@@ -156,7 +156,7 @@ mod tests {
             let calendar = Calendar::new(&time_zone("timeZone", zone).unwrap(), &mut grouping);
             let fetch = |scan: Scan| async move {
                 let Goal::Counts(grouping) = scan.goal else { return Ok(Scanned::default()) };
-                let start_ms = ms(event) - ms(event) % grouping.interval_ms.unwrap().get();
+                let start_ms = ms(event) - ms(event) % grouping.interval_ms.unwrap();
                 let mut page = Scanned::default();
                 page.counts.histogram.push(Interval { start_ms, count: 1 });
                 Ok(page)

@@ -13,20 +13,26 @@ use cretoai_intake::{
 use std::{collections::BTreeMap, sync::Arc};
 
 impl Mapping<'_> {
-    /// Whether the elements of a JSON array are events of a profile. The import and the intake both
-    /// cut a document by this rule.
+    /// Whether the elements of a JSON array are events of one of these profiles. The import and the
+    /// intake both cut a document by this rule.
     #[must_use]
-    pub fn has_events_of(self, profile: &Profile, topic: &str, array: &[u8]) -> bool {
+    pub fn has_events_of(self, profiles: &[&Profile], topic: &str, array: &[u8]) -> bool {
         /// A stream may mix several kinds of events, not all of which have a profile.
         const EXAMINED_ELEMENTS: usize = 8;
         let cancellation = &Cancellation::default();
         json::elements(array).take(EXAMINED_ELEMENTS).any(|event| {
-            let budget = Budget::for_event(event.len(), cancellation);
             let layer = Layer::new("", event, None);
-            // The profile may describe the wrapper of each event, or what that wrapper holds.
-            Scope::recognize(profile, &layer, &budget, None).is_some()
-                || Fields::of_event(topic, "", event, 0, self).profile.as_ref()
-                    == Some(&profile.name)
+            let is_wrapper = |profile: &&Profile| {
+                let budget = Budget::for_event(event.len(), cancellation);
+                Scope::recognize(profile, &layer, &budget, None).is_some()
+            };
+            if profiles.iter().any(is_wrapper) {
+                return true;
+            }
+
+            // A profile may also describe what the wrapper of each event holds.
+            let derived = Fields::of_event(topic, "", event, 0, self).profile;
+            profiles.iter().any(|profile| derived.as_ref() == Some(&profile.name))
         })
     }
 
@@ -41,7 +47,7 @@ impl Mapping<'_> {
         let own = self.profiles.iter().map(Arc::as_ref).filter(|own| own.applies_to(topic));
         let profiles = own.chain(shipped_profiles()).filter(|profile| !profile.events.is_empty());
         let has_events_of =
-            &|profile: &Profile, array: &[u8]| self.has_events_of(profile, topic, array);
+            &|profiles: &[&Profile], array: &[u8]| self.has_events_of(profiles, topic, array);
         split(&KnownBatches { profiles: profiles.collect(), has_events_of, attributes })
     }
 }

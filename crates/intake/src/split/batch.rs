@@ -12,7 +12,10 @@ use crate::{
     text::decoded,
 };
 use cretoai_entry::{clip_subject, json};
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// The most bytes of attributes that a batch gives to each of its events.
 const MAX_ATTRIBUTE_BYTES: usize = 2 << 10;
@@ -23,12 +26,14 @@ const ATTRIBUTE_OVERHEAD: usize = 10;
 /// The start of the attributes in which an entry carries its own derived fields.
 const RESERVED_PREFIX: &str = "creto.";
 
+type HasEvents<'a> = dyn Fn(&[&Profile], &[u8]) -> bool + 'a;
+
 /// What tells a batch from an event.
 pub struct KnownBatches<'a> {
     /// The profiles of the topic, in the order in which they are tried.
     pub profiles: Vec<&'a Profile>,
-    /// Whether the elements of an array are events of a profile.
-    pub has_events_of: &'a dyn Fn(&Profile, &[u8]) -> bool,
+    /// Whether the elements of an array are events of one of some profiles.
+    pub has_events_of: &'a HasEvents<'a>,
     /// The attributes that the request gives to each entry.
     pub attributes: &'a BTreeMap<String, String>,
 }
@@ -49,9 +54,8 @@ fn name_before(text: &[u8]) -> Option<&[u8]> {
 }
 
 impl KnownBatches<'_> {
-    fn pointers(&self) -> impl Iterator<Item = (&Profile, &str)> {
-        let all = self.profiles.iter();
-        all.flat_map(|profile| profile.events.iter().map(move |path| (*profile, path.as_str())))
+    fn pointers(&self) -> impl Iterator<Item = &str> {
+        self.profiles.iter().flat_map(|profile| profile.events.iter().map(String::as_str))
     }
 
     /// Whether a document has an array of objects under a name that a profile knows. Most events
@@ -61,7 +65,7 @@ impl KnownBatches<'_> {
             memchr::memchr_iter(b'[', document).filter(|at| is_object_array(&document[*at..]));
         arrays
             .filter_map(|at| name_before(&document[..at]))
-            .any(|name| self.pointers().any(|(_, pointer)| pointer.as_bytes().ends_with(name)))
+            .any(|name| self.pointers().any(|pointer| pointer.as_bytes().ends_with(name)))
     }
 
     /// Returns the batch that a document is, or that it has as the event of Splunk's collector.
@@ -71,10 +75,16 @@ impl KnownBatches<'_> {
             return None;
         }
         let parent = if hec_event(document).is_some() { "/event" } else { "" };
-        self.pointers().find_map(|(profile, pointer)| {
-            let pointer = format!("{parent}{pointer}");
+
+        // Several profiles share a pointer, and each array is examined once for all of them.
+        let mut tried = BTreeSet::new();
+        let mut distinct = self.pointers().filter(|pointer| tried.insert(*pointer));
+        distinct.find_map(|path| {
+            let pointer = format!("{parent}{path}");
             let array = array_at(document, &pointer)?;
-            (self.has_events_of)(profile, array).then_some(Batch { document, pointer, array })
+            let names_it = |profile: &&Profile| profile.events.iter().any(|own| own == path);
+            let profiles: Vec<&Profile> = self.profiles.iter().copied().filter(names_it).collect();
+            (self.has_events_of)(&profiles, array).then_some(Batch { document, pointer, array })
         })
     }
 }
