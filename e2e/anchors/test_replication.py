@@ -186,6 +186,7 @@ def test_standby_and_auditor_agree_with_the_acknowledgements(
         west.stop()
         story.restore(home, home_key, west, end, "--wait=90s")
     kept.append(home.write(b"after the switchover"))
+    story.await_cosignatures(home_key)
 
     scope = "--topic=audit", f"--since={since}", f"--until={now()}"
     time.sleep(0.01)

@@ -224,6 +224,9 @@ async function auditFiles(page) {
   await shows("good", "verdict of the audit: witnessed");
   await choose("bundles/other-period.zip");
   await shows("bad", "not for the agreed topic and period");
+  await choose("bundles/witnesses.zip");
+  await choose("audits/cut.genesis");
+  await shows("bad", "takes only the directory and the bundle");
   await page.locator("#offline-clear").click();
 }
 

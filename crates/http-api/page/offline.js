@@ -129,7 +129,11 @@ async function check(chosen, fetchGenesis) {
   // A ZIP file is the document of a proof if there is one, and otherwise a bundle.
   const isReceipt = evidence && !(await isExtract(evidence));
   const bundle = !isReceipt && data && (await startsWith(data, "PK")) ? data : undefined;
+  const pin = at("offline-pin").value.trim() || undefined;
   if (directory && !isReceipt && (bundle ?? evidence)) {
+    if (pin ?? chosen.anchors ?? chosen.policy ?? chosen.genesis ?? chosen.restored ?? epochs) {
+      throw new Error("An audit takes only the directory and the bundle. Clear the other inputs.");
+    }
     return checkBundle(bundle ?? evidence, directory);
   }
   if (bundle) {
@@ -144,7 +148,6 @@ async function check(chosen, fetchGenesis) {
   const genesis = chosen.genesis
     ? { bytes: await bytesOf(chosen.genesis), source: `the genesis is ${chosen.genesis.name}` }
     : { bytes: await fetchGenesis(), source: "the genesis is this server's" };
-  const pin = at("offline-pin").value.trim() || undefined;
   const checkFile = isReceipt ? checkReceipt : checkExtract;
   return checkFile(chosen, genesis, { pin, epochs: await bytesOf(epochs) });
 }

@@ -438,5 +438,5 @@ async fn the_page_needs_no_other_host_and_all_of_its_files_are_served() {
         }
         read += 1;
     }
-    assert_eq!(files.len(), 63, "{files:?}");
+    assert_eq!(files.len(), 71, "{files:?}");
 }

@@ -189,7 +189,7 @@ def check_record(flags: Namespace, data: bytes) -> Result:
 
 def entries_format(flags: Namespace) -> str:
     target = Path(flags.entries or "-")
-    beside = [Path(f"{flags.file}.{end}") for end in ("timed", "genesis")]
+    beside = [Path(f"{flags.file}.{end}") for end in ("timed", "genesis", "anchors")]
     inputs = [flags.file, flags.genesis, flags.epochs, flags.policy, *flags.restored, *beside]
     if target.resolve() in [it.resolve() for it in inputs + flags.earlier + flags.anchors if it]:
         if target.exists():
@@ -230,6 +230,12 @@ def check_bundle(flags: Namespace) -> Result:
     return result.report, statement, not result.is_complete
 
 
+def genesis_beside(flags: Namespace) -> list[bytes]:
+    """The genesis of a restored chain, if one came with the extract."""
+    path = Path(f"{flags.file}.genesis")
+    return [read_genesis(path)] if path.is_file() else []
+
+
 def with_files_beside(flags: Namespace, shared: dict[str, Any]) -> dict[str, Any]:
     """Adds what `cretoai extract` saves beside an extract.
 
@@ -237,8 +243,7 @@ def with_files_beside(flags: Namespace, shared: dict[str, Any]) -> dict[str, Any
     better, so with them that file is not read.
     """
     found = dict(shared)
-    if (genesis := Path(f"{flags.file}.genesis")).is_file():
-        found["restored"] = [*shared["restored"], read_genesis(genesis)]
+    found["restored"] = shared["restored"] + genesis_beside(flags)
     timed = Path(f"{flags.file}.timed")
     if not flags.epochs and not flags.anchors and timed.is_file():
         found["epochs"] = read_bounded(timed, MAX_TRUST_FILE)
@@ -322,7 +327,8 @@ def check_file(flags: Namespace, source: Path) -> Result:
     if not is_extract and data.startswith(RECORD_MAGIC):
         return check_record(flags, data)
     # Only a chain after the signer can have discarded an extract's records.
-    must_be_kept = restored and not (is_extract and is_newest(data, restored))
+    is_last_chain = is_extract and is_newest(data, restored + genesis_beside(flags))
+    must_be_kept = restored and not is_last_chain
     chain = kept_by(data, restored) if must_be_kept else None
     shared = {
         "genesis": read_genesis(flags.genesis),
