@@ -375,10 +375,11 @@ export interface paths {
         put?: never;
         /**
          * Submits a payload, and waits for its outcome.
-         * @description 200 says that the payload executed, by this or an earlier submission (`duplicate`). 202 says
-         *     that the server accepted it and that it may still execute until its `validUntil`. A node that
-         *     stops gives up payloads that it has not sealed yet. Send the same bytes with the same key and
-         *     time again until the status is 200 or 410: they execute at most once.
+         * @description 200 says that the payload executed, by this or an earlier submission (`duplicate`). A payload
+         *     that is still undecided gets 503 with the `Idempotency-Key` and `Valid-Until` for a retry, or 202
+         *     if the request has a key or `wait=0`. It may then still execute until its `validUntil`. Send the
+         *     same bytes with the same key and time again until the status is 200 or 410: they execute at most
+         *     once.
          */
         post: operations["submit"];
         delete?: never;
@@ -421,7 +422,9 @@ export interface paths {
          * Submits 1 to 256 payloads, and waits for their outcomes.
          * @description Each payload has its own result, in the order of the request: the response that
          *     `POST /v1/payloads` would have given. Some payloads may execute although others are rejected. A
-         *     server that accepts none now responds with 503 to the whole request.
+         *     server that accepts none now responds with 503 to the whole request. So that no loss goes
+         *     unnoticed, a batch without any key and without `wait=0` gets 200 only if all of it executed.
+         *     Otherwise the problem has the results as `answers`, and the key and time for a retry.
          */
         post: operations["submit_batch"];
         delete?: never;
@@ -579,7 +582,10 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** Lists topics and senders, with the number of their entries and the time of the last. */
+        /**
+         * Lists topics and senders, with the number and size of their entries and the time of the last.
+         * @description A gateway with tokens adds the clients that may write, each with its last refused write.
+         */
         get: operations["list_sources"];
         put?: never;
         post?: never;
@@ -1261,7 +1267,7 @@ export interface components {
             /** @description Whether that view has begun. Until then a view change is in progress. */
             active?: boolean;
             backfill?: components["schemas"]["BackfillStatus"] | null;
-            /** @description Whether the server may lack the newest records, and therefore reports no absence. */
+            /** @description Whether the server may lack the newest records, and therefore serves only stale reads. */
             catchingUp?: boolean;
             /** @description The chain hash after that sequence, 64 hex digits. */
             chainHash: string;
@@ -1341,6 +1347,8 @@ export interface components {
              * @description The sequence of the node's stable checkpoint.
              */
             stable?: number;
+            /** @description While the server is catching up, the time after which it may lack records. */
+            staleSinceMs?: number;
             storage?: components["schemas"]["StorageStatus"] | null;
             /** @description Whether the node would be ready, but takes no payloads because little disk space is left. */
             storageLow?: boolean;
@@ -1482,6 +1490,8 @@ export interface components {
         };
         /** @description Every response that is not a success, on every port: a problem document (RFC 9457). */
         Problem: {
+            /** @description The result for each payload of a batch that has not executed whole. */
+            answers?: components["schemas"]["BatchAnswer"][];
             /** @description A fixed word for programs. */
             code: string;
             /** @description One sentence: what is wrong, with the value that is wrong. */
@@ -1490,6 +1500,8 @@ export interface components {
             field?: string | null;
             /** @description The fix. */
             fix?: string | null;
+            /** @description The `Idempotency-Key` with which a retry of the write adds no copy. */
+            idempotencyKey?: string;
             resume?: components["schemas"]["ResumePoint"];
             /**
              * Format: int32
@@ -1500,6 +1512,8 @@ export interface components {
             title: string;
             /** @description A URN that ends with `code`. */
             type: string;
+            /** @description The `Valid-Until` of that retry. */
+            validUntil?: number;
         };
         /** @description The reason why a node keeps records that exceed a retention limit. */
         PruningWaitStatus: {
@@ -1580,6 +1594,21 @@ export interface components {
              */
             timeMs: number;
         };
+        /** @description A write that a gateway refused. */
+        RefusedWrite: {
+            /**
+             * Format: int32
+             * @description Its status code.
+             */
+            status: number;
+            /**
+             * Format: int64
+             * @description The time of the response, Unix milliseconds.
+             */
+            timeMs: number;
+            /** @description The topic that the request named, if the caller may know it. */
+            topic?: string | null;
+        };
         /** @description The chain and the first sequence with which a reader goes on after a restore. */
         ResumePoint: {
             chain: string;
@@ -1607,6 +1636,11 @@ export interface components {
         Source: {
             /**
              * Format: int64
+             * @description The size of their events before compression. Absent until the index of the whole period has it.
+             */
+            bytes?: number | null;
+            /**
+             * Format: int64
              * @description The number of entries.
              */
             entries: number;
@@ -1627,6 +1661,8 @@ export interface components {
         };
         /** @description Who wrote to which topic, and when. */
         SourceList: {
+            /** @description The clients of a gateway that may write to the listed topics. */
+            clients?: components["schemas"]["WritingClient"][];
             /** @description False if the period includes records that this server does not hold or cannot read. */
             complete: boolean;
             /** @description The senders that have an expected interval. */
@@ -1768,6 +1804,17 @@ export interface components {
              */
             timestampMs: number;
         };
+        /** @description A client that may write, whether or not it has. */
+        WritingClient: {
+            /**
+             * Format: int64
+             * @description The end of its access, Unix milliseconds.
+             */
+            expiresMs?: number | null;
+            lastRefusal?: components["schemas"]["RefusedWrite"] | null;
+            /** @description Its name, which its entries have as their sender. */
+            sender: string;
+        };
     };
     responses: {
         /** @description 403 `forbidden_origin`: a gateway with CORS received a preflight request (OPTIONS, on any path) from an origin that it does not allow */
@@ -1850,7 +1897,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The server is not ready, overloaded, or about to stop */
+            /** @description The server is not ready, behind, overloaded or stopping, or a write is undecided */
             503: {
                 headers: {
                     "Retry-After"?: number;
@@ -1942,7 +1989,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The server is not ready, overloaded, or about to stop */
+            /** @description The server is not ready, behind, overloaded or stopping, or a write is undecided */
             503: {
                 headers: {
                     "Retry-After"?: number;
@@ -2032,7 +2079,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The server is not ready, overloaded, or about to stop */
+            /** @description The server is not ready, behind, overloaded or stopping, or a write is undecided */
             503: {
                 headers: {
                     "Retry-After"?: number;
@@ -2131,7 +2178,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The server is not ready, overloaded, or about to stop */
+            /** @description The server is not ready, behind, overloaded or stopping, or a write is undecided */
             503: {
                 headers: {
                     "Retry-After"?: number;
@@ -2241,7 +2288,7 @@ export interface operations {
                 interval?: number;
                 /** @description The clock of the histogram and of the groups' times: `record`, the default, or `event`. */
                 time?: string;
-                /** @description The most values of each field. The default is 10. */
+                /** @description The most values of each field. The default is 10. With 10000, each response to a partial count lists all its values. */
                 top?: number;
                 /** @description The most groups. The default is `top`. */
                 maxGroups?: number;
@@ -2251,6 +2298,8 @@ export interface operations {
                 order?: string;
                 /** @description The `X-Creto-Chain` of the response that the position is from. With it, a position that would skip events after a restore is refused. */
                 chain?: string;
+                /** @description Accepts a result from a server that may be behind, instead of 503 `not_current`. */
+                stale?: boolean;
             };
             header?: never;
             path?: never;
@@ -2262,6 +2311,7 @@ export interface operations {
             200: {
                 headers: {
                     "X-Creto-Chain"?: string;
+                    "X-Creto-Stale-Since"?: string;
                     [name: string]: unknown;
                 };
                 content: {
@@ -2333,7 +2383,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The server is not ready, overloaded, or about to stop */
+            /** @description The server is not ready, behind, overloaded or stopping, or a write is undecided */
             503: {
                 headers: {
                     "Retry-After"?: number;
@@ -2448,6 +2498,8 @@ export interface operations {
                      *     `1h`, `yesterday`, or Unix milliseconds.
                      */
                     since?: string;
+                    /** @description Accepts a result from a server that may be behind, instead of 503 `not_current`. */
+                    stale?: boolean;
                     /** @description Only this subject. */
                     subject?: string;
                     /** @description Only subjects that start with this. */
@@ -2470,7 +2522,7 @@ export interface operations {
                     to?: number;
                     /**
                      * Format: int64
-                     * @description The most values of each field. The default is 10.
+                     * @description The most values of each field. The default is 10. With 10000, each response to a partial count lists all its values.
                      */
                     top?: number;
                     /** @description Only this topic. Repeat it for several. The default is every topic that the caller may read. */
@@ -2487,6 +2539,7 @@ export interface operations {
             200: {
                 headers: {
                     "X-Creto-Chain"?: string;
+                    "X-Creto-Stale-Since"?: string;
                     [name: string]: unknown;
                 };
                 content: {
@@ -2585,7 +2638,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The server is not ready, overloaded, or about to stop */
+            /** @description The server is not ready, behind, overloaded or stopping, or a write is undecided */
             503: {
                 headers: {
                     "Retry-After"?: number;
@@ -2702,6 +2755,8 @@ export interface operations {
                 column?: string;
                 /** @description The `X-Creto-Chain` of the response that the position is from. With it, a position that would skip events after a restore is refused. */
                 chain?: string;
+                /** @description Accepts a result from a server that may be behind, instead of 503 `not_current`. */
+                stale?: boolean;
             };
             header?: never;
             path?: never;
@@ -2713,6 +2768,7 @@ export interface operations {
             200: {
                 headers: {
                     "X-Creto-Chain"?: string;
+                    "X-Creto-Stale-Since"?: string;
                     [name: string]: unknown;
                 };
                 content: {
@@ -2784,7 +2840,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The server is not ready, overloaded, or about to stop */
+            /** @description The server is not ready, behind, overloaded or stopping, or a write is undecided */
             503: {
                 headers: {
                     "Retry-After"?: number;
@@ -2899,6 +2955,8 @@ export interface operations {
                     skipParts?: boolean;
                     /** @description `recordTime`, the default, or `eventTime`, with the events that name no time at the end. */
                     sort?: string;
+                    /** @description Accepts a result from a server that may be behind, instead of 503 `not_current`. */
+                    stale?: boolean;
                     /** @description Only this subject. */
                     subject?: string;
                     /** @description Only subjects that start with this. */
@@ -2929,6 +2987,7 @@ export interface operations {
             200: {
                 headers: {
                     "X-Creto-Chain"?: string;
+                    "X-Creto-Stale-Since"?: string;
                     [name: string]: unknown;
                 };
                 content: {
@@ -3027,7 +3086,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The server is not ready, overloaded, or about to stop */
+            /** @description The server is not ready, behind, overloaded or stopping, or a write is undecided */
             503: {
                 headers: {
                     "Retry-After"?: number;
@@ -3041,7 +3100,10 @@ export interface operations {
     };
     get_entry: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description Accepts a result from a server that may be behind, instead of 503 `not_current`. */
+                stale?: boolean;
+            };
             header?: never;
             path: {
                 /** @description The id of the entry */
@@ -3054,6 +3116,7 @@ export interface operations {
             /** @description The event */
             200: {
                 headers: {
+                    "X-Creto-Stale-Since"?: string;
                     [name: string]: unknown;
                 };
                 content: {
@@ -3116,7 +3179,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The server is not ready, overloaded, or about to stop */
+            /** @description The server is not ready, behind, overloaded or stopping, or a write is undecided */
             503: {
                 headers: {
                     "Retry-After"?: number;
@@ -3144,10 +3207,6 @@ export interface operations {
             200: {
                 headers: {
                     ETag?: string;
-                    /** @description Why the list may be incomplete, percent-encoded */
-                    "X-Creto-Warning"?: string | null;
-                    /** @description `catching_up` */
-                    "X-Creto-Warning-Codes"?: string | null;
                     [name: string]: unknown;
                 };
                 content: {
@@ -3197,7 +3256,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The server is not ready, overloaded, or about to stop */
+            /** @description The server is not ready, behind, overloaded or stopping, or a write is undecided */
             503: {
                 headers: {
                     "Retry-After"?: number;
@@ -3218,6 +3277,8 @@ export interface operations {
                 to?: number;
                 /** @description The `X-Creto-Chain` of the response that the position is from. With it, a position that would skip events after a restore is refused. */
                 chain?: string;
+                /** @description Accepts a result from a server that may be behind, instead of 503 `not_current`. */
+                stale?: boolean;
             };
             header?: never;
             path?: never;
@@ -3229,9 +3290,10 @@ export interface operations {
             200: {
                 headers: {
                     "X-Creto-Chain"?: string;
+                    "X-Creto-Stale-Since"?: string;
                     /** @description Why the list may be incomplete, percent-encoded */
                     "X-Creto-Warning"?: string | null;
-                    /** @description `catching_up` */
+                    /** @description `stale` */
                     "X-Creto-Warning-Codes"?: string | null;
                     [name: string]: unknown;
                 };
@@ -3304,7 +3366,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The server is not ready, overloaded, or about to stop */
+            /** @description The server is not ready, behind, overloaded or stopping, or a write is undecided */
             503: {
                 headers: {
                     "Retry-After"?: number;
@@ -3321,6 +3383,8 @@ export interface operations {
             query?: {
                 /** @description The number of the first piece of evidence in the page. The default is 0, the oldest. */
                 from?: number;
+                /** @description Accepts a result from a server that may be behind, instead of 503 `not_current`. */
+                stale?: boolean;
             };
             header?: never;
             path?: never;
@@ -3331,9 +3395,10 @@ export interface operations {
             /** @description At most 64 pieces, and the next number */
             200: {
                 headers: {
+                    "X-Creto-Stale-Since"?: string;
                     /** @description Why the list may be incomplete, percent-encoded */
                     "X-Creto-Warning"?: string | null;
-                    /** @description `catching_up` */
+                    /** @description `stale` */
                     "X-Creto-Warning-Codes"?: string | null;
                     [name: string]: unknown;
                 };
@@ -3387,7 +3452,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The server is not ready, overloaded, or about to stop */
+            /** @description The server is not ready, behind, overloaded or stopping, or a write is undecided */
             503: {
                 headers: {
                     "Retry-After"?: number;
@@ -3474,7 +3539,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The server is not ready, overloaded, or about to stop */
+            /** @description The server is not ready, behind, overloaded or stopping, or a write is undecided */
             503: {
                 headers: {
                     "Retry-After"?: number;
@@ -3589,6 +3654,8 @@ export interface operations {
                 column?: string;
                 /** @description The `X-Creto-Chain` of the response that the position is from. With it, a position that would skip events after a restore is refused. */
                 chain?: string;
+                /** @description Accepts a result from a server that may be behind, instead of 503 `not_current`. */
+                stale?: boolean;
             };
             header?: never;
             path?: never;
@@ -3606,6 +3673,7 @@ export interface operations {
                     "X-Creto-Chain"?: string;
                     /** @description False if records of the period are pruned */
                     "X-Creto-Complete"?: boolean;
+                    "X-Creto-Stale-Since"?: string;
                     /** @description Why entries may be missing, percent-encoded */
                     "X-Creto-Warning"?: string | null;
                     /** @description The codes of that warning, separated by commas */
@@ -3682,7 +3750,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The server is not ready, overloaded, or about to stop */
+            /** @description The server is not ready, behind, overloaded or stopping, or a write is undecided */
             503: {
                 headers: {
                     "Retry-After"?: number;
@@ -3792,6 +3860,8 @@ export interface operations {
                     since?: string;
                     /** @description `recordTime`, the default, or `eventTime`, with the events that name no time at the end. */
                     sort?: string;
+                    /** @description Accepts a result from a server that may be behind, instead of 503 `not_current`. */
+                    stale?: boolean;
                     /** @description Only this subject. */
                     subject?: string;
                     /** @description Only subjects that start with this. */
@@ -3828,6 +3898,7 @@ export interface operations {
                     "X-Creto-Chain"?: string;
                     /** @description False if records of the period are pruned */
                     "X-Creto-Complete"?: boolean;
+                    "X-Creto-Stale-Since"?: string;
                     /** @description Why entries may be missing, percent-encoded */
                     "X-Creto-Warning"?: string | null;
                     /** @description The codes of that warning, separated by commas */
@@ -3931,7 +4002,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The server is not ready, overloaded, or about to stop */
+            /** @description The server is not ready, behind, overloaded or stopping, or a write is undecided */
             503: {
                 headers: {
                     "Retry-After"?: number;
@@ -3964,6 +4035,8 @@ export interface operations {
                 cursor?: string;
                 /** @description The `X-Creto-Chain` of the response that the position is from. With it, a position that would skip events after a restore is refused. */
                 chain?: string;
+                /** @description Accepts a result from a server that may be behind, instead of 503 `not_current`. */
+                stale?: boolean;
             };
             header?: never;
             path: {
@@ -3982,9 +4055,10 @@ export interface operations {
                 headers: {
                     "X-Creto-Chain"?: string;
                     "X-Creto-Cursor"?: string;
+                    "X-Creto-Stale-Since"?: string;
                     /** @description Names the final records that cannot be proved, percent-encoded */
                     "X-Creto-Warning"?: string | null;
-                    /** @description `unproved_records` */
+                    /** @description `unproved_records`, `stale` */
                     "X-Creto-Warning-Codes"?: string | null;
                     [name: string]: unknown;
                 };
@@ -4057,7 +4131,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The server is not ready, overloaded, or about to stop */
+            /** @description The server is not ready, behind, overloaded or stopping, or a write is undecided */
             503: {
                 headers: {
                     "Retry-After"?: number;
@@ -4144,7 +4218,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The server is not ready, overloaded, or about to stop */
+            /** @description The server is not ready, behind, overloaded or stopping, or a write is undecided */
             503: {
                 headers: {
                     "Retry-After"?: number;
@@ -4273,7 +4347,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The server is not ready, overloaded, or about to stop */
+            /** @description The server is not ready, behind, overloaded or stopping, or a write is undecided */
             503: {
                 headers: {
                     "Retry-After"?: number;
@@ -4402,7 +4476,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The server is not ready, overloaded, or about to stop */
+            /** @description The server is not ready, behind, overloaded or stopping, or a write is undecided */
             503: {
                 headers: {
                     "Retry-After"?: number;
@@ -4684,7 +4758,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The server is not ready, overloaded, or about to stop */
+            /** @description The server is not ready, behind, overloaded or stopping, or a write is undecided */
             503: {
                 headers: {
                     "Retry-After"?: number;
@@ -4707,7 +4781,10 @@ export interface operations {
     };
     look_up: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description Accepts a result from a server that may be behind, instead of 503 `not_current`. */
+                stale?: boolean;
+            };
             header?: {
                 /** @description The ETag of the response that the client already has */
                 "If-None-Match"?: string | null;
@@ -4728,6 +4805,7 @@ export interface operations {
                     "X-Creto-Index"?: number;
                     "X-Creto-Outcome"?: string;
                     "X-Creto-Sequence"?: number;
+                    "X-Creto-Stale-Since"?: string;
                     "X-Creto-Time-Ms"?: number;
                     [name: string]: unknown;
                 };
@@ -4808,7 +4886,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The server is not ready, overloaded, or about to stop */
+            /** @description The server is not ready, behind, overloaded or stopping, or a write is undecided */
             503: {
                 headers: {
                     "Retry-After"?: number;
@@ -4871,6 +4949,16 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
+            /** @description The payload was ordered too late and will never execute, or the records have expired */
+            410: {
+                headers: {
+                    "X-Creto-Outcome"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
             /** @description The body is too large */
             413: {
                 headers: {
@@ -4907,7 +4995,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The server is not ready, overloaded, or about to stop */
+            /** @description The server is not ready, behind, overloaded or stopping, or a write is undecided */
             503: {
                 headers: {
                     "Retry-After"?: number;
@@ -4977,7 +5065,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The server is not ready, overloaded, or about to stop */
+            /** @description The server is not ready, behind, overloaded or stopping, or a write is undecided */
             503: {
                 headers: {
                     "Retry-After"?: number;
@@ -5043,7 +5131,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The server is not ready, overloaded, or about to stop */
+            /** @description The server is not ready, behind, overloaded or stopping, or a write is undecided */
             503: {
                 headers: {
                     "Retry-After"?: number;
@@ -5134,7 +5222,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The server is not ready, overloaded, or about to stop */
+            /** @description The server is not ready, behind, overloaded or stopping, or a write is undecided */
             503: {
                 headers: {
                     "Retry-After"?: number;
@@ -5251,7 +5339,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The server is not ready, overloaded, or about to stop */
+            /** @description The server is not ready, behind, overloaded or stopping, or a write is undecided */
             503: {
                 headers: {
                     "Retry-After"?: number;
@@ -5351,7 +5439,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The server is not ready, overloaded, or about to stop */
+            /** @description The server is not ready, behind, overloaded or stopping, or a write is undecided */
             503: {
                 headers: {
                     "Retry-After"?: number;
@@ -5451,7 +5539,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The server is not ready, overloaded, or about to stop */
+            /** @description The server is not ready, behind, overloaded or stopping, or a write is undecided */
             503: {
                 headers: {
                     "Retry-After"?: number;
@@ -5574,6 +5662,8 @@ export interface operations {
                 time?: string;
                 /** @description The `X-Creto-Chain` of the response that the position is from. With it, a position that would skip events after a restore is refused. */
                 chain?: string;
+                /** @description Accepts a result from a server that may be behind, instead of 503 `not_current`. */
+                stale?: boolean;
             };
             header?: never;
             path?: never;
@@ -5585,6 +5675,7 @@ export interface operations {
             200: {
                 headers: {
                     "X-Creto-Chain"?: string;
+                    "X-Creto-Stale-Since"?: string;
                     [name: string]: unknown;
                 };
                 content: {
@@ -5665,7 +5756,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The server is not ready, overloaded, or about to stop */
+            /** @description The server is not ready, behind, overloaded or stopping, or a write is undecided */
             503: {
                 headers: {
                     "Retry-After"?: number;
@@ -5700,6 +5791,8 @@ export interface operations {
                 interval?: number;
                 /** @description The `X-Creto-Chain` of the response that the position is from. With it, a position that would skip events after a restore is refused. */
                 chain?: string;
+                /** @description Accepts a result from a server that may be behind, instead of 503 `not_current`. */
+                stale?: boolean;
             };
             header?: never;
             path?: never;
@@ -5711,6 +5804,7 @@ export interface operations {
             200: {
                 headers: {
                     "X-Creto-Chain"?: string;
+                    "X-Creto-Stale-Since"?: string;
                     [name: string]: unknown;
                 };
                 content: {
@@ -5782,7 +5876,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The server is not ready, overloaded, or about to stop */
+            /** @description The server is not ready, behind, overloaded or stopping, or a write is undecided */
             503: {
                 headers: {
                     "Retry-After"?: number;
@@ -5917,7 +6011,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The server is not ready, overloaded, or about to stop */
+            /** @description The server is not ready, behind, overloaded or stopping, or a write is undecided */
             503: {
                 headers: {
                     "Retry-After"?: number;
@@ -6084,7 +6178,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The server is not ready, overloaded, or about to stop */
+            /** @description The server is not ready, behind, overloaded or stopping, or a write is undecided */
             503: {
                 headers: {
                     "Retry-After"?: number;
@@ -6151,7 +6245,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The server is not ready, overloaded, or about to stop */
+            /** @description The server is not ready, behind, overloaded or stopping, or a write is undecided */
             503: {
                 headers: {
                     "Retry-After"?: number;
@@ -6208,7 +6302,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The server is not ready, overloaded, or about to stop */
+            /** @description The server is not ready, behind, overloaded or stopping, or a write is undecided */
             503: {
                 headers: {
                     "Retry-After"?: number;
@@ -6313,7 +6407,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The server is not ready, overloaded, or about to stop */
+            /** @description The server is not ready, behind, overloaded or stopping, or a write is undecided */
             503: {
                 headers: {
                     "Retry-After"?: number;

@@ -121,14 +121,17 @@ export class Refused extends Error {
     /** @param {Problem} problem */
     constructor(problem: Problem);
     problem: {
+        answers?: components["schemas"]["BatchAnswer"][];
         code: string;
         detail: string;
         field?: string | null;
         fix?: string | null;
+        idempotencyKey?: string;
         resume?: components["schemas"]["ResumePoint"];
         status: number;
         title: string;
         type: string;
+        validUntil?: number;
     };
     /**
      * The index of the character (code point) at which a `query` is not understood.

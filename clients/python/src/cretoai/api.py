@@ -694,6 +694,25 @@ class RecentRecord(TypedDict):
     """
 
 
+class RefusedWrite(TypedDict):
+    """
+    A write that a gateway refused.
+    """
+
+    status: int
+    """
+    Its status code.
+    """
+    timeMs: int
+    """
+    The time of the response, Unix milliseconds.
+    """
+    topic: NotRequired[str | None]
+    """
+    The topic that the request named, if the caller may know it.
+    """
+
+
 ResumePoint = TypedDict(
     "ResumePoint",
     {
@@ -714,6 +733,10 @@ class Source(TypedDict):
     The entries of one sender in one topic.
     """
 
+    bytes: NotRequired[int | None]
+    """
+    The size of their events before compression. Absent until the index of the whole period has it.
+    """
     entries: int
     """
     The number of entries.
@@ -734,22 +757,6 @@ class Source(TypedDict):
     """
     The topic.
     """
-
-
-SourceList = TypedDict(
-    "SourceList",
-    {
-        "complete": bool,
-        "expected": list[ExpectedSender],
-        "from": int,
-        "histogram": list[Bucket],
-        "sources": list[Source],
-        "to": int,
-        "truncated": bool,
-        "warning": NotRequired[str | None],
-        "warningCodes": NotRequired[list[str]],
-    },
-)
 
 
 class StorageStatus(TypedDict):
@@ -828,6 +835,22 @@ class VertexLink(TypedDict):
     id: str
     """
     The vertex's hash, 64 hexadecimal digits.
+    """
+
+
+class WritingClient(TypedDict):
+    """
+    A client that may write, whether or not it has.
+    """
+
+    expiresMs: NotRequired[int | None]
+    """
+    The end of its access, Unix milliseconds.
+    """
+    lastRefusal: NotRequired[RefusedWrite | None]
+    sender: str
+    """
+    Its name, which its entries have as their sender.
     """
 
 
@@ -912,7 +935,7 @@ class NodeStatus(TypedDict):
     backfill: NotRequired[BackfillStatus | None]
     catchingUp: NotRequired[bool]
     """
-    Whether the server may lack the newest records, and therefore reports no absence.
+    Whether the server may lack the newest records, and therefore serves only stale reads.
     """
     chainHash: str
     """
@@ -1007,6 +1030,10 @@ class NodeStatus(TypedDict):
     """
     The sequence of the node's stable checkpoint.
     """
+    staleSinceMs: NotRequired[int]
+    """
+    While the server is catching up, the time after which it may lack records.
+    """
     storage: NotRequired[StorageStatus | None]
     storageLow: NotRequired[bool]
     """
@@ -1070,42 +1097,6 @@ class OrderedPayload(TypedDict):
     """
 
 
-class Problem(TypedDict):
-    """
-    Every response that is not a success, on every port: a problem document (RFC 9457).
-    """
-
-    code: str
-    """
-    A fixed word for programs.
-    """
-    detail: str
-    """
-    One sentence: what is wrong, with the value that is wrong.
-    """
-    field: NotRequired[str | None]
-    """
-    The header, parameter or field that is wrong, if one is.
-    """
-    fix: NotRequired[str | None]
-    """
-    The fix.
-    """
-    resume: NotRequired[ResumePoint]
-    status: int
-    """
-    The status of the response.
-    """
-    title: str
-    """
-    `code` in words.
-    """
-    type: str
-    """
-    A URN that ends with `code`.
-    """
-
-
 class RecordView(TypedDict):
     """
     A decision, with the payloads that it ordered.
@@ -1135,6 +1126,23 @@ class RecordView(TypedDict):
     """
     Its time, Unix milliseconds.
     """
+
+
+SourceList = TypedDict(
+    "SourceList",
+    {
+        "clients": NotRequired[list[WritingClient]],
+        "complete": bool,
+        "expected": list[ExpectedSender],
+        "from": int,
+        "histogram": list[Bucket],
+        "sources": list[Source],
+        "to": int,
+        "truncated": bool,
+        "warning": NotRequired[str | None],
+        "warningCodes": NotRequired[list[str]],
+    },
+)
 
 
 class TipList(TypedDict):
@@ -1201,30 +1209,6 @@ class VertexView(TypedDict):
     timestampMs: int
     """
     The time of sealing as its author claims it, Unix milliseconds.
-    """
-
-
-class BatchAnswer(TypedDict):
-    """
-    The result for one payload of a batch.
-    """
-
-    payload: NotRequired[PayloadStatus | None]
-    problem: NotRequired[Problem | None]
-    status: int
-    """
-    The status code that a request with this payload alone would have got.
-    """
-
-
-class BatchAnswers(TypedDict):
-    """
-    The results of a batch.
-    """
-
-    answers: list[BatchAnswer]
-    """
-    One for each payload, in the order of the request.
     """
 
 
@@ -1295,4 +1279,76 @@ class ScanPage(TypedDict):
     keys: NotRequired[list[str]]
     """
     The first matches by event time, each as `TIME-SEQUENCE-INDEX`.
+    """
+
+
+class BatchAnswer(TypedDict):
+    """
+    The result for one payload of a batch.
+    """
+
+    payload: NotRequired[PayloadStatus | None]
+    problem: NotRequired[Problem | None]
+    status: int
+    """
+    The status code that a request with this payload alone would have got.
+    """
+
+
+class BatchAnswers(TypedDict):
+    """
+    The results of a batch.
+    """
+
+    answers: list[BatchAnswer]
+    """
+    One for each payload, in the order of the request.
+    """
+
+
+class Problem(TypedDict):
+    """
+    Every response that is not a success, on every port: a problem document (RFC 9457).
+    """
+
+    answers: NotRequired[list[BatchAnswer]]
+    """
+    The result for each payload of a batch that has not executed whole.
+    """
+    code: str
+    """
+    A fixed word for programs.
+    """
+    detail: str
+    """
+    One sentence: what is wrong, with the value that is wrong.
+    """
+    field: NotRequired[str | None]
+    """
+    The header, parameter or field that is wrong, if one is.
+    """
+    fix: NotRequired[str | None]
+    """
+    The fix.
+    """
+    idempotencyKey: NotRequired[str]
+    """
+    The `Idempotency-Key` with which a retry of the write adds no copy.
+    """
+    resume: NotRequired[ResumePoint]
+    status: int
+    """
+    The status of the response.
+    """
+    title: str
+    """
+    `code` in words.
+    """
+    type: str
+    """
+    A URN that ends with `code`.
+    """
+    validUntil: NotRequired[int]
+    """
+    The `Valid-Until` of that retry.
     """
