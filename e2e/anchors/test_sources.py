@@ -139,7 +139,10 @@ def test_plan_warns_of_a_subject_and_of_an_unread_source(ledger: Lab) -> None:
     assert "matches 1," in result.stdout and 'about "Pat@example.com"' in result.stderr
     result = ledger.attempt(*command, 'contains:"pat@example.com" OR subject:"Pat@example.com"')
     assert "matches 2," in result.stdout and "Pat@" not in result.stderr
-    assert "1 entry lacks the field actor" in ledger.attempt(*command, 'actor:"pat@example.com"').stderr
+    assert (
+        "1 entry lacks the field actor"
+        in ledger.attempt(*command, 'actor:"pat@example.com"').stderr
+    )
 
 
 def test_terminal_gets_no_control_character_and_a_pipe_gets_the_bytes(ledger: Lab) -> None:

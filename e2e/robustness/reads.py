@@ -46,7 +46,7 @@ def refusal_of(path: str, response: Response) -> Refusal:
     """Only a problem document that asks for a retry is a refusal."""
     try:
         status, code, detail = map(response.json().__getitem__, ("status", "code", "detail"))
-    except (ValueError, LookupError, TypeError, AttributeError):
+    except ValueError, LookupError, TypeError, AttributeError:
         status = code = detail = ""
     expected = 404 if code == "receipt_not_ready" else 503
     is_refusal = status == response.status == expected and detail
