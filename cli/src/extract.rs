@@ -14,7 +14,8 @@ pub(crate) mod verify;
 use crate::{
     epochs::{Form, dates, lineage},
     evidence::{self, parse_duration},
-    files, print,
+    files::{self, note_saved},
+    print,
     prover::Prover,
     remembered,
 };
@@ -89,11 +90,6 @@ async fn save_genesis(client: &Client, extract: &Path, chain_id: Hash) -> Result
     files::write(&path, &bytes)?;
     note_saved(&path, "which an auditor with the genesis from before the restore needs");
     Ok(())
-}
-
-/// Tells the user of a file that was saved beside the requested one.
-pub(crate) fn note_saved(path: &Path, purpose: &str) {
-    eprintln!("cretoai: also saved {}, {purpose}", printable(&path.to_string_lossy()));
 }
 
 fn default_file(topic: &Topic) -> PathBuf {

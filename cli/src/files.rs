@@ -1,6 +1,7 @@
 //! Atomic file writes: a failure leaves the old content, and no reader sees half a file.
 
 use anyhow::{Context, Result};
+use cretoai_args::text::printable;
 use cretoai_control::files::{
     create_private, create_private_directory, sync_directory, write_private,
 };
@@ -33,6 +34,11 @@ pub(crate) fn write_state(path: &Path, bytes: &[u8]) -> Result<()> {
             .with_context(|| format!("writing {}", path.display()))?;
     }
     write(path, bytes)
+}
+
+/// Tells the user of a file that was saved beside the requested one.
+pub(crate) fn note_saved(path: &Path, purpose: &str) {
+    eprintln!("cretoai: also saved {}, {purpose}", printable(&path.to_string_lossy()));
 }
 
 /// Makes a rename to `path` durable, where that is possible: a directory may be writable but not

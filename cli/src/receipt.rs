@@ -5,8 +5,8 @@
 
 use crate::{
     epochs::{Form, lineage},
-    extract::note_saved,
-    files, print,
+    files::{self, note_saved},
+    print,
     prover::{Prover, build_proof, fetch_receipt},
     remembered,
 };

@@ -10,6 +10,7 @@ import time
 from contextlib import ExitStack, suppress
 from hashlib import sha256
 from pathlib import Path
+from typing import Any
 
 import pytest
 from cretoai.receipt import genesis_of
@@ -200,3 +201,35 @@ def lab(bucket, tmp_path, monkeypatch):
     monkeypatch.setenv("CRETO_BACKUP_UNENCRYPTED", "true")
     with ExitStack() as stack:
         yield Lab(stack, bucket)
+
+
+class Feed:
+    """A follower whose output is NAME.jsonl, and whose position is in NAME.cursor."""
+
+    def __init__(self, lab: Lab, name: str, *arguments: str) -> None:
+        self.lab = lab
+        self.name = name
+        self.arguments = arguments
+        self.output = Path(f"{name}.jsonl")
+        self.cursor_file = Path(f"{name}.cursor")
+        self.start()
+
+    def start(self) -> None:
+        command = [str(BINARIES / "cretoai"), "search", "--follow", f"--home={self.name}", "-ojson"]
+        command += [f"--cursor-file={self.cursor_file}", *self.arguments]
+        with self.output.open("ab") as output, Path(f"{self.name}.log").open("ab") as log:
+            self.lab.processes[self.name] = subprocess.Popen(command, stdout=output, stderr=log)
+
+    def kill(self) -> None:
+        self.lab.kill(self.name)
+
+    def entries(self) -> list[Any]:
+        """The whole lines so far."""
+        found = []
+        for line in self.output.read_text().splitlines():
+            with suppress(ValueError):
+                found.append(json.loads(line))
+        return found
+
+    def ids(self) -> list[str]:
+        return [entry["id"] for entry in self.entries()]

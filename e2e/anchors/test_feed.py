@@ -6,8 +6,7 @@ import select
 import subprocess
 from itertools import count
 
-from conftest import BINARIES, HOST, Lab, get
-from feed import Feed
+from conftest import BINARIES, HOST, Feed, Lab, get
 from harness import request, wait_for
 
 NODE = f"http://{HOST}:8080"

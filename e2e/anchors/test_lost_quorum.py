@@ -21,8 +21,7 @@ from threading import Event, Thread
 from typing import Any
 
 import pytest
-from conftest import BINARIES, GATEWAY, HOST, Lab, get
-from feed import Feed
+from conftest import BINARIES, GATEWAY, HOST, Feed, Lab, get
 from harness import preloadable, request, wait_for
 from harness.manual import commands
 

@@ -1,7 +1,10 @@
 //! Fetches the records that date the ends of epochs, for a timed trust file.
 
 use super::{fetch_genesis, update_of};
-use crate::{extract::note_saved, files, remembered};
+use crate::{
+    files::{self, note_saved},
+    remembered,
+};
 use anyhow::{Context, Result, ensure};
 use cretoai_client::Client;
 use cretoai_types::{Epoch, Receipt, decode};

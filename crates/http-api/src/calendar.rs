@@ -5,7 +5,7 @@
 //! those up. Where a day may begin within a quarter, as in St. John's until 2011, that page is
 //! counted again by half minutes.
 
-use crate::{ApiError, filter::bad};
+use crate::ApiError;
 use cretoai_entry::Interval;
 use cretoai_search::{Goal, Grouping, Scan, Scanned};
 use jiff::{
@@ -26,15 +26,6 @@ const ORIGIN: Date = date(1969, 12, 29);
 pub(crate) struct Calendar {
     zone: TimeZone,
     days: i64,
-}
-
-/// Reads a parameter that names a time zone.
-pub(crate) fn time_zone(parameter: &'static str, name: &str) -> Result<TimeZone, ApiError> {
-    // A query turns the unescaped plus sign of an offset into a space.
-    let restored = name.strip_prefix(' ').map(|digits| format!("+{digits}"));
-    cretoai_args::zone::parse(restored.as_deref().unwrap_or(name)).map_err(|_| {
-        bad(parameter, name, "is no time zone", "send one such as Europe/Berlin, UTC or %2B05:30")
-    })
 }
 
 impl Calendar {

@@ -3,10 +3,10 @@
 use crate::{
     ApiError, TopicGrant,
     advice::{FirstPage, omissions},
-    calendar::{self, Calendar},
+    calendar::Calendar,
     cancel::end_with_caller,
     count_loop::scan_counts,
-    filter::{Filter, bad, check_names},
+    filter::{self, Filter, bad, check_names},
     openapi::Refusal,
     parameters::{LARGEST, number, period_in, sequence},
     request::{Api, Shared},
@@ -180,7 +180,7 @@ async fn count_entries(
     ];
     let mut repeated = [("by", &mut counted.by), ("groupBy", &mut counted.group_by)];
     let mut filter = Filter::parse_with(&uri, &mut single, &mut repeated)?;
-    let zone = time_zone.as_ref().map(|name| calendar::time_zone("timeZone", name)).transpose()?;
+    let zone = time_zone.as_ref().map(|name| filter::time_zone("timeZone", name)).transpose()?;
     filter.date_zone = time_zone.or(filter.date_zone);
     let date_zone = filter.zone()?;
     let now_ms = filter.now_ms()?;

@@ -131,6 +131,15 @@ pub(crate) fn bad(field: &'static str, value: &str, why: &str, fix: &str) -> Api
     ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", detail).field(field).fix(fix)
 }
 
+/// Reads a parameter that names a time zone.
+pub(crate) fn time_zone(parameter: &'static str, name: &str) -> Result<TimeZone, ApiError> {
+    // A query turns the unescaped plus sign of an offset into a space.
+    let restored = name.strip_prefix(' ').map(|digits| format!("+{digits}"));
+    cretoai_args::zone::parse(restored.as_deref().unwrap_or(name)).map_err(|_| {
+        bad(parameter, name, "is no time zone", "send one such as Europe/Berlin, UTC or %2B05:30")
+    })
+}
+
 pub(crate) fn boolean(name: &'static str, text: Option<&str>) -> Result<bool, ApiError> {
     let text = text.unwrap_or("false");
     text.parse().map_err(|_| bad(name, text, "is not a boolean", "send true or false"))
@@ -277,7 +286,7 @@ impl Filter {
 
     pub(crate) fn zone(&self) -> Result<TimeZone, ApiError> {
         let name = self.date_zone.as_deref();
-        name.map_or(Ok(TimeZone::UTC), |name| crate::calendar::time_zone("dateZone", name))
+        name.map_or(Ok(TimeZone::UTC), |name| time_zone("dateZone", name))
     }
 
     fn syntax(&self) -> Result<Option<Syntax>, ApiError> {

@@ -70,7 +70,11 @@ const FILES: &[(&str, &str, &str)] = &[
     ("/page/agreed.js", SCRIPT, include_str!("../../../clients/typescript/src/agreed.js")),
     ("/page/bundle.js", SCRIPT, include_str!("../../../clients/typescript/src/bundle.js")),
     ("/page/failures.js", SCRIPT, include_str!("../../../clients/typescript/src/failures.js")),
-    ("/page/observation.js", SCRIPT, include_str!("../../../clients/typescript/src/observation.js")),
+    (
+        "/page/observation.js",
+        SCRIPT,
+        include_str!("../../../clients/typescript/src/observation.js"),
+    ),
     ("/page/zip.js", SCRIPT, include_str!("../../../clients/typescript/src/zip.js")),
     ("/page/counts.js", SCRIPT, include_str!("../../../clients/typescript/src/counts.js")),
     ("/page/coverage.js", SCRIPT, include_str!("../../../clients/typescript/src/coverage.js")),
