@@ -152,8 +152,9 @@ async fn export_entries(
     let unevaluated = first.0.found.unevaluated;
     // Without a filter on the event, the search must stay one that reads no events.
     // The reader of frames goes on with pages instead, which count every such event.
-    search.event.ignores_bounds = search.event.is_revised() && !is_framed;
+    let may_ignore_bounds = search.event.is_revised() && !is_framed;
     if unevaluated > 0 {
+        search.event.ignores_bounds = may_ignore_bounds;
         first = api.locate_sorted(&search, position.clone()).await?;
     }
     // Pruned records have their own header.
@@ -188,6 +189,8 @@ async fn export_entries(
         _reserved: reserved,
         has_responded: false,
         has_version_warning: first.0.is_other_version,
+        may_ignore_bounds,
+        has_unannounced_gap: false,
         pending,
         column: 0,
         rules: None,
@@ -228,28 +231,37 @@ async fn export_entries(
 }
 
 /// The request for the next page, which ends when the client leaves.
-struct Prefetch(JoinHandle<Result<SortedPage, ApiError>>);
+struct Prefetch {
+    position: Position,
+    task: JoinHandle<Result<SortedPage, ApiError>>,
+}
 
 impl Prefetch {
     fn start(api: &Api, search: &Search, position: Position) -> Self {
         let (api, search) = (api.clone(), search.clone());
-        Self(tokio::spawn(async move {
+        let start = position.clone();
+        let task = tokio::spawn(async move {
             for _ in 0..RETRIES {
-                match api.locate_sorted(&search, position.clone()).await {
+                match api.locate_sorted(&search, start.clone()).await {
                     Err(error) if error.status() == StatusCode::SERVICE_UNAVAILABLE => {
                         sleep(BACKOFF).await;
                     }
                     page => return page,
                 }
             }
-            api.locate_sorted(&search, position).await
-        }))
+            api.locate_sorted(&search, start).await
+        });
+        Self { position, task }
+    }
+
+    async fn page(&mut self) -> Result<SortedPage, ApiError> {
+        (&mut self.task).await.map_err(|error| ApiError::internal(error.to_string()))?
     }
 }
 
 impl Drop for Prefetch {
     fn drop(&mut self) {
-        self.0.abort();
+        self.task.abort();
     }
 }
 
@@ -263,6 +275,10 @@ struct Export {
     has_responded: bool,
     /// Whether the headers say that the rules of another release apply.
     has_version_warning: bool,
+    /// Whether an event that exceeds a bound of decoding may be judged by what was read of it.
+    may_ignore_bounds: bool,
+    /// Whether such an event came too late for a warning in the headers.
+    has_unannounced_gap: bool,
     /// The entries of the current page that have no line yet.
     pending: VecDeque<(ListedEntry, EntryDetails)>,
     /// The rules of topics, if the fields of those entries are still to be derived.
@@ -319,8 +335,26 @@ impl Export {
     /// Waits for the next page. Returns false after the last.
     async fn turn_page(&mut self) -> Result<bool, ApiError> {
         let Some(mut next) = self.next.take() else { return Ok(false) };
-        let page = (&mut next.0).await.map_err(|error| ApiError::internal(error.to_string()))?;
-        self.take(page?).await.map(|()| true)
+        let mut page = next.page().await?;
+
+        // The export goes on, so that no sender can keep the other matches from a reader.
+        let has_unevaluated = page.0.found.unevaluated > 0;
+        if has_unevaluated && self.may_ignore_bounds && !self.search.event.ignores_bounds {
+            self.search.event.ignores_bounds = true;
+            self.has_unannounced_gap = true;
+            page = Prefetch::start(&self.api, &self.search, next.position.clone()).page().await?;
+        }
+        self.take(page).await.map(|()| true)
+    }
+
+    /// Fails after the last line if the export may lack matches of which its headers say nothing.
+    async fn check_complete(has_unannounced_gap: bool) -> Result<(), ApiError> {
+        if !has_unannounced_gap {
+            return Ok(());
+        }
+        // The connection sends the lines in its buffer only while the body has none ready.
+        tokio::task::yield_now().await;
+        Err(ApiError::internal("events that may match were too costly to evaluate in full"))
     }
 
     fn check_admitted(&mut self) -> Result<(), ApiError> {
@@ -400,7 +434,7 @@ impl Export {
                 break;
             }
             if !self.turn_page().await? {
-                return Ok(None);
+                return Self::check_complete(self.has_unannounced_gap).await.map(|()| None);
             }
         }
         let mut lines = Vec::with_capacity(BUFFER_BYTES);

@@ -1,10 +1,12 @@
 //! Reads that meet slow searches, and events that have lost their parts.
 
 use super::{Api, Backend};
+use axum::{body::Body, http::Request};
 use cretoai_client::api::Place;
 use cretoai_entry::{Cursor, EntryView, Metadata};
-use cretoai_http_api::{Found, Lookup, Search};
+use cretoai_http_api::{Description, Found, Lookup, Search, router};
 use cretoai_types::{Hash, Outcome, Payload, Sequence};
+use futures::StreamExt;
 use serde_json::Value;
 use std::{collections::HashMap, sync::Arc, time::Duration};
 use tokio::time::Instant;
@@ -16,6 +18,8 @@ pub(super) struct Ledger {
     payloads: HashMap<Hash, Lookup>,
     /// The time that a search takes for each of its matches.
     cost: Duration,
+    /// The record whose event exceeds a bound of decoding.
+    unevaluated: Option<u64>,
 }
 
 impl Ledger {
@@ -39,9 +43,11 @@ impl Ledger {
         let mut ahead = self.entries.iter().filter(|entry| Some(entry.cursor()) > search.cursor);
         let entries: Vec<_> = ahead.by_ref().take(search.limit).cloned().collect();
         tokio::time::sleep(self.cost * entries.len() as u32).await;
+        let has_costly = entries.iter().any(|entry| Some(entry.sequence) == self.unevaluated);
         Found {
             next: ahead.next().and(entries.last()).map(EntryView::cursor),
             entries,
+            unevaluated: u64::from(has_costly && !search.event.ignores_bounds),
             ..Found::default()
         }
     }
@@ -73,6 +79,29 @@ async fn slow_search_gives_more_pages_unless_a_gateway_compares_them() {
             count += 1;
         }
         assert!(listed == ids && pages.contains(&count), "{cost_us} µs{query}: {count} pages");
+    }
+}
+
+#[tokio::test]
+async fn export_has_all_lines_and_tells_of_an_unevaluated_event_on_any_page() {
+    const ENTRIES: usize = 1_500;
+    for (unevaluated, has_warning, is_aborted) in
+        [(None, false, false), (Some(1), true, false), (Some(1_400), false, true)]
+    {
+        let mut ledger = Ledger { unevaluated, ..Ledger::default() };
+        for _ in 0..ENTRIES {
+            ledger.add(vec![]);
+        }
+        let description = Description { title: "", tokens: false, rates: false };
+        let router = router(ledger.serve().0, 0, description);
+        let request = Request::get("/v1/export?q=hay&column=id").body(Body::empty()).unwrap();
+        let (head, body) = router.answer(request).await.into_parts();
+
+        let chunks: Vec<_> = body.into_data_stream().collect().await;
+        let text: Vec<u8> = chunks.iter().flatten().flatten().copied().collect();
+        assert_eq!(String::from_utf8(text).unwrap().lines().count(), ENTRIES);
+        assert_eq!(head.headers.get("x-creto-warning-codes").is_some(), has_warning);
+        assert_eq!(chunks.last().unwrap().is_err(), is_aborted, "{unevaluated:?}");
     }
 }
 
