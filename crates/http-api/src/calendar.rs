@@ -91,6 +91,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
+    use crate::filter::time_zone;
 
     /// Returns the start and the hours of each interval among the 14 days from `first` on.
     fn intervals(zone: &str, days: u64, first: &str) -> Vec<(String, u64)> {
