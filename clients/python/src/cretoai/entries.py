@@ -22,8 +22,19 @@ MAX_EVENT = 32 << 20
 BUFFERED, BUFFERED_PARTS = 8 * MAX_EVENT, 8192
 CONSTANTS = ("specversion", "type", "source")
 STRINGS = ("sender", "subject", "datacontenttype", "attributes", "sha256", "hmacsha256", "parts")
+REQUIRED = {"sender", "datacontenttype"}
 MEMBERS = {*CONSTANTS, *STRINGS, "id", "size", "data_base64", "data"}
 TOKEN = re.compile(r'"[^"\\]*(?:\\.[^"\\]*)*"|[][{}:,]')
+PLAIN_TEXT = r'[^"\\\x00-\x1f]*'
+# The members before `data`, in the order and the spelling in which the intake writes them.
+USUAL_HEAD = re.compile(
+    r'\{"specversion":"1\.0","type":"(?P<type>ai\.creto\.entry\.v1)","source":"urn:creto:intake"'
+    rf',"id":"(?P<id>{PLAIN_TEXT})","sender":"(?P<sender>{PLAIN_TEXT})"'
+    rf'(?:,"subject":"(?P<subject>{PLAIN_TEXT})")?'
+    rf',"datacontenttype":"(?P<datacontenttype>{PLAIN_TEXT})"'
+    r'(?:,"attributes":(?P<attributes>"[^"\\]*(?:\\.[^"\\]*)*"))?'
+    rf',"sha256":"(?P<sha256>{PLAIN_TEXT})","size":(?P<size>0|[1-9][0-9]{{0,8}}),"data":'
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,9 +87,13 @@ def string(value: object) -> str:
     return value.encode().decode() if isinstance(value, str) else malformed()
 
 
+# Numbers stay text, so that none is too long to read.
+STRICT_JSON = json.JSONDecoder(parse_int=str, parse_constant=malformed)
+
+
 def split_members(text: str) -> dict[str, str]:
     """The JSON text of an envelope's members."""
-    json.loads(text, parse_int=str, parse_constant=malformed)
+    STRICT_JSON.decode(text)
     members: dict[str, str] = {}
     depth, name, start = 0, "", 1
     for token in TOKEN.finditer(text):
@@ -97,9 +112,31 @@ def from_base64(text: str) -> bytes:
     return data if base64.b64encode(data).decode() == text else malformed()
 
 
-def read_envelope(payload: bytes) -> dict[str, Any]:
-    """The members of an envelope, with its bytes as `event`. Raises for any other payload."""
-    raw = split_members(payload.decode()) if payload.startswith(PREFIX) else malformed()
+def read_usual_members(text: str) -> dict[str, Any] | None:
+    """As `read_members`, but much faster. Returns `None` unless the intake's layout fits."""
+    head = USUAL_HEAD.match(text)
+    if not head or not text.endswith("}"):
+        return None
+
+    data = text[head.end() : -1]
+    try:
+        STRICT_JSON.decode(data)
+    except ValueError:
+        return None
+
+    found: dict[str, Any] = head.groupdict()
+    found["data"] = data
+    found["size"] = int(found["size"])
+    if found["subject"] is None:
+        del found["subject"]
+    if (attributes := found.pop("attributes")) is not None:
+        found["attributes"] = string(json.loads(attributes))
+    return found
+
+
+def read_members(text: str) -> dict[str, Any]:
+    """The values of an envelope's members in any order. `data` stays JSON text."""
+    raw = split_members(text)
     if any("\\" in raw.get(name, "") for name in CONSTANTS):
         malformed()
     found: dict[str, Any] = {
@@ -111,13 +148,22 @@ def read_envelope(payload: bytes) -> dict[str, Any]:
         found["size"] = int(raw["size"])
         if raw["size"].startswith("-") or found["size"] >> 64:
             malformed()
+    if "data" in raw:
+        found["data"] = raw["data"]
+    return found
+
+
+def read_envelope(payload: bytes) -> dict[str, Any]:
+    """The members of an envelope, with its bytes as `event`. Raises for any other payload."""
+    text = payload.decode() if payload.startswith(PREFIX) else malformed()
+    found = read_usual_members(text) or read_members(text)
     if found["type"] == "ai.creto.entry.part.v1":
         id = re.fullmatch(r"(.*)\.\+?([0-9]+)", found["id"], re.DOTALL) or malformed()
         if int(id[2]) >> 64:
             malformed()
         return {"part": f"{id[1]}.{int(id[2])}", "event": from_base64(found["data_base64"])}
-    attributes = json.loads(found.get("attributes", "{}"))
-    is_entry = found["type"] == "ai.creto.entry.v1" and {"sender", "datacontenttype"} <= set(found)
+    attributes = json.loads(found["attributes"]) if "attributes" in found else {}
+    is_entry = found["type"] == "ai.creto.entry.v1" and found.keys() >= REQUIRED
     if not is_entry or not isinstance(attributes, dict):
         malformed()
     found["attributes"] = {string(name): string(value) for name, value in attributes.items()}
@@ -135,7 +181,7 @@ def read_envelope(payload: bytes) -> dict[str, Any]:
         # A JSON event is embedded verbatim, just before the closing brace.
         event = payload[-1 - size : -1]
     else:
-        event = string(json.loads(raw["data"])).encode()
+        event = string(json.loads(found["data"])).encode()
     return found | {"event": event} if is_event_of(found, event) else malformed()
 
 
@@ -155,7 +201,7 @@ class Entries:
     def add(self, payload: Extracted) -> None:
         try:
             envelope = read_envelope(payload.data)
-        except (ValueError, KeyError, RecursionError):
+        except ValueError, KeyError, RecursionError:
             envelope = {}
         if not envelope:
             entry, order = plain(payload, "raw"), decode_order(payload.data)
