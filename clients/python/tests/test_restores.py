@@ -42,7 +42,15 @@ def test_follow_resumes_at_the_restore_point():
     assert entries == [("8-0", "old"), ("9-0", "old"), ("6-0", "new")]
     assert [(warning.message.chain, warning.message.start) for warning in warned] == [("new", 6)]
     assert queries[1] == {"from": "8", "chain": "old"}
-    assert queries[-1] == {"from": "6", "chain": "new"}
+    assert queries[-1] == {"from": "6", "chain": "new", "limit": "1000"}
+
+
+def test_follower_names_the_record_of_its_cursor_as_its_first():
+    first = page("old", 8)
+    continued = httpx.Response(200, json=first.json() | {"next": "8-0"}, headers=first.headers)
+    with scripted([continued, page("old", 9)], queries := []) as ledger:
+        assert len(list(islice(ledger.follow(cursor="2-0"), 2))) == 2
+    assert (queries[1]["cursor"], queries[1]["from"]) == ("8-0", "8")
 
 
 def test_follow_resumes_if_the_restore_precedes_the_download_of_a_large_event(monkeypatch):

@@ -105,6 +105,8 @@ import {
  */
 
 const PATIENCE = 15_000;
+// The first page has the server's small default size, for a caller who wants only a few entries.
+const LATER_PAGE_SIZE = 1_000;
 // A server counts for about ten seconds before it responds with a part.
 const COUNT_SILENCE = 30_000;
 // An export is silent while the server reads entries that do not match.
@@ -371,6 +373,7 @@ export class Events {
         if (isDiscarded) break;
         if (entry) yield query.chain ? { ...entry, chain: query.chain } : entry;
       }
+      query.limit = LATER_PAGE_SIZE;
       query.cursor = page.next ?? query.cursor;
       // A server that no longer has the cursor's record then refuses, and skips nothing.
       if (page.next && follows) query.from = Number.parseInt(page.next, 10);

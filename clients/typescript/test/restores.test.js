@@ -33,7 +33,8 @@ async function read(responses, count, open) {
     if (items.push(item) === count) break;
   }
   assert.deepEqual(warnings, [{ codes: ["chain_restored"], ...resume }]);
-  assert.deepEqual(queries.at(-1), { from: "6", chain: "new" });
+  const { limit: _, ...position } = queries.at(-1);
+  assert.deepEqual(position, { from: "6", chain: "new" });
   return { items, queries };
 }
 
@@ -45,6 +46,15 @@ test("follow resumes at the restore point", async () => {
   const positions = items.map(({ chain, cursor }) => `${chain} ${cursor}`);
   assert.deepEqual(positions, ["old 8-0", "old 9-0", "new 6-0"]);
   assert.deepEqual(queries[1], { from: "8", chain: "old" });
+  assert.deepEqual(queries[2], { from: "9", chain: "old", limit: "1000" });
+});
+
+test("a follower names the record of its cursor as its first", async () => {
+  const body = { ...(await page("old", 8).json()), next: "8-0" };
+  const responses = [Response.json(body, { headers: named("old") }), restored(), page("new", 6)];
+  const follow = (ledger, onWarning) => ledger.follow({ cursor: "2-0", onWarning });
+  const { queries } = await read(responses, 2, follow);
+  assert.deepEqual([queries[1].cursor, queries[1].from], ["8-0", "8"]);
 });
 
 test("follow resumes if the restore precedes the download of a large event", async (t) => {

@@ -61,6 +61,8 @@ from .search import (
 # The codes of a server that lags behind the others.
 EARLY = ("receipt_not_ready", "unknown_record", "unknown_payload")
 POSTED_READS = ("/v1/entries", "/v1/counts", "/v1/export")
+# The first page has the server's small default size, for a caller who wants only a few entries.
+LATER_PAGE_SIZE = 1000
 # A server counts for about ten seconds before it responds with a part.
 COUNT_TIMEOUT = httpx.Timeout(30.0, connect=CONNECT)
 # An export is silent while the server reads entries that do not match.
@@ -317,6 +319,7 @@ class EventCalls(Calls):
                 lacking = f"the newest entries of {', '.join(topics)} lack the field {field}"
                 warnings.warn(lacking, LackingField, stacklevel=4)
             pages.warns_of_fields = False
+            pages.query["limit"] = LATER_PAGE_SIZE
             pages.is_endless = pages.follows
             pages.views.extend(page["entries"])
             pages.is_at_end = not page.get("next")
