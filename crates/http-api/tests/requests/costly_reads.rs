@@ -94,12 +94,13 @@ async fn export_has_all_lines_and_tells_of_an_unevaluated_event_on_any_page() {
         }
         let description = Description { title: "", tokens: false, rates: false };
         let router = router(ledger.serve().0, 0, description);
-        let request = Request::get("/v1/export?q=hay&column=id").body(Body::empty()).unwrap();
+        let request = Request::get("/v1/export?actor=ada&column=id").body(Body::empty()).unwrap();
         let (head, body) = router.answer(request).await.into_parts();
 
         let chunks: Vec<_> = body.into_data_stream().collect().await;
         let text: Vec<u8> = chunks.iter().flatten().flatten().copied().collect();
-        assert_eq!(String::from_utf8(text).unwrap().lines().count(), ENTRIES);
+        let text = String::from_utf8(text).unwrap();
+        assert_eq!(text.lines().count(), ENTRIES, "{text:.400}");
         assert_eq!(head.headers.get("x-creto-warning-codes").is_some(), has_warning);
         assert_eq!(chunks.last().unwrap().is_err(), is_aborted, "{unevaluated:?}");
     }
