@@ -166,7 +166,8 @@ def test_no_route_returns_a_hidden_canary_or_confirms_a_guess(history):
         save_lagging_copy(cluster)
         plan = hide(run, events)
         for _ in lagging_node(run):
-            assert leaks(fetch(byzantine, "/v1/payloads/{id}", canaries[2]), canaries[2])
+            stale_read = fetch(byzantine, "/v1/payloads/{id}?stale=true", canaries[2])
+            assert leaks(stale_read, canaries[2])
             for case in cases:
                 check(*case, is_hidden=True)
         assert [fetch(honest, path, canaries[1]) for path in PROOFS] == proofs

@@ -157,7 +157,9 @@ async fn waits_and_rejoins(by_request: bool) {
     assert_eq!((&waiting["ready"], &waiting["first"]), (&false.into(), &1.into()), "{waiting}");
     assert!(waiting["waitingFor"].as_str().unwrap().contains("storage.max_replay"), "{waiting}");
     let read = format!("GET /v1/payloads/{}", oldest.id(signed.genesis.chain_id()));
-    assert_eq!(http(all[3].clients, &read, b"").await, (200, oldest.data));
+    assert_eq!(http(all[3].clients, &read, b"").await.0, 503);
+    let stale_read = format!("{read}?stale=true");
+    assert_eq!(http(all[3].clients, &stale_read, b"").await, (200, oldest.data));
 
     if by_request {
         let (client, sequence) =

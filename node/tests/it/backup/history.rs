@@ -238,9 +238,13 @@ impl Client {
         }
         let export = self.get("/v1/export?topic=files&format=csv&column=topic&column=event").await;
         assert!(export.body.ends_with(b"hay needle\"\r\n") && export.body.len() > 120_000);
+        // Only a gateway knows its clients.
+        let mut sources = self.json(&format!("/v1/sources?interval=1000&to={last}")).await;
+        sources.as_object_mut().unwrap().remove("clients");
+        assert!(sources["sources"][0]["bytes"].is_u64(), "{sources}");
+        seen.push(("sources".into(), sources));
         let mut paths = vec![
             "/v1/export?q=topic:rare&column=id&column=recordTime".into(),
-            format!("/v1/sources?interval=1000&to={last}"),
             "/v1/records?topic=rare&limit=44".into(),
             "/v1/vertices/1/2".into(),
             format!("/v1/records?time={}&limit=3", rare[8]["timeMs"]),

@@ -32,7 +32,7 @@ use walk::{Results, Walk};
 /// Starts the node without sealing, and waits until its search index covers all records.
 async fn start_node(directory: &Path, nodes: &[Addresses]) -> (Process, Server) {
     let process = start_member(0, directory, nodes, &admin(), "seal_records = 65536");
-    let sources = async || try_http(nodes[0].clients, "GET /v1/sources", b"").await;
+    let sources = async || try_http(nodes[0].clients, "GET /v1/sources?stale=true", b"").await;
     until("the index", async || sources().await.filter(|(status, _)| *status == 200)).await;
     let url = format!("http://{}", nodes[0].clients);
     (process, Server::new(&url, &Credentials::default()).unwrap())

@@ -4,11 +4,13 @@ use super::history::History;
 use cretoai_client::{Answer, Server, api::RecordPage};
 use cretoai_control::keys::MlDsa87;
 use cretoai_entry::{EntryPage, EntryView};
+use cretoai_http_api::ACCEPT_BEHIND;
 use cretoai_types::{Epoch, Receipt};
 use cretoai_verify::{
     Options,
     extract::{Cursor, Scope, write_header},
 };
+use hyper::body::Bytes;
 use std::{collections::BTreeMap, time::Duration};
 
 /// The result of one query.
@@ -31,7 +33,10 @@ pub(super) struct Walk<'a> {
 
 impl Walk<'_> {
     pub(super) async fn get(&self, path: &str) -> Answer {
-        self.server.get(&format!("/v1/{path}"), Duration::from_secs(60)).await.unwrap()
+        // The node has no peers, so it is never current. A gateway would judge that itself.
+        let request = hyper::Request::get(format!("/v1/{path}")).header(ACCEPT_BEHIND, "true");
+        let request = request.body(Bytes::new()).unwrap();
+        self.server.call(request, Duration::from_secs(60)).await.unwrap()
     }
 
     fn pages(&mut self, query: &str) -> &mut Pages {

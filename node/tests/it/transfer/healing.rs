@@ -81,24 +81,26 @@ async fn lookup_gets_503_until_a_lost_id_file_is_rebuilt() {
     fs::remove_file(segment.with_extension("ids")).unwrap();
     corrupt(&segment);
     let _alone = start(0);
-    let get = async |route: &str, id: Hash| {
-        let request = format!("GET /v1/{route}/{id}");
+    let get = async |route: &str, id: Hash, is_stale: bool| {
+        let request = format!("GET /v1/{route}/{id}?stale={is_stale}");
         let (status, body) = try_http(all[0].clients, &request, b"").await?;
         Some((status, String::from_utf8_lossy(&body).contains("payload ids of records 1 to")))
     };
     until_metric(all[0], "cretoai_segments_damaged", |it| it == 1.0).await;
-    until("the gap", async || get("payloads", Hash::ZERO).await.filter(|(_, is_gap)| *is_gap))
-        .await;
+    until("the gap", async || {
+        get("payloads", Hash::ZERO, true).await.filter(|(_, is_gap)| *is_gap)
+    })
+    .await;
     for route in ["payloads", "receipts"] {
         for id in [volumes.id(1), Hash::ZERO] {
-            assert_eq!(get(route, id).await, Some((503, true)));
+            assert_eq!(get(route, id, true).await, Some((503, true)));
         }
     }
     let _peers = [1, 2].map(start);
     volumes.until_served(all[0], 1).await;
     // One peer heals the segment, but the node reports absence only once it has heard from two.
     let is_absent = |response: &(u16, bool)| *response == (404, false);
-    until("absence", async || get("payloads", Hash::ZERO).await.filter(is_absent)).await;
+    until("absence", async || get("payloads", Hash::ZERO, false).await.filter(is_absent)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
