@@ -52,7 +52,6 @@ impl Query {
     const POSITION: [&str; 4] = ["chain", "since", "from", "cursor"];
 
     /// Only the parameters that say where it starts.
-    #[must_use]
     pub fn position(&self) -> Self {
         let is_position = |(name, _): &&(String, String)| Self::POSITION.contains(&name.as_str());
         Self(self.0.iter().filter(is_position).cloned().collect())
