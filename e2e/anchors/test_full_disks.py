@@ -101,11 +101,7 @@ def chain(tmp_path_factory):
 
 def test_one_volume_that_grows_first_stops_no_other_node(chain):
     def assert_refusal():
-        reasons = [chain.fill()["detail"]]
-        # A released node does not know that its peers are full. What it accepts then times out.
-        if "CRETO_OLD_BINARIES" in os.environ:
-            reasons = [chain.status(node)["waitingFor"] for node in chain.nodes[1:]]
-        assert all("storage.reserve_mb" in reason for reason in reasons), reasons
+        assert "storage.reserve_mb" in chain.fill()["detail"]
 
     assert_refusal()
     chain.resize("node-0", 600)
