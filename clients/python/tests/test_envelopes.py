@@ -23,12 +23,11 @@ FRAGMENTS = [
 FRAGMENTS += [b"null", b"NaN", b',"size":1', b',"data":2', b',"sender":"x"', "é".encode()]
 
 
-def envelope(event, content_type, **optional):
+def envelope(event, content_type, subject=None, attributes=None):
     members = {"specversion": "1.0", "type": "ai.creto.entry.v1", "source": "urn:creto:intake"}
-    members |= {"id": "5f-0", "sender": "shop"}
-    members |= {name: value for name, value in optional.items() if name == "subject"}
-    members["datacontenttype"] = content_type
-    members |= {name: value for name, value in optional.items() if name == "attributes"}
+    members |= {"id": "5f-0", "sender": "shop", "subject": subject}
+    members |= {"datacontenttype": content_type, "attributes": attributes}
+    members = {name: value for name, value in members.items() if value is not None}
     members |= {"sha256": hashlib.sha256(event.encode()).hexdigest(), "size": len(event.encode())}
     data = event if content_type == "application/json" else json.dumps(event)
     return f'{json.dumps(members, separators=(",", ":"))[:-1]},"data":{data}}}'.encode()

@@ -20,8 +20,10 @@ function stream(chain, sequence) {
   return new Response(`id: ${sequence}\nevent: record\ndata: ${record}\n\n`, { headers });
 }
 
-/** Reads `count` items from a server with these responses. */
-async function read(responses, count, open) {
+const LATER_PAGE = { limit: "1000" };
+
+/** Reads `count` items from a server with these responses. The last query also has `more`. */
+async function read(responses, count, open, more = {}) {
   const [items, queries, warnings] = [[], [], []];
   const fetch = async (url, { body }) => {
     const form = new URLSearchParams(new TextDecoder().decode(body));
@@ -33,8 +35,7 @@ async function read(responses, count, open) {
     if (items.push(item) === count) break;
   }
   assert.deepEqual(warnings, [{ codes: ["chain_restored"], ...resume }]);
-  const { limit: _, ...position } = queries.at(-1);
-  assert.deepEqual(position, { from: "6", chain: "new" });
+  assert.deepEqual(queries.at(-1), { from: "6", chain: "new", ...more });
   return { items, queries };
 }
 
@@ -42,7 +43,7 @@ test("follow resumes at the restore point", async () => {
   const status = Response.json({ sequence: 7 }, { headers: named("old") });
   const responses = [status, page("old", 8), page("old", 9), restored(), page("new", 6)];
   const follow = (ledger, onWarning) => ledger.follow({ onWarning });
-  const { items, queries } = await read(responses, 3, follow);
+  const { items, queries } = await read(responses, 3, follow, LATER_PAGE);
   const positions = items.map(({ chain, cursor }) => `${chain} ${cursor}`);
   assert.deepEqual(positions, ["old 8-0", "old 9-0", "new 6-0"]);
   assert.deepEqual(queries[1], { from: "8", chain: "old" });
@@ -53,7 +54,7 @@ test("a follower names the record of its cursor as its first", async () => {
   const body = { ...(await page("old", 8).json()), next: "8-0" };
   const responses = [Response.json(body, { headers: named("old") }), restored(), page("new", 6)];
   const follow = (ledger, onWarning) => ledger.follow({ cursor: "2-0", onWarning });
-  const { queries } = await read(responses, 2, follow);
+  const { queries } = await read(responses, 2, follow, LATER_PAGE);
   assert.deepEqual([queries[1].cursor, queries[1].from], ["8-0", "8"]);
 });
 
@@ -64,7 +65,7 @@ test("follow resumes if the restore precedes the download of a large event", asy
   const unknown = Response.json({ code: "unknown_payload" }, { status: 404 });
   const responses = [page("old", 8, { parts: 2 }), unknown, restored(), restored(), page("new", 6)];
   const follow = (ledger, onWarning) => ledger.follow({ cursor: "7-0", onWarning });
-  assert.equal((await read(responses, 1, follow)).items[0].cursor, "6-0");
+  assert.equal((await read(responses, 1, follow, LATER_PAGE)).items[0].cursor, "6-0");
 });
 
 test("a search from a saved cursor resumes only in the order of records", async () => {
