@@ -222,7 +222,7 @@ async fn first_page(
     }
     let until_ms = bounds.closed_by(record.time_ms);
     if until_ms.is_some() && margin_ms > 0 {
-        let later = receipt_in_margin(api, bounds, &chains, &record).await;
+        let later = receipt_in_margin(api, bounds, &chains, &record).await?;
         receipt = later.unwrap_or(receipt);
     }
     let receipt = form.apply(api, receipt).await?;
@@ -262,26 +262,34 @@ async fn reach_back(
     Ok(from)
 }
 
-/// A receipt from the last record after `closing` that can end the extract.
+/// Returns a receipt from the last record after `closing` that can end the extract. There is none
+/// if that record has no certificate yet, which lasts for as long as the chain lacks a quorum.
 async fn receipt_in_margin(
     api: &Api,
     bounds: Bounds,
     chains: &[Genesis],
     closing: &RecordView,
-) -> Option<Receipt> {
+) -> Result<Option<Receipt>, ApiError> {
     let last = Sequence(closing.sequence);
-    let end = api.ledger.first_since(last, bounds.limit_ms()).await.ok()?;
+    let end = api.ledger.first_since(last, bounds.limit_ms()).await?;
     let restores = chains.iter().map(|it| it.opening().next()).filter(|first| *first > last);
-    for sequence in
-        (last.next().0..restores.fold(end, Sequence::min).0).rev().take(Bounds::MAX_SEARCHED)
-    {
-        let record = api.ledger.records(Sequence(sequence), 1, None).await.ok()?.records.pop()?;
-        if position(bounds, &record, Some(closing.time_ms)) == Position::End {
-            let id = executed_in(&record)?;
-            return await_receipt(api, id).await.ok().filter(|it| it.sequence.0 == sequence);
+    let margin = last.next().0..restores.fold(end, Sequence::min).0;
+
+    for sequence in margin.rev().take(Bounds::MAX_SEARCHED) {
+        let mut page = api.ledger.records(Sequence(sequence), 1, None).await?;
+        let Some(record) = page.records.pop() else { continue };
+        let can_end = position(bounds, &record, Some(closing.time_ms)) == Position::End;
+        let Some(id) = executed_in(&record).filter(|_| can_end) else { continue };
+
+        match await_receipt(api, id).await {
+            Ok(receipt) if receipt.sequence.0 == sequence => return Ok(Some(receipt)),
+            // A payload that was executed twice has the receipt of its first record.
+            Ok(_) => {}
+            Err(error) if error.code() == "receipt_not_ready" => break,
+            Err(error) => return Err(error),
         }
     }
-    None
+    Ok(None)
 }
 
 /// Returns `newest` with the receipt of its payload `id`, or else the last record from `start` on
