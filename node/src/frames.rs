@@ -1,16 +1,20 @@
-//! Decodes peers' frames. A frame is a [`Message`], or a segment block that stands for
-//! [`Message::Vertices`] with the block's vertices. No message starts with a block's magic number.
+//! Decodes peers' frames. A frame is a [`Message`], a [`PackedVertex`] that stands for
+//! [`Message::Vertex`], or a segment block that stands for [`Message::Vertices`] with the block's
+//! vertices. No message starts with the magic number of either.
 //!
 //! A small block can decompress to a full frame, which the transport's budget does not cover. So
 //! a peer's blocks are decoded only up to the size that this node requested from it.
 
 use crate::sync::lock;
 use anyhow::{Context, ensure};
-use cretoai_archive::{Block, Blocks, Frame};
+use cretoai_archive::{Block, Blocks, Frame, PackedVertex};
 use cretoai_consensus::Message;
 use cretoai_store::{MAX_BLOCK_BYTES, fits_frame};
 use cretoai_types::{NodeId, decode};
-use std::{collections::HashMap, sync::Mutex};
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex},
+};
 
 /// The message that a block stands for.
 pub(crate) fn vertices_of(block: &Block) -> anyhow::Result<Message> {
@@ -41,6 +45,10 @@ impl FrameDecoder {
     /// # Errors
     /// The frame is malformed.
     pub fn decode(&self, peer: NodeId, frame: &[u8]) -> anyhow::Result<Option<Message>> {
+        if PackedVertex::has_magic(frame) {
+            let vertex = PackedVertex::parse(frame)?.unpack()?;
+            return Ok(Some(Message::Vertex(Arc::new(vertex))));
+        }
         if !Block::has_magic(frame) {
             return Ok(Some(decode(frame)?));
         }

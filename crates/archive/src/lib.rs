@@ -27,7 +27,7 @@ pub use lineage::{ChainProof, Era, Increment, Lineage};
 pub use replay::{Finished, Placed, PlacedUnsigned, Replay, Taken};
 pub use segment::{
     Block, BlockEncoder, BlockInfo, BlockVersion, Blocks, Decoded, LaneRange, MAX_BLOCK,
-    PackedEnvelope, ReadAt, Segment, SegmentError, SegmentFrames, SegmentInfo, StoredPayload,
-    StoredVertex, Writer,
+    PackedEnvelope, PackedVertex, ReadAt, Segment, SegmentError, SegmentFrames, SegmentInfo,
+    StoredPayload, StoredVertex, Writer,
 };
 pub use tail::{Tail, TailPayload, TailRecord, VerifiedTail};

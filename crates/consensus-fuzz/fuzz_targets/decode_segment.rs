@@ -1,10 +1,10 @@
-//! A segment, a block stream or a backup object of protocol 1: never a panic. Frames that the
-//! writer accepts are read back unchanged, in both block versions.
+//! A segment, a block stream, a packed vertex or a backup object of protocol 1: never a panic. Frames
+//! that the writer accepts are read back unchanged, in both block versions, and so are packed vertices.
 
 #![no_main]
 
-use cretoai_archive::{BlockVersion, Blocks, Frames, Segment, SegmentFrames, Writer};
-use cretoai_types::{Domain, Epoch, Hash, Height, NodeId, Sequence};
+use cretoai_archive::{BlockVersion, Blocks, Frame, Frames, PackedVertex, Segment, SegmentFrames, Writer};
+use cretoai_types::{Domain, Epoch, Hash, Height, NodeId, Sequence, Vertex};
 use libfuzzer_sys::fuzz_target;
 
 const VERSIONS: [BlockVersion; 2] = [BlockVersion::V1, BlockVersion::V2];
@@ -46,11 +46,27 @@ fn with_valid_checksums(bytes: &[u8]) -> Option<Vec<u8>> {
     Some(bytes)
 }
 
+/// Checks that a packed vertex is read back unchanged.
+fn pack(vertex: &Vertex) {
+    if let Some(packed) = PackedVertex::encode(vertex).expect("compression") {
+        let unpacked = PackedVertex::parse(&packed).and_then(PackedVertex::unpack);
+        assert_eq!(&unpacked.expect("a packed vertex"), vertex);
+    }
+}
+
 fuzz_target!(|bytes: &[u8]| {
     read(bytes);
+    if let Ok(vertex) = PackedVertex::parse(bytes).and_then(PackedVertex::unpack) {
+        pack(&vertex);
+    }
     with_valid_checksums(bytes).inspect(|bytes| read(bytes));
 
     let frames: Vec<_> = Frames::of(bytes).flatten().collect();
+    for frame in &frames {
+        if let Frame::Vertex(signed) = frame {
+            pack(&signed.vertex);
+        }
+    }
     let domain = Domain { chain_id: Hash::ZERO, epoch: Epoch(0) };
     let [old, new] = VERSIONS.map(|version| {
         let mut writer = Writer::with_version(vec![], version);

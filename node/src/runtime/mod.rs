@@ -376,6 +376,11 @@ fn dispatch(
         Inbound::RoundTrip(peer, time) => Event::RoundTrip(peer, time),
         Inbound::Disconnected(_) => return Heard::Fair,
         Inbound::Ended => stop_for_safety("the peer transport stopped"),
+        // Unpacking costs far more than receiving, so its limits apply before it.
+        Inbound::Frame { from, frame, .. } if !readers.may_unpack(from, &frame) => {
+            metrics.violation(from, "flood");
+            return Heard::Fair;
+        }
         Inbound::Frame { from, frame, budget } => match decoder.decode(from, &frame) {
             Ok(None) => return Heard::Fair,
             Ok(Some(message)) if message.is_fetch() || matches!(message, Message::Order(_)) => {

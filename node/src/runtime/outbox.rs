@@ -5,10 +5,10 @@
 
 use crate::transport::Transport;
 use bytes::Bytes;
-use cretoai_archive::Block;
+use cretoai_archive::{Block, PackedVertex};
 use cretoai_consensus::{Message, Urgency, engine::Recipient};
 use cretoai_types::{NodeId, Validators, encode};
-use std::sync::Arc;
+use std::{cell::LazyCell, sync::Arc};
 
 /// Takes messages to other nodes. Never blocks.
 pub(crate) trait Outbox: Send + Sync {
@@ -25,13 +25,29 @@ pub(crate) trait Outbox: Send + Sync {
     fn opened(&self, validators: &Arc<Validators>);
 }
 
+/// Packs the vertex of a message, if that makes it smaller.
+fn pack(message: &Message) -> Option<Bytes> {
+    let Message::Vertex(vertex) = message else { return None };
+    let packed = PackedVertex::encode(vertex).inspect_err(|error| {
+        tracing::warn!(%error, "cannot compress a vertex; sending it as it is");
+    });
+    packed.ok()?.map(Bytes::from)
+}
+
 impl Outbox for Transport {
     fn say(&self, to: Recipient, message: &Message) {
         let class = message.urgency().into();
-        let frame = Bytes::from(encode(message));
+        let plain = LazyCell::new(|| Bytes::from(encode(message)));
+        let packed = LazyCell::new(|| pack(message));
+
+        let send = |peer: NodeId| {
+            let is_vertex = matches!(message, Message::Vertex(_));
+            let frame = if is_vertex && self.accepts_packed(peer) { packed.as_ref() } else { None };
+            self.send(peer, class, frame.unwrap_or_else(|| &plain).clone());
+        };
         match to {
-            Recipient::All => self.broadcast(class, frame),
-            Recipient::One(peer) => self.send(peer, class, frame),
+            Recipient::All => self.members().into_iter().for_each(send),
+            Recipient::One(peer) => send(peer),
         }
     }
 

@@ -7,7 +7,8 @@
 //! itself, such as those in certificates, in votes that the engine kept for a later view, and of
 //! keys of another epoch.
 
-use crate::sync::lock;
+use crate::{guest::is_guest, sync::lock};
+use cretoai_archive::PackedVertex;
 use cretoai_consensus::{Message, NewView, Urgency, engine::Write};
 use cretoai_types::{
     Domain, Epoch, Hash, NodeId, Phase, PublicKey, Sequence, Signature, Validators, Verifier,
@@ -28,6 +29,8 @@ const ALL_SHARES: u32 = 8_000;
 /// More than an honest member needs for votes and new vertices: it makes at most 166 decisions a
 /// second, with two votes and about two vertices each.
 const LEAST_SHARE: u32 = 1_000;
+/// Unpacking this much of a vertex costs about as much as verifying a signature.
+const UNPACKED_BYTES_PER_SIGNATURE: usize = 64 << 10;
 
 /// A member saves up the share that it did not use, for so long. While this node's engine or disk
 /// stalls, what honest members send waits in their connections, and then comes at once. Their
@@ -88,6 +91,19 @@ impl<V: Verifier> Readers<V> {
     pub(super) fn opened(&self, validators: &Arc<Validators>) {
         *lock(&self.validators) = Arc::clone(validators);
         lock(&self.used).clear();
+    }
+
+    /// Charges the work of unpacking a frame to its sender's share, if the frame is a packed vertex.
+    /// Returns whether the frame may be decoded. A guest has no share, because it sends no vertices.
+    pub(super) fn may_unpack(&self, from: NodeId, frame: &[u8]) -> bool {
+        if !PackedVertex::has_magic(frame) {
+            return true;
+        }
+        // The decoder refuses a malformed frame at once.
+        let bytes = PackedVertex::parse(frame).map_or(0, PackedVertex::unpacked_len);
+        let members = lock(&self.validators).members.len();
+        let mut signatures = 0..bytes.div_ceil(UNPACKED_BYTES_PER_SIGNATURE);
+        !is_guest(from) && signatures.all(|_| self.has_share(from, false, members))
     }
 
     /// Takes one signature of a peer's share. Returns whether there was one left.
@@ -381,6 +397,21 @@ mod tests {
         assert_eq!(check(&message), Err(Unheard::Flood));
         assert_eq!(check(vertex), Err(Unheard::Flood));
         assert!(matches!(check(fetched), Ok(Some(_))), "answers have a share of their own");
+    }
+
+    #[test]
+    fn packed_vertices_cost_the_share_of_their_sender_before_they_are_unpacked() {
+        let readers = Readers::new(CHAIN, validators(0), Counting::default());
+        let unpacked_len = 8 * UNPACKED_BYTES_PER_SIGNATURE as u32;
+        let packed = [&b"\xfeCV2"[..], &unpacked_len.to_le_bytes(), &[0; Signature::SIZE]].concat();
+
+        let began = Instant::now();
+        let count = (0..4_000).filter(|_| readers.may_unpack(NodeId(1), &packed)).count();
+        let saved = SAVED.as_secs() as usize;
+        let shares = saved + 1 + began.elapsed().as_secs() as usize;
+        assert!((250 * saved..=250 * shares).contains(&count), "{count} of {shares} s");
+        assert!(readers.may_unpack(NodeId(1), b"any other frame"));
+        assert!(readers.may_unpack(NodeId(2), &packed), "another peer has its own share");
     }
 
     #[test]

@@ -1,12 +1,12 @@
 //! Dials one address for ever. A connection is made, used to send, and made again when it breaks.
 
 use super::{
-    Class, Inbound, Shared,
+    Class, Inbound, PACKED_ALPN, Shared,
     discovery::gossip,
     epoch_sync, lock,
     peers::{Peer, RemoteNode},
     queue::Outgoing,
-    quic::{CLOSE_SUPERFLUOUS, CLOSE_VIOLATION, KEEP_ALIVE, refusal_of},
+    quic::{CLOSE_SUPERFLUOUS, CLOSE_VIOLATION, KEEP_ALIVE, has_alpn, refusal_of},
     read,
 };
 use bytes::Bytes;
@@ -337,7 +337,7 @@ pub(super) async fn serve(
     // The slot comes first, then the streams. A superfluous connection never opens a stream, so the
     // other end keeps the connection that is used.
     let relayed = shared.is_relayed(&peer, connection.remote_address());
-    let outgoing = Arc::new(Outgoing::new(relayed));
+    let outgoing = Arc::new(Outgoing::new(relayed, has_alpn(&connection, PACKED_ALPN)));
     {
         let mut slot = lock(&peer.outgoing);
         // A direct path takes the place of one over a relay.

@@ -82,6 +82,8 @@ use tokio::{
 
 /// The ALPN name of the members' protocol.
 pub const ALPN: &[u8] = b"cretoai/1";
+/// The same protocol between nodes that also read a [`cretoai_archive::PackedVertex`].
+const PACKED_ALPN: &[u8] = b"cretoai/1+packed";
 /// The ALPN name of a question for the ends of epochs.
 const EPOCHS_ALPN: &[u8] = b"cretoai-epochs/1";
 /// The ALPN name of a request for old records.
@@ -432,11 +434,17 @@ impl Transport {
         }
     }
 
-    /// Queues a frame for every other member.
-    pub fn broadcast(&self, class: Class, frame: Bytes) {
-        for peer in self.shared.peers.members() {
-            self.send(peer.id, class, frame.clone());
-        }
+    /// Whether the connection to a peer has negotiated packed vertices.
+    #[must_use]
+    pub fn accepts_packed(&self, peer: NodeId) -> bool {
+        let outgoing = self.shared.peers.get(peer).and_then(|peer| lock(&peer.outgoing).clone());
+        outgoing.is_some_and(|outgoing| outgoing.accepts_packed)
+    }
+
+    /// Returns the other members.
+    #[must_use]
+    pub fn members(&self) -> Vec<NodeId> {
+        self.shared.peers.members().iter().map(|peer| peer.id).collect()
     }
 
     /// Counts a frame that no honest node sends. After too many of them the peer's channel is

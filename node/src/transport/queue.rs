@@ -34,6 +34,8 @@ pub(super) struct Outgoing {
     queues: [Queue; 3],
     /// Whether the connection goes over a relay.
     pub(super) relayed: bool,
+    /// Whether the other end reads packed vertices.
+    pub(super) accepts_packed: bool,
     /// Notified when a better connection has taken the place of this one.
     pub(super) replaced: Notify,
 }
@@ -52,8 +54,8 @@ struct Waiting {
 
 impl Outgoing {
     /// The queues of a connection that goes over a relay or directly.
-    pub(super) fn new(relayed: bool) -> Self {
-        Self { relayed, ..Self::default() }
+    pub(super) fn new(relayed: bool, accepts_packed: bool) -> Self {
+        Self { relayed, accepts_packed, ..Self::default() }
     }
 
     fn queue(&self, class: Class) -> &Queue {

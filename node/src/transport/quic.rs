@@ -2,7 +2,7 @@
 //! few MiB, and timers that notice a dead member within three seconds.
 
 use super::{
-    ALPN, EPOCHS_ALPN, HISTORY_ALPN, HISTORY_KEEP_ALIVE_ALPN, TransportError,
+    ALPN, EPOCHS_ALPN, HISTORY_ALPN, HISTORY_KEEP_ALIVE_ALPN, PACKED_ALPN, TransportError,
     nat::stun::Stun,
     socket::{LONGEST_PACKET, Socket as MembersSocket},
 };
@@ -62,10 +62,10 @@ pub(super) fn endpoint(
     key: &SecretKey,
     members: Arc<dyn Admit>,
 ) -> Result<(quinn::Endpoint, Stun), TransportError> {
-    let mut server = tls::server_config(key, members.clone(), ALPN)?;
+    let mut server = tls::server_config(key, members.clone(), PACKED_ALPN)?;
     server
         .alpn_protocols
-        .extend([EPOCHS_ALPN, HISTORY_KEEP_ALIVE_ALPN, HISTORY_ALPN].map(Vec::from));
+        .extend([ALPN, EPOCHS_ALPN, HISTORY_KEEP_ALIVE_ALPN, HISTORY_ALPN].map(Vec::from));
     let server =
         QuicServerConfig::try_from(server).map_err(|e| TransportError::Quic(e.to_string()))?;
     let mut server = quinn::ServerConfig::with_crypto(Arc::new(server));
@@ -75,7 +75,7 @@ pub(super) fn endpoint(
         .max_incoming(128)
         .incoming_buffer_size(64 << 10)
         .incoming_buffer_size_total(4 << 20);
-    let client = client(key, Expect::AnyOf(members), &[ALPN], CONNECTION_WINDOW)?;
+    let client = client(key, Expect::AnyOf(members), &[PACKED_ALPN, ALPN], CONNECTION_WINDOW)?;
 
     let socket = socket(listen)?;
     // The key of stateless resets is derived from the node's own: after a crash it can tell its

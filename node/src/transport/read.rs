@@ -6,6 +6,7 @@ use super::{
     peers::{Peer, Violation},
 };
 use bytes::{BufMut, Bytes, BytesMut};
+use cretoai_archive::PackedVertex;
 use quinn::{Connection, ReadExactError, RecvStream};
 use std::sync::Arc;
 use tokio::{
@@ -15,7 +16,7 @@ use tokio::{
 };
 
 /// The number of frames that are taken from a stream before the other peers' readers have their
-/// turn. Each frame may cost the verification of a signature.
+/// turn. Each frame may cost the verification of a signature. A packed vertex ends the turn.
 const TURN: usize = 8;
 
 /// Hands over the frames of the connection's streams, one stream of each allowed class, until the
@@ -124,14 +125,23 @@ async fn frames(
             );
             return Read::Closed(Violation::Broke { rule: "frame_size", detail });
         }
-        // One KiB for the bookkeeping, so that many small frames are bounded as well.
-        let kib = u32::try_from(1 + length * GROWTH / 1024).unwrap_or(u32::MAX);
-        let Ok(permit) = budget.clone().acquire_many_owned(kib).await else {
+        let Ok(mut permit) = budget.clone().acquire_many_owned(memory_kib(length)).await else {
             return Read::Closed(Violation::Ended);
         };
         let Some(frame) = read_frame(&mut stream, length).await else {
             return Read::Closed(Violation::Ended);
         };
+
+        // A packed vertex is charged as if it had come unpacked.
+        let is_packed = PackedVertex::has_magic(&frame);
+        if is_packed && let Ok(packed) = PackedVertex::parse(&frame) {
+            let more = memory_kib(packed.unpacked_len()).saturating_sub(memory_kib(length));
+            let Ok(more) = budget.clone().acquire_many_owned(more).await else {
+                return Read::Closed(Violation::Ended);
+            };
+            permit.merge(more);
+        }
+
         if peer.is_shut_out() {
             // The engine shut it out, or its other connection did.
             return Read::Closed(Violation::Ended);
@@ -142,11 +152,17 @@ async fn frames(
             let detail = "signatures that do not verify".to_owned();
             return Read::Closed(Violation::Broke { rule: "bad_signatures", detail });
         }
-        if taken.is_multiple_of(TURN) {
+        if is_packed || taken.is_multiple_of(TURN) {
             tokio::task::yield_now().await;
         }
     }
     Read::Closed(Violation::Ended)
+}
+
+/// Returns the memory of a decoded frame. One KiB is for the bookkeeping, so that many small frames
+/// are bounded as well.
+fn memory_kib(frame_bytes: usize) -> u32 {
+    u32::try_from(1 + frame_bytes * GROWTH / 1024).unwrap_or(u32::MAX)
 }
 
 /// Reads exactly `length` bytes, or returns `None` if the stream ends first. Unlike `read_exact`,

@@ -123,6 +123,12 @@ pub async fn start_among(
 }
 
 impl Node {
+    fn broadcast(&self, class: Class, frame: &Bytes) {
+        for member in self.transport.members() {
+            self.transport.send(member, class, frame.clone());
+        }
+    }
+
     async fn next(&mut self) -> Inbound {
         tokio::time::timeout(Duration::from_secs(15), self.inbound.recv())
             .await
@@ -188,9 +194,7 @@ async fn three_members_exchange_frames_of_all_classes_and_sizes() {
     let sizes = [1, 100, 65_536, MAX_FRAME_BYTES];
     for class in Class::ALL {
         for (n, &size) in sizes.iter().enumerate() {
-            nodes[0]
-                .transport
-                .broadcast(class, Bytes::from(vec![class as u8 * 16 + n as u8; size]));
+            nodes[0].broadcast(class, &Bytes::from(vec![class as u8 * 16 + n as u8; size]));
         }
     }
     for node in &mut nodes[1..] {
@@ -486,6 +490,23 @@ async fn payloads_where_votes_belong_take_no_more_memory_than_votes_may() {
     // The engine gives no budget back. Decoded, small payloads take four times as much.
     let bytes: usize = flooded.until_quiet().await.iter().map(|(_, length)| length).sum();
     assert!(bytes <= 1 << 20, "{bytes} bytes were handed over");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn packed_vertices_are_charged_by_their_unpacked_size() {
+    let addresses = ports::<2>();
+    let mut flooder = start(0, &addresses).await;
+    let mut flooded = start(1, &addresses).await;
+    flooder.connected_to(1).await;
+    assert!(flooder.transport.accepts_packed(NodeId(1)));
+
+    let unpacked_bytes = 256_u32 << 10;
+    let frame = [&b"\xfeCV2"[..], &unpacked_bytes.to_le_bytes(), &[7; 5_000]].concat();
+    for _ in 0..50 {
+        flooder.transport.send(NodeId(1), Class::Data, Bytes::from(frame.clone()));
+    }
+    // The engine gives none of the 8 MiB back, and each frame may take four times its unpacked size.
+    assert_eq!(flooded.until_quiet().await.len(), 7);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -840,7 +861,7 @@ async fn a_guest_may_ask_and_is_answered_on_its_own_connection() {
     eventually("both directions", || nodes[0].transport.connected().contains(&(NodeId(1), true)))
         .await;
     // The guest is no member: no broadcast reaches it, and it is not counted.
-    nodes[0].transport.broadcast(Class::Bulk, Bytes::from_static(b"for members"));
+    nodes[0].broadcast(Class::Bulk, &Bytes::from_static(b"for members"));
     assert_eq!(nodes[0].transport.connected().len(), 1);
     assert_eq!(nodes[1].frame().await.1, "for members");
     tokio::time::sleep(Duration::from_millis(200)).await;

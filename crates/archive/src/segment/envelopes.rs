@@ -95,6 +95,11 @@ impl Envelope<'_> {
     }
 }
 
+/// Whether the data of a payload starts as an envelope that can be predicted.
+pub(super) fn is_entry(data: &[u8]) -> bool {
+    data.starts_with(START)
+}
+
 pub(super) fn sha256(event: &[u8]) -> [u8; 32] {
     #[cfg(feature = "counters")]
     crate::counters::DIGESTS.fetch_add(1, std::sync::atomic::Ordering::Relaxed);

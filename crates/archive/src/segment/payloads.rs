@@ -8,7 +8,7 @@ use cretoai_types::{Payload, Signature, Topic, VertexHeader};
 use std::{ops::Range, sync::Arc};
 
 /// The tags of [`Frame::Vertex`] and [`Frame::Unsigned`].
-const SIGNED: u8 = 1;
+pub(super) const SIGNED: u8 = 1;
 const UNSIGNED: u8 = 3;
 /// The encoded length of a payload without topic and data.
 pub(super) const MIN_PAYLOAD: usize = 16 + 8 + 1 + 4;

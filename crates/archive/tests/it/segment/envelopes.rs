@@ -9,7 +9,7 @@ use cretoai_archive::{
 use cretoai_entry::Metadata;
 use cretoai_types::{Sequence, Topic};
 
-fn metadata(position: usize, content_type: &str, subject: Option<&str>) -> Metadata {
+pub fn metadata(position: usize, content_type: &str, subject: Option<&str>) -> Metadata {
     Metadata {
         id: format!("{:024x}-{position}", position / 300),
         sender: "billing".into(),
@@ -20,7 +20,7 @@ fn metadata(position: usize, content_type: &str, subject: Option<&str>) -> Metad
 }
 
 /// Every form that the intake writes, and a raw payload.
-fn all_forms() -> Vec<Vec<u8>> {
+pub fn all_forms() -> Vec<Vec<u8>> {
     let events: [&[u8]; 6] = [
         br#" {"path":"/orders/17","sha256":"0","size":1,"data":{}}"#,
         "GET /orders/17 \"ä\" \\ \t\r\n\x08\x0c\x1b\x7f".as_bytes(),

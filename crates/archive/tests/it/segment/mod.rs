@@ -4,4 +4,5 @@ pub mod chain;
 mod damage;
 mod envelopes;
 mod format;
+mod packed_vertex;
 mod verification;
