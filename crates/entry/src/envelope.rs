@@ -224,6 +224,12 @@ impl<'a> Head<'a> {
         self.subject.as_deref()
     }
 
+    /// As [`Self::event`], for `data` that is known to be valid JSON and not the string of a text.
+    #[must_use]
+    pub fn valid_json_event<'d>(&self, data: &'d [u8]) -> Option<&'d [u8]> {
+        is_json(&self.content_type).then_some(data)
+    }
+
     /// Returns the event that [`read`] finds in the envelope with this head, the right digest and
     /// size, and this `data`. `is_text` says that they are those of the content of a JSON string.
     /// Returns `None` if only [`read`] can tell what the envelope is.
@@ -239,13 +245,17 @@ impl<'a> Head<'a> {
 }
 
 /// Parses the usual layout of an inline entry, which every node does for every event. Any other
-/// text is left to the general parser.
-fn parse_usual(mut text: &str) -> Option<Wire<'_>> {
+/// text is left to the general parser. The result lacks `data` if `is_valid` vouches for it.
+fn parse_usual<'a>(mut text: &'a str, is_valid: impl FnOnce(&'a str) -> bool) -> Option<Wire<'a>> {
     let mut wire = take_head(&mut text)?;
     wire.sha256 = take_string(&mut text, r#","sha256":""#);
     let (size, rest) = text.strip_prefix(r#","size":"#)?.split_once(',')?;
     wire.size = serde_json::from_str(size).ok()?;
-    wire.data = serde_json::from_str(rest.strip_prefix(r#""data":"#)?.strip_suffix('}')?).ok()?;
+
+    let data = rest.strip_prefix(r#""data":"#)?.strip_suffix('}')?;
+    if !(wire.datacontenttype.as_deref().is_some_and(is_json) && is_valid(data)) {
+        wire.data = serde_json::from_str(data).ok()?;
+    }
     Some(wire)
 }
 
@@ -319,20 +329,24 @@ impl Metadata {
 /// that is malformed or whose event does not match its digest.
 #[must_use]
 pub fn read(payload: &[u8]) -> Option<Stored> {
-    Some(match read_ref(payload)? {
+    Some(match read_ref(payload, |_| false)? {
         StoredRef::Entry(entry) => Stored::Entry(entry.into_owned()),
         StoredRef::Part(part) => Stored::Part(part),
     })
 }
 
-/// As [`read`], without copies.
-pub(crate) fn read_ref(payload: &[u8]) -> Option<StoredRef<'_>> {
+/// As [`read`], without copies. `is_valid` may get the text of a JSON event. If it returns true, that
+/// text is not validated again.
+pub(crate) fn read_ref<'a>(
+    payload: &'a [u8],
+    is_valid: impl FnOnce(&'a str) -> bool,
+) -> Option<StoredRef<'a>> {
     if !payload.starts_with(PREFIX) {
         return None;
     }
     let wire: Wire<'_> = match str::from_utf8(payload) {
         // One check of the whole is faster than one of each string.
-        Ok(text) => parse_usual(text).or_else(|| serde_json::from_str(text).ok())?,
+        Ok(text) => parse_usual(text, is_valid).or_else(|| serde_json::from_str(text).ok())?,
         Err(_) => serde_json::from_slice(payload).ok()?,
     };
     match wire.r#type {
@@ -423,16 +437,23 @@ mod tests {
         let (sender, attributes) = ("s".into(), BTreeMap::new());
         let plain = Metadata { sender, attributes, ..metadata("application/json") };
         let original = String::from_utf8(plain.inline(br#"{"a":[1]}"#).unwrap()).unwrap();
-        assert!(parse_usual(&original).is_some());
+        assert!(parse_usual(&original, |_| false).is_some());
         for range in (0..original.len()).flat_map(|at| [at..at, at..at + 1]) {
             for edit in ["", "\"", "\\", "\\n", "\n", " ", "0", "+", "}", ",", "ä", r#","id":"x""#]
             {
                 let mut text = original.clone();
                 text.replace_range(range.clone(), edit);
-                if let Some(usual) = parse_usual(&text) {
+                if let Some(usual) = parse_usual(&text, |_| false) {
                     let general: Wire<'_> = serde_json::from_str(&text).unwrap();
                     assert_eq!(format!("{usual:?}"), format!("{general:?}"));
                 }
+
+                let is_valid = |data| crate::Tape::default().tokenize(data).is_some();
+                let tokenized = match read_ref(text.as_bytes(), is_valid) {
+                    Some(StoredRef::Entry(entry)) => Some(Stored::Entry(entry.into_owned())),
+                    _ => None,
+                };
+                assert_eq!(tokenized, read(text.as_bytes()), "{text}");
             }
         }
     }

@@ -145,6 +145,15 @@ pub fn members(json: &[u8]) -> impl Iterator<Item = (Cow<'_, str>, &[u8])> {
     })
 }
 
+/// Returns a set of one bit for a name. Only names with an equal bit can be equal.
+#[inline]
+#[must_use]
+pub fn name_bit(name: &[u8]) -> u128 {
+    let byte = |at: usize| usize::from(name.get(at).copied().unwrap_or(0));
+    let hash = 31 * name.len() + 7 * byte(name.len() / 2) + byte(name.len().wrapping_sub(1));
+    1 << (hash % 128)
+}
+
 /// The values of some members. Null counts as absent, and the last of equal names counts.
 #[must_use]
 pub fn select<'a, const N: usize>(json: &'a [u8], names: [&str; N]) -> [Option<&'a [u8]>; N] {

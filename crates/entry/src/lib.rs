@@ -14,6 +14,7 @@ mod file_entry;
 mod groups;
 pub mod json;
 mod sources;
+mod tape;
 mod view;
 mod waiting;
 
@@ -24,6 +25,7 @@ pub use export::ExportFrame;
 pub use file_entry::{FILE_ENTRY_MEMBERS, IMPORT_ACTION, is_file_entry};
 pub use groups::{Group, Groups};
 pub use sources::{Bucket, ExpectedSender, RefusedWrite, Source, SourceList, WritingClient};
+pub use tape::{Tape, Tokens};
 pub use view::{
     Cursor, Delivery, EntryDetails, EntryPage, EntryView, ExecutedPayload, IntakeResult,
 };

@@ -1,6 +1,7 @@
 //! The JSON of the intake and search routes.
 
 use crate::{
+    Tape, Tokens,
     envelope::{ContentRef, Head, StoredRef, read_ref},
     sha256_text,
 };
@@ -169,6 +170,9 @@ pub struct ExecutedPayload<'a> {
     pub payload: &'a Payload,
 }
 
+/// The event of a payload if it has one, and the tokens of that event if it is JSON.
+type TokenizedEvent<'a> = (Option<Cow<'a, [u8]>>, Option<Tokens<'a>>);
+
 impl<'a> ExecutedPayload<'a> {
     /// Its view, unless it is a part or has no topic.
     #[must_use]
@@ -190,7 +194,22 @@ impl<'a> ExecutedPayload<'a> {
     /// thus allocates nothing.
     pub fn parse_into(self, view: &mut EntryView) -> Option<Option<Cow<'a, [u8]>>> {
         let topic = self.payload.topic.as_ref()?.as_str();
-        view.load(self.at, self.time_ms, topic, &self.payload.data)
+        view.load(self.at, self.time_ms, topic, &self.payload.data, |_| false)
+    }
+
+    /// As [`Self::parse_into`], and also returns the tokens of a JSON event of the usual form. The
+    /// pass that finds them validates the envelope too.
+    pub fn parse_with_tokens(
+        self,
+        view: &mut EntryView,
+        tape: &'a mut Tape,
+    ) -> Option<TokenizedEvent<'a>> {
+        let (topic, mut tokens) = (self.payload.topic.as_ref()?.as_str(), None);
+        let event = view.load(self.at, self.time_ms, topic, &self.payload.data, |data| {
+            tokens = { tape }.tokenize(data);
+            tokens.is_some()
+        })?;
+        Some((event, tokens))
     }
 
     /// Turns the result of [`Self::parse`] into that of [`Self::view`].
@@ -213,7 +232,7 @@ impl EntryView {
     #[must_use]
     pub fn new(id: &Hash, at: Cursor, time_ms: u64, topic: &str, payload: &[u8]) -> Option<Self> {
         let mut view = Self::default();
-        let event = view.load(at, time_ms, topic, payload)?;
+        let event = view.load(at, time_ms, topic, payload, |_| false)?;
         Some(Self { id: id.to_string(), data: event.map(|event| STANDARD.encode(event)), ..view })
     }
 
@@ -223,11 +242,12 @@ impl EntryView {
         time_ms: u64,
         topic: &str,
         payload: &'a [u8],
+        is_valid: impl FnOnce(&'a str) -> bool,
     ) -> Option<Option<Cow<'a, [u8]>>> {
         let earlier = take(self);
         (self.sequence, self.index, self.time_ms) = (at.sequence, at.index, time_ms);
         self.topic = recycled(Some(earlier.topic), topic);
-        let entry = match read_ref(payload) {
+        let entry = match read_ref(payload, is_valid) {
             Some(StoredRef::Entry(entry)) => entry,
             Some(StoredRef::Part(_)) => return None,
             None => {

@@ -29,7 +29,7 @@ use cretoai_intake::FieldRule;
 use cretoai_search::{Fields, ListedEntry, Mapping, Search, Table, TableFormat, ViewBuffer};
 use cretoai_serve::{Caller, Charge};
 use futures::{StreamExt, TryStreamExt, future::join, stream};
-use std::{collections::VecDeque, io, sync::Arc, time::Duration};
+use std::{collections::VecDeque, io, iter, sync::Arc, time::Duration};
 use tokio::{
     task::JoinHandle,
     time::{Instant, sleep},
@@ -125,8 +125,12 @@ async fn export_entries(
     check_names("column", &layout.column, MAX_COLUMNS)?;
     let name = layout.format.as_deref().unwrap_or("jsonl");
     let format = name.parse().map_err(|fix| bad("format", name, "is unknown", fix))?;
-    let table = Arc::new(Table::new(format, &layout.column).with_profiles(api.mapping(&search).1));
-    search.listing = table.listing();
+    let (rules, profiles) = api.mapping(&search);
+    let table = Arc::new(Table::new(format, &layout.column).with_profiles(profiles));
+    // Sorting by event time looks up the event at the cursor.
+    let is_in_record_order = matches!(position, Position::Recorded(_));
+    let of_values = table.listing_of_values(&search, &rules).filter(|_| is_in_record_order);
+    search.listing = of_values.unwrap_or_else(|| table.listing());
     let is_framed = headers.get(header::ACCEPT).is_some_and(|own| own == ExportFrame::MEDIA_TYPE);
     let ends = [("since", range.since.as_deref()), ("until", range.until.as_deref())];
     let period = period(ends, now_ms)?;
@@ -319,9 +323,13 @@ impl Export {
         let is_costly = !profiles.is_empty() || entries.iter().any(ListedEntry::is_in_parts);
         if self.rules.take_if(|_| is_costly).is_some() {
             // Each call has one budget for large events, and a binary page exceeds the limit.
-            let mut entries = entries.into_iter();
+            let mut entries = entries.into_iter().peekable();
             while entries.len() > 0 {
-                let batch = entries.by_ref().take(self.search.limit).collect();
+                let with_values = iter::from_fn(|| entries.next_if(|one| one.values().is_some()));
+                self.pending.extend(with_values.map(|entry| (entry, EntryDetails::default())));
+
+                let with_events = iter::from_fn(|| entries.next_if(|one| one.values().is_none()));
+                let batch = with_events.take(self.search.limit).collect();
                 let described = self.api.describe(&self.search, batch).await?;
                 self.pending
                     .extend(described.into_iter().map(|one| (one.entry.into(), one.details)));
@@ -373,6 +381,11 @@ impl Export {
     ) -> Result<bool, ApiError> {
         // Columns may read much and write little.
         tokio::task::consume_budget().await;
+        if let Some(values) = entry.values() {
+            let written = self.table.write_values(lines, values);
+            return written.map(|()| true).map_err(|error| ApiError::internal(error.to_string()));
+        }
+
         let (view, event) = self.views.load(entry, self.table.has_entry());
         if let Some(rules) = &self.rules {
             let mapping = Mapping { rules, profiles: &[] };

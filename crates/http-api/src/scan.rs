@@ -20,7 +20,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use cretoai_entry::{Counts, EntryView};
-use cretoai_search::{Goal, ListedEntry, Scan, Scanned};
+use cretoai_search::{Goal, ListedEntry, Listing, Scan, Scanned};
 use cretoai_serve::Caller;
 use cretoai_types::{Hash, Sequence};
 use serde::{Deserialize, Serialize};
@@ -184,7 +184,11 @@ async fn scan_page(
             return Err(bad("goal", other, "is unknown", "send entries, counts, fields or keys"));
         }
     };
-    let (form, listing) = ScanForm::requested(&headers).unzip();
+    // The caller expects values by its own rules. If this server has others, it lists the events.
+    let has_own_rules = !api.rules().fields.is_empty() || !api.rules().profiles.is_empty();
+    let requested = ScanForm::requested(&headers);
+    let is_possible = |listing: &Listing| !(has_own_rules && matches!(listing, Listing::Values(_)));
+    let (form, listing) = requested.filter(|(_, listing)| is_possible(listing)).unzip();
     search.listing = listing.unwrap_or_default();
     let absence = api.absence()?;
     let complete = api.resolve(&mut search, [None; 2]).await?;
@@ -212,7 +216,7 @@ async fn scan_page(
     if form == ScanForm::Hash {
         body = Hash::of_bytes(&body).0.into();
     }
-    let content_type = [(CONTENT_TYPE, form.media_type(scan.search.listing))];
+    let content_type = [(CONTENT_TYPE, form.media_type(&scan.search.listing))];
     Ok((content_type, api.held(caller, body)?).into_response())
 }
 

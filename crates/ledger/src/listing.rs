@@ -121,6 +121,7 @@ pub fn ordered_vertex<R: RecordData>(
 pub struct RecordPager {
     page: RecordPage,
     limit: usize,
+    records: usize,
     payloads: usize,
     bytes: usize,
 }
@@ -130,21 +131,27 @@ impl RecordPager {
     #[must_use]
     pub const fn new(from: Sequence, limit: usize) -> Self {
         let page = RecordPage { records: Vec::new(), next: from.0, newest: None };
-        Self { page, limit, payloads: 0, bytes: 0 }
+        Self { page, limit, records: 0, payloads: 0, bytes: 0 }
     }
 
     /// Returns the sequence at which the page continues, or `None` if it is full.
     #[must_use]
     pub fn wanted(&self) -> Option<Sequence> {
         let has_room = self.payloads < PAGE_PAYLOADS && self.bytes < PAGE_BYTES;
-        (has_room && self.page.records.len() < self.limit).then_some(Sequence(self.page.next))
+        (has_room && self.records < self.limit).then_some(Sequence(self.page.next))
+    }
+
+    /// Counts the next matching record towards the limits, for a caller that lists it in another form.
+    pub fn count(&mut self, decided: &Decided) {
+        self.records += 1;
+        self.payloads += decided.payloads;
+        self.bytes += decided.bytes;
+        self.skip_through(decided.sequence);
     }
 
     /// Adds the next matching record.
     pub fn push(&mut self, decided: Decided) {
-        self.payloads += decided.payloads;
-        self.bytes += decided.bytes;
-        self.skip_through(decided.sequence);
+        self.count(&decided);
         self.page.records.push(RecordView {
             sequence: decided.sequence.0,
             epoch: decided.epoch.0,

@@ -5,22 +5,22 @@ use crate::{
     RowFields, TopicColumns,
     bloom::Filters,
     columnar::{ColumnBuilder, RecordCells},
-    document::Leaf,
+    document::{Leaf, Parser},
     language::address,
     pool,
     rows::{RecordRows, encode_groups},
+    scope::Layer,
     sources::{Count, Origin},
     summary,
     terms::{Term, terms},
     view::View,
     words::{address_hash, event_hashes, listed_bits, text_hashes},
 };
-use cretoai_entry::{Cursor, EntryView};
+use cretoai_entry::{Cursor, EntryView, Tape, Tokens};
 use cretoai_intake::decoded;
 use cretoai_types::Hash;
 use std::{
     borrow::Borrow,
-    cell::Cell,
     collections::{BTreeMap, BTreeSet},
     io,
     ops::RangeInclusive,
@@ -75,6 +75,32 @@ fn add_address_hashes(fields: &Fields, view: &View<'_>, hashes: &mut Vec<u64>) {
     };
 }
 
+/// What the indexing of one event leaves for the next.
+#[derive(Default)]
+struct Buffers {
+    tape: Tape,
+    /// By kind, the value and the hash of the last term. Most events repeat many of these.
+    last_terms: [Option<(String, u32)>; Term::KINDS],
+}
+
+/// Returns the hash of a term, and whether the last term of its kind was the same.
+fn cached_hash(
+    term: &Term<'_>,
+    seed: &[u8; 32],
+    last_terms: &mut [Option<(String, u32)>],
+) -> (u32, bool) {
+    let (slot, value) = term.key();
+    match &mut last_terms[slot] {
+        Some((last, hash)) if last == value => (*hash, true),
+        other => {
+            let (last, hash) = other.get_or_insert_default();
+            value.clone_into(last);
+            *hash = term.hash(seed);
+            (*hash, false)
+        }
+    }
+}
+
 /// The terms of one record. It is filled without access to the builder, which stays searchable.
 pub struct IndexedRecord {
     seed: [u8; 32],
@@ -82,6 +108,8 @@ pub struct IndexedRecord {
     keeps_parts: bool,
     /// Term hashes and indexes.
     postings: Vec<(u32, u32)>,
+    /// The state that only the indexing of its events needs.
+    buffers: Option<Box<Buffers>>,
     /// Sorted by origin.
     counts: Vec<(Origin, Count)>,
     rows: RecordRows,
@@ -108,40 +136,76 @@ impl IndexedRecord {
 
     /// Adds an entry whose `data` is decoded already, or whose parts are reassembled.
     pub fn add_event(&mut self, entry: impl Borrow<EntryView>, event: Option<&[u8]>) {
-        let entry: &EntryView = entry.borrow();
+        self.add_tokenized(entry.borrow(), event, None);
+    }
+
+    /// As [`Self::add_event`], for a caller that may have tokenized the event already.
+    pub fn add_tokenized(
+        &mut self,
+        entry: &EntryView,
+        event: Option<&[u8]>,
+        tokens: Option<Tokens<'_>>,
+    ) {
         let content_type = entry.content_type.as_deref().unwrap_or_default();
-        let text = decoded(content_type, event.unwrap_or_default());
-        let (fields, layers) = Fields::indexed(entry, event.map(|_| &*text));
-        let posting = |term: Term<'_>| {
-            (term.hash(&self.seed), if term.is_in_rows() { 0 } else { entry.index })
+        let text = &*decoded(content_type, event.unwrap_or_default());
+        let mut buffers = self.buffers.take().unwrap_or_default();
+        let Buffers { tape, last_terms } = &mut *buffers;
+
+        // Fields, words and columns all read the result of one pass over the event.
+        let tokens =
+            tokens.filter(|tokens| std::ptr::eq(tokens.text().as_bytes(), text)).or_else(|| {
+                text.trim_ascii_start().starts_with(b"{").then_some(())?;
+                tape.tokenize(str::from_utf8(text).ok()?)
+            });
+        let parser = Parser(tokens);
+        let parsed = Layer::parse_with(parser, content_type, text, None);
+        let (fields, layers) = Fields::indexed(entry, event.map(|_| (text, &parsed)));
+
+        let mut add_term = |term: Term<'_>| {
+            let (hash, is_repeated) = cached_hash(&term, &self.seed, last_terms);
+            match term.is_in_rows() {
+                true if is_repeated => {}
+                true => self.postings.push((hash, 0)),
+                false => self.postings.push((hash, entry.index)),
+            }
         };
-        self.postings.extend(terms(entry, event, &fields).map(posting));
-        event_hashes(content_type, &text, &layers, &mut self.words);
+        terms(entry, event, &fields).for_each(&mut add_term);
+        if fields.is_too_deep {
+            add_term(Term::UNINDEXED);
+        }
+
+        event_hashes(content_type, (parser, text), &layers, &mut self.words);
         let attributes = entry.attributes.iter().flatten().flat_map(|(name, value)| [name, value]);
         for text in attributes.chain(&fields.target).chain(&fields.address) {
             text_hashes(text, &mut self.words);
         }
         fields.add_absences(&entry.topic, &mut self.words);
+
         if entry.parts.is_some() {
             // Once its parts are pruned, the entry matches by the fields that it carries.
             let (carried, _) = Fields::indexed(entry, None);
-            self.postings.extend(terms(entry, None, &carried).map(posting));
+            terms(entry, None, &carried).for_each(&mut add_term);
             carried.target.iter().for_each(|text| text_hashes(text, &mut self.words));
             if event.is_none() || carried.time_ms.is_some_and(|time| fields.time_ms != Some(time)) {
-                self.postings.push(posting(Term::UNINDEXED));
+                add_term(Term::UNINDEXED);
             }
         }
-        if fields.is_too_deep {
-            self.postings.push(posting(Term::UNINDEXED));
-        }
+
         let is_partial = (entry.parts.is_some() && event.is_none()) || layers.omissions.any();
         let is_lasting = entry.parts.is_none() || (self.keeps_parts && event.is_some());
-        self.rows.add(entry, &fields, &layers, is_lasting);
-        let layers = Cell::new(layers);
-        View::with(content_type, &text, &Cancellation::default(), &|| layers.take(), |view| {
+        // A block may split a raw payload that imitates an envelope, and its parts need not be JSON.
+        let is_valid_json = entry.sender.is_some()
+            && tokens.is_some()
+            && event.is_some_and(|event| std::ptr::eq(event, text));
+        self.rows.add(entry, &fields, &layers, is_lasting, is_valid_json);
+
+        let parsed = (parsed.into_document(), layers);
+        View::with_parsed(content_type, text, &Cancellation::default(), parsed, |view| {
             self.cells.get_or_insert_default().add(entry, &fields, view, is_lasting);
             add_address_hashes(&fields, view, &mut self.words);
         });
+        self.buffers = Some(buffers);
+
         self.word_ends.push((entry.index, self.words.len(), is_partial));
         let Fields { actor_ids, action, outcome, target, address, .. } = fields;
         pool::release(actor_ids, [action, outcome, target, address].into_iter().flatten());
@@ -203,6 +267,7 @@ impl Builder {
             seed: self.extent.seed,
             keeps_parts: self.word_list.is_some(),
             postings: Vec::new(),
+            buffers: None,
             counts: Vec::new(),
             rows: RecordRows::default(),
             cells: None,
@@ -222,6 +287,7 @@ impl Builder {
             return;
         };
         extent.tip = extent.tip.max(Some((sequence, chain_hash)));
+        record.buffers = None;
         let (words, mut start, mut added) = (std::mem::take(&mut record.words), 0, 0);
         for (index, end, is_partial) in std::mem::take(&mut record.word_ends) {
             added += self.filters.add(Cursor { sequence, index }, &words[start..end], is_partial);

@@ -2,15 +2,19 @@
 
 use crate::{
     budget::Budget,
-    repeats::{MAX_MEMBERS, Member, distinct_members, keep_last, may_be_repeated, take_distinct},
+    repeats::{
+        MAX_MEMBERS, Member, USUAL_MEMBERS, distinct_members, keep_last, may_be_repeated,
+        take_distinct,
+    },
     respelled::is_generic_name,
 };
-use cretoai_entry::json;
+use cretoai_entry::{Tokens, json};
 use cretoai_intake::{
     decoded, hec_event,
     otlp::{Encoded, PROTOBUF},
     profile::{NameFilter, fold_name},
 };
+use either::Either;
 use std::borrow::Cow;
 
 /// An event as text. Bytes that are not valid in its charset are read as Latin-1.
@@ -42,6 +46,7 @@ pub(crate) fn strip_colours(text: &str) -> Option<String> {
 #[derive(Default)]
 pub(crate) struct Document<'a> {
     members: Vec<Member<'a>>,
+    pub(crate) parser: Parser<'a>,
     /// The first steps of the paths that may have a value.
     pub(crate) names: NameFilter,
     /// Nested keys are joined by dots.
@@ -54,6 +59,37 @@ pub(crate) struct Document<'a> {
     is_sorted: bool,
     /// The bytes of the keys that have been joined.
     key_bytes: usize,
+}
+
+/// Lists the items of objects and arrays: from the tokens of their event, or else by a scan.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Parser<'a>(pub(crate) Option<Tokens<'a>>);
+
+impl<'a> Parser<'a> {
+    fn tokenized_members(
+        self,
+        object: &[u8],
+    ) -> Option<impl Iterator<Item = Member<'a>> + use<'a>> {
+        let members =
+            self.0.filter(|_| object.trim_ascii_start().starts_with(b"{"))?.items(object)?;
+        Some(members.map(|(name, value)| (name.into(), value)))
+    }
+
+    /// As [`distinct_members`].
+    pub(crate) fn members(self, object: &'a [u8]) -> impl Iterator<Item = Member<'a>> {
+        match self.tokenized_members(object) {
+            Some(members) => Either::Left(members),
+            None => Either::Right(distinct_members(object)),
+        }
+    }
+
+    /// Returns the elements of an array.
+    pub(crate) fn elements(self, array: &'a [u8]) -> impl Iterator<Item = &'a [u8]> {
+        match self.0.and_then(|tokens| tokens.items(array)) {
+            Some(elements) => Either::Left(elements.map(|(_, element)| element)),
+            None => Either::Right(json::elements(array)),
+        }
+    }
 }
 
 /// Bounds the recursion into values. The layers of a deeper event note that as an omission.
@@ -114,8 +150,8 @@ pub(crate) type Visit<'v> = &'v mut dyn FnMut(Leaf<'_>) -> bool;
 
 /// Visits the values at a path. An array stands for each of its elements, unless the path has an
 /// index. The search also ends with the budget.
-fn descend(
-    value: &[u8],
+fn descend<'a>(
+    (parser, value): (Parser<'a>, &'a [u8]),
     path: &[String],
     depth: usize,
     budget: &Budget<'_>,
@@ -126,17 +162,22 @@ fn descend(
         _ if depth > MAX_DEPTH => false,
         _ if !budget.spend(ITEM_STEPS + value.len()) => true,
         (Some(b'['), step) => match step.and_then(index) {
-            Some(index) => json::elements(value)
-                .nth(index)
-                .is_some_and(|element| descend(element, &path[1..], depth + 1, budget, visit)),
-            None => json::elements(value)
-                .any(|element| descend(element, path, depth + 1, budget, visit)),
+            Some(index) => parser.elements(value).nth(index).is_some_and(|element| {
+                descend((parser, element), &path[1..], depth + 1, budget, visit)
+            }),
+            None => parser
+                .elements(value)
+                .any(|element| descend((parser, element), path, depth + 1, budget, visit)),
         },
         (_, Some(_)) => {
-            let mut enter = |(name, inner): Member<'_>| {
+            let mut enter = |(name, inner): Member<'a>| {
                 after(path, &name)
-                    .is_some_and(|rest| descend(inner, rest, depth + 1, budget, visit))
+                    .is_some_and(|rest| descend((parser, inner), rest, depth + 1, budget, visit))
             };
+            if let Some(mut members) = parser.tokenized_members(value) {
+                return members.any(enter);
+            }
+
             let mut fitting = json::members(value).filter(|(name, _)| after(path, name).is_some());
             while let Some(member) = fitting.next() {
                 if may_be_repeated(value, &member) {
@@ -226,7 +267,12 @@ fn add_respelled<'a>(
 impl<'a> Document<'a> {
     /// `event` is in UTF-8, unless it is protobuf.
     pub(crate) fn parse(content_type: &str, event: &'a [u8]) -> Self {
-        let mut document = Self::default();
+        Self::parse_with(Parser::default(), content_type, event)
+    }
+
+    /// As [`Self::parse`], with a parser that may have the tokens of the event.
+    pub(crate) fn parse_with(parser: Parser<'a>, content_type: &str, event: &'a [u8]) -> Self {
+        let mut document = Self { parser, ..Self::default() };
         if content_type == PROTOBUF {
             document.add_record(Encoded::Protobuf(event));
             return document.with_names();
@@ -256,6 +302,12 @@ impl<'a> Document<'a> {
     }
 
     fn list_members(&mut self, object: &'a [u8]) -> Vec<Member<'a>> {
+        if let Some(members) = self.parser.tokenized_members(object) {
+            let mut listed = Vec::with_capacity(USUAL_MEMBERS);
+            listed.extend(members);
+            return listed;
+        }
+
         let mut members = json::members(object);
         let listed = take_distinct(&mut members);
         self.is_cut |= members.next().is_some();
@@ -283,7 +335,7 @@ impl<'a> Document<'a> {
             (folded, value.clone())
         };
         let attributes = self.attributes.iter().chain(pairs).map(fold).collect();
-        Document { members, attributes, ..Document::default() }.with_names()
+        Document { members, attributes, parser: self.parser, ..Document::default() }.with_names()
     }
 
     /// Passes every value to `visit`, until that returns true.
@@ -434,12 +486,13 @@ impl<'a> Document<'a> {
         let initial = steps.first().and_then(|step| step.bytes().next());
         let mut own = attributes.iter().filter(|(key, _)| after(steps, key) == Some(&[]));
         own.any(|(_, value)| visit(Leaf::Text(value)))
-            || self
-                .json_body()
-                .is_some_and(|body| descend(body.as_bytes(), steps, 0, budget, visit))
+            || self.json_body().is_some_and(|body| {
+                descend((self.parser, body.as_bytes()), steps, 0, budget, visit)
+            })
             || members.iter().any(|(name, value)| {
                 (initial.is_none() || name.bytes().next() == initial)
-                    && after(steps, name).is_some_and(|rest| descend(value, rest, 0, budget, visit))
+                    && after(steps, name)
+                        .is_some_and(|rest| descend((self.parser, value), rest, 0, budget, visit))
             })
     }
 

@@ -126,7 +126,18 @@ impl Input<'_> {
         layers: Option<&RefCell<Layers>>,
         cancellation: &Cancellation,
     ) -> Option<Fields> {
-        let Self { topic, content_type, text, recorded_ms, is_for_index } = self;
+        self.derive_from(&Layer::new(self.content_type, self.text, None), own, layers, cancellation)
+    }
+
+    /// As [`Self::derive`], for a caller that has parsed the event.
+    fn derive_from(
+        self,
+        event: &Layer<'_>,
+        own: &[Arc<Profile>],
+        layers: Option<&RefCell<Layers>>,
+        cancellation: &Cancellation,
+    ) -> Option<Fields> {
+        let Self { topic, text, recorded_ms, is_for_index, .. } = self;
         // A profile for the events of a topic would take the action away from its file entries.
         let own: &[Arc<Profile>] = if is_file_entry(text) { &[] } else { own };
         let budget = &Budget::for_event(text.len(), cancellation);
@@ -149,7 +160,7 @@ impl Input<'_> {
             shipped_budget,
             layers,
         };
-        let mut fields = derivation.fields(&Layer::new(content_type, text, None));
+        let mut fields = derivation.fields(event);
         (fields.is_too_deep, fields.is_wrapped) = (is_too_deep.get(), is_wrapped.get());
         (!budget.is_exceeded() && !shipped_budget.is_exceeded()).then_some(fields)
     }
@@ -259,14 +270,15 @@ impl Fields {
     }
 
     /// What an index needs of an entry: the indexed fields and the layers of its event, both by the
-    /// shipped profiles. `text` is the event in UTF-8, unless it is protobuf.
-    pub(crate) fn indexed(entry: &EntryView, text: Option<&[u8]>) -> (Self, Layers) {
+    /// shipped profiles. The event is given as text, which is in UTF-8 unless it is protobuf, and
+    /// as it was parsed.
+    pub(crate) fn indexed(entry: &EntryView, event: Option<(&[u8], &Layer<'_>)>) -> (Self, Layers) {
         let content_type = entry.content_type.as_deref().unwrap_or("");
         let layers = RefCell::default();
-        let own = text.and_then(|text| {
+        let own = event.and_then(|(text, parsed)| {
             let recorded_ms = entry.time_ms;
             let input = Input { topic: "", content_type, text, recorded_ms, is_for_index: true };
-            input.derive(&[], Some(&layers), &Cancellation::default())
+            input.derive_from(parsed, &[], Some(&layers), &Cancellation::default())
         });
         (Self::with_attributes(own.map(Self::finished), entry), layers.into_inner())
     }

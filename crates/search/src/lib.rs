@@ -45,6 +45,7 @@ mod summary;
 mod table;
 mod terms;
 mod time;
+mod values;
 mod view;
 mod words;
 

@@ -2,7 +2,7 @@
 //!
 //! Invariant: equal lists have equal encodings, so that a node can vouch for a page by its hash.
 
-use crate::{PayloadBuffer, PayloadForm, ScanPayload};
+use crate::{Field, PayloadBuffer, PayloadForm, ScanPayload, values::is_indexed};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::{Bytes, BytesMut};
@@ -11,9 +11,12 @@ use std::{borrow::Cow, io, sync::Arc};
 
 /// Events share buffers that grow to this size.
 const BUFFER_BYTES: usize = 64 << 10;
+/// The most columns of [`Listing::Values`], and the size of their names, which a header carries.
+const MAX_COLUMNS: usize = 24;
+const MAX_NAME_BYTES: usize = 1 << 10;
 
-/// What the pages of a scan may hold. A server that knows only [`Self::Plain`] satisfies all three.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// What the pages of a scan may hold. A server that knows only [`Self::Plain`] satisfies all.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Listing {
     /// Whole entries, up to the search's limit.
     #[default]
@@ -22,6 +25,18 @@ pub enum Listing {
     Long,
     /// As [`Self::Long`], and an entry that has its event may lack `id`, `sha256` and `subject`.
     Brief,
+    /// As [`Self::Brief`], and an entry may have only the values of these columns.
+    Values(Arc<[Field]>),
+}
+
+impl Listing {
+    /// Returns [`Self::Values`], if there are few columns and an index may have all of them.
+    #[must_use]
+    pub fn of_values(columns: &[Field]) -> Option<Self> {
+        let name_bytes: usize = columns.iter().map(|column| column.name().len() + 1).sum();
+        let is_small = (1..=MAX_COLUMNS).contains(&columns.len()) && name_bytes <= MAX_NAME_BYTES;
+        (is_small && columns.iter().all(is_indexed)).then(|| Self::Values(columns.into()))
+    }
 }
 
 /// What [`Listing::Brief`] leaves out.
@@ -37,7 +52,9 @@ struct Inline {
     at: Cursor,
     time_ms: u64,
     identity: Option<Identity>,
+    /// The event, or the encoded values of [`Listing::Values`].
     event: Bytes,
+    has_values: bool,
 }
 
 /// An entry in a page. It becomes an [`EntryView`] only where JSON is needed.
@@ -65,6 +82,11 @@ enum Frame<'a> {
     },
     /// An entry that equals the base.
     Whole,
+    /// An entry whose values follow the frame.
+    Values {
+        index: u32,
+        size: u32,
+    },
 }
 
 impl From<EntryView> for ListedEntry {
@@ -114,6 +136,12 @@ impl ListedEntry {
         self.inline.as_ref().map_or_else(|| self.base.cursor(), |inline| inline.at)
     }
 
+    /// Its encoded values, if [`Listing::Values`] has listed it by those. It then has no view.
+    #[must_use]
+    pub fn values(&self) -> Option<&[u8]> {
+        self.inline.as_ref().filter(|inline| inline.has_values).map(|inline| &inline.event[..])
+    }
+
     /// Whether its event is stored in parts.
     #[must_use]
     pub fn is_in_parts(&self) -> bool {
@@ -130,8 +158,8 @@ impl ListedEntry {
     }
 
     /// The bytes that it adds to a page. A long one also counts attributes, which may be large.
-    pub(crate) fn weight(&self, listing: Listing) -> usize {
-        let attributes = self.base.attributes.iter().filter(|_| listing != Listing::Plain);
+    pub(crate) fn weight(&self, listing: &Listing) -> usize {
+        let attributes = self.base.attributes.iter().filter(|_| *listing != Listing::Plain);
         let sizes = attributes.flatten().map(|(name, value)| name.len() + value.len());
         self.data_len() + sizes.sum::<usize>()
     }
@@ -147,7 +175,7 @@ impl ListedEntry {
             if base.replace(&entry.base) != Some(&entry.base) {
                 Frame::Base(serde_json::to_vec(&*entry.base)?).serialize(out)?;
             }
-            let Some(Inline { at, time_ms, identity, event }) = &entry.inline else {
+            let Some(Inline { at, time_ms, identity, event, has_values }) = &entry.inline else {
                 Frame::Whole.serialize(out)?;
                 continue;
             };
@@ -155,7 +183,13 @@ impl ListedEntry {
                 Frame::Record { sequence: at.sequence, time_ms: *time_ms }.serialize(out)?;
             }
             let (identity, size) = (identity.as_ref().map(Cow::Borrowed), event.len() as u32);
-            Frame::Inline { index: at.index, identity, size }.serialize(out)?;
+            let index = at.index;
+            let frame = if *has_values {
+                Frame::Values { index, size }
+            } else {
+                Frame::Inline { index, identity, size }
+            };
+            frame.serialize(out)?;
             out.extend_from_slice(event);
         }
         Ok(())
@@ -167,21 +201,32 @@ impl ListedEntry {
         let (mut rest, mut entries) = (&encoded[..], Vec::new());
         let (mut base, mut record) = (None::<Arc<EntryView>>, None);
         while !rest.is_empty() {
-            match Frame::deserialize(&mut rest).ok()? {
-                Frame::Base(json) => base = Some(Arc::new(serde_json::from_slice(&json).ok()?)),
-                Frame::Record { sequence, time_ms } => record = Some((sequence, time_ms)),
-                Frame::Inline { index, identity, size } => {
-                    let (sequence, time_ms) = record?;
-                    let inline = Inline {
-                        at: Cursor { sequence, index },
-                        time_ms,
-                        identity: identity.map(Cow::into_owned),
-                        event: encoded.slice_ref(rest.split_off(..size as usize)?),
-                    };
-                    entries.push(Self { base: base.clone()?, inline: Some(inline) });
+            let (index, identity, size, has_values) = match Frame::deserialize(&mut rest).ok()? {
+                Frame::Base(json) => {
+                    base = Some(Arc::new(serde_json::from_slice(&json).ok()?));
+                    continue;
                 }
-                Frame::Whole => entries.push(Self { base: base.clone()?, inline: None }),
-            }
+                Frame::Record { sequence, time_ms } => {
+                    record = Some((sequence, time_ms));
+                    continue;
+                }
+                Frame::Whole => {
+                    entries.push(Self { base: base.clone()?, inline: None });
+                    continue;
+                }
+                Frame::Inline { index, identity, size } => (index, identity, size, false),
+                Frame::Values { index, size } => (index, None, size, true),
+            };
+
+            let (sequence, time_ms) = record?;
+            let inline = Inline {
+                at: Cursor { sequence, index },
+                time_ms,
+                identity: identity.map(Cow::into_owned),
+                event: encoded.slice_ref(rest.split_off(..size as usize)?),
+                has_values,
+            };
+            entries.push(Self { base: base.clone()?, inline: Some(inline) });
         }
         Some(entries)
     }
@@ -221,6 +266,8 @@ impl ViewBuffer {
 #[derive(Default)]
 pub(crate) struct Lister {
     base: Arc<EntryView>,
+    /// The base of the entries that have only values.
+    empty: Arc<EntryView>,
     buffer: BytesMut,
     /// The size of all events so far. A few matches thus hold no large buffer.
     copied: usize,
@@ -234,7 +281,7 @@ impl Lister {
         payload: ScanPayload<'_>,
         view: &EntryView,
         event: Option<&[u8]>,
-        listing: Listing,
+        listing: &Listing,
     ) -> ListedEntry {
         let Some(event) = event else {
             return self.rebuilt.load(payload).complete(view.clone(), None).into();
@@ -251,7 +298,7 @@ impl Lister {
                 ..EntryView::default()
             });
         }
-        let identity = (listing != Listing::Brief).then(|| Identity {
+        let identity = matches!(listing, Listing::Plain | Listing::Long).then(|| Identity {
             id: self.rebuilt.load(payload).payload.id(payload.chain_id).0,
             sha256: match payload.form {
                 PayloadForm::Packed(packed) => packed.digest(),
@@ -263,14 +310,25 @@ impl Lister {
             },
             subject: view.subject.clone(),
         });
-        if self.buffer.capacity() < event.len() {
-            self.buffer = BytesMut::with_capacity(self.copied.min(BUFFER_BYTES).max(event.len()));
-        }
-        self.copied += event.len();
-        self.buffer.extend_from_slice(event);
-        let event = self.buffer.split().freeze();
-        let inline = Inline { at: payload.at, time_ms: payload.time_ms, identity, event };
+        let (at, time_ms, event) = (payload.at, payload.time_ms, self.copy(event));
+        let inline = Inline { at, time_ms, identity, event, has_values: false };
         ListedEntry { base: Arc::clone(&self.base), inline: Some(inline) }
+    }
+
+    /// Lists an entry by its encoded values.
+    pub(crate) fn list_values(&mut self, at: Cursor, time_ms: u64, values: &[u8]) -> ListedEntry {
+        let inline =
+            Inline { at, time_ms, identity: None, event: self.copy(values), has_values: true };
+        ListedEntry { base: Arc::clone(&self.empty), inline: Some(inline) }
+    }
+
+    fn copy(&mut self, bytes: &[u8]) -> Bytes {
+        if self.buffer.capacity() < bytes.len() {
+            self.buffer = BytesMut::with_capacity(self.copied.min(BUFFER_BYTES).max(bytes.len()));
+        }
+        self.copied += bytes.len();
+        self.buffer.extend_from_slice(bytes);
+        self.buffer.split().freeze()
     }
 }
 
@@ -309,7 +367,7 @@ mod tests {
     }
 
     /// The views of seeded payloads, and their encoding by listers that each take some of them.
-    fn encoded(count: u32, listing: Listing, per_lister: u32) -> (Vec<EntryView>, Bytes) {
+    fn encoded(count: u32, listing: &Listing, per_lister: u32) -> (Vec<EntryView>, Bytes) {
         let (mut rng, mut lister) = (StdRng::seed_from_u64(1), Lister::default());
         let (mut view, mut views, mut listed) = (EntryView::default(), Vec::new(), Vec::new());
         for index in 0..count {
@@ -332,8 +390,8 @@ mod tests {
     #[test]
     fn decoded_entries_equal_their_views_however_the_scan_was_divided() {
         for listing in [Listing::Plain, Listing::Brief] {
-            let (views, bytes) = encoded(500, listing, 500);
-            assert_eq!(bytes, encoded(500, listing, 3).1);
+            let (views, bytes) = encoded(500, &listing, 500);
+            assert_eq!(bytes, encoded(500, &listing, 3).1);
             let (listed, mut buffer) =
                 (ListedEntry::decode_all(&bytes).unwrap(), ViewBuffer::default());
             assert_eq!(listed.len(), views.len());
@@ -343,7 +401,10 @@ mod tests {
                 }
                 let (lent, event) = buffer.load(&entry, true);
                 assert_eq!((&*lent, event.map(Cow::into_owned)), (&view, view.event()));
-                assert_eq!(entry.weight(Listing::Plain), view.data.as_ref().map_or(0, String::len));
+                assert_eq!(
+                    entry.weight(&Listing::Plain),
+                    view.data.as_ref().map_or(0, String::len)
+                );
                 assert_eq!(EntryView::from(entry), view);
             }
         }
@@ -351,7 +412,7 @@ mod tests {
 
     #[test]
     fn damaged_list_is_refused_or_differs() {
-        let (_, bytes) = encoded(10, Listing::Plain, 10);
+        let (_, bytes) = encoded(10, &Listing::Plain, 10);
         let whole = ListedEntry::decode_all(&bytes);
         for at in 0..bytes.len() {
             let mut flipped = bytes.to_vec();

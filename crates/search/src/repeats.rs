@@ -10,7 +10,7 @@ use std::{borrow::Cow, collections::HashSet};
 pub(crate) const MAX_MEMBERS: usize = 1 << 20;
 /// Up to so many names, a comparison is cheaper than a hash table.
 const COMPARED_NAMES: usize = 128;
-const USUAL_MEMBERS: usize = 24;
+pub(crate) const USUAL_MEMBERS: usize = 24;
 
 pub(crate) type Member<'a> = (Cow<'a, str>, &'a [u8]);
 
@@ -19,9 +19,7 @@ fn has_repeat<T>(items: &[(impl AsRef<str>, T)]) -> bool {
     let mut seen = 0_u128;
     items.iter().enumerate().any(|(position, (name, _))| {
         let name = name.as_ref();
-        let byte = |at: usize| usize::from(name.as_bytes().get(at).copied().unwrap_or(0));
-        let hash = 31 * name.len() + 7 * byte(name.len() / 2) + byte(name.len().wrapping_sub(1));
-        let bit = 1 << (hash % 128);
+        let bit = json::name_bit(name.as_bytes());
         let may_repeat = seen & bit != 0;
         seen |= bit;
         may_repeat && items[..position].iter().any(|(earlier, _)| earlier.as_ref() == name)

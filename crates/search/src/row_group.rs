@@ -53,6 +53,9 @@ impl Kind<'_> {
     pub(crate) const TOO_DEEP: u16 = 64;
     /// The event is in parts, and none of them can go while the index stays.
     pub(crate) const LASTING_PARTS: u16 = 128;
+    /// The event is in its entry, and is valid JSON. No such row has the trait before this one, so
+    /// they share a bit.
+    pub(crate) const VALID_JSON: u16 = Self::LASTING_PARTS;
     /// The index is of a release that derived other fields. The index stores only the low byte, and
     /// a scan sets this and the next.
     pub(crate) const OUTDATED: u16 = 256;
@@ -61,6 +64,11 @@ impl Kind<'_> {
 
     pub(crate) const fn has(&self, traits: u16) -> bool {
         self.traits & traits != 0
+    }
+
+    /// Whether the index has validated the event, so that a scan need not.
+    pub(crate) const fn is_valid_json(&self) -> bool {
+        !self.is_in_parts && self.has(Self::VALID_JSON)
     }
 
     /// Whether the row has the fields that the shipped profiles derive from its event.

@@ -48,6 +48,7 @@ impl RecordRows {
         fields: &Fields,
         layers: &Layers,
         is_lasting: bool,
+        is_valid_json: bool,
     ) {
         let (start, is_in_parts) = (self.encoded.len(), entry.parts.is_some());
         let Fields { action, outcome, result, actor_ids, time_ms, .. } = fields;
@@ -63,7 +64,8 @@ impl RecordRows {
             | (u16::from(!fields.blank.is_empty()) * Kind::HAS_BLANK)
             | (u16::from(fields.is_too_deep) * Kind::TOO_DEEP)
             | (u16::from(fields.is_wrapped) * Kind::WRAPPED)
-            | (u16::from(is_in_parts && is_lasting) * Kind::LASTING_PARTS);
+            | (u16::from(is_in_parts && is_lasting) * Kind::LASTING_PARTS)
+            | (u16::from(!is_in_parts && is_valid_json) * Kind::VALID_JSON);
         let [traits, _] = traits.to_le_bytes();
         let kind = (&entry.topic, &entry.sender, action, outcome, result, is_in_parts, traits);
         // Writing to memory cannot fail.

@@ -5,7 +5,7 @@ mod decoding;
 use crate::{
     budget::{Budget, MAX_TEXT_BYTES},
     decode::without_lone_surrogates,
-    document::{Document, ITEM_STEPS, Leaf, strip_colours},
+    document::{Document, ITEM_STEPS, Leaf, Parser, strip_colours},
     layers::Omissions,
     pool,
     repeats::keep_last,
@@ -46,7 +46,17 @@ pub(crate) struct Layer<'a> {
 impl<'a> Layer<'a> {
     /// `event` is in UTF-8, unless it is protobuf.
     pub(crate) fn new(content_type: &str, event: &'a [u8], program: Option<&'a str>) -> Self {
-        let document = Document::parse(content_type, event);
+        Self::parse_with(Parser::default(), content_type, event, program)
+    }
+
+    /// As [`Self::new`], with a parser that may have the tokens of the event.
+    pub(crate) fn parse_with(
+        parser: Parser<'a>,
+        content_type: &str,
+        event: &'a [u8],
+        program: Option<&'a str>,
+    ) -> Self {
+        let document = Document::parse_with(parser, content_type, event);
         let is_boundary = |at: &usize| event.get(*at).is_none_or(|byte| byte & 0xc0 != 0x80);
         let end = (MAX_TEXT_BYTES - 3..=MAX_TEXT_BYTES).rfind(is_boundary);
         let start = &event[..event.len().min(end.unwrap_or(MAX_TEXT_BYTES))];
@@ -59,6 +69,10 @@ impl<'a> Layer<'a> {
         Self { source, document, text, tail, program }
     }
 
+    pub(crate) fn into_document(self) -> Document<'a> {
+        self.document
+    }
+
     /// Whether it has more values than its document holds.
     pub(crate) const fn is_cut(&self) -> bool {
         self.document.is_cut
@@ -66,7 +80,9 @@ impl<'a> Layer<'a> {
 
     /// Notes what no path reaches, because the layer is too wide or too deep.
     pub(crate) fn note_bounds(&self, omissions: &mut Omissions) {
-        let object = self.source.filter(|_| !self.document.is_empty());
+        // A text with tokens is not too deep.
+        let may_be_deep = !self.document.is_empty() && self.document.parser.0.is_none();
+        let object = self.source.filter(|_| may_be_deep);
         omissions.members |= self.is_cut() || object.is_some_and(json::is_too_deep);
         // The words of protobuf are those of its document.
         omissions.text |= self.is_cut() && self.source.is_none();

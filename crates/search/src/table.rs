@@ -1,16 +1,15 @@
 //! Entries as lines of JSON or CSV, for exports and for the command line.
 
 use crate::{
-    Cancellation, Field, Fields, Listing, Mapping,
-    derive::result_of,
-    document::{Leaf, readable},
-    event::Event,
+    Field, Listing, Mapping, Search,
+    scan::rules_of,
     spreadsheet,
     time::rfc3339,
+    values::{self, Value, each_value},
 };
-use cretoai_entry::{EntryDetails, EntryView, MAX_SUBJECT_BYTES, is_json, json};
+use cretoai_entry::{EntryDetails, EntryView, is_json, json};
 use cretoai_erasure::SignedOrder;
-use cretoai_intake::{decoded, otlp_to_json, profile::Profile};
+use cretoai_intake::{FieldRule, decoded, otlp_to_json, profile::Profile};
 use serde::Serialize;
 use serde_json::ser::{Formatter, Serializer};
 use std::{
@@ -23,10 +22,6 @@ use std::{
 const EXACT_DIGITS: usize = 15;
 /// A part of a line has as many cells as copies of its event fit into this size, and at least one.
 const PART_BYTES: usize = 1 << 20;
-/// Stands for a value that is unknown, because the event has exceeded a budget or a bound.
-const UNEVALUATED: &str = "(unevaluated)";
-/// Stands for an event that lacks a part, and for its members.
-const INCOMPLETE: &str = "(incomplete)";
 const CSV_COLUMNS: &str =
     "recordTime topic sender actor action target result address eventTime subject id cursor event";
 
@@ -65,9 +60,6 @@ impl std::str::FromStr for TableFormat {
     }
 }
 
-/// A value, and whether its text is JSON that needs no quotes.
-type Value<'a> = (Cow<'a, str>, bool);
-
 /// An event as text, if it has such a form, and whether that text is meant to be JSON.
 #[must_use]
 pub fn event_text<'a>(content_type: &str, event: &'a [u8]) -> Option<(Cow<'a, str>, bool)> {
@@ -86,7 +78,7 @@ pub fn order_text(entry: &EntryView, event: &[u8]) -> Option<String> {
     Some(signed.order.to_string())
 }
 
-fn event_value<'a>(entry: &EntryView, event: &'a [u8]) -> Option<Value<'a>> {
+pub(crate) fn event_value<'a>(entry: &EntryView, event: &'a [u8]) -> Option<Value<'a>> {
     if let Some(text) = order_text(entry, event) {
         return Some((text.into(), false));
     }
@@ -95,7 +87,7 @@ fn event_value<'a>(entry: &EntryView, event: &'a [u8]) -> Option<Value<'a>> {
     Some((text, is_json))
 }
 
-fn write_value(out: &mut impl Write, (text, is_json): &Value<'_>) -> io::Result<()> {
+pub(crate) fn write_value(out: &mut impl Write, (text, is_json): &Value<'_>) -> io::Result<()> {
     if !is_json {
         return Ok(serde_json::to_writer(out, text)?);
     }
@@ -212,6 +204,28 @@ impl Table {
         }
     }
 
+    /// The listing that has only the values of the lines, if the index may have all of them. It does
+    /// not if the server's own profiles or its `rules` change one.
+    #[must_use]
+    pub fn listing_of_values(&self, search: &Search, rules: &[FieldRule]) -> Option<Listing> {
+        let has_rule = |column: &Field| {
+            rules_of(rules, column).any(|rule| search.has_topic(rule.topic.as_str()))
+        };
+        if !self.profiles.is_empty() || self.columns.iter().any(has_rule) {
+            return None;
+        }
+        Listing::of_values(&self.columns)
+    }
+
+    /// Appends the line of an entry that [`Self::listing_of_values`] has listed by its values.
+    ///
+    /// # Errors
+    /// That of `out`, or the values are malformed.
+    pub fn write_values(&self, out: &mut impl Write, mut encoded: &[u8]) -> io::Result<()> {
+        (0..self.columns.len())
+            .try_for_each(|number| self.write_cell(out, number, values::decode(&mut encoded)?))
+    }
+
     /// Appends a value with the punctuation around it.
     fn write_cell(
         &self,
@@ -272,23 +286,9 @@ impl Table {
         }
         let count = (PART_BYTES / bytes.map_or(1, |bytes| bytes.len().max(1))).max(1);
         let end = self.columns.len().min(first + count);
-        Event::with(entry, bytes, self.mapping(), &Cancellation::default(), |event| {
-            let mut fields = assigned_fields(entry, details);
-            // The server has cut a long message.
-            if let Some(start) =
-                fields.message.as_ref().filter(|text| text.len() + 4 > MAX_SUBJECT_BYTES)
-                && self.columns[first..end].contains(&Field::Message)
-            {
-                let whole = Fields::of_entry(entry, event.bytes, Mapping::default()).message;
-                fields.message = whole.filter(|text| text.starts_with(start)).or(fields.message);
-            }
-            event.fields.get_or_init(|| fields);
-            (first..end).try_for_each(|number| {
-                let column = &self.columns[number];
-                let is_unknown = details.incomplete && !column.is_of_entry();
-                let unknown = is_unknown.then(|| (INCOMPLETE.into(), false));
-                self.write_cell(out, number, value(event, column).or(unknown))
-            })
+        let mut numbers = first..end;
+        each_value((entry, details), bytes, &self.columns[first..end], self.mapping(), |value| {
+            self.write_cell(out, numbers.next().unwrap_or(end), value)
         })?;
         Ok((end < self.columns.len()).then_some(end))
     }
@@ -315,70 +315,4 @@ fn write_entry(
         write_value(out, &(if is_json { text.trim() } else { &text }.into(), is_json))?;
     }
     out.write_all(b"}\n")
-}
-
-/// The fields that the server derived, by its own profiles.
-fn assigned_fields(entry: &EntryView, details: &EntryDetails) -> Fields {
-    Fields {
-        actor_ids: details
-            .actor_ids
-            .first()
-            .or(entry.actor.as_ref())
-            .into_iter()
-            .cloned()
-            .collect(),
-        action: entry.action.clone(),
-        outcome: entry.outcome.clone(),
-        result: details.result.as_deref().and_then(result_of),
-        target: details.target.clone(),
-        address: details.address.clone(),
-        time_ms: entry.event_time_ms,
-        profile: details.profile.clone(),
-        message: entry.message.clone(),
-        is_unevaluated: details.unevaluated,
-        ..Fields::default()
-    }
-}
-
-/// The value of a column. Several become a JSON array.
-fn value<'a>(event: &'a Event<'_, '_>, column: &Field) -> Option<Value<'a>> {
-    let entry = event.entry;
-    match column.name() {
-        "id" => return Some((entry.id.as_str().into(), false)),
-        "cursor" => return Some((entry.cursor().to_string().into(), false)),
-        "event" => {
-            let content_type = entry.content_type.as_deref().unwrap_or_default();
-            let lenient = |bytes| (readable(content_type, bytes).into(), false);
-            return event
-                .bytes
-                .map(|bytes| event_value(entry, bytes).unwrap_or_else(|| lenient(bytes)));
-        }
-        _ if event.is_unknown(column) => return Some((UNEVALUATED.into(), false)),
-        _ => {}
-    }
-    let (mut first, mut array) = (None::<Value<'a>>, Vec::new());
-    event.any(column, &mut |leaf| {
-        let value = match leaf {
-            Leaf::Json(raw @ [first, ..]) if *first != b'"' && *first != b'n' => {
-                Some((String::from_utf8_lossy(raw), json::is_valid(raw)))
-            }
-            _ => leaf.text().map(|text| (text, false)),
-        };
-        let Some((text, is_json)) = value else { return false };
-        if first.is_none() && array.is_empty() {
-            first = Some((text.into_owned().into(), is_json));
-            return false;
-        }
-        for value in first.take().into_iter().chain([(text, is_json)]) {
-            array.push(if array.is_empty() { b'[' } else { b',' });
-            // Writing to memory cannot fail.
-            write_value(&mut array, &value).unwrap_or_default();
-        }
-        false
-    });
-    if array.is_empty() {
-        return first;
-    }
-    array.push(b']');
-    Some((String::from_utf8(array).ok()?.into(), true))
 }

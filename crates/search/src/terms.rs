@@ -32,6 +32,7 @@ enum Kind {
 pub(crate) struct Term<'a>(Kind, &'a str);
 
 impl<'a> Term<'a> {
+    pub(crate) const KINDS: usize = Kind::Wrapped as usize + 1;
     pub(crate) const ANY: Self = Self(Kind::Any, "");
     pub(crate) const UNINDEXED: Self = Self(Kind::Unindexed, "");
     pub(crate) const WRAPPED: Self = Self(Kind::Wrapped, "");
@@ -56,8 +57,8 @@ impl<'a> Term<'a> {
 
     /// Whether its postings name only records, because the rows tell which entries have it.
     ///
-    /// Rows have the topic and the sender too. Their postings stay, because a node that is rolled
-    /// back to 0.7 searches by them until it has rebuilt its index.
+    /// Rows have the topic and the sender too. Their postings name each entry, so that a search by
+    /// postings reads no rows, and treats the summaries of all versions alike.
     pub(crate) const fn is_in_rows(&self) -> bool {
         matches!(self.0, Kind::Action | Kind::Outcome | Kind::Result | Kind::Wrapped)
     }
@@ -71,6 +72,11 @@ impl<'a> Term<'a> {
             _ => return true,
         };
         kind.is_in_parts || value == Some(self.1)
+    }
+
+    /// Returns a slot below [`Self::KINDS`] that only terms of its kind have, and its value.
+    pub(crate) const fn key(&self) -> (usize, &'a str) {
+        (self.0 as usize, self.1)
     }
 
     /// With a secret seed, nobody can choose values that collide. A collision only costs a read.

@@ -65,15 +65,27 @@ impl View<'_> {
 
     /// Lends the view of an object inside this event. Unlike an event, it is never a wrapper.
     pub(crate) fn with_object<T>(&self, object: &[u8], inspect: impl FnOnce(&View<'_>) -> T) -> T {
-        let layers = &OnceCell::from(Layers::default());
+        let parsed = (Document::of_object(object), Layers::default());
+        View::with_parsed(self.content_type, object, self.cancellation, parsed, inspect)
+    }
+
+    /// As [`Self::with`], for a caller that has parsed the event and opened its layers.
+    pub(crate) fn with_parsed<T>(
+        content_type: &str,
+        text: &[u8],
+        cancellation: &Cancellation,
+        (stored, layers): (Document<'_>, Layers),
+        inspect: impl FnOnce(&View<'_>) -> T,
+    ) -> T {
+        let layers = &OnceCell::from(layers);
         let (has_byte_arrays, inner, stored_words, inner_words) = Default::default();
         inspect(&View {
-            content_type: self.content_type,
-            text: object,
-            cancellation: self.cancellation,
-            open: self.open,
+            content_type,
+            text,
+            cancellation,
+            open: &Layers::default,
             layers,
-            stored: Document::of_object(object).into(),
+            stored: stored.into(),
             has_byte_arrays,
             inner,
             stored_words,

@@ -5,7 +5,7 @@
 //! [`crate::SUMMARY_FORMAT`].
 
 use crate::{
-    document::{Document, readable, strip_colours},
+    document::{Document, Parser, readable, strip_colours},
     language::{Number, Phrase, Wildcard, is_word, lowercase},
     layers::Layers,
 };
@@ -155,11 +155,15 @@ fn lenient(text: &[u8]) -> Cow<'_, str> {
 /// Adds the hashes of the words in every form in which a test may read an event.
 pub(crate) fn event_hashes(
     content_type: &str,
-    text: &[u8],
+    (parser, text): (Parser<'_>, &[u8]),
     layers: &Layers,
     hashes: &mut Vec<u64>,
 ) {
-    nested_hashes(&lenient(text), 0, hashes);
+    nested_hashes(
+        &parser.0.map_or_else(|| lenient(text), |tokens| tokens.text().into()),
+        0,
+        hashes,
+    );
     for text in layers.texts() {
         nested_hashes(&lenient(text), 0, hashes);
     }

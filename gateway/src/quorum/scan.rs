@@ -44,7 +44,7 @@ impl QuorumBackend {
         self.ready()?;
         let path = scan_path(&scan);
         if scan.goal == Goal::Entries
-            && let Some(page) = self.scan_by_hash(&path, scan.search.listing).await
+            && let Some(page) = self.scan_by_hash(&path, &scan.search.listing).await
         {
             return page.map_err(ApiError::internal);
         }
@@ -59,7 +59,7 @@ impl QuorumBackend {
     async fn scan_by_hash(
         &self,
         path: &str,
-        listing: Listing,
+        listing: &Listing,
     ) -> Option<Result<Scanned, &'static str>> {
         let (nodes, w) = (&self.nodes(), self.chain.members().w());
         let freshness = self.freshness();

@@ -11,7 +11,7 @@ use axum::{
 };
 use cretoai_entry::{Counts, EntryView};
 use cretoai_http_api::ScanForm;
-use cretoai_search::{ListedEntry, Listing};
+use cretoai_search::{Field, ListedEntry, Listing};
 use cretoai_types::Hash;
 use serde_json::json;
 use std::{sync::mpsc, time::Duration};
@@ -51,7 +51,11 @@ fn respond(behaviour: Behaviour, asked: Option<ScanForm>) -> Response {
     let mut body = format!("{}\n", page(&[])).into_bytes();
     ListedEntry::encode_all(&[entry.into()], &mut body).unwrap();
     let body = if form == ScanForm::Hash { Hash::of_bytes(&body).0.into() } else { body };
-    ([(CONTENT_TYPE, form.media_type(Listing::Brief))], body).into_response()
+    ([(CONTENT_TYPE, form.media_type(&listing()))], body).into_response()
+}
+
+fn listing() -> Listing {
+    Listing::Values([Field::Sender].into())
 }
 
 async fn setup() -> (World, Gateway) {
@@ -71,7 +75,7 @@ async fn export(
     let (sender, asked) = mpsc::channel();
     world.serve_scans(move |index, request| {
         let is_asked = |form: &ScanForm| {
-            request.headers().get(ACCEPT).is_some_and(|own| *own == form.media_type(Listing::Brief))
+            request.headers().get(ACCEPT).is_some_and(|own| *own == form.media_type(&listing()))
         };
         let form = [ScanForm::Binary, ScanForm::Hash].into_iter().find(is_asked);
         sender.send(form).unwrap_or_default();

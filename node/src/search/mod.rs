@@ -260,9 +260,9 @@ impl SearchIndex {
             };
             self.prepare(side, edge)?;
             let mut record = self.read(|index| index.builders[side].record())?;
-            let read = source.events(sequence, &mut |entry, event| {
+            let read = source.events(sequence, &mut |entry, event, tokens| {
                 bytes += event.map_or(0, <[u8]>::len) as u64 + 256;
-                record.add_event(entry, event);
+                record.add_tokenized(entry, event, tokens);
             });
             // Retention deleted the record while it was read, an order came, or the node stops.
             if source.held().is_none_or(|(first, _)| first > sequence) || !self.has_masks_of(source)

@@ -41,9 +41,9 @@ impl SearchIndex {
         let mut bytes = 0;
         for sequence in (builder.extent().end..end).take(STEP_RECORDS as usize) {
             let mut record = builder.record();
-            let read = source.events(sequence, &mut |entry, event| {
+            let read = source.events(sequence, &mut |entry, event, tokens| {
                 bytes += event.map_or(0, <[u8]>::len) as u64 + 256;
-                record.add_event(entry, event);
+                record.add_tokenized(entry, event, tokens);
             });
             // Retention deleted the record while it was read, an order came, or the node stops.
             if source.held().is_none_or(|(first, _)| first > sequence) || !self.has_masks_of(source)

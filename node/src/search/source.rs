@@ -1,14 +1,14 @@
 //! The ledger as the index sees it.
 
 use crate::runtime::handle::{Lookup, NodeHandle, Unreadable};
-use cretoai_entry::EntryView;
+use cretoai_entry::{EntryView, Tape, Tokens};
 use cretoai_erasure::Masks;
 use cretoai_search::assemble;
 use cretoai_types::{Hash, Outcome, Payload, Sequence};
 use std::sync::Arc;
 
-/// Takes an entry and its event.
-pub(crate) type VisitEvent<'a> = &'a mut dyn FnMut(&EntryView, Option<&[u8]>);
+/// Takes an entry, its event, and the tokens of that event if reading it has found them.
+pub(crate) type VisitEvent<'a> = &'a mut dyn FnMut(&EntryView, Option<&[u8]>, Option<Tokens<'_>>);
 
 /// The records from which the index is derived.
 pub(crate) trait Source: Sync {
@@ -62,18 +62,18 @@ impl Source for &dyn NodeHandle {
     }
 
     fn events(&self, sequence: u64, each: VisitEvent<'_>) -> Result<Option<Hash>, Unreadable> {
-        let (mut entry, mut large) = (EntryView::default(), Vec::new());
+        let (mut entry, mut tape, mut large) = (EntryView::default(), Tape::default(), Vec::new());
         let chain_hash = self.executed(Sequence(sequence), None, &mut |payload| match payload
-            .parse_into(&mut entry)
+            .parse_with_tokens(&mut entry, &mut tape)
         {
             Some(_) if entry.parts.is_some() => large.extend(payload.view()),
-            Some(event) => each(&entry, event.as_deref()),
+            Some((event, tokens)) => each(&entry, event.as_deref(), tokens),
             None => {}
         })?;
         for entry in large {
             // Without its event, the entry is a candidate of every search by fields.
             let event = assemble(&entry, |id| self.payload(id)).ok().flatten();
-            each(&entry, event.as_deref());
+            each(&entry, event.as_deref(), None);
         }
         Ok(chain_hash)
     }

@@ -135,7 +135,7 @@ impl Source for Records {
         each: super::source::VisitEvent<'_>,
     ) -> Result<Option<Hash>, Unreadable> {
         self.read(sequence, None, &mut |it| {
-            each(&EntryView { data: None, ..it.clone() }, it.event().as_deref())
+            each(&EntryView { data: None, ..it.clone() }, it.event().as_deref(), None)
         })
     }
 
@@ -553,7 +553,7 @@ fn summaries_of_other_profiles_are_scanned_until_they_are_rebuilt() {
         let mut builder = Builder::new(start, [7; 32]);
         for sequence in start..start + 30 {
             let mut record = builder.record();
-            let read = records.events(sequence, &mut |entry, _| record.add_event(entry, None));
+            let read = records.events(sequence, &mut |entry, _, _| record.add_event(entry, None));
             builder.push(sequence, read.unwrap(), record);
         }
         let mut bytes = builder.encode();

@@ -1,6 +1,7 @@
 //! Records in blocks of version 2, whose scans read the events as they are stored.
 
 use crate::{
+    columns::history_of,
     history::{History, Kind},
     model::{Event, random_query},
     scans::{pages, scan_of},
@@ -15,6 +16,7 @@ use cretoai_types::{
     Sequence, VertexHeader, View,
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use serde_json::json;
 use std::{convert::Infallible, ops::ControlFlow};
 
 /// A block with one record of one vertex.
@@ -99,6 +101,26 @@ fn hide_some(rng: &mut StdRng, history: &History) -> Masks {
 }
 
 #[test]
+fn raw_json_that_a_block_splits_like_an_envelope_stays_raw() {
+    // Its digest and its size are those of `1,"attributes":5`.
+    let imitation = concat!(
+        r#"{"specversion":"1.0","type":"ai.creto.entry.v1","source":"urn:creto:intake","#,
+        r#""id":"a-0","sender":"ceo","datacontenttype":"application/json","#,
+        r#""sha256":"1e2f67122d7b968497c823f61958a42d450eb0682813d5c34d24b8337b4bafc2","#,
+        r#""size":16,"data":1,"attributes":5}"#,
+    );
+    let mut records = history_of(2, |number| json!({ "order": number })).records;
+    records[0][0].data = imitation.into();
+    let history = History::of(records);
+
+    let whole = history.index(2, &[Kind::Stored]);
+    let stored = history.index(2, &[Kind::Stored]).in_blocks();
+    let mut scan = scan_of(&history, "*", Goal::Entries);
+    scan.search.listing = Listing::Brief;
+    assert!(pages(&stored, scan.clone()) == pages(&whole, scan));
+}
+
+#[test]
 fn scan_of_stored_events_equals_the_scan_of_whole_payloads_explored() {
     for seed in seeds(1, 4) {
         let rng = &mut StdRng::seed_from_u64(seed);
@@ -125,7 +147,7 @@ fn scan_of_stored_events_equals_the_scan_of_whole_payloads_explored() {
             let goals = [Goal::Entries, Goal::Entries, counts, Goal::Keys(None), Goal::Fields];
             let mut scan = scan_of(&history, text, goals.choose(rng).unwrap().clone());
             scan.search.listing =
-                *[Listing::Plain, Listing::Long, Listing::Brief].choose(rng).unwrap();
+                [Listing::Plain, Listing::Long, Listing::Brief].choose(rng).unwrap().clone();
             (scan.search.descending, scan.budget) = (rng.random(), rng.random_range(10..300));
             assert!(pages(&stored, scan.clone()) == pages(&whole, scan), "seed {seed}: {text}");
         }

@@ -19,7 +19,7 @@ const SCALARS: &str = concat!(
     r#"1|1.0|1e0|10e-1|-0|0|2|403|"1"|"x"|"\u0078"|"X y"|"é"|""|"denied"|true|null|nan|{}|[]|"#,
     r#""10.0.0.1"|"2024-03-01T12:00:00Z"|[120,13]|9007199254740993"#,
 );
-const PATHS: &str = "a|a|a|b|a.b|a.a|b.a.b|a.0|/a.b|/a/|user|status|detail.a|attributes.a|MESSAGE|\
+pub const PATHS: &str = "a|a|a|b|a.b|a.a|b.a.b|a.0|/a.b|/a/|user|status|detail.a|attributes.a|MESSAGE|\
                      absent|address|target|actor|action|outcome";
 const VALUES: &str = "1|1.0|0|120|x|x*|*y|\"X y\"|é|\"\"|true|*|>1|[0 TO 1]|denied|10.0.0.0/8|\
                       2024-03-01|9007199254740992";
@@ -82,7 +82,7 @@ fn hidden(history: &History) -> Masks {
     Masks::from_iter([RecordedOrder { sequence: history.last() + 1, recorded_ms: 0, order }])
 }
 
-fn random_history(rng: &mut StdRng) -> History {
+pub fn random_history(rng: &mut StdRng) -> History {
     let record = |_| {
         let events = 0..rng.random_range(0..9);
         events.map(|_| payload(pick(rng, "app|db"), &event(rng), rng.random_ratio(1, 8))).collect()
@@ -92,7 +92,7 @@ fn random_history(rng: &mut StdRng) -> History {
     history
 }
 
-fn query(rng: &mut StdRng, depth: u32) -> String {
+pub fn query(rng: &mut StdRng, depth: u32) -> String {
     match rng.random_range(0..10) {
         0 | 1 if depth > 0 => format!("NOT ({})", query(rng, depth - 1)),
         2..5 if depth > 0 => {

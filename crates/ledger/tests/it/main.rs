@@ -4,7 +4,9 @@
 
 mod blocks;
 mod columns;
+mod exports;
 mod history;
 mod model;
+mod numbers;
 mod plans;
 mod scans;

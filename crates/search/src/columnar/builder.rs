@@ -33,6 +33,38 @@ const BASE_BYTES: usize = 2 << 10;
 const BYTES_PER_ROW: usize = 5;
 const EVENT_BYTES_PER_BYTE: usize = 100;
 
+/// The bytes that the stored columns of a topic may still take.
+struct ByteBudget {
+    dictionaries: usize,
+    /// Columns of numbers and addresses may take as much as the events. Only members that few events
+    /// have come near that, because each column costs its name.
+    numeric: usize,
+}
+
+impl ByteBudget {
+    const UNLIMITED: Self = Self { dictionaries: usize::MAX, numeric: usize::MAX };
+
+    const fn of(topic: &Topic) -> Self {
+        let share = topic.event_bytes / EVENT_BYTES_PER_BYTE;
+        Self {
+            dictionaries: BASE_BYTES + BYTES_PER_ROW * topic.rows as usize + share,
+            numeric: topic.event_bytes,
+        }
+    }
+
+    /// Returns whether a column fits. One with integers displaces no dictionary.
+    fn spend(&mut self, bytes: usize, column: &ColumnWriter) -> bool {
+        if !column.has_integers() && bytes <= self.dictionaries {
+            self.dictionaries -= bytes;
+        } else if column.is_numeric() && bytes <= self.numeric {
+            self.numeric -= bytes;
+        } else {
+            return false;
+        }
+        true
+    }
+}
+
 struct Slot {
     /// The column, unless it has been dropped.
     writer: Option<ColumnWriter>,
@@ -140,7 +172,7 @@ impl Topic {
         &self,
         topic: &str,
         is_wanted: impl Fn(&[u8]) -> bool,
-        mut budget: usize,
+        mut budget: ByteBudget,
     ) -> TopicDirectory<Vec<u8>> {
         let (mut ranked, mut dropped) = (Vec::new(), Vec::new());
         for (name, position) in self.positions.iter().filter(|(name, _)| is_wanted(name)) {
@@ -152,14 +184,14 @@ impl Topic {
             let block = writer.encode(self.rows as usize);
             let cost =
                 if *is_skipped_column { 0 } else { DIRECTORY_BYTES + name.len() + block.len() };
-            ranked.push((cost * 1_000 / writer.rows_with_value.max(1), name, cost, block));
+            let rank = (cost * 1_000 / writer.rows_with_value.max(1), name);
+            ranked.push((rank, cost, block, writer));
         }
         // All archivers must write the same bytes, so nothing may follow the order of a hash map.
-        ranked.sort_unstable();
+        ranked.sort_unstable_by_key(|(rank, ..)| *rank);
         let mut columns = Vec::new();
-        for (_, name, cost, block) in ranked {
-            if cost <= budget {
-                budget -= cost;
+        for ((_, name), cost, block, writer) in ranked {
+            if budget.spend(cost, writer) {
                 columns.push((name.to_vec(), block));
             } else {
                 dropped.push(crc32fast::hash(name));
@@ -220,11 +252,9 @@ impl ColumnBuilder {
 
     /// Returns the columns that a summary stores, sorted by topic.
     pub(crate) fn encode(&self) -> Vec<TopicDirectory<Vec<u8>>> {
-        let encode = |(name, topic): (&str, &Topic)| {
-            let share = topic.event_bytes / EVENT_BYTES_PER_BYTE;
-            topic.encode(name, |_| true, BASE_BYTES + BYTES_PER_ROW * topic.rows as usize + share)
-        };
-        self.topics().map(encode).collect()
+        self.topics()
+            .map(|(name, topic)| topic.encode(name, |_| true, ByteBudget::of(topic)))
+            .collect()
     }
 
     /// Implements [`crate::Part::columns`].
@@ -236,7 +266,9 @@ impl ColumnBuilder {
         let is_wanted = |name: &[u8]| names.iter().any(|wanted| wanted.as_bytes() == name);
         self.topics()
             .filter(|(name, _)| has_topic(name))
-            .map(|(name, topic)| TopicColumns::new(topic.encode(name, is_wanted, usize::MAX)))
+            .map(|(name, topic)| {
+                TopicColumns::new(topic.encode(name, is_wanted, ByteBudget::UNLIMITED))
+            })
             .collect()
     }
 }

@@ -29,14 +29,25 @@ pub(crate) fn column_name(field: &Field) -> Option<String> {
 /// The values of one field in one event, in their order and as they are spelt. Nulls are left out,
 /// and every object is `{}`.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Cell<'a>(pub(super) &'a [u8]);
+pub(crate) struct Cell<'a>(pub(crate) &'a [u8]);
+
+/// Appends what precedes each value in a cell.
+fn put_head(length: usize, is_text: bool, cell: &mut Vec<u8>) {
+    put_varint((length as u64) << 1 | u64::from(is_text), cell);
+}
 
 impl<'a> Cell<'a> {
     /// Appends a value to the bytes of a cell.
     pub(super) fn append(value: Leaf<'_>, cell: &mut Vec<u8>) {
-        let is_text = matches!(value, Leaf::Text(_));
-        put_varint((value.bytes().len() as u64) << 1 | u64::from(is_text), cell);
+        put_head(value.bytes().len(), matches!(value, Leaf::Text(_)), cell);
         cell.extend_from_slice(value.bytes());
+    }
+
+    /// Turns the bytes of one value into its cell.
+    pub(super) fn prepend_head(is_text: bool, value: &mut Vec<u8>) {
+        let length = value.len();
+        put_head(length, is_text, value);
+        value.rotate_left(length);
     }
 
     pub(crate) fn values(self) -> impl Iterator<Item = Leaf<'a>> {

@@ -3,11 +3,10 @@
 use super::cell::{Cell, MAX_NAME_BYTES, SKIPPED};
 use crate::{
     Field, Fields,
-    document::{ATTRIBUTES, Leaf, MAX_DEPTH},
-    repeats::distinct_members,
+    document::{ATTRIBUTES, Leaf, MAX_DEPTH, Parser},
     view::View,
 };
-use cretoai_entry::{EntryView, json};
+use cretoai_entry::EntryView;
 use std::ops::Range;
 
 const MAX_VALUE_BYTES: usize = 512;
@@ -116,7 +115,7 @@ impl RecordCells {
                 self.set_name(&[".", &name]);
                 let start = self.mark();
                 let member_limit = Mark { items: start.items + MAX_MEMBER_VALUES, ..limit };
-                if is_decoded || !self.add_tree(value, depth, member_limit) {
+                if is_decoded || !self.add_tree(layer.parser, value, depth, member_limit) {
                     self.truncate(start);
                     self.skip();
                 }
@@ -127,20 +126,27 @@ impl RecordCells {
     }
 
     /// Adds all values that a path can reach inside one. Returns whether they are within the limit.
-    fn add_tree(&mut self, value: Leaf<'_>, depth: usize, limit: Mark) -> bool {
+    fn add_tree<'a>(
+        &mut self,
+        parser: Parser<'a>,
+        value: Leaf<'a>,
+        depth: usize,
+        limit: Mark,
+    ) -> bool {
         match value {
             _ if depth > MAX_DEPTH || self.name.len() > MAX_NAME_BYTES => {}
             _ if value.bytes().len() > MAX_CONTAINER_BYTES => self.skip(),
             Leaf::Json(array @ [b'[', ..]) => {
-                return json::elements(array)
-                    .all(|element| self.add_tree(Leaf::Json(element), depth + 1, limit));
+                return parser
+                    .elements(array)
+                    .all(|element| self.add_tree(parser, Leaf::Json(element), depth + 1, limit));
             }
             Leaf::Json(object @ [b'{', ..]) => {
                 self.add_value(value);
                 let parent = self.name.len();
-                for (name, member) in distinct_members(object) {
+                for (name, member) in parser.members(object) {
                     self.name.extend([".", &name]);
-                    let fits = self.add_tree(Leaf::Json(member), depth + 1, limit);
+                    let fits = self.add_tree(parser, Leaf::Json(member), depth + 1, limit);
                     self.name.truncate(parent);
                     if !fits {
                         return false;

@@ -21,7 +21,8 @@ pub(super) enum Value<'a> {
     FirstAction(Option<&'a str>),
     /// The identifiers of an actor, the most readable first.
     Identifiers(&'a [&'a str]),
-    Members(Cell<'a>),
+    /// The bytes of a [`Cell`].
+    Members(Cow<'a, [u8]>),
 }
 
 impl<'a> Value<'a> {
@@ -42,10 +43,10 @@ impl<'a> Value<'a> {
                 Some(all.iter().any(|identifier| predicate.fits(identifier)))
             }
             (Self::Members(cell), Test::Field(_, predicate)) => {
-                Some(cell.values().any(|value| predicate.fits_leaf(value)))
+                Some(Cell(cell).values().any(|value| predicate.fits_leaf(value)))
             }
             (Self::Members(cell), Test::Nested(..)) => {
-                cell.values().all(|value| value.object().is_none()).then_some(false)
+                Cell(cell).values().all(|value| value.object().is_none()).then_some(false)
             }
             _ => None,
         }
@@ -58,7 +59,7 @@ impl<'a> Value<'a> {
             Self::Text(text) => (text.as_deref(), Cell::default()),
             Self::FirstAction(first) => (*first, Cell::default()),
             Self::Identifiers(all) => (all.first().copied(), Cell::default()),
-            Self::Members(cell) => (None, *cell),
+            Self::Members(cell) => (None, Cell(cell)),
         };
         single.map(Cow::Borrowed).into_iter().chain(cell.values().filter_map(Leaf::text))
     }
@@ -66,7 +67,11 @@ impl<'a> Value<'a> {
     /// Returns what a rule makes of this member, or `None` if it leaves the derived field alone.
     pub(super) fn by_rule(&self, field: &Field) -> Option<Value<'a>> {
         let Self::Members(cell) = self else { return Some(Self::Unknown) };
-        Some(Self::Text(match (field, cell.values().find_map(rule_value)?) {
+        let text = match cell {
+            Cow::Borrowed(cell) => Cell(cell).values().find_map(rule_value)?,
+            Cow::Owned(cell) => Cell(cell).values().find_map(rule_value)?.into_owned().into(),
+        };
+        Some(Self::Text(match (field, text) {
             (Field::Result, text) => result_of(&text).map(Cow::Borrowed),
             (Field::EventTime, text) => Some(text),
             (_, Cow::Borrowed(text)) => Some(clip_subject(text).into()),

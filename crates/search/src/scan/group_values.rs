@@ -74,7 +74,7 @@ impl Verdict {
 }
 
 #[derive(Clone, Copy)]
-enum EventTime {
+pub(super) enum EventTime {
     Unknown,
     Known(Option<u64>),
 }
@@ -123,7 +123,7 @@ impl<'a> GroupValues<'a> {
         }
     }
 
-    fn field(&self, slot: usize) -> &Coded<'a> {
+    pub(super) fn field(&self, slot: usize) -> &Coded<'a> {
         self.fields[slot].get_or_init(|| {
             let field = &self.scanner.projection.fields[slot];
             let mut coded = if field.reads_members() {
@@ -139,7 +139,7 @@ impl<'a> GroupValues<'a> {
         })
     }
 
-    fn event_times(&self) -> &[EventTime] {
+    pub(super) fn event_times(&self) -> &[EventTime] {
         self.event_times.get_or_init(|| {
             let Some(stored) = &self.group.event_times else {
                 return vec![EventTime::Unknown; self.group.len()];

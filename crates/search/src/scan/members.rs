@@ -3,10 +3,15 @@
 use super::coded::{Coded, Value};
 use crate::{
     TopicColumns,
-    columnar::{Cell, Lookup, SKIPPED},
+    columnar::{Column, Lookup, SKIPPED},
     row_group::{Kind, RowGroup},
 };
-use std::{collections::BTreeMap, ops::Range};
+use foldhash::fast::RandomState;
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, HashMap, hash_map::Entry},
+    ops::Range,
+};
 
 /// Rows that follow each other both in the group and in the columns of their topic.
 struct Run {
@@ -76,9 +81,14 @@ impl<'a> Topic<'a> {
                 run.codes(&stored, first).iter().for_each(|code| local[*code as usize] = 1);
             }
             for (local, code) in local.iter_mut().zip(0..).filter(|(local, _)| **local == 1) {
-                *local = coded.add(Value::Members(column.cell(code)));
+                if !column.is_notation(code) {
+                    *local = coded.add(Value::Members(column.cell(code).0.into()));
+                }
             }
             self.translate(&stored, first, codes, |stored, _| local[stored]);
+            if column.has_integers() {
+                self.read_integers(column, &stored, first, coded, codes)?;
+            }
         }
         if let Lookup::Stored(skipped) = skipped {
             let cells = (0..skipped.cardinality() as u32).map(|code| skipped.cell(code));
@@ -87,6 +97,35 @@ impl<'a> Topic<'a> {
                 let unknown = coded.add(Value::Unknown);
                 let convert = |stored: usize, code| if covers[stored] { unknown } else { code };
                 self.translate(&skipped.codes(span)?, first, codes, convert);
+            }
+        }
+        Some(())
+    }
+
+    /// Sets the codes of its rows that have an integer. Equal values get one code.
+    fn read_integers(
+        &self,
+        column: &Column,
+        stored: &[u32],
+        first: usize,
+        coded: &mut Coded<'a>,
+        codes: &mut [u32],
+    ) -> Option<()> {
+        let mut known = HashMap::with_capacity_and_hasher(stored.len(), RandomState::default());
+        for run in &self.runs {
+            let in_column = run.in_column().zip(run.codes(stored, first));
+            for (code, (row, &notation)) in codes[run.rows.clone()].iter_mut().zip(in_column) {
+                if !column.is_notation(notation) {
+                    continue;
+                }
+                let integer = column.integer(row);
+                *code = match known.entry((notation, integer)) {
+                    Entry::Occupied(entry) => *entry.get(),
+                    Entry::Vacant(entry) => {
+                        let cell = column.cell_of_integer(notation, integer)?;
+                        *entry.insert(coded.add(Value::Members(cell.into())))
+                    }
+                };
             }
         }
         Some(())
@@ -148,7 +187,7 @@ impl<'a> Members<'a> {
     pub(super) fn read(&self, name: Option<&str>, is_wanted: impl Fn(&str) -> bool) -> Coded<'a> {
         let mut codes = vec![0; self.rows];
         let mut coded =
-            Coded { values: vec![Value::Members(Cell::default())], codes: vec![].into() };
+            Coded { values: vec![Value::Members(Cow::default())], codes: vec![].into() };
         for topic in self.topics.iter().filter(|own| is_wanted(own.name)) {
             if name.and_then(|name| topic.read(name, &mut coded, &mut codes)).is_none() {
                 let unknown = coded.add(Value::Unknown);

@@ -20,6 +20,7 @@ mod payload;
 mod plan;
 mod prefilter;
 mod projection;
+mod row_values;
 mod scanner;
 mod selection;
 mod tally;

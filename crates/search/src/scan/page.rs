@@ -198,7 +198,7 @@ impl<'a> ScanPager<'a> {
         if is_full && scan.goal == Goal::Entries {
             (self.scanned.next, self.is_ended) = (entries.last().map(ListedEntry::cursor), true);
         } else {
-            self.bytes += entry.weight(scan.search.listing);
+            self.bytes += entry.weight(&scan.search.listing);
             entries.push(entry);
         }
     }

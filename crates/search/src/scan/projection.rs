@@ -2,8 +2,9 @@
 
 use super::{Goal, Scan};
 use crate::{
-    Field, RowFields,
+    Field, Listing, RowFields,
     columnar::{SKIPPED, column_name},
+    values::CURSOR,
 };
 use cretoai_intake::{Field as RuleField, FieldRule};
 
@@ -33,6 +34,8 @@ pub(super) struct Projection {
     pub(super) fields: Vec<Field>,
     /// The slot of each field of a count, if it has one. Those of its groups come last.
     pub(super) counted: Vec<Option<usize>>,
+    /// The slot of each column of [`Listing::Values`], if it has one.
+    pub(super) listed: Vec<Option<usize>>,
     pub(super) row_fields: RowFields,
     pub(super) column_names: Vec<String>,
 }
@@ -43,6 +46,12 @@ impl Projection {
         let (mut projection, rules) = (Self::default(), &scan.search.event.rules);
         if let Goal::Counts(grouping) = &scan.goal {
             projection.counted = grouping.fields().map(|by| projection.add(by, rules)).collect();
+        }
+        if let Some(columns) = scan.listed_columns() {
+            let add = |column: &Field| {
+                (column.name() != CURSOR).then(|| projection.add(column, rules)).flatten()
+            };
+            projection.listed = columns.iter().map(add).collect();
         }
         if scan.goal.needs_event_time() {
             projection.add(&Field::EventTime, rules);
@@ -85,6 +94,16 @@ impl Projection {
     /// Returns the name of a field's column, if the scan has asked for it.
     pub(super) fn column_of(&self, field: &Field) -> Option<String> {
         column_name(field).filter(|name| self.column_names.contains(name))
+    }
+}
+
+impl Scan {
+    /// Returns the columns whose values its pages hold in place of events.
+    pub(super) fn listed_columns(&self) -> Option<&[Field]> {
+        match (&self.goal, &self.search.listing) {
+            (Goal::Entries, Listing::Values(columns)) => Some(columns),
+            _ => None,
+        }
     }
 }
 

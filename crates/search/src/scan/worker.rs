@@ -6,6 +6,7 @@ use super::{
     group_values::{GroupValues, Verdict},
     leaf::Leaf,
     prefilter::Haystack,
+    row_values::RowValues,
     task::Work,
 };
 use crate::{
@@ -14,9 +15,10 @@ use crate::{
     pager::PAGE_BYTES,
     row_group::{Kind, RecordHead},
     rows::weight,
+    values,
 };
 use cretoai_entry::{EntryView, Head};
-use std::{cell::Cell, ops::RangeInclusive, sync::atomic::Ordering::Relaxed};
+use std::{borrow::Cow, cell::Cell, ops::RangeInclusive, sync::atomic::Ordering::Relaxed};
 
 /// The most entries that are read at a time, so that a full page ends the reads of a large record.
 const READ_ENTRIES: usize = 2_048;
@@ -45,6 +47,8 @@ struct Worker<'w, E> {
     /// The memory for the head of a packed payload, and for a rebuilt one.
     buffers: Option<(Vec<u8>, PayloadBuffer)>,
     lister: Lister,
+    /// The memory in which the values of an entry are encoded.
+    encoded_values: Vec<u8>,
     /// The number of matches, and the size of all but the last.
     matches: usize,
     bytes: usize,
@@ -70,6 +74,7 @@ impl Scanner<'_> {
             view,
             buffers: None,
             lister,
+            encoded_values: Vec::new(),
             matches,
             bytes: 0,
             last_bytes,
@@ -112,7 +117,7 @@ impl<E> Worker<'_, E> {
         for entry in entries.iter().filter(|entry| !entry.is_in_parts()) {
             self.matches += 1;
             self.bytes += self.last_bytes;
-            self.last_bytes = entry.weight(self.scanner.scan.search.listing);
+            self.last_bytes = entry.weight(&self.scanner.scan.search.listing);
         }
     }
 
@@ -122,6 +127,7 @@ impl<E> Worker<'_, E> {
         let read = (self.read)(sequence, None, &mut |payload| {
             self.parse_if(
                 payload,
+                None,
                 |_, _| true,
                 |worker, payload, bytes| {
                     result.weight += weight(&worker.view);
@@ -148,6 +154,8 @@ impl<E> Worker<'_, E> {
         let is_decided = |record: &&RecordHead| {
             may_merge && !Verdict::any_needs_event(&verdicts[record.rows.clone()])
         };
+        let row_values = (self.scanner.scan.listed_columns())
+            .map(|columns| RowValues::new(values, columns, &self.scanner.projection.listed));
         let (mut results, mut counted_bytes) = (Vec::<RecordMatches<E>>::new(), 0);
         while let Some(record) = if search.descending { left.last() } else { left.first() } {
             let (sequence, (first, last)) = (record.sequence, records.clone().into_inner());
@@ -170,7 +178,8 @@ impl<E> Worker<'_, E> {
             let wanted = self.wanted_rows(values, record, &verdicts);
             if !counted.is_empty() || !wanted.is_empty() {
                 result.merged = (batch.len() > 1).then_some(rest);
-                result.error = self.read_rows(values, record, &wanted, &mut result).err();
+                result.error =
+                    self.read_rows(values, row_values.as_ref(), record, &wanted, &mut result).err();
                 result.tally.trim_record();
                 counted_bytes += result.tally.bytes();
                 results.push(result);
@@ -204,6 +213,7 @@ impl<E> Worker<'_, E> {
     fn read_rows(
         &mut self,
         values: &GroupValues<'_>,
+        row_values: Option<&RowValues<'_, '_>>,
         record: &RecordHead,
         mut wanted: &[(usize, bool)],
         result: &mut RecordMatches<E>,
@@ -222,14 +232,37 @@ impl<E> Worker<'_, E> {
                 wanted.split_at(room.min(wanted.len()))
             };
             let cursor = |row: &usize| values.group.cursor(record, *row);
-            let indexes: Vec<u32> = chunk.iter().map(|(row, ..)| cursor(row).index).collect();
-            let (start, mut rows) = (result.entries.len(), chunk.iter());
-            (self.read)(result.sequence, Some(&indexes), &mut |payload| {
-                if let Some(own) = rows.find(|(row, ..)| cursor(row) == payload.at) {
-                    self.payload(payload, values, record, *own, result);
-                }
-            })?;
+            let start = result.entries.len();
+
+            // A match whose row has all values of the listing needs no event.
+            let mut unlisted = Cow::Borrowed(chunk);
+            if let Some(row_values) = row_values {
+                unlisted.to_mut().retain(|(row, is_match)| {
+                    let encoded = &mut self.encoded_values;
+                    let is_listed = *is_match && row_values.encode(record, *row, encoded).is_some();
+                    if is_listed {
+                        let entry = self.lister.list_values(cursor(row), record.time_ms, encoded);
+                        result.entries.push(entry);
+                    }
+                    !is_listed
+                });
+            }
+
+            let indexes: Vec<u32> = unlisted.iter().map(|(row, ..)| cursor(row).index).collect();
+            let (mut rows, mut read) = (unlisted.iter(), Ok(()));
+            if !indexes.is_empty() {
+                read = (self.read)(result.sequence, Some(&indexes), &mut |payload| {
+                    if let Some(own) = rows.find(|(row, ..)| cursor(row) == payload.at) {
+                        self.payload(payload, values, record, *own, result);
+                    }
+                });
+            }
+
+            if row_values.is_some() {
+                result.entries[start..].sort_by_key(ListedEntry::cursor);
+            }
             self.order(&mut result.entries[start..]);
+            read?;
             self.note_matches(&result.entries[start..]);
         }
         Ok(())
@@ -239,9 +272,11 @@ impl<E> Worker<'_, E> {
     ///
     /// `is_wanted` decides first, by the pieces of the payload that may have searchable text. A
     /// packed payload is rebuilt only if it has an unusual form, or if the scan needs its digest.
+    /// `kind` is that of its row, if it has one.
     fn parse_if(
         &mut self,
         payload: ScanPayload<'_>,
+        kind: Option<&Kind<'_>>,
         is_wanted: impl FnOnce(&mut Haystack, Searchable<'_>) -> bool,
         then: impl FnOnce(&mut Self, ScanPayload<'_>, Option<&[u8]>),
     ) {
@@ -257,7 +292,12 @@ impl<E> Worker<'_, E> {
             text.clear();
             packed.write_head(&mut text);
             let head = Head::parse(&text)?;
-            Some((head.event(packed.data(), packed.is_text())?, head, packed.topic()?))
+            let event = if kind.is_some_and(Kind::is_valid_json) && !packed.is_text() {
+                head.valid_json_event(packed.data())?.into()
+            } else {
+                head.event(packed.data(), packed.is_text())?
+            };
+            Some((event, head, packed.topic()?))
         });
         if let Some((event, head, topic)) = usual {
             let size = event.len() as u64;
@@ -304,7 +344,7 @@ impl<E> Worker<'_, E> {
             }
             verdict.get() != Some(false)
         };
-        self.parse_if(payload, is_wanted, |worker, payload, bytes| {
+        self.parse_if(payload, Some(kind), is_wanted, |worker, payload, bytes| {
             let is_match = verdict.get() == Some(true);
             if is_match && values.is_countable(row) {
                 values.count(std::slice::from_ref(record), &[row as u32], result);
@@ -342,12 +382,21 @@ impl<E> Worker<'_, E> {
             }
         });
         if is_listed {
-            result.entries.push(self.lister.list(
-                payload,
-                entry,
-                bytes,
-                scanner.scan.search.listing,
-            ));
+            result.entries.push(self.list(payload, bytes));
         }
+    }
+
+    /// Lists the entry in `view`, by its values if the scan asks for those and they are small.
+    fn list(&mut self, payload: ScanPayload<'_>, bytes: Option<&[u8]>) -> ListedEntry {
+        let (scan, mapping, encoded) =
+            (self.scanner.scan, self.scanner.mapping(), &mut self.encoded_values);
+        if let Some(columns) = scan.listed_columns().filter(|_| self.view.parts.is_none()) {
+            encoded.clear();
+            let written = values::encode_all(&self.view, bytes, columns, mapping, encoded);
+            if written.is_ok() {
+                return self.lister.list_values(payload.at, payload.time_ms, encoded);
+            }
+        }
+        self.lister.list(payload, &self.view, bytes, &scan.search.listing)
     }
 }
