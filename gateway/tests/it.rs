@@ -13,6 +13,7 @@ mod extracts;
 mod history;
 mod partial_history;
 mod process;
+mod record_streams;
 mod relay;
 mod scans;
 mod world;

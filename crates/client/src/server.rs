@@ -613,6 +613,20 @@ impl Server {
         self.stream_of(self.open(path, limit).await?, limit).await
     }
 
+    /// As [`Self::events`], and asks for a media type.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn events_as(
+        &self,
+        path: &str,
+        accept: &str,
+        limit: Duration,
+    ) -> Result<Events, Error> {
+        let request = request(Method::GET, path, &[(hyper::header::ACCEPT, accept)], Bytes::new())?;
+        self.stream_of(self.begin(request, limit).await?, limit).await
+    }
+
     /// The events in a response, or the error that it reports.
     pub(crate) async fn stream_of(
         &self,

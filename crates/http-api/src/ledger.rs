@@ -1,7 +1,7 @@
 //! The interface of port 8080 to the ledger behind it.
 
 use crate::{
-    ApiError, Demand, Found, IntakeMetrics, LinkedVertex, Permit, Search, StaleRead,
+    ApiError, BinaryRecord, Demand, Found, IntakeMetrics, LinkedVertex, Permit, Search, StaleRead,
     commit::resubmit_until_final,
 };
 use axum::http::StatusCode;
@@ -126,6 +126,15 @@ pub trait ReadBackend: Send + Sync {
     /// them to [`crate::PAGE_PAYLOADS`]. With a topic, records without such payloads are passed over.
     fn records(&self, from: Sequence, limit: usize, topic: Option<Topic>)
     -> Answer<'_, RecordPage>;
+
+    /// As [`Self::records`] without a topic, for the stream of a gateway.
+    fn binary_records(&self, from: Sequence, limit: usize) -> Answer<'_, Vec<BinaryRecord>> {
+        let convert = |page: RecordPage| {
+            let records: Option<_> = page.records.into_iter().map(BinaryRecord::of_view).collect();
+            records.ok_or_else(|| ApiError::internal("a record is malformed"))
+        };
+        self.records(from, limit, None).map(move |page| convert(page?)).boxed()
+    }
 
     /// The first sequence from `from` on whose record is not before a time, Unix milliseconds. If
     /// there is none, the one after the newest.

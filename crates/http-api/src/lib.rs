@@ -12,6 +12,7 @@ mod advice;
 mod anchor_log;
 mod anchors;
 mod batch;
+mod binary_record;
 mod caching;
 mod calendar;
 mod cancel;
@@ -88,6 +89,7 @@ mod writer;
 mod writing_clients;
 
 pub use batch::PartlyAccepted;
+pub use binary_record::{BinaryRecord, StreamForm};
 pub use cancel::cancel_on_drop;
 /// The former name of [`ApiBackend`].
 pub use compat::ApiBackend as Ledger;

@@ -6,7 +6,7 @@
 //! takes nothing for half a minute ends, and its last event names the sequence.
 
 use crate::{
-    ApiError, Rights, TopicGrant,
+    ApiError, Rights, StreamForm, TopicGrant,
     caching::tagged,
     grant::allowed,
     history::ends_stream,
@@ -299,7 +299,10 @@ async fn follow(
             "this server has reached its limit of streams, for this address or in total",
         )
     })?;
+    // The other forms have all payloads of a record.
+    let form = StreamForm::requested(&headers).filter(|_| topic.is_none() && topics.is_none());
     let follower = Follower {
+        form,
         api: api.detached(),
         next: from,
         at_once: 1,
@@ -331,6 +334,8 @@ async fn follow(
 
 /// One stream.
 struct Follower {
+    /// The form of its events, unless that is JSON.
+    form: Option<StreamForm>,
     api: Api,
     next: Sequence,
     /// The most records of the next read: as many as fill a piece, by the size of the last ones.
@@ -361,7 +366,7 @@ fn events_of(page: &RecordPage) -> io::Result<Vec<u8>> {
         serde_json::to_writer(&mut events, record)?;
         events.extend_from_slice(b"\n\n");
     }
-    let last = page.next - 1;
+    let last = page.next.saturating_sub(1);
     if page.records.last().is_none_or(|record| record.sequence < last) {
         write!(events, "id: {last}\n\n")?;
     }
@@ -453,22 +458,44 @@ impl Follower {
         let behind = usize::try_from(newest.0 - from.0).unwrap_or(usize::MAX);
         // A server that had no room for the events tries fewer.
         let limit = std::mem::replace(&mut self.at_once, 1).min(behind.saturating_add(1));
-        let mut page = self.api.ledger.records(from, limit, self.topic.clone()).await?;
-        if page.next <= from.0 {
+        let (events, records, next) = self.read(from, limit).await?;
+        if next <= from {
             return Err(ApiError::internal(format!("record {from} is missing")));
         }
-        narrow(&mut page, self.topics.as_ref(), self.topic.as_ref());
-        let events =
-            events_of(&page).map_err(|e| ApiError::internal(format!("the record: {e}")))?;
         let mut charge = self.api.answering.charge(self.place.caller);
         if !charge.grow(events.len()) {
             return Err(ApiError::overloaded("too much is held for readers"));
         }
-        self.next = Sequence(page.next);
+        self.next = next;
         // One small record says little of the next ones.
-        let fill = PIECE * page.records.len() / events.len();
+        let fill = PIECE * records / events.len();
         self.at_once = fill.min(2 * limit).clamp(1, PAGE as usize);
         Ok(charge.hold(events))
+    }
+
+    /// Returns the events of some records, their number, and the sequence after them.
+    async fn read(
+        &self,
+        from: Sequence,
+        limit: usize,
+    ) -> Result<(Vec<u8>, usize, Sequence), ApiError> {
+        let failed = |error: io::Error| ApiError::internal(format!("the record: {error}"));
+        let Some(form) = self.form else {
+            let mut page = self.api.ledger.records(from, limit, self.topic.clone()).await?;
+            narrow(&mut page, self.topics.as_ref(), self.topic.as_ref());
+            return Ok((
+                events_of(&page).map_err(failed)?,
+                page.records.len(),
+                Sequence(page.next),
+            ));
+        };
+
+        let (records, mut events) =
+            (self.api.ledger.binary_records(from, limit).await?, Vec::new());
+        for record in &records {
+            form.write_event(record, &mut events).map_err(failed)?;
+        }
+        Ok((events, records.len(), Sequence(from.0 + records.len() as u64)))
     }
 
     /// The last event. It has no id, because it is no record.

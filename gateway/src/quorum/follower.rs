@@ -5,6 +5,7 @@
 //! validators report.
 
 mod ranking;
+mod received;
 mod stream;
 
 use super::{
@@ -24,6 +25,7 @@ use cretoai_types::{
     Epoch, EpochChain, EpochStep, Genesis, Hash, Member, NodeId, Payload, Sequence, Topic, believed,
 };
 use futures::future::join_all;
+use received::ReceivedRecords;
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::RangeInclusive,
@@ -33,7 +35,7 @@ use std::{
     },
     time::{Duration, Instant},
 };
-use stream::{Followers, Parser};
+use stream::Followers;
 use tokio::{
     sync::{Notify, mpsc::UnboundedSender, watch},
     time::{sleep, sleep_until},
@@ -81,7 +83,7 @@ pub(crate) struct Chain {
     start: AtomicU64,
     /// The last record since then with a payload in the topic of erasure orders.
     last_order: AtomicU64,
-    parser: Parser,
+    received: ReceivedRecords,
     state: Mutex<Option<State>>,
     health: Mutex<Health>,
     /// Takes each agreed record to the relay, in order.
@@ -129,7 +131,7 @@ impl Chain {
             masks: watch::Sender::default(),
             start: AtomicU64::new(0),
             last_order: AtomicU64::new(0),
-            parser: Parser::default(),
+            received: ReceivedRecords::default(),
             forked: Mutex::default(),
             state: Mutex::new(None),
             health: Mutex::default(),

@@ -160,6 +160,12 @@ struct Shared {
     chosen: Mutex<BTreeSet<usize>>,
     /// The content type of each request with payloads.
     posts: Mutex<Vec<String>>,
+    /// The header `Accept` of each request for the stream of records.
+    stream_requests: Mutex<Vec<String>>,
+    /// The node whose stream opens before any other.
+    first_stream: Mutex<Option<usize>>,
+    /// Whether new records list their payload many times, so that nodes may send their hashes.
+    has_large_records: AtomicBool,
 }
 
 pub fn key(seed: u8) -> SecretKey {
@@ -217,7 +223,7 @@ impl Shared {
             proof: ReceiptProof::Checkpoint(proof),
         };
         let place = Place { sequence, index: 0, chain_hash, time_ms: sequence.0, outcome };
-        let view = RecordView {
+        let mut view = RecordView {
             sequence: sequence.0,
             epoch: epoch.0,
             chain_hash: chain_hash.to_string(),
@@ -231,6 +237,10 @@ impl Shared {
                 executed_at: cretoai_client::api::executed_at(outcome),
             }],
         };
+        if self.has_large_records.load(Ordering::SeqCst) {
+            let first = view.payloads[0].clone();
+            view.payloads.extend((1..200).map(|index| OrderedPayload { index, ..first.clone() }));
+        }
         chain.push(Decided { view, payload, receipt });
         drop(chain);
         self.newest.send_replace(Some(sequence));
@@ -705,6 +715,9 @@ impl World {
             connections: Mutex::default(),
             chosen: Mutex::default(),
             posts: Mutex::default(),
+            stream_requests: Mutex::default(),
+            first_stream: Mutex::default(),
+            has_large_records: AtomicBool::new(false),
         });
         let (mut addresses, mut served) = (Vec::new(), Vec::new());
         for (index, manner) in manners.into_iter().enumerate() {
@@ -745,6 +758,19 @@ impl World {
                         _ => ApiError::new(StatusCode::GONE, "pruned", "no"),
                     };
                     std::future::ready(refusal.into_response()).boxed()
+                }
+                _ if request.uri().path() == "/v1/stream" => {
+                    let accept = request.headers().get("accept").map(|own| own.to_str().unwrap());
+                    state.stream_requests.lock().unwrap().extend(accept.map(String::from));
+                    node.answer(request).boxed()
+                }
+                _ if request.uri().path() == "/v1/status"
+                    && state.first_stream.lock().unwrap().is_some_and(|first| first != index)
+                    && state.stream_requests.lock().unwrap().is_empty() =>
+                {
+                    // A gateway asks a node for its status before it chooses the form of its stream.
+                    let response = node.answer(request);
+                    tokio::time::sleep(Duration::from_millis(500)).then(|()| response).boxed()
                 }
                 _ => node.answer(request).boxed(),
             };
@@ -812,6 +838,21 @@ impl World {
             topic: number.is_multiple_of(3).then(|| Topic::new("orders").unwrap()),
             data: number.to_be_bytes().to_vec(),
         });
+    }
+
+    /// Makes each further record large.
+    pub fn enlarge_records(&self) {
+        self.shared.has_large_records.store(true, Ordering::SeqCst);
+    }
+
+    /// Lets one node be the first whose stream a gateway opens.
+    pub fn stream_first(&self, index: usize) {
+        *self.shared.first_stream.lock().unwrap() = Some(index);
+    }
+
+    /// Returns the header `Accept` of each request for the stream of records.
+    pub fn stream_requests(&self) -> Vec<String> {
+        self.shared.stream_requests.lock().unwrap().clone()
     }
 
     /// Adds a record with a payload of this topic that came too late. Returns the payload's id.

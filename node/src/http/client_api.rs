@@ -12,9 +12,9 @@ use cretoai_control::report::NodeReport;
 use cretoai_entry::SourceList;
 use cretoai_erasure::Masks;
 use cretoai_http_api::{
-    Answer, Backends, Description, EPOCHS_BYTES, Found, IntakeMetrics, Layered, LinkedVertex,
-    Located, Progress, ReadBackend, Search, StaleRead, Submitted, WriteBackend, api_router,
-    cancel_on_drop, unknown_payload,
+    Answer, Backends, BinaryRecord, Description, EPOCHS_BYTES, Found, IntakeMetrics, Layered,
+    LinkedVertex, Located, Progress, ReadBackend, Search, StaleRead, Submitted, WriteBackend,
+    api_router, cancel_on_drop, unknown_payload,
 };
 use cretoai_intake::Rules;
 use cretoai_ledger::{Receipted, RecordPager};
@@ -406,6 +406,26 @@ impl ReadBackend for LocalBackend {
                 // Records went while the page was read, and it may lack them.
                 (_, Some(first)) if from < first => Err(ApiError::pruned("from", first)),
                 (page, _) => Ok(page),
+            }
+        }
+        .boxed()
+    }
+
+    fn binary_records(&self, from: Sequence, limit: usize) -> Answer<'_, Vec<BinaryRecord>> {
+        async move {
+            let read = self.read(move |ledger| {
+                let (mut pager, mut records) = (RecordPager::new(from, limit), Vec::new());
+                while let Some(next) = pager.wanted()
+                    && let Some(decided) = ledger.decided(next, None)?
+                {
+                    pager.count(&decided);
+                    records.push(decided.into());
+                }
+                Ok((records, ledger.pruned()))
+            });
+            match read.await? {
+                (_, Some(first)) if from < first => Err(ApiError::pruned("from", first)),
+                (records, _) => Ok(records),
             }
         }
         .boxed()

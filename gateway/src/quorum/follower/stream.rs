@@ -1,40 +1,31 @@
 //! The record stream of each validator, reopened with exponential backoff.
 
-use super::{AGAIN, AGAIN_LATER, ANSWER, Chain};
+use super::{AGAIN, AGAIN_LATER, ANSWER, Chain, received::FormGuard};
 use crate::quorum::{health::FRESH, members::Node};
-use cretoai_client::{Error, api::RecordView};
+use cretoai_client::{Error, Event, api::RecordView};
+use cretoai_http_api::StreamForm;
 use cretoai_types::{NodeId, PublicKey};
 use futures::FutureExt;
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::BTreeMap,
     panic::AssertUnwindSafe,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 use tokio::{task::JoinHandle, time::sleep};
 
-/// The number of parsed records that are kept, and the longest text of one.
-const PARSED: usize = 4;
-const PARSED_BYTES: usize = 1 << 20;
+/// About the memory that a payload of a record takes.
+const PAYLOAD_BYTES: usize = 128;
 
-/// Parses a record once, if several nodes send the same text at about the same time.
-#[derive(Default)]
-pub(super) struct Parser(Mutex<VecDeque<(String, Arc<RecordView>)>>);
-
-impl Parser {
-    fn parse(&self, text: String) -> Option<Arc<RecordView>> {
-        let recent = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((_, record)) = recent().iter().find(|(known, _)| *known == text) {
-            return Some(Arc::clone(record));
-        }
-        let record = Arc::new(serde_json::from_str::<RecordView>(&text).ok()?);
-        if text.len() <= PARSED_BYTES {
-            let mut recent = recent();
-            recent.push_front((text, Arc::clone(&record)));
-            recent.truncate(PARSED);
-        }
-        Some(record)
-    }
+/// Why the gateway has stopped reading a stream.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum StreamEnd {
+    /// The node has ended it, and the gateway goes on with another stream.
+    Orderly,
+    /// It has sent the hash of a record that no other node has sent in time.
+    UnknownHash,
+    /// It broke, or made no sense.
+    Broken,
 }
 
 impl Chain {
@@ -65,18 +56,26 @@ impl Chain {
         if self.is_elsewhere(node).await || self.forked().contains(&node.id) {
             return (false, Duration::ZERO);
         }
+        let began = Instant::now();
+        let mut end = self.hear_stream(node, self.received.choose_form()).await;
+        if end == Some(StreamEnd::UnknownHash) {
+            end = self.hear_stream(node, self.received.binary_form()).await;
+        }
+        (end == Some(StreamEnd::Orderly), end.map_or(Duration::ZERO, |_| began.elapsed()))
+    }
+
+    /// Opens a stream after the agreed records, and reads it. Returns `None` if it does not open.
+    async fn hear_stream(&self, node: &Node, guard: FormGuard) -> Option<StreamEnd> {
         let from = self.state().as_ref().map_or(1, |state| state.belief.next());
         let path = format!("/v1/stream?from={from}");
-        match node.upstream.events(&path, ANSWER).await {
+        match node.upstream.events_as(&path, &guard.form.media_type(), ANSWER).await {
             Ok(events) => {
                 self.health().of(node.id).opened_stream(from);
                 self.mark(node, true);
-                let began = Instant::now();
-                let goes_on = tokio::select! {
-                    goes_on = self.hear(node, from, events) => goes_on,
+                tokio::select! {
+                    end = self.hear(node, from, events) => Some(end),
                     never = self.poll_status(node) => match never {},
-                };
-                (goes_on, began.elapsed())
+                }
             }
             Err(error) => {
                 tracing::debug!(node = %node.name, %error, "a node is not followed");
@@ -86,7 +85,7 @@ impl Chain {
                         self.wake.notify_one();
                     }
                 }
-                (false, Duration::ZERO)
+                None
             }
         }
     }
@@ -102,22 +101,19 @@ impl Chain {
         }
     }
 
-    /// Takes in the records of one stream, until it ends or makes no sense. Returns whether the
-    /// node itself ended it, and so lets the gateway go on with another stream.
-    async fn hear(&self, node: &Node, from: u64, mut events: cretoai_client::Events) -> bool {
+    /// Takes in the records of one stream, until it ends or makes no sense.
+    async fn hear(&self, node: &Node, from: u64, mut events: cretoai_client::Events) -> StreamEnd {
         for expected in from.. {
-            let Ok(Some(event)) = events.next().await else { return false };
-            if event.name == "end" {
-                return true;
-            }
-            let bytes = event.data.len();
-            let record = self.parser.parse(event.data);
-            let Some(record) = record.filter(|record| record.sequence == expected) else {
-                return false;
+            let Ok(Some(event)) = events.next().await else { return StreamEnd::Broken };
+            let record = match self.record_of(&event).await {
+                Ok(record) if record.sequence == expected => record,
+                Ok(_) => return StreamEnd::Broken,
+                Err(end) => return end,
             };
+            let bytes = event.data.len().max(PAYLOAD_BYTES * record.payloads.len());
             if !self.are_within_epochs(std::slice::from_ref(&*record)) {
                 self.metrics.dissent(node.id);
-                return false;
+                return StreamEnd::Broken;
             }
             let age = Duration::from_millis(self.clock.time_ms().abs_diff(record.time_ms));
             self.health().of(node.id).streamed(Instant::now(), expected, age < FRESH);
@@ -125,7 +121,7 @@ impl Chain {
             while !self.has_room(node.id, expected, bytes) {
                 // An error means that the gateway stops.
                 if newest.changed().await.is_err() {
-                    return false;
+                    return StreamEnd::Broken;
                 }
             }
             if let Some(state) = &mut *self.state() {
@@ -133,7 +129,20 @@ impl Chain {
                 self.believe(state, &heard);
             }
         }
-        false
+        StreamEnd::Broken
+    }
+
+    /// Returns the record that an event reports.
+    async fn record_of(&self, event: &Event) -> Result<Arc<RecordView>, StreamEnd> {
+        if event.name == "end" {
+            return Err(StreamEnd::Orderly);
+        }
+        if event.name == StreamForm::Hash.name() {
+            let hash = event.data.parse().map_err(|_| StreamEnd::Broken)?;
+            return self.received.wait_for(hash).await.ok_or(StreamEnd::UnknownHash);
+        }
+        let is_binary = event.name == StreamForm::Binary.name();
+        self.received.parse(is_binary, &event.data).ok_or(StreamEnd::Broken)
     }
 
     fn has_room(&self, node: NodeId, sequence: u64, bytes: usize) -> bool {
