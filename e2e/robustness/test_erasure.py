@@ -59,7 +59,7 @@ METADATA = {
 UNSERVED = {"/v1/evidence/{number}", "/v1/anchors", *CHAIN_EPOCHS}
 # These store their body. They recognise a retry only by its key, which is hidden too.
 WRITES = {"/v1/payloads", "/v1/payloads:batch", "/v1/periods:close", "/v1/intake/{topic}"}
-WRITES |= {"/v1/intake/{topic}/batch", "/v1/intake/{topic}/v1/logs"}
+WRITES |= {"/v1/intake/{topic}/batch", "/v1/intake/{topic}/v1/logs", "/v1/intake:batch"}
 
 
 def test_every_route_is_classified():

@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextvars import ContextVar
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
-from urllib.parse import parse_qsl, urlsplit
+from urllib.parse import parse_qsl, unquote, urlsplit
 
 import pytest
 from cretoai import AsyncClient, Client, Refused, _coalescing
@@ -23,7 +23,9 @@ class Handler(BaseHTTPRequestHandler):
 
     def do_POST(self) -> None:
         body, url = self.rfile.read(int(self.headers["Content-Length"])), urlsplit(self.path)
-        if url.path.endswith(":batch"):
+        if url.path.startswith("/v1/intake"):
+            status, document = self.intake(url.path, dict(parse_qsl(url.query)), body)
+        elif url.path.endswith(":batch"):
             payloads = json.loads(body)["payloads"]
             self.server.batches.append((self.headers["Authorization"], payloads))
             status, document = self.server.batch_status, {}
@@ -46,6 +48,25 @@ class Handler(BaseHTTPRequestHandler):
         self.send_header("Content-Length", str(len(content)))
         self.end_headers()
         self.wfile.write(content)
+
+    def intake(self, path: str, query: dict[str, str], body: bytes) -> tuple[int, Any]:
+        """The id of an entry is its topic and its request's body."""
+
+        def result(topic: str, data: str) -> tuple[int, Any]:
+            status, problem = self.server.result({"data": data})
+            stored = {"entries": 1, "ids": [f"{topic} {b64decode(data).decode()}"]}
+            return status, stored if status == 200 else problem
+
+        if not path.endswith(":batch"):
+            return result(unquote(path.rpartition("/")[2]), b64encode(body).decode())
+        if self.server.batch_status != 200:
+            return self.server.batch_status, {}
+
+        requests = json.loads(body)["requests"]
+        self.server.batches.append((self.headers["Authorization"], requests))
+        results = [result(query["topic"], request["data"]) for request in requests]
+        answers = [{"status": n, "result" if n == 200 else "problem": one} for n, one in results]
+        return 200, {"answers": answers}
 
 
 class Ledger(ThreadingHTTPServer):
@@ -196,3 +217,44 @@ def test_threads_and_a_forked_child_pass_a_pending_request(ledger: Ledger) -> No
         assert not stuck.done()
         ledger.release.set()
     assert all(len(payloads) == 1 for payloads in ledger.seen.values())
+
+
+def log_all(url: str, calls: list[tuple[Any, str, str | None]]) -> list[Any]:
+    async def main() -> list[Any]:
+        async with AsyncClient(url) as client:
+            logs = [client.log(event, topic, subject=subject) for event, topic, subject in calls]
+            return await asyncio.gather(*logs, return_exceptions=True)
+
+    return asyncio.run(main())
+
+
+def test_logs_of_a_topic_share_a_batch_and_keep_their_own_results(ledger: Ledger) -> None:
+    events = [{"n": 1}, {"n": 2}, b"forbidden", b"bytes"]
+    calls = [(event, "a/b", "order" if event == b"bytes" else None) for event in events]
+    results = log_all(ledger.url, [*calls, ({"n": 3}, "other", None)])
+
+    words = [one.problem["code"] if isinstance(one, Refused) else one for one in results]
+    assert words == ['a/b [{"n":1}]', 'a/b [{"n":2}]', "forbidden", "a/b bytes", 'other [{"n":3}]']
+    [(_, requests)] = ledger.batches
+    kinds = [(one["contentType"].split("/")[1], one["subject"]) for one in requests]
+    assert kinds == [("json", None), ("octet-stream", None), ("octet-stream", "order")]
+    assert len({one["idempotencyKey"] for one in requests}) == 3
+
+
+def test_logs_go_alone_to_a_server_without_their_batch_route(ledger: Ledger) -> None:
+    ledger.batch_status = 404
+    results = log_all(ledger.url, [(number, "t", None) for number in range(4)])
+    assert results == [f"t [{number}]" for number in range(4)]
+    assert [len(attempts) for attempts in ledger.seen.values()] == [1] * 4
+
+
+def test_submissions_stay_coalesced_if_only_logs_lack_their_batch_route(ledger: Ledger) -> None:
+    async def main() -> None:
+        async with AsyncClient(ledger.url) as client:
+            ledger.batch_status = 404
+            await asyncio.gather(*(client.log(number, "t") for number in range(4)))
+            ledger.batch_status = 200
+            await asyncio.gather(*(client.submit(b"%d" % number) for number in range(4)))
+
+    asyncio.run(main())
+    assert ledger.batches

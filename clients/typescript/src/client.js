@@ -123,6 +123,7 @@ export class OtherHistory extends Error {
  *   headers?: Record<string, string>,
  *   body?: Uint8Array<ArrayBuffer>,
  *   payload?: Payload,
+ *   batchRoute?: { path: string, query: Record<string, string | undefined> },
  *   arrivals?: number,
  *   onOutage?: (message: string) => void,
  *   silenceMs?: number,
@@ -188,7 +189,7 @@ export class Client {
   #servers;
   #token;
   #fetch;
-  #coalescer;
+  #coalescers;
   #stale;
   /** @type {Date | undefined} */
   #staleSince;
@@ -227,7 +228,9 @@ export class Client {
     this.#stale = others.stale === true;
     this.#token = token;
     this.#fetch = fetch;
-    this.#coalescer = coalesce ? new Coalescer(this.#clock) : undefined;
+    // A server may have one batch route and lack the other.
+    const coalescer = () => new Coalescer(this.#clock);
+    this.#coalescers = coalesce ? { submit: coalescer(), log: coalescer() } : undefined;
   }
 
   /** If a read was stale: the time after which the latest such read may lack events. */
@@ -851,7 +854,7 @@ export class Client {
   }
 
   /**
-   * Makes one attempt. That of a single payload may go in a batch.
+   * Makes one attempt. That of a single payload or event may go in a batch.
    *
    * @param {Server} server
    * @param {string | undefined} authorization
@@ -874,11 +877,13 @@ export class Client {
         if (!isStreamed) watchdog.close();
       }
     };
-    if (!this.#coalescer || !call.payload) return send(call);
-    const batch = { path: "/v1/payloads:batch", query: { wait: WAIT }, method: "POST" };
+    const coalescer = this.#coalescers?.[call.batchRoute ? "log" : "submit"];
+    if (!coalescer || !call.payload) return send(call);
+    const route = call.batchRoute ?? { path: "/v1/payloads:batch", query: { wait: WAIT } };
+    const batch = { ...route, method: "POST" };
     const headers = { "Content-Type": "application/json" };
-    return this.#coalescer.submit(
-      `${server.base} ${limit} ${authorization}`,
+    return coalescer.submit(
+      `${server.base}${call.path} ${limit} ${authorization}`,
       call.payload,
       () => send(call),
       (body, signal) => send({ ...batch, headers, body, signal }),

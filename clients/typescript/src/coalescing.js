@@ -1,5 +1,5 @@
 /**
- * Coalesces concurrent submissions into batch requests.
+ * Coalesces concurrent `submit` and `log` calls into batch requests.
  *
  * The unit is one attempt, not one call. An attempt gets the response that a request of its own
  * would have got, so retries, deadlines and cancellation stay with each call.
@@ -17,9 +17,11 @@ import { Refused, abortable, isPassing } from "./transport.js";
  * @typedef {{
  *   data: Uint8Array,
  *   topic?: string,
+ *   contentType?: string,
+ *   subject?: string,
  *   idempotencyKey: string,
  *   validUntil: number,
- * }} Payload
+ * }} Payload The payload of `submit`, or the request of `log`, which has a `contentType`.
  * @typedef {Pick<Response, "ok" | "status" | "headers" | "redirected" | "url">} Head
  * @typedef {{ response: Head, body: Uint8Array }} Reply A response that was read to its end.
  * @typedef {(body: Uint8Array<ArrayBuffer>, signal: AbortSignal) => Promise<Reply>} SendBatch
@@ -70,12 +72,12 @@ function split({ response: { status, headers, redirected, url }, body }) {
   // A result in a batch has no headers.
   const retry = new Headers({ "Retry-After": "1" });
   try {
-    /** @type {{ status: number, payload?: object, problem?: object }[]} */
+    /** @type {{ status: number, payload?: object, result?: object, problem?: object }[]} */
     const results = status === 200 ? JSON.parse(new TextDecoder().decode(body)).answers : [];
-    return results.map(({ status, payload, problem }) => {
+    return results.map(({ status, payload, result, problem }) => {
       const own = isPassing({ status }) ? retry : headers;
       const response = { ok: status < 300, status, headers: own, redirected, url };
-      return { response, body: encoder.encode(JSON.stringify(payload ?? problem)) };
+      return { response, body: encoder.encode(JSON.stringify(payload ?? result ?? problem)) };
     });
   } catch {
     return [];
@@ -98,7 +100,7 @@ export class Coalescer {
   /**
    * Makes an attempt, alone or as part of a batch.
    *
-   * @param {string} destination The server and the token, which may differ between callers.
+   * @param {string} destination The route, and the token, which may differ between callers.
    * @param {Payload} payload
    * @param {() => Promise<Reply>} sendAlone
    * @param {SendBatch} sendBatch
@@ -159,7 +161,8 @@ export class Coalescer {
       if (attempts.length > 1) {
         // Each payload has all its fields: older servers ignore a batch's topic and headers.
         const payloads = attempts.map(({ payload: one }) => ({ ...one, data: base64(one.data) }));
-        const body = encoder.encode(JSON.stringify({ payloads }));
+        const list = payloads[0]?.contentType ? { requests: payloads } : { payloads };
+        const body = encoder.encode(JSON.stringify(list));
         replies = this.#replies(await send(body, batch.unwanted.signal), attempts.length);
       }
       for (const [index, { resolve }] of attempts.entries()) resolve(replies[index]);

@@ -287,7 +287,12 @@ export class Events {
       "Content-Type": isBinary ? "application/octet-stream" : "application/json",
       "Idempotency-Key": idempotencyKey,
     };
-    const request = { method: "POST", headers, body, signal: given.signal };
+    const contentType = headers["Content-Type"];
+    const content = { data: body, contentType, subject: subject || undefined };
+    // Each attempt sets the validity.
+    const payload = { ...content, idempotencyKey, validUntil: 0 };
+    const batchRoute = { path: "/v1/intake:batch", query: { topic } };
+    const request = { method: "POST", headers, body, payload, batchRoute, signal: given.signal };
     const call = { path: topicPath("intake", topic), query, ...request };
     Object.assign(query, topicParameter(topic));
     const { ids } = await this.#write(call, json("entries"), validUntil).catch((error) => {

@@ -126,3 +126,38 @@ test("coalescing can be turned off", async (t) => {
   await submitAll(ledger, [..."abc"]);
   assert.deepEqual([batches.length, seen.length], [0, 3]);
 });
+
+test("logs of a topic share a batch and keep their own results", async (t) => {
+  t.mock.method(performance, "now", () => 0);
+  const batches = [];
+  const answer = (topic, text) =>
+    text === "forbidden"
+      ? { status: 403, problem: { code: text } }
+      : { status: 200, result: { entries: 1, ids: [`${topic} ${text}`] } };
+  const fetch = async (url, { body }) => {
+    const text = new TextDecoder().decode(body);
+    if (url.pathname !== "/v1/intake:batch") {
+      return Response.json(answer(decodeURIComponent(url.pathname.split("/").at(-1)), text).result);
+    }
+    const { requests } = JSON.parse(text);
+    batches.push(requests);
+    const answers = requests.map(({ data }) => answer(url.searchParams.get("topic"), atob(data)));
+    return Response.json({ answers });
+  };
+
+  const ledger = new Client("http://ledger.test", { fetch });
+  const results = await Promise.all([
+    ledger.log(1, { topic: "a/b" }),
+    ledger.log(2, { topic: "a/b" }),
+    ledger.log(Buffer.from("forbidden"), { topic: "a/b" }).catch((error) => error.problem.code),
+    ledger.log(Buffer.from("bytes"), { topic: "a/b", subject: "order" }),
+    ledger.log(3, { topic: "other" }),
+  ]);
+
+  assert.deepEqual(results, ["a/b [1]", "a/b [2]", "forbidden", "a/b bytes", "other [3]"]);
+  assert.equal(batches.length, 1);
+  const kinds = batches[0].map(({ contentType, subject }) => `${contentType} ${subject}`);
+  const octets = "application/octet-stream";
+  assert.deepEqual(kinds, ["application/json undefined", `${octets} undefined`, `${octets} order`]);
+  assert.equal(new Set(batches[0].map(({ idempotencyKey }) => idempotencyKey)).size, 3);
+});

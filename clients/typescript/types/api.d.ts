@@ -364,6 +364,27 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/intake:batch": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Serves 1 to 256 named intake requests, and waits for their results.
+         * @description Each has its own result, in order: the response of `POST /v1/intake/{topic}?ids=true`. Some may
+         *     be stored although others fail, so read the status of each.
+         */
+        post: operations["intake_requests"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/payloads": {
         parameters: {
             query?: never;
@@ -1136,6 +1157,42 @@ export interface components {
              *     their elements.
              */
             rows: components["schemas"]["Group"][];
+        };
+        /** @description The response that one intake request would have got alone. */
+        IntakeAnswer: {
+            problem?: components["schemas"]["Problem"] | null;
+            result?: components["schemas"]["IntakeResult"] | null;
+            /**
+             * Format: int32
+             * @description Its status code.
+             */
+            status: number;
+        };
+        /** @description The results of several intake requests. */
+        IntakeAnswers: {
+            /** @description One for each request, in their order. */
+            answers: components["schemas"]["IntakeAnswer"][];
+        };
+        /** @description Several named requests to the intake of one topic. */
+        IntakeBatch: {
+            /** @description 1 to 256 requests. */
+            requests: components["schemas"]["IntakeRequest"][];
+        };
+        /** @description One named request with a single event. */
+        IntakeRequest: {
+            /** @description `application/json` or `application/octet-stream`. */
+            contentType: string;
+            /** @description Its body in Base64. */
+            data: string;
+            /** @description The same as the header `Idempotency-Key`. */
+            idempotencyKey: string;
+            /** @description The subject, which overrides the event's own. */
+            subject?: string | null;
+            /**
+             * Format: int64
+             * @description The same as the header `Valid-Until`.
+             */
+            validUntil: number;
         };
         /** @description The result of an intake request. All its events are final. */
         IntakeResult: {
@@ -4625,6 +4682,101 @@ export interface operations {
                 content: {
                     "application/x-protobuf": string;
                     "application/json": Record<string, never>;
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    intake_requests: {
+        parameters: {
+            query: {
+                /**
+                 * @description The topic of the entries.
+                 * @example audit
+                 */
+                topic: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** @description At most 4 MiB */
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["IntakeBatch"];
+            };
+        };
+        responses: {
+            /** @description A result for each request */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["IntakeAnswers"];
+                };
+            };
+            /** @description A header, a parameter or the body is wrong */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The body arrived too slowly */
+            408: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The body is too large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The URL is too long */
+            414: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The body has another content type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The request line and the headers are too long */
+            431: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server is not ready, behind, overloaded or stopping, or a write is undecided */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };

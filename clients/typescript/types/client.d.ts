@@ -298,6 +298,10 @@ export type Call = Abortable & {
     headers?: Record<string, string>;
     body?: Uint8Array<ArrayBuffer>;
     payload?: Payload;
+    batchRoute?: {
+        path: string;
+        query: Record<string, string | undefined>;
+    };
     arrivals?: number;
     onOutage?: (message: string) => void;
     silenceMs?: number;

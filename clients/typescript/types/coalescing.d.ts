@@ -7,7 +7,7 @@ export class Coalescer {
     /**
      * Makes an attempt, alone or as part of a batch.
      *
-     * @param {string} destination The server and the token, which may differ between callers.
+     * @param {string} destination The route, and the token, which may differ between callers.
      * @param {Payload} payload
      * @param {() => Promise<Reply>} sendAlone
      * @param {SendBatch} sendBatch
@@ -17,9 +17,14 @@ export class Coalescer {
     submit(destination: string, payload: Payload, sendAlone: () => Promise<Reply>, sendBatch: SendBatch, signal?: AbortSignal): Promise<Reply>;
     #private;
 }
+/**
+ * The payload of `submit`, or the request of `log`, which has a `contentType`.
+ */
 export type Payload = {
     data: Uint8Array;
     topic?: string;
+    contentType?: string;
+    subject?: string;
     idempotencyKey: string;
     validUntil: number;
 };

@@ -4,6 +4,7 @@
 //! one event. Everything else is 503 with `Retry-After`, the only failure that all shippers retry.
 
 mod cadence;
+mod coalesced;
 mod event_age;
 mod headers;
 mod unsplit;
@@ -102,6 +103,7 @@ pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
     let mut router = OpenApiRouter::new()
         .routes(routes!(intake))
         .routes(routes!(intake_otlp_logs))
+        .merge(coalesced::documented())
         .routes((schemas, batch, handler))
         .route("/v1/intake/{topic}/batch", head(probe).options(probe));
     for path in ["/v1/intake/{topic}", "/v1/intake/{topic}/v1/logs"] {
@@ -399,12 +401,16 @@ async fn hec_health(api: WriteApi) -> Response {
 async fn intake(api: WriteApi, request: Request) -> Response {
     let shipper = Shipper::of(&request);
     ingest(&api, &shipper, request).await.unwrap_or_else(|error| {
-        api.live.count_refusal();
-        if let Some(metrics) = api.live.intake_metrics() {
-            metrics.refused(&shipper, &error);
-        }
+        count_refusal(&api, &shipper, &error);
         shipper.protocol.failure(error)
     })
+}
+
+fn count_refusal(api: &WriteApi, shipper: &Shipper, error: &ApiError) {
+    api.live.count_refusal();
+    if let Some(metrics) = api.live.intake_metrics() {
+        metrics.refused(shipper, error);
+    }
 }
 
 /// Stores each record of an OTLP/HTTP logs export as an entry.

@@ -24,7 +24,8 @@ use utoipa_axum::router::OpenApiRouter;
 const PATHS: &str = "POST /v1/payloads, POST /v1/payloads:batch, GET /v1/payloads/{id}, GET \
     /v1/receipts/{id}, GET /v1/records, GET /v1/records/{sequence}, GET /v1/stream, GET \
     /v1/vertices/{author}/{height}, GET /v1/evidence, GET /v1/evidence/{number}, GET /v1/genesis, \
-    POST /v1/intake/{topic}, GET /v1/entries, GET /v1/entries/{id}, GET /v1/stream/entries, \
+    POST /v1/intake/{topic}, POST /v1/intake:batch, \
+    GET /v1/entries, GET /v1/entries/{id}, GET /v1/stream/entries, \
     GET /v1/sources, GET /v1/counts, GET /v1/export, GET /v1/scan, GET /v1/erasures, \
     GET /v1/queries, GET /v1/tips, \
     GET /v1/extracts/{topic}, GET /v1/records/{sequence}/proposal, POST /services/collector, \

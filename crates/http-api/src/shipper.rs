@@ -16,6 +16,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 /// The prefix of Splunk's HTTP Event Collector.
 pub(crate) const HEC: &str = "/services/collector";
+/// The route that takes several intake requests at once.
+const COALESCED: &str = "/v1/intake:batch";
 
 /// The parameters in which HEC clients say where their events come from.
 const HEC_ATTRIBUTES: [&str; 4] = ["host", "source", "sourcetype", "time"];
@@ -38,7 +40,7 @@ pub(crate) enum Protocol {
 /// Whether a path belongs to the intake.
 #[must_use]
 pub fn is_intake_path(path: &str) -> bool {
-    path.starts_with("/v1/intake/") || path.starts_with(HEC)
+    path.starts_with("/v1/intake/") || path == COALESCED || path.starts_with(HEC)
 }
 
 /// Whether this is one of the probes that HEC clients send without a token.
@@ -79,8 +81,11 @@ impl Shipper {
         let sender = sender.map_or_else(|| ANONYMOUS.into(), |sender| Arc::clone(&sender.0));
         let path = request.uri().path();
         let Some(path) = path.strip_prefix("/v1/intake/") else {
-            let protocol =
-                if path.contains("/raw") { Protocol::HecRaw } else { Protocol::HecEvents };
+            let protocol = match path {
+                COALESCED => Protocol::Plain,
+                _ if path.contains("/raw") => Protocol::HecRaw,
+                _ => Protocol::HecEvents,
+            };
             return Self { protocol, sender, topic: hec_topic(request), is_batch: false };
         };
         let (topic, rest) = path.split_once('/').unwrap_or((path, ""));

@@ -382,8 +382,8 @@ mod tests {
             get /v1/chains/{chain}/epochs, get /v1/chains/{chain}/epochs/{epoch}/end, \
             get /v1/epochs, \
             get /v1/genesis, get /v1/status, get /v1/validators, post /v1/intake/{topic}, \
-            post /v1/intake/{topic}/batch, post /v1/intake/{topic}/v1/logs, post /v1/payloads, \
-            post /v1/payloads:batch, post /v1/periods:close";
+            post /v1/intake/{topic}/batch, post /v1/intake/{topic}/v1/logs, post /v1/intake:batch, \
+            post /v1/payloads, post /v1/payloads:batch, post /v1/periods:close";
         assert_eq!(unrecorded.join(", "), expected);
     }
 }

@@ -365,6 +365,7 @@ async fn unsaved_key_refuses_every_write_of_a_client_but_no_read() {
         "/v1/periods:close",
         "/v1/intake/audit",
         "/v1/intake/audit/batch",
+        "/v1/intake:batch?topic=audit",
     ] {
         let response = anonymous.post(path, b"x".to_vec(), 1 << 16, LIMIT).await.unwrap();
         let problem = response.problem().unwrap();

@@ -122,6 +122,20 @@ async fn rate_limit_is_503_at_the_intake() {
     let problem = response.problem().unwrap();
     assert_eq!((problem.status, problem.code.as_str()), (503, "rate_limited"));
     assert!(response.header("retry-after").is_some());
+
+    // Each request of a batch waits in the same queue.
+    let request = serde_json::json!({
+        "data": "e30=",
+        "contentType": "application/json",
+        "idempotencyKey": "one",
+        "validUntil": cretoai_http_api::unix_ms() + 40_000,
+    });
+    let batch = hyper::Request::post("/v1/intake:batch?topic=audit")
+        .header("content-type", "application/json")
+        .body(serde_json::json!({ "requests": [request] }).to_string().into());
+    let response = server.call(batch.unwrap(), LIMIT).await.unwrap();
+    let answer = &response.json::<serde_json::Value>().unwrap()["answers"][0];
+    assert!(answer["status"] == 503 && answer["problem"]["code"] == "rate_limited", "{answer}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,5 +1,6 @@
 //! The intake and search on four real nodes behind a real gateway.
 
+mod coalesced;
 mod exports;
 
 use crate::cluster::{Addresses, Running, addresses, all_ready, birth, round_trip, start, until};

@@ -1,4 +1,4 @@
-"""Coalesces concurrent submissions into batch requests, without I/O.
+"""Coalesces concurrent `submit` and `log` calls into batch requests, without I/O.
 
 The unit is one attempt, not one call. An attempt gets the response that a request of its own would
 have got, so retries, deadlines and cancellation stay with each call.
@@ -16,6 +16,7 @@ from concurrent.futures import Future
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
+from urllib.parse import unquote
 
 import httpx
 
@@ -40,7 +41,8 @@ MIN_VALIDITY = 1.0
 # How long coalescing stays off after a server or proxy has rejected the batch route.
 SUSPENSION = 60.0
 
-# The URL, and the Authorization header: a token function may give each caller another token.
+# The URL, and the Authorization header: a token function may give each caller another token. The
+# URL of `log` has its topic.
 Destination = tuple[str, str | None]
 # An attempt's part of a batch response. None tells the caller to send a request of its own.
 Reply = Future[Outcome]
@@ -66,11 +68,18 @@ class Lane:
     open: Batch | None = None
 
 
+def is_log(options: dict[str, Any]) -> bool:
+    """Whether a write is that of `log`. No other asks for the ids of its entries."""
+    return "ids" in options["params"]
+
+
 def is_batchable(request: Request, clock: ServerClock) -> bool:
     """The batch route also reports an empty or oversized payload with another error code."""
-    if request.method != "POST" or not request.url.endswith(PATH):
-        return False
     options = request.options
+    if request.method != "POST" or "content" not in options:
+        return False
+    if not (request.url.endswith(PATH) or is_log(options)):
+        return False
     is_fresh = int(options["headers"]["Valid-Until"]) >= clock.now_ms() + MIN_VALIDITY * 1000
     return is_fresh and 0 < len(options["content"]) <= MAX_PAYLOAD_BYTES
 
@@ -82,6 +91,9 @@ def on_wire(options: dict[str, Any]) -> dict[str, Any]:
         "idempotencyKey": options["headers"]["Idempotency-Key"],
         "validUntil": int(options["headers"]["Valid-Until"]),
     }
+    if is_log(options):
+        content_type, subject = options["headers"]["Content-Type"], options["params"].get("subject")
+        return payload | {"contentType": content_type, "subject": subject}
     topic = options["params"].get("topic")
     return payload if topic is None else payload | {"topic": topic}
 
@@ -94,11 +106,11 @@ def split(response: httpx.Response) -> list[Outcome]:
                 int(result["status"]),
                 # A result in a batch has no headers.
                 headers={"Retry-After": "1"} if is_passing(result["status"]) else None,
-                json=result.get("payload") or result["problem"],
+                json=result.get("payload") or result.get("result") or result["problem"],
             )
             for result in (response.json()["answers"] if response.status_code == 200 else [])
         ]
-    except (ValueError, LookupError, TypeError):
+    except ValueError, LookupError, TypeError:
         return []
 
 
@@ -110,7 +122,8 @@ class Coalescer:
         self.lock = threading.Lock()
         self.lanes: dict[Destination, Lane] = {}
         self.max_payloads = INITIAL_PAYLOADS
-        self.suspended_until = 0.0
+        # A server may have one batch route and lack the other. The key is the result of `is_log`.
+        self.suspended_until = {False: 0.0, True: 0.0}
 
     @contextmanager
     def offer(self, request: Request) -> Iterator[tuple[Reply | None, Batch | None]]:
@@ -118,8 +131,8 @@ class Coalescer:
 
         A caller that gets a batch has opened it, and has it sent at its departure.
         """
-        is_active = self.enabled and time.monotonic() >= self.suspended_until
-        if not (is_active and is_batchable(request, self.clock)):
+        may_share = self.enabled and is_batchable(request, self.clock)
+        if not may_share or time.monotonic() < self.suspended_until[is_log(request.options)]:
             yield None, None
             return
         destination = (request.url, request.options["headers"].get("Authorization"))
@@ -173,11 +186,17 @@ class Coalescer:
             return None
         batch.is_sent = True
         url, authorization = batch.destination
-        content = json.dumps({"payloads": [on_wire(options) for options, _ in batch.attempts]})
+        items = [on_wire(options) for options, _ in batch.attempts]
         headers = {"Content-Type": "application/json"}
         if authorization is not None:
             headers["Authorization"] = authorization
-        return Request("POST", f"{url}:batch", upload(content.encode(), headers))
+        if not is_log(batch.attempts[0][0]):
+            content = json.dumps({"payloads": items}).encode()
+            return Request("POST", f"{url}:batch", upload(content, headers))
+
+        intake, _, topic = url.rpartition("/")
+        options = upload(json.dumps({"requests": items}).encode(), headers)
+        return Request("POST", f"{intake}:batch", options | {"params": {"topic": unquote(topic)}})
 
     def complete(self, batch: Batch, outcome: Outcome) -> None:
         """Gives each attempt its part of the outcome. Called exactly once for every batch."""
@@ -191,7 +210,7 @@ class Coalescer:
     def _outcomes(self, batch: Batch, outcome: Outcome) -> list[Outcome]:
         count = len(batch.attempts)
         if outcome is None and batch.is_sent:
-            return [self._unknown()] * count
+            return [self._unknown(batch)] * count
         if not isinstance(outcome, httpx.Response):
             return [outcome] * count
         if len(responses := split(outcome)) == count:
@@ -199,20 +218,25 @@ class Coalescer:
                 self.max_payloads = min(MOST, 2 * count)
             return responses
         if outcome.is_success:
-            return [self._unknown()] * count
+            return [self._unknown(batch)] * count
         if outcome.status_code == 429:
             self.max_payloads = INITIAL_PAYLOADS
         if is_passing(outcome.status_code) or outcome.status_code == 401:
             return [outcome] * count
         # 400 may be the fault of one payload.
         if outcome.status_code != 400:
-            self.suspended_until = time.monotonic() + SUSPENSION
+            self._suspend(batch)
         return [None] * count
 
-    def _unknown(self) -> Outcome:
+    def _suspend(self, batch: Batch) -> None:
+        """Stops using the route of this batch for a while."""
+        options, _ = batch.attempts[0]
+        self.suspended_until[is_log(options)] = time.monotonic() + SUSPENSION
+
+    def _unknown(self, batch: Batch) -> Outcome:
         """Fails the attempts of a batch that may have executed. Their retries go alone.
 
         A call that saw no failure would renew its validity after a rate limit, and execute twice.
         """
-        self.suspended_until = time.monotonic() + SUSPENSION
+        self._suspend(batch)
         return httpx.RequestError("the outcome of a batch request is unknown")

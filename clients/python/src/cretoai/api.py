@@ -366,6 +366,33 @@ class Groups(TypedDict):
     """
 
 
+class IntakeRequest(TypedDict):
+    """
+    One named request with a single event.
+    """
+
+    contentType: str
+    """
+    `application/json` or `application/octet-stream`.
+    """
+    data: str
+    """
+    Its body in Base64.
+    """
+    idempotencyKey: str
+    """
+    The same as the header `Idempotency-Key`.
+    """
+    subject: NotRequired[str | None]
+    """
+    The subject, which overrides the event's own.
+    """
+    validUntil: int
+    """
+    The same as the header `Valid-Until`.
+    """
+
+
 class IntakeResult(TypedDict):
     """
     The result of an intake request. All its events are final.
@@ -911,6 +938,17 @@ class FieldCounts(TypedDict):
     """
 
 
+class IntakeBatch(TypedDict):
+    """
+    Several named requests to the intake of one topic.
+    """
+
+    requests: list[IntakeRequest]
+    """
+    1 to 256 requests.
+    """
+
+
 class NamedQueryList(TypedDict):
     """
     The named queries that a caller can run.
@@ -1303,6 +1341,30 @@ class BatchAnswers(TypedDict):
     answers: list[BatchAnswer]
     """
     One for each payload, in the order of the request.
+    """
+
+
+class IntakeAnswer(TypedDict):
+    """
+    The response that one intake request would have got alone.
+    """
+
+    problem: NotRequired[Problem | None]
+    result: NotRequired[IntakeResult | None]
+    status: int
+    """
+    Its status code.
+    """
+
+
+class IntakeAnswers(TypedDict):
+    """
+    The results of several intake requests.
+    """
+
+    answers: list[IntakeAnswer]
+    """
+    One for each request, in their order.
     """
 
 
