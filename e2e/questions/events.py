@@ -77,6 +77,9 @@ class Workload:
     rare: str
     # The query by derived fields that matches the status 403.
     denied: str
+    # A member with numbers, and one with IP addresses.
+    number: str
+    address: str
 
     def batch(self, number: int) -> bytes:
         draw, encode = random.Random(number), json.JSONEncoder(separators=(",", ":")).encode
@@ -96,7 +99,16 @@ class Workload:
 
 
 WORKLOADS = {
-    "lines": Workload(log_line, "user", "status", "request", "address", "outcome:403"),
+    "lines": Workload(
+        log_line,
+        user="user",
+        status="status",
+        unique="request",
+        rare="address",
+        denied="outcome:403",
+        number="durationMs",
+        address="address",
+    ),
     "kubernetes": Workload(
         kubernetes_event,
         user="user.username",
@@ -104,6 +116,8 @@ WORKLOADS = {
         unique="auditID",
         rare="objectRef.name",
         denied="result:denied",
+        number="responseStatus.code",
+        address="sourceIPs",
     ),
 }
 batch = WORKLOADS["lines"].batch

@@ -36,10 +36,14 @@ POSTGRES_BARS = {
     "all without fields": 7.0,
 }
 # A question, the store and the question of its baseline, and the highest ratio of their CPU times.
-# "old" is release 0.7.
+# "old" is the previous release.
 CPU_BARS = [
-    ("count by members", "old", "count", 1.0),
-    ("first screen", "old", "first screen", 0.5),
+    ("count by members", "old", "count by members", 1.1),
+    ("first screen", "old", "first screen", 1.1),
+    ("count by a number", "Creto", "count by actor", 5.0),
+    ("count by an address", "Creto", "count by actor", 5.0),
+    ("all without fields", "VictoriaLogs", "all without fields", 3.0),
+    ("two columns", "VictoriaLogs", "two columns", 3.0),
     ("first screen, with a rule", "Creto", "first screen", 1.5),
     ("rare actor", "VictoriaLogs", "rare actor", 3.0),
     ("actor by query", "Creto", "all without fields", 0.5),
@@ -52,6 +56,7 @@ CPU_BARS = [
 ]
 QUESTIONS = list(dict.fromkeys([*POSTGRES_BARS, *(q for b in CPU_BARS for q in (b[2], b[0]))]))
 WRITE_BAR, BYTES_BAR, GROWTH_BAR, LATENCY_BAR = 1.15, 1.1, 1.1, 2.0
+POSTGRES_WRITE_BAR = 2.5
 
 
 def load(store: Store, batches: list[bytes]) -> float:
@@ -203,6 +208,9 @@ def main() -> None:
             print(f"{name}: {microseconds:.1f} µs of CPU per written event")
         for store in stores:
             print(f"{store.name}: {store.stored_bytes() / options.events:.0f} bytes per event")
+        if "PostgreSQL" in written:
+            ratio = written["Creto"] / written["PostgreSQL"]
+            print(f"  CPU against PostgreSQL: {verdict(ratio, POSTGRES_WRITE_BAR)}")
         if "old" in written:
             print(f"  CPU against old: {verdict(written['Creto'] / written['old'], WRITE_BAR)}")
             ratio = creto.stored_bytes() / stores[1].stored_bytes()

@@ -30,7 +30,7 @@ def eventually(what: str, check: Callable[[], object], seconds: float = 300) -> 
         try:
             if check():
                 return
-        except (OSError, subprocess.CalledProcessError):
+        except OSError, subprocess.CalledProcessError:
             pass
         time.sleep(0.1)
     raise TimeoutError(what)
@@ -243,7 +243,8 @@ class Creto(Store):
         search: Command = [*cli, "-o", "json", "search", "--topic=audit"]
         count: Command = [*cli, "count", "--topic=audit", "--top=1000"]
         curl: Command = ["curl", "-sSf", "--noproxy", "*", f"-HAuthorization: Bearer {self.token}"]
-        export = f"http://{self.host}:{self.port}/v1/export?topic=audit&column=event"
+        export = f"http://{self.host}:{self.port}/v1/export?topic=audit"
+        two_columns = f"&format=csv&column={workload.user}&column={workload.number}"
         user, unique, part = workload.sample(workload.user), workload.unique, workload.part_of_id
         rare = workload.rare
         questions: dict[str, Question] = {
@@ -255,9 +256,13 @@ class Creto(Store):
             "field": [*search, f"--field={rare}={workload.sample(rare)}"],
             "count": [*count, workload.denied, "--by=actor"],
             "count by members": [*count, f"{workload.status}:403", f"--by={workload.user}"],
+            "count by actor": [*count, "--by=actor"],
+            "count by a number": [*count, f"--by={workload.number}"],
+            "count by an address": [*count, f"--by={workload.address}"],
             "count that parses each event": [*count, f"{unique}:*"],
             "all": search,
-            "all without fields": [*curl, export],
+            "all without fields": [*curl, f"{export}&column=event"],
+            "two columns": [*curl, export + two_columns],
             "extract": [*cli, "extract", "--topic=audit", f"--file={self.directory}/extract"],
         }
         # A gateway sends the rule of a topic to its nodes as this same parameter.
@@ -365,6 +370,10 @@ class VictoriaLogs(Store):
             "field": f'{workload.rare}:="{workload.sample(workload.rare)}"',
             "count": count,
             "count by members": count,
+            "count by actor": f"* | top 1000 by ({workload.user})",
+            "count by a number": f"* | top 1000 by ({workload.number})",
+            "count by an address": f"* | top 1000 by ({workload.address})",
+            "two columns": f"* | fields {workload.user}, {workload.number}",
             "all": "*",
             "all without fields": "*",
         }

@@ -97,29 +97,58 @@ async fn one(
         let run = measure(arguments, rate, &nodes, &nodes.api_addresses()).await;
         return nodes.end(run).await;
     }
-    if folder.exists() {
-        std::fs::remove_dir_all(folder)?;
-    }
-    std::fs::create_dir_all(folder)?;
-    let (mut members, targets) = if name == "etcd" {
+    if name == "etcd" {
         // Go names the binary that it builds after its package.
         let built = Some(programs.join("server")).filter(|built| built.exists());
-        (start_etcd(&built.unwrap_or_else(|| programs.join("etcd")), folder)?, etcd_clients())
-    } else {
-        (start_comet(programs, folder).await?, addresses(7, 26657))
-    };
+        let etcd = built.unwrap_or_else(|| programs.join("etcd"));
+        return measure_etcd(arguments, rate, &etcd, folder).await;
+    }
+
+    create_empty(folder)?;
+    let members = start_comet(programs, folder).await?;
+    let targets = addresses(7, 26657);
     for target in &targets {
         patiently(|| ready(name, *target)).await?;
     }
+    let mut client = Command::new(programs.join("cometload"));
+    give_load(&mut client, arguments, rate, &targets);
+    observe_members(arguments, rate, client, members, folder).await
+}
+
+/// Measures four new members of etcd under `rate` single puts per second.
+pub(super) async fn measure_etcd(
+    arguments: &Arguments,
+    rate: u32,
+    etcd: &Path,
+    folder: &Path,
+) -> Result<Run> {
+    create_empty(folder)?;
+    let members = start_etcd(etcd, folder)?;
+    let targets = etcd_clients();
+    for target in &targets {
+        patiently(|| ready("etcd", *target)).await?;
+    }
+    let shape = Shape { route: Route::Etcd, ..arguments.shape };
+    let client = client(&Arguments { shape, batch: 1, ..arguments.clone() }, rate, &targets)?;
+    observe_members(arguments, rate, client, members, folder).await
+}
+
+fn create_empty(folder: &Path) -> Result<()> {
+    if folder.exists() {
+        std::fs::remove_dir_all(folder)?;
+    }
+    Ok(std::fs::create_dir_all(folder)?)
+}
+
+/// Runs the client to its end, and then stops the members.
+async fn observe_members(
+    arguments: &Arguments,
+    rate: u32,
+    client: Command,
+    mut members: Vec<Child>,
+    folder: &Path,
+) -> Result<Run> {
     let pids: Vec<u32> = members.iter().filter_map(Child::id).collect();
-    let client = if name == "etcd" {
-        let shape = Shape { route: Route::Etcd, ..arguments.shape };
-        client(&Arguments { shape, batch: 1, ..arguments.clone() }, rate, &targets)?
-    } else {
-        let mut client = Command::new(programs.join("cometload"));
-        give_load(&mut client, arguments, rate, &targets);
-        client
-    };
     let run = observe(arguments, rate, client, &pids, folder).await;
     for member in &mut members {
         ensure!(member.try_wait()?.is_none(), "a member ended by itself");

@@ -8,7 +8,7 @@ use super::{
     Bench, Release,
     table::{self, Bar},
 };
-use crate::{PAYLOAD, nodes::COUNT};
+use crate::{PAYLOAD, compare, nodes::COUNT};
 use anyhow::{Context, Result};
 use client::Form;
 use serde_json::json;
@@ -85,20 +85,25 @@ fn print_overload(baseline: f64, figures: &Figures, bar: Bar) -> Result<()> {
     Ok(())
 }
 
-/// The specification's rate, for long enough that the nodes seal records most of the time.
+/// The specification's rate, for long enough that the nodes seal records most of the time. Each run
+/// is followed by one of etcd, so that a change of the host's speed affects both.
 pub(super) async fn sustained(bench: &Bench<'_>) -> Result<()> {
-    let (rate, seconds) = (bench.arguments.bars.high_rate, 4 * bench.arguments.seconds);
-    for nodes in [3, COUNT] {
-        let trial = Trial { nodes, ..Trial::new(bench, Form::Payload, rate) };
-        // The gateway shares the nodes' CPUs, so the bars apply only if those have room for it.
-        let more = rate * 3 / 2;
-        let direct = Trial { rate: more, ..trial.direct() }.run(bench).await?.load.throughput;
-        let load = Trial { seconds, ..trial }.run(bench).await?.load;
-        table::head(&format!("{rate} requests/s for {seconds} s, {nodes} nodes"), ["", "gateway"]);
-        let headroom = Bar::AtLeast(0.99 * f64::from(more));
-        table::figure("precondition: the nodes alone carry", direct, table::whole, headroom);
+    let arguments = bench.arguments;
+    let etcd = arguments.bars.etcd.as_ref().context("write-sustained needs --etcd")?;
+    let (rate, seconds) = (arguments.bars.high_rate, 4 * arguments.seconds);
+    let trial = Trial { seconds, ..Trial::new(bench, Form::Payload, rate) };
+
+    for run in 1..=arguments.runs {
+        let Figures { load, cpu_us, steal_percent, .. } = trial.run(bench).await?;
+        let peer = compare::measure_etcd(arguments, rate, etcd, &bench.directory).await?;
+        let etcd_cpu_us = peer.cpu * 1e6 / peer.outcome.throughput;
+
+        table::head(&format!("{rate} requests/s for {seconds} s, run {run}"), ["etcd", "Creto"]);
+        let quiet_host = Bar::AtMost(3.0);
+        table::figure("precondition: steal time, %", steal_percent, table::decimal, quiet_host);
         table::figure("not final", load.not_final, table::whole, Bar::AtMost(0.0));
         table::figure("p99", load.p99_ms, table::ms, Bar::AtMost(500.0));
+        table::ratio("CPU per request, µs", [etcd_cpu_us, cpu_us], table::whole, Bar::AtMost(0.5));
     }
     Ok(())
 }

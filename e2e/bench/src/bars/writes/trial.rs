@@ -10,7 +10,7 @@ use crate::{
     gateway,
     nodes::{COUNT, Nodes, Programs},
 };
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use cretoai_e2e::{
     api::{API_PORT, Client, METRICS_PORT, metric},
     figures::percentile,
@@ -71,6 +71,8 @@ pub(super) struct Figures {
     pub(super) gateway_cpu_us: f64,
     /// The peak memory of the gateway.
     pub(super) gateway_bytes: f64,
+    /// The percentage of the host's CPU time that its hypervisor gave to others.
+    pub(super) steal_percent: f64,
 }
 
 /// The counters at one end of the measured period.
@@ -79,8 +81,9 @@ struct Counters {
     /// The last of the servers, which is the gateway if there is one.
     gateway: Sample,
     client: Sample,
-    /// The host's idle ticks, and all of its ticks.
-    ticks: [f64; 2],
+    idle_ticks: f64,
+    steal_ticks: f64,
+    all_ticks: f64,
 }
 
 impl Counters {
@@ -89,10 +92,18 @@ impl Counters {
         let stat = std::fs::read_to_string("/proc/stat")?;
         let columns = stat.split_whitespace().skip(1).take(8).map(str::parse);
         let columns: Vec<f64> = columns.collect::<Result<_, _>>()?;
-        let ticks = [columns.iter().skip(3).take(2).sum(), columns.iter().sum()];
-        let gateway = Sample::of(&servers[servers.len().saturating_sub(1)..]);
-        let client = Sample::of(&[std::process::id()]);
-        Ok(Self { servers: Sample::of(servers), gateway, client, ticks })
+        let [_, _, _, idle, iowait, _, _, steal_ticks] = columns[..] else {
+            bail!("/proc/stat has fewer than eight columns");
+        };
+
+        Ok(Self {
+            servers: Sample::of(servers),
+            gateway: Sample::of(&servers[servers.len().saturating_sub(1)..]),
+            client: Sample::of(&[std::process::id()]),
+            idle_ticks: idle + iowait,
+            steal_ticks,
+            all_ticks: columns.iter().sum(),
+        })
     }
 }
 
@@ -228,10 +239,12 @@ impl Trial {
         let metrics = String::from_utf8_lossy(&metrics);
         let of_node = |name: &str| metric(&metrics, &format!("cretoai_{name}"), "");
         let fsync = of_node("rocksdb_write_seconds_sum") / of_node("rocksdb_write_seconds_count");
+        let percent = |ticks: f64| 100.0 * ticks / (after.all_ticks - before.all_ticks);
+        let steal_percent = percent(after.steal_ticks - before.steal_ticks);
         println!(
             "  {release:?} {}, {form:?}, {rate}/s offered: {:.0}/s, p50 {}, p99 {}, {} not final \
              ({} unsent)\n    CPU per payload: servers {cpu_us:.0} µs, client {:.0} µs; host idle \
-             {:.0}%; mean write with fsync {}; sealed {}",
+             {:.0}%, steal {steal_percent:.1}%; mean write with fsync {}; sealed {}",
             self.path(),
             load.throughput,
             table::ms(load.p50_ms),
@@ -239,11 +252,11 @@ impl Trial {
             load.not_final,
             tally.unsent,
             after.client.processors_since(&before.client) * 1e6 / f64::from(rate),
-            100.0 * (after.ticks[0] - before.ticks[0]) / (after.ticks[1] - before.ticks[1]),
+            percent(after.idle_ticks - before.idle_ticks),
             table::ms(fsync * 1e3),
             table::bytes(of_node("segment_bytes")),
         );
         let bystander = tallies.get(1).map(|tally| self.served(tally));
-        Ok(Figures { load, bystander, cpu_us, gateway_cpu_us, gateway_bytes })
+        Ok(Figures { load, bystander, cpu_us, gateway_cpu_us, gateway_bytes, steal_percent })
     }
 }
