@@ -7,6 +7,7 @@
 import { naming, only, payloadBytes, randomKey, text } from "./arguments.js";
 import { isExport, json, octets } from "./bodies.js";
 import { MAX_GROUPS, MAX_TOP, addGroups, addUp, lacksGroups, largest } from "./counts.js";
+import { fromBase64 } from "./envelope.js";
 import { Omissions, noticesOfExport } from "./omissions.js";
 import { PAUSE } from "./servers.js";
 import {
@@ -588,7 +589,7 @@ export class Events {
         view = { ...view, incomplete: true };
       }
     } else if (view.data != null) {
-      data = Uint8Array.from(atob(view.data), (char) => char.charCodeAt(0));
+      data = fromBase64(view.data);
     }
     return {
       ...view,
