@@ -572,7 +572,11 @@ impl Field {
         match self {
             Self::Path(path, _) | Self::MultiField(path, _) | Self::Members(path, _) => path,
             Self::OwnMessage => "message",
-            _ => BUILT_IN.iter().find(|(_, own)| own == self).map_or("", |(name, _)| name),
+            // The index asks for each event. No built-in field has data, so its variant suffices.
+            _ => {
+                let is_own = |field| std::mem::discriminant(field) == std::mem::discriminant(self);
+                BUILT_IN.iter().find(|(_, field)| is_own(field)).map_or("", |(name, _)| name)
+            }
         }
     }
 
