@@ -45,6 +45,7 @@ mod summary;
 mod table;
 mod terms;
 mod time;
+mod value_text;
 mod values;
 mod view;
 mod words;
@@ -71,7 +72,8 @@ pub use scan::{
 };
 pub use sources::Census;
 pub use summary::{EARLIER_SUMMARY_FORMATS, ReadAt, SUMMARY_FORMAT, SUMMARY_IDENTITY, Summary};
-pub use table::{Table, TableFormat, event_text, order_text};
+pub use table::{Table, TableFormat};
 pub use terms::unindexed_hash;
 pub use time::rfc3339;
+pub use value_text::{event_text, order_text};
 pub use words::word_term;

@@ -5,15 +5,14 @@ use crate::{
     scan::rules_of,
     spreadsheet,
     time::rfc3339,
-    values::{self, Value, each_value},
+    value_text::{Value, event_value, write_value},
+    values::{self, each_value},
 };
-use cretoai_entry::{EntryDetails, EntryView, is_json, json};
-use cretoai_erasure::SignedOrder;
-use cretoai_intake::{FieldRule, decoded, otlp_to_json, profile::Profile};
+use cretoai_entry::{EntryDetails, EntryView};
+use cretoai_intake::{FieldRule, profile::Profile};
 use serde::Serialize;
 use serde_json::ser::{Formatter, Serializer};
 use std::{
-    borrow::Cow,
     io::{self, Write},
     sync::Arc,
 };
@@ -58,46 +57,6 @@ impl std::str::FromStr for TableFormat {
         let mut all = [Self::JsonLines, Self::Csv, Self::CsvExcel, Self::CsvExact].into_iter();
         all.find(|format| format.name() == name).ok_or("use jsonl, csv, csv-excel or csv-exact")
     }
-}
-
-/// An event as text, if it has such a form, and whether that text is meant to be JSON.
-#[must_use]
-pub fn event_text<'a>(content_type: &str, event: &'a [u8]) -> Option<(Cow<'a, str>, bool)> {
-    let text = match (otlp_to_json(content_type, event), decoded(content_type, event)) {
-        (Some(json), _) => return Some((json.into(), true)),
-        (None, Cow::Borrowed(text)) => str::from_utf8(text).ok()?.into(),
-        (None, Cow::Owned(text)) => String::from_utf8(text).ok()?.into(),
-    };
-    Some((text, is_json(content_type)))
-}
-
-/// Describes the event of an entry if it is an erasure order, which is stored in a binary form.
-#[must_use]
-pub fn order_text(entry: &EntryView, event: &[u8]) -> Option<String> {
-    let signed = (entry.topic == cretoai_erasure::TOPIC).then(|| SignedOrder::decode(event))??;
-    Some(signed.order.to_string())
-}
-
-pub(crate) fn event_value<'a>(entry: &EntryView, event: &'a [u8]) -> Option<Value<'a>> {
-    if let Some(text) = order_text(entry, event) {
-        return Some((text.into(), false));
-    }
-    let (text, is_json) = event_text(entry.content_type.as_deref().unwrap_or_default(), event)?;
-    let is_json = is_json && json::is_valid(text.as_bytes());
-    Some((text, is_json))
-}
-
-pub(crate) fn write_value(out: &mut impl Write, (text, is_json): &Value<'_>) -> io::Result<()> {
-    if !is_json {
-        return Ok(serde_json::to_writer(out, text)?);
-    }
-    // In valid JSON, line breaks occur only between tokens.
-    let mut start = 0;
-    for end in memchr::memchr2_iter(b'\r', b'\n', text.as_bytes()) {
-        write!(out, "{} ", &text[start..end])?;
-        start = end + 1;
-    }
-    out.write_all(text[start..].as_bytes())
 }
 
 /// Leaves the outermost object open for a further member. It counts the depth.

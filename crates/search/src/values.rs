@@ -10,7 +10,7 @@ use crate::{
     document::{Leaf, Visit, readable},
     encoding::{damaged, put_varint, take, varint},
     event::Event,
-    table::{event_value, write_value},
+    value_text::{Value, event_value, write_value},
 };
 use cretoai_entry::{EntryDetails, EntryView, MAX_SUBJECT_BYTES, json};
 use std::{borrow::Cow, io};
@@ -23,9 +23,6 @@ const INCOMPLETE: &str = "(incomplete)";
 pub(crate) const CURSOR: &str = "cursor";
 /// An entry whose encoded values are larger is listed with its event instead.
 pub(crate) const MAX_ENCODED_BYTES: usize = 4 << 10;
-
-/// A value, and whether its text is JSON that needs no quotes.
-pub(crate) type Value<'a> = (Cow<'a, str>, bool);
 
 /// Whether an index may have the values of a column.
 pub(crate) fn is_indexed(column: &Field) -> bool {
