@@ -24,7 +24,7 @@ impl Hash {
 
 impl fmt::Display for Hash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(const_hex::Buffer::<32>::new().format(&self.0))
+        fmt::Display::fmt(&blake3::Hash::from_bytes(self.0), f)
     }
 }
 
@@ -44,11 +44,16 @@ impl FromStr for Hash {
     type Err = NotAHash;
 
     fn from_str(text: &str) -> Result<Self, NotAHash> {
-        // The decoder would also accept 64 digits after `0x`.
+        let text = text.as_bytes();
         if text.len() != 64 {
             return Err(NotAHash);
         }
-        const_hex::decode_to_array(text).map(Self).map_err(|_| NotAHash)
+        let digit = |c: u8| char::from(c).to_digit(16).ok_or(NotAHash);
+        let mut bytes = [0; 32];
+        for (byte, &[high, low]) in bytes.iter_mut().zip(text.as_chunks().0) {
+            *byte = (digit(high)? * 16 + digit(low)?) as u8;
+        }
+        Ok(Self(bytes))
     }
 }
 
