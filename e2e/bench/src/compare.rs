@@ -120,24 +120,24 @@ pub(super) async fn measure_etcd(
     arguments: &Arguments,
     rate: u32,
     etcd: &Path,
-    folder: &Path,
+    directory: &Path,
 ) -> Result<Run> {
-    create_empty(folder)?;
-    let members = start_etcd(etcd, folder)?;
+    create_empty(directory)?;
+    let members = start_etcd(etcd, directory)?;
     let targets = etcd_clients();
     for target in &targets {
         patiently(|| ready("etcd", *target)).await?;
     }
     let shape = Shape { route: Route::Etcd, ..arguments.shape };
     let client = client(&Arguments { shape, batch: 1, ..arguments.clone() }, rate, &targets)?;
-    observe_members(arguments, rate, client, members, folder).await
+    observe_members(arguments, rate, client, members, directory).await
 }
 
-fn create_empty(folder: &Path) -> Result<()> {
-    if folder.exists() {
-        std::fs::remove_dir_all(folder)?;
+fn create_empty(directory: &Path) -> Result<()> {
+    if directory.exists() {
+        std::fs::remove_dir_all(directory)?;
     }
-    Ok(std::fs::create_dir_all(folder)?)
+    Ok(std::fs::create_dir_all(directory)?)
 }
 
 /// Runs the client to its end, and then stops the members.
@@ -146,10 +146,10 @@ async fn observe_members(
     rate: u32,
     client: Command,
     mut members: Vec<Child>,
-    folder: &Path,
+    directory: &Path,
 ) -> Result<Run> {
     let pids: Vec<u32> = members.iter().filter_map(Child::id).collect();
-    let run = observe(arguments, rate, client, &pids, folder).await;
+    let run = observe(arguments, rate, client, &pids, directory).await;
     for member in &mut members {
         ensure!(member.try_wait()?.is_none(), "a member ended by itself");
         member.kill().await?;

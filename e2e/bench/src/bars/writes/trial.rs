@@ -39,7 +39,6 @@ const BYSTANDER_RATE: u32 = 10;
 #[derive(Clone, Copy)]
 pub(super) struct Trial {
     pub(super) release: Release,
-    pub(super) nodes: usize,
     /// The number of tokens at a gateway with TLS. With 0, the load goes to the nodes.
     pub(super) tokens: usize,
     pub(super) form: Form,
@@ -151,16 +150,7 @@ impl Trial {
     /// A load through a gateway with one token, to four nodes.
     pub(super) const fn new(bench: &Bench<'_>, form: Form, rate: u32) -> Self {
         let (release, seconds) = (Release::New, bench.arguments.seconds);
-        Self {
-            release,
-            nodes: COUNT,
-            tokens: 1,
-            form,
-            rate,
-            seconds,
-            has_bystander: false,
-            is_http2: false,
-        }
+        Self { release, tokens: 1, form, rate, seconds, has_bystander: false, is_http2: false }
     }
 
     /// The same load at the nodes.
@@ -179,7 +169,7 @@ impl Trial {
     pub(super) async fn run(self, bench: &Bench<'_>) -> Result<Figures> {
         cretoai_serve::raise_file_limit()?;
         let node = bench.node(self.release)?;
-        let mut nodes = Nodes::start(Programs::honest(&node), self.nodes, &bench.directory).await?;
+        let mut nodes = Nodes::start(Programs::honest(&node), COUNT, &bench.directory).await?;
         let figures = self.measure(bench, &nodes, &node.with_file_name("cretoai-api")).await;
         nodes.end(figures).await
     }
@@ -202,7 +192,7 @@ impl Trial {
             targets: nodes.api_addresses(),
             tls: None,
             tokens: (0..=self.tokens).map(token).collect(),
-            max_connections: NODE_CONNECTIONS * self.nodes,
+            max_connections: NODE_CONNECTIONS * COUNT,
             is_http2: false,
         };
         let (mut gateway, mut bystander) = (None, None);
