@@ -161,7 +161,8 @@ async fn scan_page(
     let mut repeated = [("by", &mut counted.by), ("groupBy", &mut counted.group_by)];
     let filter = Filter::parse_with(&uri, &mut single, &mut repeated)?;
     let hides_unevaluated = filter.hides_unevaluated(&headers);
-    let mut search = filter.for_scan().search(rights.as_deref(), &api.rules())?;
+    let rules = api.rules();
+    let mut search = filter.for_scan().search(rights.as_deref(), &rules)?;
     let to = sequence("to", paging.to.as_deref())?;
     search.to = to.map_or(LARGEST, |to| to.0);
     search.descending = is_descending(paging.order.as_deref())?;
@@ -185,7 +186,7 @@ async fn scan_page(
         }
     };
     // The caller expects values by its own rules. If this server has others, it lists the events.
-    let has_own_rules = !api.rules().fields.is_empty() || !api.rules().profiles.is_empty();
+    let has_own_rules = !rules.fields.is_empty() || !rules.profiles.is_empty();
     let requested = ScanForm::requested(&headers);
     let is_possible = |listing: &Listing| !(has_own_rules && matches!(listing, Listing::Values(_)));
     let (form, listing) = requested.filter(|(_, listing)| is_possible(listing)).unzip();
