@@ -290,10 +290,10 @@ def test_four_commands_recover_a_closed_ledger_under_a_writer_and_followers(
         wait_for(feed.name, lambda feed=feed: ids <= set(feed.ids()))
     for log in logs:
         wait_for(log.name, lambda log=log: ids <= set(re.findall("[0-9a-f]{64}", log.read_text())))
-        # A follower that had read a part of the tail has had to go back, and has said so.
-        text = log.read_text()
-        order = [int(found) for found in re.findall(r'"sequence": ?(\d+)', text)]
-        assert order == sorted(order) or f"resuming at record {resume['from']}" in text
+        # A follower that had read a part of the tail goes back, and says so at that point.
+        for lines in log.read_text().split(f"resuming at record {resume['from']} "):
+            order = [int(found) for found in re.findall(r'"sequence": ?(\d+)', lines)]
+            assert order == sorted(order), log.name
 
 
 def test_events_of_two_survivors_reach_the_restored_ledger_once(

@@ -86,12 +86,14 @@ impl Feed {
     async fn pump(&mut self) -> Result<()> {
         while self.printer.wants_more() {
             self.entries.advance().await?;
-            self.printer.warn(&self.entries);
+            self.printer.warn(&self.entries)?;
             // This also saves the very first position, before anything is printed.
             self.checkpoint().await?;
 
             while self.printer.wants_more() && self.entries.is_ready() {
                 let Some(entry) = self.entries.next().await? else { break };
+                // `next` fetches another page if the rest of this one was hidden or discarded.
+                self.printer.warn(&self.entries)?;
                 self.printer.write(entry, self.entries.details())?;
             }
             self.printer.report_unevaluated(&self.entries);

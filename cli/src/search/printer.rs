@@ -95,13 +95,16 @@ impl Printer {
         Ok(())
     }
 
-    pub(super) fn warn(&mut self, entries: &Entries) {
+    /// Prints the warnings that are new. Call it before writing the entry that has brought them.
+    pub(super) fn warn(&mut self, entries: &Entries) -> Result<()> {
         if !entries.lacking().is_empty() && !std::mem::replace(&mut self.has_named_lacking, true) {
             warn_of_lacking(entries.lacking());
         }
         if let Some(resume) =
             entries.resumed_at().filter(|new| Some(*new) != self.resumed_at.as_ref())
         {
+            // The message separates the lines of the old chain from those of the new one.
+            self.flush()?;
             warn_of_restore(resume);
             (self.warned, self.resumed_at) = (Some(resume.to_string()), Some(resume.clone()));
         }
@@ -122,6 +125,7 @@ impl Printer {
             advise(advice);
             self.has_advised = true;
         }
+        Ok(())
     }
 
     /// Prints entries until they end, or enough are printed.
@@ -179,13 +183,15 @@ impl Printer {
             }
             while !entries.is_ready() {
                 self.progress.show(entries.progress(), self.printed);
-                self.warn(entries);
+                self.warn(entries)?;
                 self.copy_export(entries).await?;
                 entries.advance().await?;
             }
 
-            self.warn(entries);
-            let Some(entry) = entries.next().await? else { break };
+            // `next` fetches another page if the rest of this one was hidden or discarded.
+            let entry = entries.next().await;
+            self.warn(entries)?;
+            let Some(entry) = entry? else { break };
             self.write(entry, entries.details())?;
         }
         Ok(())

@@ -14,7 +14,7 @@ use std::{
 const ENTRIES: u32 = 9;
 
 /// Returns the request line and the form of a request.
-fn read_request(stream: &TcpStream) -> io::Result<String> {
+pub fn read_request(stream: &TcpStream) -> io::Result<String> {
     let mut reader = BufReader::new(stream);
     let lines = reader.by_ref().lines().map_while(Result::ok);
     let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
@@ -49,7 +49,7 @@ fn respond(mut stream: TcpStream, export_head: &str, cut: usize) -> io::Result<(
 }
 
 /// Starts a server that responds to each request with `respond`, and returns its flag.
-fn serve(respond: impl Fn(TcpStream) -> io::Result<()> + Send + 'static) -> String {
+pub fn serve(respond: impl Fn(TcpStream) -> io::Result<()> + Send + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let server = format!("--server=http://{}", listener.local_addr().unwrap());
     thread::spawn(move || listener.incoming().flatten().for_each(|stream| drop(respond(stream))));

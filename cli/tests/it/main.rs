@@ -7,6 +7,7 @@ mod bundles;
 mod connection;
 mod exports;
 mod extracts;
+mod follow;
 mod import;
 mod output;
 mod proofs;
