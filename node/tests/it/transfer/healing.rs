@@ -119,7 +119,8 @@ async fn trusted_checkpoint_in_a_damaged_segment_is_checked_after_healing() {
     let _peer = start_member(2, volumes.directory.path(), &all, &admin(), "");
     assert!(!distrusting.ended().await.success());
     assert_eq!(volumes.store(1).record_at(Sequence(1)).unwrap().unwrap().chain_hash, chain_hash);
-    volumes.until_served(all[0], 1).await;
+    // Two validators are left, which is no quorum.
+    volumes.until_read(all[0], 1, true).await;
 }
 
 #[test]

@@ -73,7 +73,12 @@ impl Volumes {
 
     /// Waits until a node serves the payload of a record.
     async fn until_served(&self, node: Addresses, sequence: u64) {
-        let request = format!("GET /v1/payloads/{}", self.id(sequence));
+        self.until_read(node, sequence, false).await;
+    }
+
+    /// Waits for the payload of a record. A node without a quorum serves only a stale read.
+    async fn until_read(&self, node: Addresses, sequence: u64, is_stale: bool) {
+        let request = format!("GET /v1/payloads/{}?stale={is_stale}", self.id(sequence));
         let served = async || try_http(node.clients, &request, b"").await.filter(|it| it.0 == 200);
         assert_eq!(until("the payload", served).await.1, self.payloads[sequence as usize - 1].data);
     }
