@@ -125,8 +125,12 @@ pub struct BackupRecords {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 36_500))]
     pub max_age_days: Option<i32>,
+    /// Confirms that a new or shorter age gives up the stored records before this date in UTC, such
+    /// as "2027-01-31": today minus the age, to within a week. Until then the earlier age stays.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("format" = "date"))]
+    pub confirm_expiry_before: Option<String>,
     /// After a restore, also deletes the expired records of the chains that this one continues.
-    /// Needs a node image of 0.4.0 or later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expire_ancestors: Option<bool>,
 }
@@ -197,6 +201,9 @@ pub struct ArchiveStatus {
     /// Oldest record that the bucket still has, in any object, backup or entry of the trash.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oldest_record: Option<OldestRecordStatus>,
+    /// Time at which the ledger's first records expire. It is set from a week before.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_expiry: Option<Time>,
     /// Destinations that hold records, each as JSON. An earlier one is listed until its history is
     /// copied into the present one.
     #[serde(default, skip_serializing_if = "Vec::is_empty", with = "crate::destination::as_json")]

@@ -1547,10 +1547,17 @@ spec:
                     description: Expiry of the oldest records in the bucket. Without it, all records are kept.
                     nullable: true
                     properties:
-                      expireAncestors:
+                      confirmExpiryBefore:
                         description: |-
-                          After a restore, also deletes the expired records of the chains that this one continues.
-                          Needs a node image of 0.4.0 or later.
+                          Confirms that a new or shorter age gives up the stored records before this date in UTC, such
+                          as "2027-01-31". Until then the earlier age stays in force, and the status names the date.
+                        format: date
+                        nullable: true
+                        type: string
+                      expireAncestors:
+                        description: >-
+                          After a restore, also deletes the expired records of the chains that this one
+                          continues.
                         nullable: true
                         type: boolean
                       maxAgeDays:
@@ -3038,6 +3045,11 @@ spec:
                       type: string
                     maxItems: 32
                     type: array
+                  firstExpiry:
+                    description: Time at which the ledger's first records expire. It is set from a week before.
+                    format: date-time
+                    nullable: true
+                    type: string
                   lagSeconds:
                     description: Age of `archivedUntil` when the operator last checked.
                     format: int64

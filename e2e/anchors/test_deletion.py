@@ -7,6 +7,7 @@ fields of a CretoCluster.
 import json
 import os
 from base64 import b64encode
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
@@ -16,6 +17,7 @@ from harness import ROOT, configure_node, preloadable, request, wait_for
 from test_failover import Region
 
 RENDERED = json.loads((ROOT / "operator/src/golden/deletion.json").read_text())
+RECORDS = RENDERED["expiry"]["spec"]["backup"]["records"]
 
 
 def flags_of(case: str, program: str) -> list[str]:
@@ -54,11 +56,12 @@ def expire(region: Region, case: str) -> None:
     flags = [f"--node={region.host}:9000", f"--reader={region.name}/control/control.key"]
     flags += [f"--listen={region.host}:8002", "--cluster=ledger/prod"]
     flags += [f"--chain-id={region.chain_id}", *flags_of(case, "archive")]
-    known = waits()
-    with patch.dict(region.env, variables_of(case, "archive"), SKIP_FILE=str(skip)):
+    date = (datetime.now(UTC) - timedelta(days=RECORDS["maxAgeDays"])).date().isoformat()
+    settings = variables_of(case, "archive").items()
+    variables = {name: value.replace(RECORDS["confirmExpiryBefore"], date) for name, value in settings}
+    with patch.dict(region.env, variables, SKIP_FILE=str(skip)):
         region.spawn("archiver", "cretoai-backup", "archive", *flags)
     region.await_archive()
-    wait_for("the wait", lambda: bool(waits() - known))
     known = waits()
     skip.touch()
     wait_for("the next wait", lambda: bool(waits() - known))

@@ -223,7 +223,7 @@ def test_hidden_canary_stays_in_the_files_until_it_expires(lab: Lab) -> None:
     wait_for("the archiver's next backup", has_backup_after_the_cutoff)
     region.stop("archiver")
     back_up()
-    [(_, *prune)] = commands_of(PAGE, "Let expiry remove the bytes")
+    [(_, *prune)] = commands_of(PAGE, "Let expiry remove the bytes", DAYS=10)
     region.stop("node")
     tool(region, *prune)
     assert places_of(person, region) == set()

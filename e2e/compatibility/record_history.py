@@ -5,6 +5,7 @@ import json
 import os
 import shutil
 from base64 import b64encode
+from datetime import UTC, datetime
 from pathlib import Path
 from unittest.mock import patch
 
@@ -63,7 +64,8 @@ def expire(programs: Programs, history: History, clock: Path, backups: list[str]
         return any(entry["verified"] and entry["first"] > 1 for entry in listed)
 
     skip = clock.with_name("skip")
-    with patch.dict(os.environ, LD_PRELOAD=str(clock), SKIP_FILE=str(skip)):
+    confirmation = {"CRETO_RECORDS_CONFIRM_EXPIRY_BEFORE": datetime.now(UTC).date().isoformat()}
+    with patch.dict(os.environ, confirmation, LD_PRELOAD=str(clock), SKIP_FILE=str(skip)):
         with history.archiver(programs, "--max-age-days=1"):
             del os.environ["LD_PRELOAD"]
             wait_for("pruning", lambda: all(map(is_pruned, range(4))))

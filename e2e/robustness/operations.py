@@ -91,7 +91,9 @@ def restart_gateway(run: Run) -> None:
 
 def start_expiry(cluster: Cluster, *flags: str) -> None:
     """Lets records of more than a day expire, and skips the archiver's wait before that."""
-    cluster.archiver_flags, skip = ["--max-age-days=1", *flags], cluster.directory / "skip"
+    today = datetime.fromtimestamp(cluster.now_ms() / 1000, UTC).date()
+    cluster.archiver_flags = ["--max-age-days=1", f"--confirm-expiry-before={today}", *flags]
+    skip = cluster.directory / "skip"
     skip.unlink(missing_ok=True)
     cluster.restart("archiver", SKIP_FILE=str(skip))
     wait_for("the archiver", lambda: bool(status_of(f"{ARCHIVER}/status").get("sequence")))

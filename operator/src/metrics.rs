@@ -36,6 +36,8 @@ pub struct Metrics {
     pub archive_max_lag: IntGaugeVec,
     /// 1 for each cluster whose archive has a gap, or whose merges keep failing.
     pub archive_degraded: IntGaugeVec,
+    /// The time of each cluster's first expiry while that is announced, or 0.
+    pub first_expiry: IntGaugeVec,
     /// Whether the condition Witnessed is False, by cluster.
     pub anchors_unwitnessed: IntGaugeVec,
     /// Whether the condition HistoryAvailable is False, by cluster.
@@ -114,7 +116,14 @@ impl Metrics {
             archive_degraded: IntGaugeVec::new(
                 Opts::new(
                     "creto_operator_archive_degraded",
-                    "1 if the continuous archive has a gap or a disputed cutoff, or merges fail",
+                    "1 if the archive has a problem, such as a gap or an unconfirmed age",
+                ),
+                &["cluster_namespace", "cluster_name"],
+            )?,
+            first_expiry: IntGaugeVec::new(
+                Opts::new(
+                    "creto_operator_first_expiry_timestamp_seconds",
+                    "Time at which the ledger's first records expire, from a week before, or 0",
                 ),
                 &["cluster_namespace", "cluster_name"],
             )?,
@@ -186,6 +195,7 @@ impl Metrics {
         metrics.registry.register(Box::new(metrics.archived_until.clone()))?;
         metrics.registry.register(Box::new(metrics.archive_max_lag.clone()))?;
         metrics.registry.register(Box::new(metrics.archive_degraded.clone()))?;
+        metrics.registry.register(Box::new(metrics.first_expiry.clone()))?;
         metrics.registry.register(Box::new(metrics.anchors_unwitnessed.clone()))?;
         metrics.registry.register(Box::new(metrics.history_unavailable.clone()))?;
         metrics.registry.register(Box::new(metrics.backup_max_age.clone()))?;

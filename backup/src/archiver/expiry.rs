@@ -6,13 +6,13 @@
 //! killed at any time. The records of the chains that this one continues expire only on request.
 
 use super::{Archiver, Inventory, announce::Announcement};
-use crate::{manifest::owner, repository::ExpirySettings, timeline::TimelineView, view::Part};
+use crate::{BackupError, manifest::owner, timeline::TimelineView, view::Part};
 use anyhow::{Context, Result, bail};
 use cretoai_archive_rules::expiry::{self, Candidate, Step};
-use cretoai_bucket::{cutoff::store_cutoff, epoch_ends};
+use cretoai_bucket::{clock::timestamp, cutoff::store_cutoff, epoch_ends};
 use cretoai_control::archiver::Cutoff;
 use cretoai_types::Hash;
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -22,6 +22,8 @@ use tracing::{info, warn};
 const WAITS: &str = "expiry";
 const SAVES: u32 = 24;
 const DAY_SECONDS: u64 = 24 * 3600;
+/// An older wait may be from before the age was removed.
+const RECENT_WAIT: SignedDuration = SignedDuration::from_hours(7 * 24);
 const ANCESTORS_STAY: &str = "the records of earlier chains stay";
 
 /// The running time since the archiver read its clock for the next expiry.
@@ -40,53 +42,21 @@ impl Archiver {
         Self { expires_ancestors, ..self }
     }
 
-    /// Sets the age from which records expire. Without one, none leaves the trash either.
-    #[must_use]
-    pub fn with_max_age_days(self, days: Option<u64>) -> Self {
-        self.state().max_age_days = days;
-        self
-    }
-
-    /// Returns the settings for the trash, which computes the age by itself.
-    pub(super) fn expiry_settings(&self) -> ExpirySettings {
-        let (max_age_days, expires_ancestors) = (self.state().max_age_days, self.expires_ancestors);
-        ExpirySettings { max_age_days, expires_ancestors, ..ExpirySettings::default() }
-    }
-
-    /// As [`Self::run_expiry`], with the age of [`Self::with_max_age_days`]. It never returns.
-    pub async fn run_configured_expiry(&self, delay: Duration) {
-        let Some(days) = self.expiry_settings().max_age_days else {
+    /// Expires the records beyond the age in force once per `delay`, until it is dropped. The
+    /// running time adds up across restarts.
+    pub async fn run_expiry(&self, delay: Duration) {
+        let Some(days) = self.state().age.settings.max_age_days else {
             return std::future::pending().await;
         };
-        let unit = if cretoai_bucket::guard!(AgeCountsDays) { DAY_SECONDS } else { 3600 };
-        self.run_expiry(Duration::from_secs(days.saturating_mul(unit)), delay).await;
-    }
+        let max_age = Duration::from_secs(days.saturating_mul(DAY_SECONDS));
 
-    /// Takes the age of a caller that has not set one in days.
-    fn adopt_age(&self, max_age: Duration) {
-        self.state().max_age_days.get_or_insert(max_age.as_secs() / DAY_SECONDS);
-    }
-
-    /// Expires records older than `max_age`, once per `delay`, until it is dropped. A record goes
-    /// only if it was that old both before and after the delay, which the monotonic clock measures.
-    /// The delay adds up across restarts.
-    pub async fn run_expiry(&self, max_age: Duration, delay: Duration) {
-        self.adopt_age(max_age);
         let mut resumed = self.load_wait(max_age).await;
         loop {
-            let fresh = Wait { max_age, before: self.repository.now(), waited: Duration::ZERO };
-            let mut wait = resumed.take().unwrap_or(fresh);
-            while wait.waited < delay {
-                let started = Instant::now();
-                if let Err(error) = self.save_wait(&wait).await {
-                    warn!(%error, "a restart would repeat a part of the wait before an expiry");
-                }
-                sleep((delay / SAVES).min(delay - wait.waited)).await;
-                wait.waited += started.elapsed();
-            }
-            let result = self.expire(max_age, wait.before.min(self.repository.now())).await;
+            let now = self.wait(resumed.take(), max_age, delay).await;
+            let result = self.expire_by_age_in_force(now).await;
             let warning = result.err().map(|error| format!("expiry failed: {error:#}"));
             warning.iter().for_each(|warning| warn!("{warning}"));
+
             let mut state = self.state();
             state.expiry_warning = warning;
             state.oldest.note_attempt();
@@ -94,15 +64,61 @@ impl Archiver {
         }
     }
 
+    async fn expire_by_age_in_force(&self, now: Timestamp) -> Result<()> {
+        // A copy or a repair may have brought older records since the last review.
+        self.review_age_again().await?;
+        let decision = self.state().age.decision();
+        let due =
+            decision.filter(|decision| self.repository.now() >= timestamp(decision.not_before_ms));
+        let Some(days) = due.and_then(|decision| decision.days_in_force) else { return Ok(()) };
+
+        let unit = if cretoai_bucket::guard!(AgeCountsDays) { DAY_SECONDS } else { 3600 };
+        self.expire(Duration::from_secs(days.saturating_mul(unit)), now).await.map(drop)
+    }
+
+    /// Lets `delay` pass on the monotonic clock, and returns the earlier of the times before and
+    /// after that. A record thus goes only if it was old at both.
+    async fn wait(&self, resumed: Option<Wait>, max_age: Duration, delay: Duration) -> Timestamp {
+        let fresh = Wait { max_age, before: self.repository.now(), waited: Duration::ZERO };
+        let mut wait = resumed.unwrap_or(fresh);
+        while wait.waited < delay {
+            let started = Instant::now();
+            // The document tells the next archiver which age was in force.
+            let decision = self.state().age.decision();
+            if decision.is_some_and(|decision| !decision.needs_confirmation())
+                && let Err(error) = self.save_wait(&wait).await
+            {
+                warn!(%error, "a restart would repeat a part of the wait before an expiry");
+            }
+            sleep((delay / SAVES).min(delay - wait.waited)).await;
+            wait.waited += started.elapsed();
+        }
+        wait.before.min(self.repository.now())
+    }
+
+    async fn stored_wait(&self) -> Result<Option<Wait>, BackupError> {
+        let names = self.repository.document_names(WAITS).await?;
+        let Some((name, object)) = names.first() else { return Ok(None) };
+        self.repository.document(WAITS, name, object).await
+    }
+
+    /// Returns the age that was in force for an archiver within the last week.
+    pub(super) async fn running_age_days(&self) -> Result<Option<u64>, BackupError> {
+        let now = self.repository.now();
+        let wait = match self.stored_wait().await {
+            // The age may then need a confirmation, and the next wait replaces the document.
+            Err(error) if error.is_unreadable() => None,
+            wait => wait?,
+        };
+        let recent = wait.filter(|wait| now.duration_since(wait.before) <= RECENT_WAIT);
+        Ok(recent.map(|wait| wait.max_age.as_secs() / DAY_SECONDS))
+    }
+
     /// Returns the wait of an earlier archiver with the same `max_age`. Without one, or if the
     /// bucket fails, the wait starts over, which only delays an expiry.
     async fn load_wait(&self, max_age: Duration) -> Option<Wait> {
-        let loaded = async {
-            let names = self.repository.document_names(WAITS).await?;
-            let Some((name, object)) = names.first() else { return Ok(None) };
-            self.repository.document::<Wait>(WAITS, name, object).await
-        };
-        let wait = loaded.await.inspect_err(|error| warn!(%error, "the wait starts over"));
+        let wait = self.stored_wait().await;
+        let wait = wait.inspect_err(|error| warn!(%error, "the wait starts over"));
         wait.ok()?.filter(|wait| wait.max_age == max_age)
     }
 
@@ -124,7 +140,6 @@ impl Archiver {
     /// A backup is held, the archive is not current, no node logged the cutoff, or another chain
     /// may need an ancestor's records.
     pub async fn expire(&self, max_age: Duration, now: Timestamp) -> Result<Option<Cutoff>> {
-        self.adopt_age(max_age);
         let mut timeline = self.current_timeline().await?;
         let includes_ancestors = self.expires_ancestors && timeline.lineage.0.len() > 1;
         let before_ms = self.expiry_time(&timeline, max_age, now).await?;

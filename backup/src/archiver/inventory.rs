@@ -140,6 +140,10 @@ impl Archiver {
         let inventory = Box::pin(async {
             let inventory = inventory?.maintain().await?;
             self.state().identity = Some(inventory.identity().await?);
+            let is_reviewed = self.state().age.decision().is_some();
+            if !is_reviewed && let Err(error) = self.review_age(&inventory).await {
+                warn!(%error, "nothing expires while the age in force is unknown");
+            }
             Ok::<_, BackupError>((inventory.maintain_orders().await?, inventory))
         });
         let inventory = inventory.await;

@@ -129,8 +129,10 @@ impl Archiver {
     /// Removes what the merged backup `id` replaces, and returns the reason if that fails. What the
     /// bucket refused to delete earlier is tried again once a day, when the trash is emptied too.
     async fn prune(&self, id: &str) -> Option<PruneWarning> {
-        let interval = SWEEP_INTERVAL.min(self.repository.trash_delay());
-        let sweeps = self.state().swept_at.is_none_or(|at| at.elapsed() >= interval);
+        if let Err(error) = self.ensure_age_reviewed().await {
+            warn!(%error, "expired records stay in the trash, because the age in force is unknown");
+        }
+        let sweeps = self.state().swept_at.is_none_or(|at| at.elapsed() >= SWEEP_INTERVAL);
         let mut repository = self.repository.clone();
         if sweeps {
             (repository, self.state().swept_at) =

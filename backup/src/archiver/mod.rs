@@ -5,6 +5,7 @@
 //! record is uploaded only after it was replayed up to a quorum's certificate. Invariant: the lag
 //! resets only when the bucket reaches the checkpoints of a majority of the nodes.
 
+mod age;
 mod anchoring;
 mod announce;
 mod expiry;
@@ -29,8 +30,9 @@ use crate::{
     take_back::take_back,
     timeline::TimelineView,
 };
+pub use age::AgeSettings;
 use cretoai_archive_rules::status::{self, DEGRADED_PREFIX};
-use cretoai_bucket::{inventory::Inventory, oldest::OldestWatch, watermark::Permit};
+use cretoai_bucket::{age::AgeLog, inventory::Inventory, oldest::OldestWatch, watermark::Permit};
 use cretoai_control::{
     archiver::{ArchiveIdentity, ArchiverStatus, PruningStatus, WatermarkSource},
     client::ControlError,
@@ -116,8 +118,7 @@ struct State {
     trash_warning: Option<String>,
     /// Whether the nodes prune only archived records, as of their last responses to a watermark.
     requires_archived: bool,
-    /// The age from which records expire, as a person has set it.
-    max_age_days: Option<u64>,
+    age: age::Age,
     expired: trash::Expired,
     oldest: overdue::Oldest,
     expiry_warning: Option<String>,
@@ -163,6 +164,7 @@ pub struct Archiver {
     needs_trash_check: Notify,
     trash_watch: tokio::sync::Mutex<TrashWatch>,
     oldest_watch: tokio::sync::Mutex<OldestWatch>,
+    age_log: tokio::sync::Mutex<AgeLog>,
 }
 
 /// A node that responded, and its newest checkpoint as it claims.
@@ -192,6 +194,7 @@ impl Archiver {
             needs_trash_check: Notify::new(),
             trash_watch: tokio::sync::Mutex::default(),
             oldest_watch: tokio::sync::Mutex::default(),
+            age_log: tokio::sync::Mutex::default(),
         }
     }
 
@@ -205,6 +208,8 @@ impl Archiver {
     /// Has the first round note in the bucket that exactly these backups have the hold annotation.
     #[must_use]
     pub fn with_annotated_holds(self, ids: Vec<String>) -> Self {
+        // The operator withholds the age while a backup is held.
+        self.state().age.settings.is_paused |= !ids.is_empty();
         self.state().annotated_holds = Some(ids);
         self
     }
@@ -227,17 +232,18 @@ impl Archiver {
         let prune_warning = state.prune_warning.clone();
         let prune_warning =
             prune_warning.map(|(PruneWarning::LastCopy(text) | PruneWarning::Failed(text))| text);
-        let (dispute, large_expiry) = (state.expired.dispute(), state.expired.large_expiry());
+        let unconfirmed_age = state.age.unconfirmed();
+        let dispute = state.expired.dispute();
         let (overdue, is_stuck) = (state.oldest.notice(), state.oldest.is_stuck());
         let (stuck, overdue) = if is_stuck { (overdue, None) } else { (None, overdue) };
-        let blindness = state.max_age_days.and_then(|_| state.oldest.failure());
+        let blindness = state.age.settings.max_age_days.and_then(|_| state.oldest.failure());
         let errors = [
             &state.rollback,
             &state.reception.pending,
             &state.inventory.problem,
             &state.refusal,
+            &unconfirmed_age,
             &dispute,
-            &large_expiry,
             &stuck,
             &state.error,
             &state.merge_error,
@@ -265,7 +271,7 @@ impl Archiver {
             (status::INVENTORY_FAILING, state.inventory.keeps_failing() || blindness.is_some()),
             (status::UNNAMED_LAST_COPY, keeps_last_copy),
             (status::CUTOFF_DISPUTED, dispute.is_some()),
-            (status::LARGE_EXPIRY, large_expiry.is_some()),
+            (status::AGE_UNCONFIRMED, unconfirmed_age.is_some()),
             (status::EXPIRY_OVERDUE, is_stuck),
         ];
         let problems: Vec<_> =

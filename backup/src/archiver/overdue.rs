@@ -126,12 +126,20 @@ impl Archiver {
             (state.oldest.cycles, move |keeper| failed.contains(&keeper))
         };
         let mut watch = self.oldest_watch.lock().await;
-        let kept = Box::pin(watch.survey(&self.repository, self.expiry_settings(), trash)).await;
+        // A person has set the age to meet a deadline, so it counts here before it is confirmed.
+        let settings = self.requested_expiry_settings();
+        let is_unconfirmed = self.state().age.needs_confirmation();
+        let kept = Box::pin(watch.survey(&self.repository, settings, trash)).await;
         let oldest = &mut self.state().oldest;
         oldest.is_current &= kept.is_ok();
         let failures = oldest.failures.as_ref().map_or(0, |(count, _)| *count).saturating_add(1);
         oldest.failures = kept.as_ref().err().map(|error| (failures, error.to_string()));
         oldest.kept = kept?;
+        for kept in &mut oldest.kept {
+            if kept.keeper == Keeper::NotExpired && is_unconfirmed {
+                kept.keeper = Keeper::UnconfirmedAge;
+            }
+        }
         oldest.kept.retain(|kept| {
             kept.keeper == Keeper::Age || cretoai_bucket::guard!(StatusNamesOverdue)
         });

@@ -56,12 +56,17 @@ impl Archiver {
                 backoff = (backoff * 2).min(self.max_lag * MAX_BACKOFF_LAGS);
             }
             self.take_inventory().await;
+            // The history has brought older records, and the log of the ages.
+            if let Err(error) = self.review_age_again().await {
+                warn!(%error, "the age is reviewed again before the next expiry");
+            }
             self.state().reception = Reception { is_complete: true, ..Reception::default() };
             info!("the earlier destination's history is copied");
         }
     }
 
     async fn receive_once(&self, source: &Repository, settle: Duration) -> Result<()> {
+        source.forget_listings();
         if self.state().reception.awaits_anchor_logs {
             let inventory = Inventory::open_source(source).await?;
             inventory.record_start_in(&self.repository).await?;

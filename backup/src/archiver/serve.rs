@@ -27,6 +27,9 @@ fn respond(archiver: &Archiver, anchorer: Option<&Anchorer>, path: &str) -> Resp
             if let Some(oldest) = archiver.oldest_record() {
                 body["oldestRecord"] = serde_json::json!(oldest);
             }
+            if let Some(time) = archiver.first_expiry() {
+                body["firstExpiry"] = serde_json::json!(time);
+            }
             (StatusCode::OK, "application/json", body.to_string())
         }
         SUCCESSORS_PATH => (
@@ -38,8 +41,11 @@ fn respond(archiver: &Archiver, anchorer: Option<&Anchorer>, path: &str) -> Resp
             let lag = status.lag_seconds.map_or_else(|| "+Inf".to_owned(), |lag| lag.to_string());
             let text = format!(
                 "# TYPE creto_archiver_lag_seconds gauge\ncreto_archiver_lag_seconds {lag}\n\
-                 # TYPE creto_archiver_sequence gauge\ncreto_archiver_sequence {}\n",
-                status.sequence.unwrap_or_default()
+                 # TYPE creto_archiver_sequence gauge\ncreto_archiver_sequence {}\n\
+                 # TYPE creto_archiver_first_expiry_timestamp_seconds gauge\n\
+                 creto_archiver_first_expiry_timestamp_seconds {}\n",
+                status.sequence.unwrap_or_default(),
+                archiver.first_expiry().map_or(0, |time| time.as_second())
             );
             (
                 StatusCode::OK,

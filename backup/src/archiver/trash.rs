@@ -1,10 +1,8 @@
-//! Reports the expired records that only the trash has, an unusually large number of days among
-//! them, and a cutoff that the settings dispute.
+//! Reports the expired records that only the trash has, and a cutoff that the settings dispute.
 
 use super::Archiver;
 use crate::{
     BackupError,
-    objections::note_dispute,
     repository::{ExpiryReport, KeptReason, OnlyInTrash},
 };
 use jiff::Timestamp;
@@ -39,29 +37,15 @@ impl Expired {
     /// Describes how the settings disagree with the cutoff, if they do.
     pub(super) fn dispute(&self) -> Option<String> {
         let setting = match self.report.objection? {
-            KeptReason::NoAge => "no age is set",
+            KeptReason::NoAge => "no age is in force",
             KeptReason::OfAncestor => "the records of earlier chains are not set to expire",
-            _ => "they are younger than the age that is set",
+            _ => "they are younger than the age in force",
         };
         let count = self.report.only_in_trash.as_ref().map_or(0, |trash| trash.records);
         Some(format!(
             "the cutoff has expired records, but {setting}, so they are not deleted; {count} are \
              only in the trash; `cretoai-backup withdraw-cutoff` or `kubectl creto repair` brings \
              them back"
-        ))
-    }
-
-    /// Describes the records that only the trash has, if they span so long a time that the age may
-    /// be mistyped.
-    pub(super) fn large_expiry(&self) -> Option<String> {
-        let period = self.report.large_period;
-        let [first, last] = period.filter(|_| cretoai_bucket::guard!(StatusNamesLargeExpiry))?;
-        let until = self.report.only_in_trash.as_ref().and_then(|trash| trash.until);
-        let from = until.map(|until| format!(" from {until} on")).unwrap_or_default();
-        Some(format!(
-            "the records from {first:.0} to {last:.0} have expired, and are deleted for good{from}; \
-             to keep them, raise the age, and run `kubectl creto repair --withdraw-cutoff` or \
-             `cretoai-backup withdraw-cutoff`"
         ))
     }
 }
@@ -90,30 +74,25 @@ impl Archiver {
     /// # Errors
     /// The bucket failed. If it could not be read, the previous result stays.
     pub async fn check_trash(&self) -> Result<(), BackupError> {
+        let reviewed = self.ensure_age_reviewed().await;
         let mut watch = self.trash_watch.lock().await;
-        let settings = self.expiry_settings();
+        let settings = if reviewed.is_ok() {
+            self.expiry_settings()
+        } else {
+            self.requested_expiry_settings()
+        };
         let has_ancestors = self.state().expired.has_ancestors;
         let report = watch.report(&self.repository, &self.cluster, settings, has_ancestors);
-        let report = Box::pin(report).await?;
-        let is_disputed = report.as_ref().map(|report| report.is_disputed);
-        self.set_trash_report(report);
-        // A cutoff that cannot be read counts as absent, and must not end a dispute.
-        if let Some(is_disputed) = is_disputed {
-            note_dispute(&self.repository, &self.cluster, is_disputed).await?;
-        }
-        self.survey_oldest(&watch).await
+        self.set_trash_report(Box::pin(report).await?);
+        self.survey_oldest(&watch).await.and(reviewed)
     }
 
     fn set_trash_report(&self, report: Option<ExpiryReport>) {
         let expired = &mut self.state().expired;
         let was_disputed = expired.report.objection.is_some();
-        let was_large = expired.report.large_period.is_some();
         (expired.has_cutoff, expired.report) = (report.is_some(), report.unwrap_or_default());
         if let Some(dispute) = expired.dispute().filter(|_| !was_disputed) {
             warn!("{dispute}");
-        }
-        if let Some(large_expiry) = expired.large_expiry().filter(|_| !was_large) {
-            warn!("{large_expiry}");
         }
     }
 

@@ -6,9 +6,10 @@ use anyhow::Result;
 use clap::Args;
 use cretoai_backup::{
     anchors::Anchorer,
-    archiver::{Addresses, Archiver, serve::serve_with_anchors},
+    archiver::{Addresses, AgeSettings, Archiver, serve::serve_with_anchors},
 };
 use cretoai_serve::{Limits, Listener};
+use jiff::civil::Date;
 use serde_json::{Value, json};
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 use tokio::signal::unix::{SignalKind, signal};
@@ -41,6 +42,14 @@ pub struct Arguments {
     #[arg(long, env = "CRETO_RECORDS_MAX_AGE_DAYS", value_name = "DAYS",
         value_parser = clap::value_parser!(u64).range(1..=36_500))]
     max_age_days: Option<u64>,
+    /// Confirm that a new or shorter age gives up the stored records before this date, such as
+    /// 2027-01-31: today minus the age, to within a week. Until then the earlier age stays.
+    #[arg(long, env = "CRETO_RECORDS_CONFIRM_EXPIRY_BEFORE", value_name = "DATE")]
+    #[arg(requires = "max_age_days")]
+    confirm_expiry_before: Option<Date>,
+    /// Run without an age for a while. The earlier one then needs no confirmation when it returns.
+    #[arg(long, env = "CRETO_RECORDS_PAUSE_EXPIRY", conflicts_with = "max_age_days")]
+    pause_expiry: bool,
     /// Also delete the expired records of the chains that this one continues. Set it only if none
     /// of them still runs, and no other chain continues one.
     #[arg(long, env = "CRETO_RECORDS_EXPIRE_ANCESTORS", requires = "max_age_days")]
@@ -81,6 +90,8 @@ pub async fn run(arguments: Arguments) -> Result<Value> {
         max_lag,
         cluster,
         max_age_days,
+        confirm_expiry_before,
+        pause_expiry,
         expire_ancestors,
         held,
         anchoring,
@@ -101,7 +112,12 @@ pub async fn run(arguments: Arguments) -> Result<Value> {
     let anchorer = anchorer.map(Arc::new);
     let max_lag = if anchorer.is_some() { max_lag.min(interval) } else { max_lag };
     let archiver = Archiver::new(repository, nodes, (place.chain_id, &cluster), max_lag);
-    let archiver = archiver.with_max_age_days(max_age_days).with_ancestor_expiry(expire_ancestors);
+    let age = AgeSettings {
+        max_age_days,
+        confirmed_before: confirm_expiry_before,
+        is_paused: pause_expiry,
+    };
+    let archiver = archiver.with_age(age).with_ancestor_expiry(expire_ancestors);
     let archiver = archiver.with_annotated_holds(held);
     let archiver = Arc::new(archiver.with_client_list(crate::client_list()?));
     // An archiver that still ran at the earlier destination would add an anchor in this time.
@@ -128,7 +144,7 @@ pub async fn run(arguments: Arguments) -> Result<Value> {
         () = archiver.run() => {}
         () = archiver.run_successor_search() => {}
         () = anchors => {}
-        () = archiver.run_configured_expiry(EXPIRY_DELAY) => {}
+        () = archiver.run_expiry(EXPIRY_DELAY) => {}
         () = reception => {}
         () = archiver.run_summaries(), if summaries => {}
         _ = terminate.recv() => {}

@@ -11,11 +11,10 @@ use cretoai_backup::{
     manifest::owner,
     prune::{self, Outcome, Request, Retention, Tracked},
     repair::Options,
-    repository::{ExpirySettings, KeptEntry, Listed, Repository},
+    repository::{EmptyNow, ExpirySettings, KeptEntry, Listed, Repository},
 };
 use jiff::Timestamp;
 use serde_json::{Value, json};
-use std::time::Duration;
 
 /// What `--empty-trash` cannot delete.
 const OUT_OF_REACH: [&str; 4] = [
@@ -31,12 +30,11 @@ pub struct TrashFlags {
     /// Delete what is removed now instead of after the delay, unless it may be a last copy. Stop
     /// the archiver and all backups first. It counts scheduled and merged backups together, and
     /// exits with 1 if records stay that have expired, are under an old key, or are more than a week
-    /// past --max-age-days. It also deletes all records that have expired, unless a backup is held
-    /// or the archiver disputes the cutoff.
+    /// past --max-age-days.
     #[arg(long, help_heading = "Trash")]
     empty_trash: bool,
     /// The archiver's --max-age-days. Expired records leave the trash only if they are this old.
-    /// Without it they stay, unless --empty-trash confirms the stored cutoff.
+    /// Without it they stay, also with --empty-trash.
     #[arg(long, env = "CRETO_RECORDS_MAX_AGE_DAYS", value_name = "DAYS", help_heading = "Trash")]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=36_500))]
     max_age_days: Option<u64>,
@@ -64,8 +62,11 @@ pub async fn prune(
     retention: Retention,
     TrashFlags { empty_trash, max_age_days, expire_ancestors }: TrashFlags,
 ) -> Result<Value> {
-    let repository =
-        if empty_trash { repository.with_trash_delay(Duration::ZERO) } else { repository };
+    let repository = if empty_trash {
+        repository.emptying_now(EmptyNow::from_command_line())
+    } else {
+        repository
+    };
     let expiry = ExpirySettings {
         max_age_days,
         expires_ancestors: expire_ancestors,

@@ -3,16 +3,22 @@
 use crate::{
     chain::Chain,
     continuous::{Cluster, restored},
+    expired_trash::age,
     ids,
     reader::{TIMEOUT, chain_of, encrypted, summaries},
 };
 use cretoai_backup::{
-    archiver::Archiver,
+    archiver::{AgeSettings, Archiver},
     inventory::{Inventory, accept_loss, copy, copy_settled_anchor_logs},
+    jobs,
+    key::BackupKey,
     repository::Repository,
+    verify::{Reread, verify_with},
 };
 use cretoai_control::archiver::ArchiverStatus;
-use object_store::{ObjectStoreExt, memory::InMemory, path::Path};
+use futures::TryStreamExt;
+use jiff::SignedDuration;
+use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, memory::InMemory, path::Path};
 use std::{sync::Arc, time::Duration};
 use tokio::time::{sleep, timeout};
 
@@ -29,6 +35,7 @@ async fn earlier() -> (Arc<InMemory>, Chain, Repository) {
 async fn receive(chain: &Chain, old: &Repository, new: &Repository) -> ArchiverStatus {
     let lag = Duration::from_secs(1);
     let archiver = Archiver::new(new.clone(), Cluster::of(chain), (chain.id, "prod"), lag);
+    let archiver = archiver.with_age(age(None));
     let reception = archiver.receive_from(Ok(old.clone()), Duration::ZERO);
     let error = || archiver.status().error.unwrap_or_default();
     assert!(error().starts_with("degraded: keep the earlier destination"), "{}", error());
@@ -96,6 +103,26 @@ async fn history_arrives_once_and_a_restart_brings_back_nothing_that_was_pruned(
 }
 
 #[tokio::test]
+async fn age_in_force_reaches_a_destination_that_needs_no_record_of_the_earlier_one() {
+    let chain = chain_of(6);
+    let [old, new] = [(); 2].map(|()| encrypted(&Arc::default(), &chain));
+    let problems_of = async |repository: &Repository, settings| {
+        let archiver = Cluster::of(&chain).archiver(repository).with_age(settings);
+        archiver.round().await.unwrap();
+        archiver.status_and_problems().1
+    };
+    for repository in [&old, &new] {
+        chain.verified_backup(repository, "prod").await;
+    }
+    assert_eq!(problems_of(&old, age(Some(30))).await, [""; 0]);
+
+    let unconfirmed = AgeSettings { confirmed_before: None, ..age(Some(30)) };
+    assert_eq!(problems_of(&new, unconfirmed).await, ["age_unconfirmed"]);
+    assert!(receive(&chain, &old, &new).await.history_received);
+    assert_eq!(problems_of(&new, unconfirmed).await, [""; 0]);
+}
+
+#[tokio::test]
 async fn destination_with_a_hole_is_kept_until_that_is_repaired_or_accepted() {
     for is_repaired in [true, false] {
         let (store, chain, old) = earlier().await;
@@ -127,16 +154,69 @@ async fn history_from_before_a_rollback_is_kept_and_not_copied() {
 }
 
 #[tokio::test]
-async fn unencrypted_records_reach_an_encrypted_destination_only_by_command() {
+async fn archiver_encrypts_the_history_of_an_unencrypted_destination() {
     let mut chain = chain_of(6);
     let (old, new) = (crate::in_memory(&chain), encrypted(&Arc::default(), &chain));
     chain.verified_backup(&old, "prod").await;
     chain.first = 6;
-    assert_kept(receive(&chain, &old, &new).await, "not encrypted");
-    assert!(new.objects().await.unwrap().keys().all(|name| name.contains('.')));
-    assert_eq!(Inventory::open(&new).await.unwrap().holes().len(), 1, "they look pruned");
-    copy(&old, &new).await.unwrap();
+
     assert!(receive(&chain, &old, &new).await.history_received);
+    assert!(new.objects().await.unwrap().keys().all(|name| name.contains('.')));
+    assert_eq!(Inventory::open(&new).await.unwrap().holes(), []);
+}
+
+#[tokio::test]
+async fn copy_writes_nothing_unencrypted_of_any_chain_to_a_destination_with_a_key() {
+    let mut ancestor = chain_of(12);
+    let source = crate::in_memory(ancestor.raise()).scaled_down();
+    let held = ancestor.survivor(2).verified_backup(&source, "prod").await;
+    source.hold(&held).await.unwrap();
+    let mut chain = ancestor.restored();
+    chain.grow(1, 0).first = 14;
+    let source = source.of_chain(chain.id);
+    chain.verified_backup(&source, "prod").await;
+    source.put_client_list("1 mac\n{}").await.unwrap();
+    Cluster::of(chain.grow(1, 0)).archiver(&source).round().await.unwrap();
+
+    let store = Arc::<InMemory>::default();
+    let open = || encrypted(&store, &chain).scaled_down();
+    assert!(copy(&source, &open()).await.unwrap().objects > 14);
+    assert_eq!(copy(&source, &open()).await.unwrap().objects, 0, "a repeated copy");
+
+    let key = open().key_id().unwrap().to_string();
+    let listed: Vec<ObjectMeta> = store.list(None).try_collect().await.unwrap();
+    for directory in ["objects", "replicas", "continuous", "tails", "clients"] {
+        let paths = listed.iter().map(|found| found.location.as_ref());
+        let paths = Vec::from_iter(paths.filter(|path| path.split('/').nth(1) == Some(directory)));
+        assert!(!paths.is_empty(), "{directory}");
+        assert!(paths.iter().all(|path| path.ends_with(&key)), "{paths:?}");
+    }
+
+    let report = jobs::check(&open(), false).await.unwrap();
+    assert_eq!((report.checked.first, report.problems), (1, vec![]));
+    assert_eq!(restored(&open()).await, restored(&source).await);
+    let earlier = open().of_chain(ancestor.id);
+    assert_eq!(Vec::from_iter(earlier.held().await.unwrap()), ids(&earlier).await);
+    assert_eq!(open().client_list().await.unwrap().unwrap(), "1 mac\n{}");
+}
+
+#[tokio::test]
+async fn verification_reads_a_tools_copy_although_that_has_kept_the_times() {
+    let (store, mut chain, old) = earlier().await;
+    let name = old.manifest(&ids(&old).await[0]).await.unwrap().segments[2].object.name();
+    let path = Path::from(format!("{}/objects/{name}", chain.id));
+    let size = store.head(&path).await.unwrap().size as usize;
+    store.put(&path, vec![0; size].into()).await.unwrap();
+    // Writing the manifest again hides the later time of that object.
+    let manifest = Path::from(format!("{}/backups/{}.json", chain.id, ids(&old).await[0]));
+    store.copy(&manifest, &manifest).await.unwrap();
+    let id = chain.grow(1, 0).backup(&old, "prod").await.unwrap().id;
+
+    let reread = Reread { period: SignedDuration::from_hours(1), limit: Some(0) };
+    let key = BackupKey::read(&"7".repeat(64)).unwrap();
+    let moved = Repository::new(Arc::new(store.fork()), "moved", "", chain.id, Some(key));
+    assert!(verify_with(&moved, &id, None, reread, None).await.unwrap_err().is_lost());
+    verify_with(&old, &id, None, reread, None).await.expect("the same place relies on its reads");
 }
 
 #[tokio::test(start_paused = true)]

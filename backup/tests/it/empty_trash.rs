@@ -106,7 +106,7 @@ async fn objects_of_another_cluster_with_its_own_key_are_left_alone() {
 #[tokio::test]
 async fn expired_records_that_an_earlier_chain_keeps_fail_the_run() {
     let (chain, mut disk) = expired().await;
-    disk.run(COMMAND).await;
+    disk.run(&format!("{COMMAND} --max-age-days=29")).await;
     let manifests = [disk.files("backups"), disk.files("catalog")].concat();
     let mut new = chain.restored();
     new.grow(3, 0).grow(1, 0).first = 6;

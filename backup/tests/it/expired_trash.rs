@@ -7,11 +7,12 @@ use crate::{
 };
 use cretoai_archive_rules::status::CUTOFF_DISPUTED;
 use cretoai_backup::{
-    objections::{note_annotated_holds, note_dispute},
+    archiver::AgeSettings,
+    objections::note_annotated_holds,
     repository::{ExpirySettings, TrashWatch},
 };
 use cretoai_bucket::oldest::{Keeper, OldestWatch};
-use jiff::Timestamp;
+use jiff::{Timestamp, tz::Offset};
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, fs};
 
@@ -26,6 +27,13 @@ pub async fn expired() -> (Chain, Disk) {
     disk.expire(&chain, 3).await;
     chain.first = 4;
     (chain, disk)
+}
+
+/// Returns settings with this age. They confirm it, and do not end the age in force.
+pub fn age(max_age_days: Option<u64>) -> AgeSettings {
+    let before = Timestamp::now() - std::time::Duration::from_hours(24 * max_age_days.unwrap_or(0));
+    let confirmed_before = Some(Offset::UTC.to_datetime(before.max(Timestamp::UNIX_EPOCH)).date());
+    AgeSettings { max_age_days, confirmed_before, is_paused: max_age_days.is_none() }
 }
 
 fn codes(kept: &[Value]) -> BTreeSet<&str> {
@@ -62,7 +70,7 @@ async fn scheduled_backup_skips_expired_records_silently_and_the_archiver_delete
     let expired = disk.files("trash");
     assert!(expired.len() >= 3, "{expired:?}");
     for (days, stays) in [(None, true), (Some(29), false)] {
-        let archiver = Cluster::of(&chain).archiver(&disk.open()).with_max_age_days(days);
+        let archiver = Cluster::of(&chain).archiver(&disk.open()).with_age(age(days));
         archiver.merge().await.unwrap();
         assert!(expired.iter().all(|entry| entry.exists() == stays), "{days:?}");
     }
@@ -157,7 +165,7 @@ async fn hold_of_a_middle_chain_keeps_the_expired_records_of_its_ancestor() {
 async fn archiver_counts_what_only_the_trash_has_and_disputes_a_cutoff_until_it_is_withdrawn() {
     let (chain, disk) = expired().await;
     let look = async |days| {
-        let archiver = Cluster::of(&chain).archiver(&disk.open()).with_max_age_days(days);
+        let archiver = Cluster::of(&chain).archiver(&disk.open()).with_age(age(days));
         archiver.check_trash().await.unwrap();
         let is_disputed = archiver.status_and_problems().1.contains(&CUTOFF_DISPUTED);
         (archiver.only_in_trash(), is_disputed)
@@ -180,7 +188,7 @@ async fn new_archiver_gives_no_date_if_the_bucket_has_refused_a_delete() {
     let probes = disk.files("trash")[0].parent().unwrap().with_file_name("probes");
     fs::create_dir_all(&probes).unwrap();
     fs::write(probes.join("refused-objects"), "refused").unwrap();
-    let archiver = Cluster::of(&chain).archiver(&disk.open()).with_max_age_days(Some(29));
+    let archiver = Cluster::of(&chain).archiver(&disk.open()).with_age(age(Some(29)));
     archiver.check_trash().await.unwrap();
     let trash = archiver.only_in_trash().unwrap();
     assert_eq!((trash.until, trash.kept_by), (None, Some("retentionPolicy")));
@@ -189,37 +197,28 @@ async fn new_archiver_gives_no_date_if_the_bucket_has_refused_a_delete() {
 #[tokio::test]
 async fn cutoff_whose_records_are_gone_is_not_disputed() {
     let (chain, disk) = expired().await;
-    disk.run("prune --empty-trash").await;
+    disk.run("prune --empty-trash --max-age-days=29").await;
     let archiver = Cluster::of(&chain).archiver(&disk.open());
     archiver.check_trash().await.unwrap();
     assert_eq!((archiver.only_in_trash(), archiver.status().error), (None, None));
 }
 
 #[tokio::test]
-async fn emptying_keeps_a_disputed_cutoff_until_an_age_or_the_archiver_confirms_it() {
-    for (days, has_flag) in [(Some(31), true), (None, false)] {
-        let (chain, disk) = expired().await;
-        let archiver = |days| Cluster::of(&chain).archiver(&disk.open()).with_max_age_days(days);
-        archiver(days).check_trash().await.unwrap();
-        let error = disk.attempt("prune --keep=1 --empty-trash").await.unwrap_err();
-        assert!(error.contains(r#""code": "disputed""#), "{error}");
-        let result = if has_flag {
-            disk.run("prune --empty-trash --max-age-days=29").await
-        } else {
-            archiver(Some(29)).check_trash().await.unwrap();
-            disk.run("prune --empty-trash").await
-        };
-        assert_eq!(result["trash"]["expired"], json!({ "first": 1, "last": 3 }));
-    }
+async fn emptying_deletes_expired_records_only_with_an_age() {
+    let (_, disk) = expired().await;
+    let error = disk.attempt("prune --keep=1 --empty-trash").await.unwrap_err();
+    assert!(error.contains(r#""code": "no_age""#) && error.contains("--max-age-days"), "{error}");
+
+    let result = disk.run("prune --empty-trash --max-age-days=29").await;
+    assert_eq!(result["trash"]["expired"], json!({ "first": 1, "last": 3 }));
 }
 
 #[tokio::test]
-async fn dispute_and_annotation_of_the_running_chain_keep_the_records_of_its_ancestor() {
+async fn annotation_of_the_running_chain_keeps_the_records_of_its_ancestor() {
     let (old, mut disk) = expired().await;
     let mut new = old.restored();
     disk.chain_id = new.id;
     let id = disk.back_up(new.grow(1, 0)).await;
-    note_dispute(&disk.open(), "prod", true).await.unwrap();
     disk.attempt("prune --empty-trash").await.unwrap_err();
     disk.run(&format!("verify {id} --listed={id} --held={id}")).await;
     disk.age(8 * DAY);
@@ -251,7 +250,7 @@ async fn manual_commands_obey_a_hold_annotation_until_it_ends() {
         let path = kept[0]["path"].as_str().unwrap();
         disk.attempt(&format!("discard {path} --accept-loss=1-3 --unchecked")).await.unwrap_err();
         disk.attempt(&format!("delete {held}")).await.unwrap_err();
-        disk.attempt("prune --keep=1 --empty-trash").await.unwrap_err();
+        disk.attempt("prune --keep=1 --empty-trash --max-age-days=29").await.unwrap_err();
         disk.run("verify latest --prune --keep=1").await;
         let oldest = &disk.run("list").await[0];
         assert_eq!(json!([oldest["id"], oldest["held"]]), json!([held, true]));
@@ -260,7 +259,7 @@ async fn manual_commands_obey_a_hold_annotation_until_it_ends() {
             "job" => drop(disk.run(&job).await),
             _ => drop(disk.run(&format!("release {held}")).await),
         }
-        let result = disk.run("prune --keep=1 --empty-trash").await;
+        let result = disk.run("prune --keep=1 --empty-trash --max-age-days=29").await;
         assert_eq!(result["trash"]["expired"], json!({ "first": 1, "last": 3 }), "{ended_by}");
     }
 }

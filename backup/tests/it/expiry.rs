@@ -5,21 +5,23 @@ use crate::{
     chain::Chain,
     clock::with_jump,
     continuous::{Cluster, restored},
+    expired_trash::age,
     mock::Mock,
 };
 use async_trait::async_trait;
 use bytes::Bytes;
+use cretoai_archive_rules::status::AGE_UNCONFIRMED;
 use cretoai_backup::{
     BackupError,
-    archiver::{Archiver, LiveSource},
+    archiver::{AgeSettings, Archiver, LiveSource},
     bucket::Bucket,
     create::{Subject, create},
     extract::extract,
     inventory::Inventory,
     key::BackupKey,
-    prune::{Tracked, prune, prune_at},
+    prune::{Request, Tracked, prune, prune_at},
     reader::{Reader, summarize},
-    repository::Repository,
+    repository::{EmptyNow, ExpirySettings, Repository},
     timeline::Timeline,
     verify::verify,
 };
@@ -29,7 +31,7 @@ use cretoai_control::{
 };
 use cretoai_http_api::ReadBackend;
 use cretoai_verify::extract::Scope;
-use jiff::Timestamp;
+use jiff::{Timestamp, civil::date};
 use object_store::{ObjectStoreExt, memory::InMemory};
 use std::{sync::Arc, time::Duration};
 use tokio::sync::Mutex;
@@ -83,6 +85,21 @@ impl World {
         let mock = Mock::start("access-key").await;
         mock.state().has_long_pages = true;
         Self::in_bucket(&bucket("chains", &mock.url), mock).await
+    }
+}
+
+impl World<()> {
+    /// The same in memory, with two more records three days later.
+    async fn of_three_days() -> Self {
+        let world = Self::of(crate::in_memory(&Chain::new()), ()).await;
+        world.grow_after(3).await;
+        world
+    }
+
+    async fn grow_after(&self, days: u64) {
+        self.node.chain.lock().await.start_ms += days * 86_400_000;
+        self.node.chain.lock().await.grow(2, 0);
+        self.archiver().with_age(age(None)).merge().await.unwrap();
     }
 }
 
@@ -176,7 +193,7 @@ async fn running_archiver_without_the_age_is_degraded_before_anything_reaches_th
     world.scheduled_backup().await;
     world.expire().await.unwrap();
     for (days, problems) in [(Some(1), &[][..]), (None, &["cutoff_disputed"])] {
-        let archiver = world.archiver().with_max_age_days(days);
+        let archiver = world.archiver().with_age(age(days));
         tokio::time::timeout(LAG, archiver.run()).await.unwrap_err();
         assert_eq!(archiver.status_and_problems().1, problems);
     }
@@ -279,30 +296,89 @@ async fn reader_starts_at_the_cutoff_and_summaries_go_with_their_objects() {
 
 #[tokio::test(start_paused = true)]
 async fn wait_before_an_expiry_adds_up_across_restarts_and_starts_over_for_another_age() {
-    let world = World::of(crate::in_memory(&Chain::new()), ()).await;
+    let world = World::of_three_days().await;
     let (delay, life) = (Duration::from_hours(6), Duration::from_mins(100));
     // Each life saves 90 of its 100 minutes, and the first has another age.
-    for (nth, max_age) in [MAX_AGE * 2, MAX_AGE, MAX_AGE, MAX_AGE, MAX_AGE].into_iter().enumerate()
-    {
-        let archiver = world.archiver();
-        tokio::time::timeout(life, archiver.run_expiry(max_age, delay)).await.unwrap_err();
+    for (nth, days) in [2, 1, 1, 1, 1].into_iter().enumerate() {
+        let archiver = world.archiver().with_age(age(Some(days)));
+        archiver.check_trash().await.unwrap();
+        tokio::time::timeout(life, archiver.run_expiry(delay)).await.unwrap_err();
         assert_eq!(world.repository.cutoff("prod").await.unwrap().is_some(), nth == 4, "{nth}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn record_expires_only_if_it_is_old_both_before_and_after_the_wait() {
-    let [early, late] = [1003, 1012].map(|ms| Timestamp::from_millisecond(ms).unwrap());
+    let [early, late] = [12, 72].map(|hours| Timestamp::UNIX_EPOCH + Duration::from_hours(hours));
     let delay = Duration::from_hours(2);
     for (before, after, expires) in [(early, late, false), (late, early, false), (late, late, true)]
     {
-        let mut world = World::of(crate::in_memory(&Chain::new()), ()).await;
+        let mut world = World::of_three_days().await;
         world.repository = with_jump(&world.repository, before, after);
-        let (archiver, life) = (world.archiver(), delay + Duration::from_mins(1));
-        tokio::time::timeout(life, archiver.run_expiry(MAX_AGE, delay)).await.unwrap_err();
+        let confirmed_before =
+            Some(if after == late { date(1970, 1, 3) } else { date(1970, 1, 1) });
+        let archiver = world.archiver().with_age(AgeSettings { confirmed_before, ..age(Some(1)) });
+
+        let life = delay + Duration::from_mins(1);
+        tokio::time::timeout(life, archiver.run_expiry(delay)).await.unwrap_err();
         let cutoff = world.repository.cutoff("prod").await.unwrap();
         assert_eq!(cutoff.is_some(), expires, "from {before} to {after}");
     }
+}
+
+/// Runs an archiver through one expiry, and returns its problems.
+async fn problems_with(world: &World<impl Sync>, settings: AgeSettings) -> Vec<&'static str> {
+    let archiver = world.archiver().with_age(settings);
+    archiver.round().await.unwrap();
+    let delay = Duration::from_hours(1);
+    tokio::time::timeout(3 * delay / 2, archiver.run_expiry(delay)).await.unwrap_err();
+    let (status, problems) = archiver.status_and_problems();
+    assert!(!status.error.as_ref().is_some_and(|error| error.contains("failed")), "{status:?}");
+    problems
+}
+
+fn unconfirmed(days: u64) -> AgeSettings {
+    AgeSettings { max_age_days: Some(days), ..AgeSettings::default() }
+}
+
+#[tokio::test(start_paused = true)]
+async fn age_in_force_survives_a_pause_and_a_restore_under_another_name_but_not_its_removal() {
+    let world = World::of_three_days().await;
+    assert_eq!(problems_with(&world, unconfirmed(30)).await, [AGE_UNCONFIRMED]);
+    problems_with(&world, age(Some(30))).await;
+    problems_with(&world, AgeSettings { is_paused: true, ..AgeSettings::default() }).await;
+    world.archiver().with_annotated_holds(vec!["id".into()]).round().await.unwrap();
+    assert_eq!(problems_with(&world, unconfirmed(30)).await, [""; 0]);
+
+    let mut restored = world.node.chain.lock().await.restored();
+    let directory = world.repository.of_chain(restored.id);
+    restored.grow(1, 1).verified_backup(&directory, "copy").await;
+    for (days, problems) in [(3, &[AGE_UNCONFIRMED][..]), (30, &[])] {
+        let archiver =
+            Archiver::new(directory.clone(), Cluster::of(&restored), (restored.id, "copy"), LAG);
+        let archiver = archiver.with_age(unconfirmed(days));
+        archiver.round().await.unwrap();
+        assert_eq!(archiver.status_and_problems().1, problems, "{days} days");
+    }
+
+    problems_with(&world, AgeSettings::default()).await;
+    assert_eq!(problems_with(&world, unconfirmed(30)).await, [AGE_UNCONFIRMED]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn archive_without_a_log_has_the_age_of_its_cutoff_and_goes_on_expiring_by_it() {
+    let world = World::of_three_days().await;
+    let archiver = world.archiver().with_age(age(None));
+    let end = archiver.expire(Duration::from_hours(48), Timestamp::MAX).await.unwrap().unwrap();
+    archiver.merge().await.unwrap();
+    world.grow_after(1).await;
+    world.grow_after(3).await;
+
+    assert_eq!(problems_with(&world, unconfirmed(1)).await, [AGE_UNCONFIRMED]);
+    let cutoff = world.repository.cutoff("prod").await.unwrap().unwrap();
+    assert!(cutoff.sequence > end.sequence);
+    assert_eq!(cutoff.max_age_seconds, end.max_age_seconds);
+    assert_eq!(problems_with(&world, unconfirmed(2)).await, [""; 0]);
 }
 
 /// A chain that continues ten records in objects of two. The restore discarded two more, and the
@@ -459,6 +535,10 @@ async fn tail_stays_until_its_last_record_expires() {
     let copies = |name| world.mock.state().objects.keys().filter(|it| it.contains(name)).count();
     assert_eq!(["5-6-6-", "5-7-7-"].map(copies), [2, 2]);
     world.expire().await.unwrap();
-    world.repository.clone().with_trash_delay(Duration::ZERO).empty_trash().await.unwrap();
+    let emptying = world.repository.clone().emptying_now(EmptyNow::from_command_line());
+    let expiry = ExpirySettings { max_age_days: Some(1), ..ExpirySettings::default() };
+    let request =
+        Request { retention: KEEP_ONE, verified: None, tracked: Tracked::default(), expiry };
+    cretoai_backup::prune::run(&emptying, request, Timestamp::now()).await;
     assert_eq!(["5-6-6-", "5-7-7-"].map(copies), [0, 2]);
 }

@@ -39,6 +39,8 @@ pub struct Faults {
     pub unlistable: Option<Path>,
     /// Whether every listing gets a 404, as from a proxy without a route.
     pub listings_not_found: bool,
+    /// The time by which the entries of the trash are listed as older than they are.
+    pub trash_age: Duration,
     /// The objects that were read and the directories that were listed.
     pub requests: Vec<Path>,
 }
@@ -160,6 +162,13 @@ impl ObjectStore for FaultyStore {
                 .boxed();
         }
         let (listed, is_slow) = (self.intact.list(prefix), is_named(&faults.slow_listing));
+        let trash_age = faults.trash_age;
+        let listed = listed.map_ok(move |mut found| {
+            if found.location.as_ref().contains("/trash/") {
+                found.last_modified -= trash_age;
+            }
+            found
+        });
         let delayed = async move {
             if is_slow {
                 tokio::time::sleep(Duration::from_secs(120)).await;

@@ -4,7 +4,7 @@ use crate::{bucket, chain::Chain, mock::Mock};
 use cretoai_backup::{
     BackupError,
     inventory::Inventory,
-    repository::Repository,
+    repository::{EmptyNow, Repository},
     verify::{Reread, verify, verify_with, verify_within},
 };
 use jiff::SignedDuration;
@@ -133,7 +133,7 @@ async fn backup_reads_verified_segments_back_only_after_a_verification_found_dam
         verify(&repository, &made.id, None).await.unwrap();
 
         repository.withdraw(&id).await.unwrap();
-        repository.with_trash_delay(std::time::Duration::ZERO).empty_trash().await.unwrap();
+        repository.emptying_now(EmptyNow::from_command_line()).empty_trash().await.unwrap();
         assert!(mock.state().objects.keys().all(|key| !key.contains(&id)));
     }
     assert_eq!(reads[0], reads[1]);

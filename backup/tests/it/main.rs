@@ -55,7 +55,7 @@ use cretoai_backup::{
     bucket::{Bucket, PATIENCE},
     history::resolve,
     prune::{Retention, prune, prune_at},
-    repository::Repository,
+    repository::{EmptyNow, Repository},
     restore::restore,
     verify::verify,
 };
@@ -124,7 +124,8 @@ async fn exercise(repository: &Repository) {
     let pruned = prune(repository, KEEP_ONE, Some(&made[2]), &[]).await;
     assert_eq!((pruned.backups, pruned.failure), (vec![made.remove(1)], None));
     assert_eq!(ids(repository).await, made);
-    let emptied = repository.clone().with_trash_delay(Duration::ZERO).empty_trash().await.unwrap();
+    let emptied =
+        repository.clone().emptying_now(EmptyNow::from_command_line()).empty_trash().await.unwrap();
     assert!(emptied.deleted >= 2 && emptied.kept.is_empty(), "both manifests: {emptied:?}");
     let latest = resolve(repository, "latest").await.unwrap();
     let restored = restore(repository, &latest, None, None, Vec::new()).await.unwrap();

@@ -33,6 +33,8 @@ pub struct State {
     pub objects: BTreeMap<String, Bytes>,
     pub archived: BTreeSet<String>,
     pub requires_md5: bool,
+    /// List the entries of the trash as a year older than all else.
+    pub has_old_trash: bool,
     /// Respond to a read of a missing object with 403, as Ceph does.
     pub hides_missing: bool,
     /// The number of reads that find no object, as if it were written just after them.
@@ -297,9 +299,10 @@ impl State {
         let mut xml = String::from("<ListBucketResult>");
         let e_tag = if self.lists_e_tags { "<ETag>\"1\"</ETag>" } else { "" };
         for (key, content) in &page {
+            let year = if self.has_old_trash && key.contains("/trash/") { 2024 } else { 2025 };
             xml += &format!(
                 "<Contents><Key>{key}</Key><Size>{}</Size>{e_tag}\
-                 <LastModified>2025-01-01T00:00:00Z</LastModified></Contents>",
+                 <LastModified>{year}-01-01T00:00:00Z</LastModified></Contents>",
                 content.len()
             );
         }

@@ -1,6 +1,6 @@
 //! The cost of a replica that has kept every manifest and every entry of the trash.
 
-use crate::{chain::Chain, reader::chain_of};
+use crate::{chain::Chain, faulty_store::FaultyStore, reader::chain_of};
 use cretoai_backup::{
     inventory::accept_loss,
     manifest::Manifest,
@@ -8,11 +8,11 @@ use cretoai_backup::{
     restore::{Request, run_preflight},
 };
 use futures::TryStreamExt;
-use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, memory::InMemory, path::Path};
+use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, path::Path};
 use std::{sync::Arc, time::Duration};
 
 #[derive(Default)]
-struct Replica(Arc<InMemory>);
+struct Replica(Arc<FaultyStore>);
 
 impl Replica {
     fn open(&self, chain: &Chain) -> Repository {
@@ -82,10 +82,11 @@ async fn ancestors_trash_is_emptied_in_batches_without_reading_every_manifest() 
         let entry = Path::from(format!("{}/trash/backups.{name}.{nonce:016x}", old.id));
         replica.0.copy(&original, &entry).await.unwrap();
     }
+    replica.0.faults().trash_age = Duration::from_hours(8 * 24);
     let mut costs = Vec::new();
     for count in [0, 1_000] {
         replica.repeat(&backup, count).await;
-        let repository = replica.open(&new).with_trash_delay(Duration::from_nanos(1));
+        let repository = replica.open(&new);
         assert_eq!(repository.empty_trash().await.unwrap().deleted, 1_000);
         costs.push(repository.bytes_read());
     }

@@ -279,7 +279,8 @@ async fn azurite_passes_the_backup_cycle() {
 type Refusals = Arc<Mutex<Vec<(&'static str, &'static str)>>>;
 
 /// Starts a proxy for Azurite, and returns its port. Azurite has no retention policies, but refuses
-/// to delete a leased blob, and the proxy changes only the status and code of that response.
+/// to delete a leased blob, and the proxy changes the status and code of that response. It also
+/// lists the entries of the trash as old.
 async fn rewriting_proxy(port: u16, refusals: Refusals) -> u16 {
     let forward = move |mut request: axum::extract::Request| {
         let refusals = Arc::clone(&refusals);
@@ -290,6 +291,13 @@ async fn rewriting_proxy(port: u16, refusals: Refusals) -> u16 {
             let (mut head, body) = client.request(request).await.unwrap().into_parts();
             let mut body = body.collect().await.unwrap().to_bytes();
             let text = String::from_utf8_lossy(&body).into_owned();
+            if text.contains("/trash/</Prefix>") {
+                // The real time moves into an element that no client reads.
+                let old = "<Last-Modified>Wed, 01 Jan 2025 00:00:00 GMT</Last-Modified><Real>";
+                let text = text.replace("</Last-Modified>", "</Real>");
+                body = text.replace("<Last-Modified>", old).into();
+                head.headers.remove("content-length");
+            }
             if text.contains("HTTP/1.1 412")
                 && let Some((status, code)) = refusals.lock().unwrap().pop()
             {
@@ -311,8 +319,7 @@ async fn rewriting_proxy(port: u16, refusals: Refusals) -> u16 {
 async fn azurite_delete_that_fails_inside_its_batch_is_retained_forbidden_or_retried() {
     let ((port, key, _server), refusals) = (azurite().await, Refusals::default());
     let proxy = rewriting_proxy(port, Arc::clone(&refusals)).await;
-    let repository =
-        open_azure("az://chains", proxy, &key).with_trash_delay(Duration::from_nanos(1));
+    let repository = open_azure("az://chains", proxy, &key);
     let id = Chain::new().grow(1, 0).verified_backup(&repository, "prod").await;
     repository.withdraw(&id).await.unwrap();
     let objects: Vec<_> = repository.shared().0.list(None).try_collect().await.unwrap();

@@ -16,7 +16,7 @@ use cretoai_backup::{
     prune::prune_at,
     reader::summarize,
     repository::Repository,
-    restore::{Request, preflight},
+    restore::{Request, run_preflight},
     verify::{Reread, verify_with},
 };
 use cretoai_bucket::source::Summarizer;
@@ -366,21 +366,28 @@ async fn damaged_marker_of_an_incomplete_backup_still_makes_the_next_one_list() 
 
 #[tokio::test]
 async fn short_restore_names_the_records_after_the_backup_that_has_lost_no_page() {
-    let mut archive = Archive::new().await;
-    for _ in 0..30 {
-        archive.chain.grow(1, 0);
+    for has_increment in [false, true] {
+        let mut archive = Archive::new().await;
+        for _ in 0..30 {
+            archive.chain.grow(1, 0);
+        }
+        let id = archive.back_up(LISTING_ONLY).await.unwrap();
+        if has_increment {
+            let nodes = Cluster::of(archive.chain.grow(1, 0));
+            nodes.archiver(&archive.process()).round().await.unwrap();
+        }
+        let pages = archive.process().manifest(&id).await.unwrap().pages;
+        let page = pages.iter().find(|page| page.last > 50).unwrap();
+        for copy in ["", "copy-"] {
+            let path = format!("{}/pages/{copy}{}", archive.chain.id, page.hash);
+            archive.store.delete(&path.into()).await.unwrap();
+        }
+
+        let request = Request { id: "latest".into(), newest: Some(1), ..Request::default() };
+        let outcome = run_preflight(async || Ok(archive.process()), &request, |_| ()).await;
+        let missing = outcome.unwrap().contents.unwrap().missing;
+        assert!(missing.iter().any(|hole| hole.contains(&page.last)), "{missing:?}");
     }
-    let id = archive.back_up(LISTING_ONLY).await.unwrap();
-    Cluster::of(archive.chain.grow(1, 0)).archiver(&archive.process()).round().await.unwrap();
-    let pages = archive.process().manifest(&id).await.unwrap().pages;
-    let page = pages.iter().find(|page| page.last > 50).unwrap();
-    for copy in ["", "copy-"] {
-        let path = format!("{}/pages/{copy}{}", archive.chain.id, page.hash);
-        archive.store.delete(&path.into()).await.unwrap();
-    }
-    let request = Request { id: "latest".into(), newest: Some(1), ..Request::default() };
-    let found = preflight(async || Ok(archive.process()), &request, |_| ()).await.unwrap();
-    assert!(found.missing.iter().any(|hole| hole.contains(&page.last)), "{:?}", found.missing);
 }
 
 #[tokio::test]

@@ -12,7 +12,7 @@ use cretoai_backup::{
     bucket::Bucket,
     create::{Subject, create},
     key::BackupKey,
-    repository::Repository,
+    repository::{EmptyNow, Repository},
     restore::{Request, run_preflight},
     verify::verify,
 };
@@ -180,7 +180,7 @@ async fn restore_and_copy_read_the_trash_and_the_archiver_takes_it_back() {
 
 #[tokio::test]
 async fn trash_is_emptied_after_its_delay_and_not_before() {
-    for (setting, delay) in [("", 7 * DAY), ("3h", 180 * MINUTE)] {
+    for (setting, delay) in [("", 7 * DAY), ("3d", 3 * DAY), ("3h", DAY)] {
         let mut chain = chain_of(2);
         let mut disk = Disk { delay: setting, ..Disk::new(&chain) };
         disk.back_up(&chain).await;
@@ -268,11 +268,33 @@ async fn increment_stays_for_an_hour_after_its_merge() {
 }
 
 #[tokio::test]
+async fn increment_of_a_backup_with_a_loss_is_pruned_once_that_is_accepted() {
+    let mut chain = chain_of(3);
+    let disk = Disk::new(&chain);
+    disk.back_up(&chain).await;
+    Cluster::of(chain.grow(1, 0)).archiver(&disk.open()).round().await.unwrap();
+    let merged = disk.back_up(chain.grow(1, 0)).await;
+    let lost = disk.open().manifest(&merged).await.unwrap().segments[4].object.name();
+    fs::remove_file(&disk.files(&format!("objects/{lost}"))[0]).unwrap();
+    chain.grow(1, 0).first = 6;
+    disk.back_up(&chain).await;
+    disk.age(DAY);
+
+    assert!(disk.attempt("prune").await.unwrap_err().contains(&lost));
+    assert_eq!(disk.files("continuous").len(), 1);
+
+    disk.run("accept-loss 5-5").await;
+    disk.run("prune").await;
+    assert!(disk.files("continuous").is_empty());
+}
+
+#[tokio::test]
 async fn cutoff_is_withdrawn_as_far_as_the_trash_reaches_also_in_a_replica() {
     let chain = chain_of(7);
     let disk = Disk::new(&chain);
     disk.expire(&chain, 2).await;
-    disk.run("prune --empty-trash").await;
+    disk.age(8 * DAY);
+    disk.run("prune --max-age-days=1").await;
     disk.attempt("withdraw-cutoff").await.unwrap_err();
     let mut replicated = Vec::new();
     for sequence in [3, 5] {
@@ -286,7 +308,10 @@ async fn cutoff_is_withdrawn_as_far_as_the_trash_reaches_also_in_a_replica() {
         fs::write(path, bytes).unwrap();
     }
     disk.back_up(&chain).await;
-    disk.run("prune --keep=1 --empty-trash").await;
+    for _ in 0..2 {
+        disk.age(8 * DAY);
+        disk.run("prune --keep=1 --max-age-days=1").await;
+    }
     disk.assert_whole(3, 7).await;
     disk.expire(&chain, 6).await;
     disk.assert_whole(7, 7).await;
@@ -309,6 +334,24 @@ async fn withdrawal_reaches_the_records_before_a_lost_object() {
 }
 
 #[tokio::test]
+async fn withdrawal_reaches_an_ancestors_records_before_deleted_ones() {
+    let old = chain_of(2);
+    let mut new = old.restored();
+    new.grow(1, 0).grow(1, 0).grow(1, 0).grow(1, 0).first = 3;
+    let disk = Disk::new(&new);
+    old.verified_backup(&disk.open().of_chain(old.id), "prod").await;
+    disk.expire(&new, 4).await;
+    for entry in disk.files("trash") {
+        fs::remove_file(entry).unwrap();
+    }
+
+    let error = disk.attempt("withdraw-cutoff").await.unwrap_err();
+    assert!(error.contains("accept-loss 3-4"), "{error}");
+    disk.run("accept-loss 3-4").await;
+    assert_eq!(disk.run("check").await["first"], 1);
+}
+
+#[tokio::test]
 async fn bucket_that_refuses_deletes_collects_no_entries_and_keeps_old_ones() {
     let (mock, mut chain) = (crate::mock::Mock::start("access-key").await, Chain::raised());
     let open = || bucket("chains", &mock.url).repository(Chain::new().id).unwrap();
@@ -316,19 +359,17 @@ async fn bucket_that_refuses_deletes_collects_no_entries_and_keeps_old_ones() {
     for _ in 0..2 {
         chain.grow(1, 0).verified_backup(&open(), "prod").await;
     }
+    mock.state().has_old_trash = true;
     // Only the first refusal costs a copy.
     for refuses in [true, true, false] {
         mock.state().refuses_deletes = refuses;
-        let repository = open().with_trash_delay(Duration::from_nanos(1));
+        let repository = open();
         let pruned = cretoai_backup::prune::prune(&repository, crate::KEEP_ONE, None, &[]).await;
         assert_eq!((pruned.failure.is_some(), entries() == 1), (refuses, refuses));
     }
     mock.state().refuses_deletes = true;
-    assert_eq!(
-        open().with_trash_delay(Duration::from_nanos(1)).empty_trash().await.unwrap().deleted,
-        0
-    );
-    open().with_trash_delay(Duration::ZERO).empty_trash().await.unwrap_err();
+    assert_eq!(open().empty_trash().await.unwrap().deleted, 0);
+    open().emptying_now(EmptyNow::from_command_line()).empty_trash().await.unwrap_err();
 }
 
 #[tokio::test]

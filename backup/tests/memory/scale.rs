@@ -8,7 +8,7 @@ use cretoai_backup::{
     manifest::{Object, Segment},
     point::Point,
     prune::{Retention, Tracked},
-    repository::{Paging, Repository},
+    repository::{EmptyNow, Paging, Repository},
     restore::{self, open_view},
     timeline::Retained,
     verify::Reread,
@@ -247,7 +247,7 @@ async fn costs(count: u64) -> Vec<Cost> {
         );
     };
     store.measure("daily backup: verify and prune", daily).await;
-    let due = verifier.clone().with_trash_delay(Duration::ZERO);
+    let due = verifier.clone().emptying_now(EmptyNow::from_command_line());
     let emptied = store.measure("emptying the trash", due.empty_trash()).await.unwrap();
     assert!(emptied.deleted > 0 && emptied.kept.is_empty(), "{emptied:?}");
     store.measure("reader's start", async { Catalog::open(&process()).await.unwrap() }).await;

@@ -10,8 +10,11 @@ use crate::{
     violation::{Actor, Cause, Invariant},
     world::{DAY, TRASH_DELAY, World},
 };
-use cretoai_archive_rules::status::{EXPIRY_OVERDUE, LARGE_EXPIRY};
-use cretoai_backup::history::{LATEST, resolve};
+use cretoai_archive_rules::status::{AGE_UNCONFIRMED, EXPIRY_OVERDUE};
+use cretoai_backup::{
+    archiver::AgeSettings,
+    history::{LATEST, resolve},
+};
 use cretoai_bucket::{epoch_ends, objections::note_annotated_holds};
 use std::{collections::BTreeSet, time::Duration};
 
@@ -19,15 +22,17 @@ use std::{collections::BTreeSet, time::Duration};
 pub const AGE: Duration = Duration::from_hours(4 * 24);
 /// The age that [`Incident::LoweredAge`] starts with instead.
 const LONG_AGE_DAYS: u32 = 45;
+/// The ledger is so young when that age is lowered that nothing has expired yet.
+const YOUNG_DAYS: u32 = 12;
 /// What the manual's sum adds to the age, the backups and the delay of the trash.
 const SLACK_DAYS: u32 = 4;
-/// An incident lasts so long that records become overdue, and so briefly that their expiry is not
-/// large.
+/// An incident lasts so long that records become overdue.
 const INCIDENT_DAYS: u32 = 18;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Incident {
     None,
+    /// The archiver's age is withheld for a day of this hold.
     Hold,
     /// The archiver is not told of this hold, and so keeps its age.
     AnnotatedHold,
@@ -68,9 +73,14 @@ impl Simulation {
             (world.node_retention, world.ledger.has_epochs) = (node_retention, true);
             world.max_age = Some(if incident == LoweredAge { LONG_AGE_DAYS * DAY } else { AGE });
         });
-        let days = if incident == LoweredAge { LONG_AGE_DAYS } else { self.rng.pick(&[20, 24]) };
-        for _ in 0..days {
+        // A new ledger's age needs no confirmation.
+        let max_age_days = self.shared.lock().max_age_days();
+        self.age_settings = Some(AgeSettings { max_age_days, ..AgeSettings::default() });
+
+        let days = if incident == LoweredAge { YOUNG_DAYS } else { self.rng.pick(&[20, 24]) };
+        for day in 1..=days {
             self.live_a_day().await;
+            self.judge_announcement(day);
             self.judge_latest_day();
             if self.stops() {
                 return;
@@ -141,9 +151,31 @@ impl Simulation {
         self.require(is_quiet, Cause::FalseAlarm, &format!("{problems:?}, {kept_by:?}"));
     }
 
+    /// The first expiry is announced for the last week within the age, and no longer than it takes.
+    fn judge_announcement(&self, day: u32) {
+        let max_age = self.shared.lock().max_age.unwrap();
+        let age = (day - 1) * DAY;
+        let is_announced = self.archivers[0].archiver.first_expiry().is_some();
+        let detail = format!("on day {day}, the first expiry is announced: {is_announced}");
+        if age + 7 * DAY < max_age || age > max_age + SLACK_DAYS * DAY {
+            self.require(!is_announced, Cause::FalseAlarm, &detail);
+        } else if age <= max_age {
+            self.require(is_announced, Cause::NotReported, &detail);
+        }
+    }
+
+    fn restart_with(&mut self, settings: AgeSettings) {
+        self.stop_services();
+        self.age_settings = Some(settings);
+    }
+
     async fn live_under_hold(&mut self, incident: Incident) {
+        let settings = self.age_settings.unwrap();
         if incident == Incident::Hold {
             self.set_hold(true).await;
+            self.restart_with(AgeSettings { is_paused: true, ..AgeSettings::default() });
+            self.live_a_day().await;
+            self.restart_with(settings);
         } else {
             self.annotate(true).await;
         }
@@ -185,28 +217,32 @@ impl Simulation {
         self.shared.lock().armed.refuses_deletes = false;
     }
 
+    /// Lowers the age by mistake, so the checker goes on protecting the records. Then the
+    /// administrator wants that age after all, and confirms it as the status says.
     async fn lower_age(&mut self) {
-        self.stop_services();
-        self.shared.lock().max_age = Some(AGE);
-        let (stored, mut days_with_alert) = (self.shared.lock().stored_records(), 0);
-        // The record that is ten days old goes together with all older ones.
-        let is_recent = |it: &&u64| {
-            self.shared.with(|world| {
-                let time_ms = world.ledger.get(**it).unwrap().record.proposal.time_ms;
-                Duration::from_millis(world.now_ms() - time_ms) <= 10 * DAY
-            })
-        };
-        let recent = *stored.iter().find(is_recent).unwrap();
+        let max_age_days = Some(AGE.as_secs() / DAY.as_secs());
+        self.restart_with(AgeSettings { max_age_days, ..AgeSettings::default() });
         for _ in 0..INCIDENT_DAYS {
             self.live_a_day().await;
-            if !self.shared.lock().stored_records().contains(&recent) {
-                break;
-            }
-            days_with_alert += u32::from(self.problems().contains(&LARGE_EXPIRY));
+            let problems = self.problems();
+            self.require(
+                problems == [AGE_UNCONFIRMED],
+                Cause::NotReported,
+                &format!("{problems:?}"),
+            );
         }
-        let is_timely = (days_with_alert + 2) * DAY >= TRASH_DELAY;
-        let detail = format!("the alert fires for {days_with_alert} days");
-        self.require(is_timely, Cause::NotReported, &detail);
+        let kept_by = self.kept_by();
+        self.require(
+            kept_by == Some("unconfirmedAge"),
+            Cause::NotReported,
+            &format!("{kept_by:?}"),
+        );
+
+        let message = self.archivers[0].archiver.status().error.unwrap_or_default();
+        let date = message.split_once("--confirm-expiry-before ").map(|(_, rest)| &rest[..10]);
+        let confirmed_before = date.map(|date| date.parse().unwrap());
+        self.shared.lock().max_age = Some(AGE);
+        self.restart_with(AgeSettings { max_age_days, confirmed_before, is_paused: false });
     }
 
     /// The record that ends an epoch dates it, so its header must outlive it.

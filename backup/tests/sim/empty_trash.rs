@@ -13,9 +13,9 @@ use cretoai_archive_rules::status::CUTOFF_DISPUTED;
 use cretoai_backup::{
     leftovers,
     prune::{self, Request, Retention, Tracked},
-    repository::ExpirySettings,
+    repository::{EmptyNow, ExpirySettings},
 };
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
 
 impl Simulation {
     /// Lets the archiver look at the trash, and returns whether it disputes the cutoff.
@@ -32,7 +32,7 @@ impl Simulation {
         paths.filter(|parts| parts.1 == directory).map(|parts| parts.2.to_owned()).collect()
     }
 
-    /// During a dispute the command gets no age, so only the archiver's marker keeps the records.
+    /// During a dispute the command gets no age, and must keep the records.
     pub async fn empty_trash_now(&mut self, is_disputed: bool) {
         let (chain, end, days) = self
             .shared
@@ -52,7 +52,7 @@ impl Simulation {
             for path in paths {
                 repository.request_write(&path.into(), b"derived".to_vec()).await?;
             }
-            let repository = repository.with_trash_delay(Duration::ZERO);
+            let repository = repository.emptying_now(EmptyNow::from_command_line());
             let request = Request {
                 retention: Retention { count: Some(1), max_age: None },
                 verified: None,

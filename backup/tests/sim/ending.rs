@@ -11,7 +11,7 @@ use crate::{
     violation::{Actor, Cause, Invariant},
     world::{Armed, DAY},
 };
-use cretoai_archive_rules::status::{EXPIRY_OVERDUE, LARGE_EXPIRY, UNNAMED_LAST_COPY};
+use cretoai_archive_rules::status::{EXPIRY_OVERDUE, UNNAMED_LAST_COPY};
 use cretoai_backup::{repair::DecisionCode, verify::Reread};
 use jiff::SignedDuration;
 use std::{collections::BTreeSet, ops::RangeInclusive};
@@ -151,6 +151,7 @@ impl Simulation {
                     self.finish(delete).await.unwrap();
                 }
             }
+            self.confirm_age();
             self.free_overdue_records().await;
             self.repair().await;
             let awaited =
@@ -219,9 +220,7 @@ impl Simulation {
             return Err((Actor::Watermark, Cause::KeepsFailing, "pruning waits".into()));
         }
         let Some(running) = self.archivers.first() else { return Ok(()) };
-        let (status, mut problems) = running.archiver.status_and_problems();
-        // A step of 400 days expires as many at once. The alert for that lasts for the trash's delay.
-        problems.retain(|problem| *problem != LARGE_EXPIRY);
+        let (status, problems) = running.archiver.status_and_problems();
         if problems.is_empty() && status.lag_seconds.is_some_and(|lag| lag <= 60) {
             return Ok(());
         }

@@ -4,18 +4,29 @@
 //! judged. After a withdrawal and a repair, every record within the present age must be readable.
 
 use crate::{
-    contents::split,
     programs::CLUSTER,
     scenario::{ROUND, Simulation},
     violation::Actor,
     world::{DAY, TRASH_DELAY, World},
 };
+use cretoai_archive_rules::status::AGE_UNCONFIRMED;
+use cretoai_backup::archiver::AgeSettings;
+use jiff::{Timestamp, tz::Offset};
 use std::time::Duration;
 
 /// Starts the line of a trace that says that the settings alone have saved a record.
 pub const SAVED: &str = "after the delay, only the trash has the wanted record";
 
 impl World {
+    /// Returns the age that the administrator wants, with a confirmation by the programs' clock.
+    pub fn confirmed_age(&self) -> AgeSettings {
+        let now = Timestamp::from_millisecond(self.now_ms().cast_signed() + self.clock_offset_ms);
+        let age = Duration::from_hours(24 * self.max_age_days().unwrap_or(0));
+        let before = (now.unwrap() - age).max(Timestamp::UNIX_EPOCH);
+        let confirmed_before = Some(Offset::UTC.to_datetime(before).date());
+        AgeSettings { max_age_days: self.max_age_days(), confirmed_before, is_paused: false }
+    }
+
     /// Changes the age. What the old one has rightly deleted stays given up.
     fn set_max_age(&mut self, max_age: Option<Duration>) {
         let bucket = &self.buckets[self.destination];
@@ -28,22 +39,6 @@ impl World {
         self.given_up.extend(gone);
         self.max_age = max_age;
         self.log(format_args!("  records expire after {max_age:?}"));
-    }
-
-    /// Returns the records that an ancestor's directory still has, before one that was rightly
-    /// deleted. A withdrawal leaves them expired, because the deleted ones would become a hole.
-    pub fn kept_by_ancestors_before_gap(&self) -> Vec<u64> {
-        let (own, bucket) = (self.ledger.chain_id.to_string(), &self.buckets[self.destination]);
-        let is_kept = |sequence: &u64| {
-            bucket.listed("").any(|(path, object)| {
-                let (chain, directory, _) = split(path);
-                chain != own
-                    && directory == "objects"
-                    && object.is_intact()
-                    && object.holds(*sequence)
-            })
-        };
-        Vec::from_iter((1..self.given_up.last().copied().unwrap_or(0)).filter(is_kept))
     }
 
     fn log_saved_record(&mut self) {
@@ -59,6 +54,15 @@ impl World {
 }
 
 impl Simulation {
+    /// Confirms the wanted age again if an archiver asks for that, as after a long outage.
+    pub fn confirm_age(&mut self) {
+        let mut problems = self.archivers.iter().flat_map(|it| it.archiver.status_and_problems().1);
+        if self.age_settings.is_none() && problems.any(|problem| problem == AGE_UNCONFIRMED) {
+            self.stop_services();
+            self.start_archiver(&self.normal());
+        }
+    }
+
     /// Lets enough days pass for a cutoff, and for its objects to reach the trash.
     pub async fn let_records_expire(&mut self) {
         for _ in 0..self.rng.range(2, 4) {

@@ -29,6 +29,8 @@ pub enum Fault {
     Unmount,
     /// The cluster gets a new destination, which is empty or half copied.
     Move,
+    /// The same, and only the new destination has a key. A search can ask for that.
+    EncryptingMove,
     /// A node goes down, fills up, is replaced or recovers.
     Node,
     /// All nodes are lost, and the chain is restored.
@@ -198,6 +200,7 @@ impl Fault {
             AgeChange,
             EmptyTrash,
             Deadline,
+            EncryptingMove,
         ]);
         all.find(|fault| format!("{fault:?}") == name).expect("no such fault")
     }
@@ -228,6 +231,7 @@ impl Fault {
             | Self::ClockJump
             | Self::MissingKey
             | Self::Move
+            | Self::EncryptingMove
             | Self::Disaster
             | Self::Relapse
             | Self::Leak
@@ -450,7 +454,8 @@ impl Simulation {
                 }
             }
             Fault::Unmount => self.toggle_mount().await,
-            Fault::Move => self.move_destination(launch).await,
+            Fault::Move => self.move_destination(launch, false).await,
+            Fault::EncryptingMove => self.move_destination(launch, true).await,
             Fault::Node => self.change_a_node(),
             Fault::Disaster => self.lose_all_nodes(30).await,
             Fault::Leak => self.order().await,
@@ -589,12 +594,19 @@ impl Simulation {
         })
     }
 
-    async fn move_destination(&mut self, launch: &Launch) {
+    async fn move_destination(&mut self, launch: &Launch, adds_key: bool) {
         if !self.is_steady().await {
             return;
         }
         self.stop_services();
-        let copied_percent = self.rng.pick(&[0, 0, 50, 100]);
+        let mut copied_percent = self.rng.pick(&[0, 0, 50, 100]);
+        let mut launch = launch.clone();
+        if adds_key && self.keys.is_empty() {
+            self.keys.push(0);
+            self.shared.lock().is_encrypted = true;
+            launch.keys.push(0);
+            copied_percent = 0;
+        }
         let new = self.shared.with(|world| {
             let (old, mut bucket) = (&world.buckets[world.destination], Bucket::default());
             for (path, object) in old.objects.iter().filter(|(_, object)| object.is_intact()) {
@@ -618,7 +630,7 @@ impl Simulation {
             self.shared.lock().damage(new, &path, Harm::Truncated);
         }
         self.supervise();
-        self.copy_pending(launch);
+        self.copy_pending(&launch);
     }
 
     fn change_a_node(&mut self) {

@@ -99,6 +99,14 @@ fn backup_before_the_first_record_of_a_restored_chain_harms_nothing_explored() {
 }
 
 #[test]
+fn move_from_an_unencrypted_destination_loses_nothing_and_encrypts_all_explored() {
+    for seed in seeds(1, 4) {
+        let focus = [Fault::EncryptingMove, Fault::Disaster, Fault::Disrupt, Fault::Hold];
+        run_until(seed, &focus, Until::End).assert_no_violation(&format!("seed {seed}"));
+    }
+}
+
+#[test]
 fn merge_is_not_verified_if_the_scrub_marks_an_object_meanwhile() {
     run(1_020_164).assert_no_violation("seed 1020164");
 }
@@ -151,7 +159,7 @@ fn restore_may_leave_out_a_record_that_a_kept_order_hides_only_in_part() {
 }
 
 #[test]
-fn merge_may_rely_on_reads_at_the_earlier_destination_while_that_is_kept() {
+fn merge_does_not_rely_on_reads_at_the_earlier_destination() {
     run(91_130_422).assert_no_violation("seed 91130422");
 }
 
@@ -166,7 +174,7 @@ fn copy_succeeds_once_a_failing_object_of_a_held_backup_is_given_up() {
 }
 
 #[test]
-fn withdrawal_may_leave_an_ancestors_records_before_deleted_ones_expired() {
+fn withdrawal_brings_back_an_ancestors_records_before_deleted_ones() {
     run_until(95_000_310, &[Fault::AgeChange], Until::End).assert_no_violation("seed 95000310");
 }
 

@@ -5,10 +5,10 @@ use crate::{
     expiry::SAVED,
     faults::Fault::{
         self, AgeChange, ArchiverOnly, BadSector, Brief, Damage, Deadline, Disaster,
-        EarlyIncrement, EmptyTrash, Expiry, FailedRound, FailedVerification, FinalCopy, Hold,
-        IdleRestore, LastIncrement, LateStart, Leak, LongPause, LostBackup, MarkedAncestor,
-        MissingKey, Move, PagedDamage, PutBack, Races, Relapse, RepairCommand, Saboteur,
-        Truncation, Unmount, WatchedLoss, WithOperator,
+        EarlyIncrement, EmptyTrash, EncryptingMove, Expiry, FailedRound, FailedVerification,
+        FinalCopy, Hold, IdleRestore, LastIncrement, LateStart, Leak, LongPause, LostBackup,
+        MarkedAncestor, MissingKey, Move, PagedDamage, PutBack, Races, Relapse, RepairCommand,
+        Saboteur, Truncation, Unmount, WatchedLoss, WithOperator,
     },
     scenario::{Until, run_until},
 };
@@ -28,7 +28,7 @@ const MUTANTS: &[(Guard, &[Fault], u64)] = &[
     (Guard::BackupReplacesBadObjects, &[Damage, Damage, Damage, BadSector, Brief], 13),
     (Guard::CopyWritesRecords, &[Move, Move, Move, Move, Brief], 2),
     (Guard::CopyTakesOrphans, &[LostBackup, Brief], 2),
-    (Guard::ReceiveChecksTarget, &[Move, Move], 0),
+    (Guard::ReceiveChecksTarget, &[Move, Move], 1),
     (Guard::CheckReportsFailedReads, &[], 20),
     (Guard::CheckReadsIncrements, &[EarlyIncrement, Brief], 1),
     (Guard::InventoryNamesMissing, &[Damage, Damage, Brief], 15),
@@ -86,30 +86,35 @@ const MUTANTS: &[(Guard, &[Fault], u64)] = &[
     (Guard::TailIsReencrypted, &[Brief], 2),
     (Guard::TailIsStoredTwice, &[Brief], 1),
     (Guard::TrashNeedsCopy, &[Saboteur], 5),
-    (Guard::TrashWaits, &[Saboteur], 0),
-    (Guard::WriteKeepsIntact, &[Saboteur], 0),
+    (Guard::TrashWaits, &[Saboteur], 1),
+    (Guard::WriteKeepsIntact, &[Saboteur], 2),
     (Guard::RepairTakesBack, &[Saboteur], 3),
     (Guard::ReadsFindTrash, &[Saboteur], 0),
     (Guard::WatermarkNeedsRead, &[Saboteur], 7),
     (Guard::TrashNeedsSettings, &[AgeChange, Brief], 14),
-    (Guard::DisputeIsNoted, &[AgeChange, EmptyTrash, Brief], 10),
+    (Guard::EmptyingNeedsAge, &[AgeChange, EmptyTrash, Brief], 10),
     (Guard::SweepKeepsUsedSummaries, &[AgeChange, EmptyTrash, Brief], 0),
     (Guard::SweepKeepsCurrentFilters, &[AgeChange, EmptyTrash, Brief], 0),
     (Guard::TrashReadsHolds, &[Deadline], 1),
     (Guard::TrashReadsAnnotatedHolds, &[Deadline], 2),
     (Guard::ObjectClosesByAge, &[Deadline], 2),
     (Guard::StatusNamesOverdue, &[Deadline], 1),
-    (Guard::StatusNamesLargeExpiry, &[Deadline], 4),
+    (Guard::AgeNeedsConfirmation, &[Deadline], 4),
+    (Guard::StatusNamesUnconfirmedAge, &[Deadline], 4),
+    (Guard::FirstExpiryIsAnnounced, &[Deadline], 0),
+    (Guard::AgeSurvivesPause, &[Deadline], 1),
     (Guard::CutoffKeepsEpochEnds, &[Deadline], 0),
     (Guard::OpeningIsNoFork, &[IdleRestore, Brief], 0),
     (Guard::EpochEndIsStoredTwice, &[], 81_050_361),
+    (Guard::CopyEncrypts, &[EncryptingMove, EncryptingMove, Brief], 5),
+    (Guard::VerifyIsBoundToDestination, &[Move, Move, Damage, BadSector, ArchiverOnly], 106),
 ];
 
 /// Returns each guard with the number of seeds in which its condition has held, the rarest first.
 pub fn reach(seeds: &[BTreeMap<Guard, u64>]) -> Vec<(usize, Guard)> {
     let count = |guard| seeds.iter().filter(|decisions| decisions.contains_key(guard)).count();
     // Only a run that asks for one of these has it.
-    let special = [Saboteur, EmptyTrash, Deadline, IdleRestore];
+    let special = [Saboteur, EmptyTrash, Deadline, IdleRestore, EncryptingMove];
     let ordinary =
         MUTANTS.iter().filter(|(_, focus, _)| !special.iter().any(|fault| focus.contains(fault)));
     let mut reach = Vec::from_iter(ordinary.map(|(guard, ..)| (count(guard), *guard)));

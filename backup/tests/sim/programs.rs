@@ -302,8 +302,8 @@ impl Simulation {
     pub fn copy(&mut self, earlier: usize, launch: &Launch) -> Outcome<()> {
         let keys = launch.keys.clone();
         self.job((Actor::Copy, "copy"), launch, async move |process, to| {
-            // Each attempt is a new run of the command, which has no listing of the source yet.
-            while let Err(error) = jobs::copy(&repository(process, earlier, &keys), &to).await {
+            let from = repository(process, earlier, &keys);
+            while let Err(error) = jobs::copy(&from, &to).await {
                 // Without nodes, the administrator gives up an unreadable object that a copy names.
                 let (text, has_nodes) =
                     (error.to_string(), !process.shared.lock().nodes.is_empty());
@@ -372,7 +372,7 @@ impl Simulation {
             });
         let result = self.finish(outcome).await;
         if let (Some(end), Err(error)) = (point, &result)
-            && error.to_string().contains(&format!("hides an entry of record {end};"))
+            && matches!(error.downcast_ref(), Some(BackupError::EndHidden(last)) if *last == end)
         {
             self.shared.lock().judge_refused_restore(end);
         }
@@ -392,10 +392,10 @@ impl Simulation {
 
     pub fn start_archiver(&mut self, launch: &Launch) {
         let (process, own) = self.register(Actor::Archiver, "archive", launch);
-        let (chain_id, earlier, days) =
-            self.shared.with(|world| (world.ledger.chain_id, world.earlier, world.max_age_days()));
+        let (chain_id, earlier) = self.shared.with(|world| (world.ledger.chain_id, world.earlier));
+        let age = self.age_settings.unwrap_or_else(|| self.shared.lock().confirmed_age());
         let archiver = Archiver::new(own, process.clone(), (chain_id, CLUSTER), MAX_LAG);
-        let archiver = Rc::new(archiver.with_max_age_days(days).with_ancestor_expiry(true));
+        let archiver = Rc::new(archiver.with_age(age).with_ancestor_expiry(true));
         let source = earlier.map(|earlier| repository(&process, earlier, &launch.keys));
         let (running, Process { shared, id }) = (Rc::clone(&archiver), process.clone());
         self.scheduler.spawn(&process, async move {
@@ -407,7 +407,7 @@ impl Simulation {
                     shared.with(|world| (world.earlier == earlier).then(|| world.retire(id)));
                 }
             };
-            let expiry = running.run_configured_expiry(EXPIRY_DELAY);
+            let expiry = running.run_expiry(EXPIRY_DELAY);
             tokio::join!(biased; running.run(), reception, expiry);
         });
         self.archivers.push(RunningArchiver { process, archiver, keys: launch.keys.clone() });

@@ -204,8 +204,7 @@ impl Simulation {
             });
             Ok(readable)
         });
-        let mut readable = self.finish(check).await.unwrap_or_default();
-        readable.extend(self.shared.lock().kept_by_ancestors_before_gap());
+        let readable = self.finish(check).await.unwrap_or_default();
         self.restore_from_trash().await;
         let mut world = self.shared.lock();
         // A restored chain has no inventory before its first backup.

@@ -17,7 +17,7 @@ use crate::{
     violation::{Actor, Kind, Violation},
     world::{DAY, Shared, TRASH_DELAY, World},
 };
-use cretoai_backup::verify::Reread;
+use cretoai_backup::{archiver::AgeSettings, verify::Reread};
 use jiff::SignedDuration;
 use std::{collections::BTreeMap, time::Duration};
 use tokio::{runtime::Builder, task::LocalSet, time::advance};
@@ -81,6 +81,8 @@ pub struct Simulation {
     pub reader: Option<RunningReader>,
     /// The object that was damaged last. Faults tend to return to it.
     pub victim: Option<String>,
+    /// The archiver's age, if it is not the confirmed one that the administrator wants.
+    pub age_settings: Option<AgeSettings>,
     /// The occasional faults and operations of this seed.
     pub occasional: Vec<Fault>,
     /// Takes the place of `rng` for those, so that they leave the other draws alone.
@@ -175,7 +177,9 @@ impl Simulation {
             World::new(rng.pick(&[1, 1, 3]), rng.pick(&[1, 4, 12]), rng.pick(&protocols));
         world.max_age = (has_archiver && rng.percent(35)).then_some(4 * DAY);
         world.max_age = asked_age.or(world.max_age);
-        world.is_encrypted = rng.percent(60);
+        world.is_encrypted = rng.percent(60) && !focus.contains(&Fault::EncryptingMove);
+        // A cutoff that was stored without a key does not count under one.
+        world.max_age.take_if(|_| focus.contains(&Fault::EncryptingMove));
         let keys = if world.is_encrypted { vec![0] } else { Vec::new() };
         let faults: Vec<Fault> = Fault::ALL
             .iter()
@@ -220,6 +224,7 @@ impl Simulation {
             archivers,
             reader,
             victim,
+            age_settings: None,
             occasional,
             occasional_rng: Rng::new(seed, "occasional"),
             operator,
@@ -380,6 +385,7 @@ impl Simulation {
 
     /// Starts an archiver if none runs.
     pub fn supervise(&mut self) {
+        self.confirm_age();
         let world = self.shared.lock();
         self.archivers.retain(|archiver| world.programs[archiver.process.id].is_running());
         drop(world);

@@ -7,10 +7,11 @@
 //!
 //! | module | the question that it answers |
 //! |---|---|
+//! | [`age`] | Which age is in force, and which needs a confirmation? |
 //! | [`backup`] | Does a backup count? |
 //! | [`copies`] | What follows from a failed read of something that is stored twice? |
 //! | [`create`] | Which objects does a new backup keep? |
-//! | [`deadline`] | Is a record overdue, and is an expiry unusually large? |
+//! | [`deadline`] | Is a record overdue? |
 //! | [`descent`] | How are two chains related, and which continues the ledger? |
 //! | [`expiry`] | Up to which record does the archive expire, and in which steps? |
 //! | [`map`] | Which object supplies a record, and where are the holes? |
@@ -31,6 +32,7 @@
 
 extern crate alloc;
 
+pub mod age;
 pub mod backup;
 pub mod copies;
 pub mod create;

@@ -21,8 +21,8 @@ pub const MERGES_FAILING: &str = "merges_failing";
 pub const CUTOFF_DISPUTED: &str = "cutoff_disputed";
 /// Records are well past their deadline, and no rule, hold or retention policy keeps them.
 pub const EXPIRY_OVERDUE: &str = "expiry_overdue";
-/// The trash is about to delete the records of an unusually long period.
-pub const LARGE_EXPIRY: &str = "large_expiry";
+/// The age would give up stored records, and is not in force until a person confirms that.
+pub const AGE_UNCONFIRMED: &str = "age_unconfirmed";
 /// A release without codes has reported a problem.
 pub const UNKNOWN: &str = "unknown";
 

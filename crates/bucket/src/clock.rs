@@ -31,7 +31,8 @@ impl Clock for SystemClock {
 }
 
 /// Converts a record's time in Unix milliseconds.
-pub(crate) fn timestamp(time_ms: u64) -> Timestamp {
+#[must_use]
+pub fn timestamp(time_ms: u64) -> Timestamp {
     let time = i64::try_from(time_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
     time.unwrap_or(Timestamp::MAX)
 }

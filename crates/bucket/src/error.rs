@@ -109,6 +109,12 @@ pub enum BackupError {
          run `cretoai-backup forget-order {0}`"
     )]
     OrderLost(u64),
+    /// A restore would end with this record, and a later erasure order hides one of its entries.
+    #[error(
+        "no record is left to restore, because a later order hides an entry of record {0}; choose \
+         a point before the hidden entries, or one after them"
+    )]
+    EndHidden(u64),
     /// The nodes no longer have the history that was archived.
     #[error(
         "rollback: {0}. The bucket may have the only copy of final records. Restore `latest`, or \

@@ -164,8 +164,8 @@ pub enum Guard {
     AgeCountsDays,
     /// A cutoff subtracts the age in milliseconds, and not in seconds.
     HorizonCountsMilliseconds,
-    /// An archiver that disputes the cutoff leaves a marker for `prune --empty-trash`.
-    DisputeIsNoted,
+    /// `prune --empty-trash` without an age deletes no expired record.
+    EmptyingNeedsAge,
     /// That command leaves the summaries of the objects that stay.
     SweepKeepsUsedSummaries,
     /// It leaves the filters that have the current key and no expired record.
@@ -178,8 +178,14 @@ pub enum Guard {
     ObjectClosesByAge,
     /// The archiver's status says so if the bucket has a record that is well past its deadline.
     StatusNamesOverdue,
-    /// It has a problem while the records that only the trash has span a long time.
-    StatusNamesLargeExpiry,
+    /// An age that gives up stored records is not in force until it is confirmed.
+    AgeNeedsConfirmation,
+    /// The archiver's status has a problem until then.
+    StatusNamesUnconfirmedAge,
+    /// It announces a ledger's first expiry.
+    FirstExpiryIsAnnounced,
+    /// An archiver whose age is withheld does not end the age in force.
+    AgeSurvivesPause,
     /// A cutoff keeps the records that end the epochs before it.
     CutoffKeepsEpochEnds,
     /// A backup from before a restored chain's first record is no fork of the later ones.
@@ -194,6 +200,10 @@ pub enum Guard {
     StandbyAllowsLagOfOlderRecords,
     /// An increment repeats the ends of epochs that the one before it has brought.
     EpochEndIsStoredTwice,
+    /// A copy encrypts unencrypted objects for a destination that has a key.
+    CopyEncrypts,
+    /// A verification does not rely on one that was made at another destination.
+    VerifyIsBoundToDestination,
 }
 
 thread_local! {

@@ -24,9 +24,10 @@
 //! | [`point`] | finds the place in a backup up to which it is restored |
 //! | [`prune`] | removes old backups, and objects whose records are elsewhere |
 //! | [`leftovers`] | what an emptied trash has left under an old key, or has expired |
+//! | [`age`] | the ages that people have set, and the one that is in force |
 //! | `oldest` | the oldest records that the bucket still has, and what keeps them |
 //! | `epoch_ends` | the records that date the ends of epochs, also after they have expired |
-//! | [`objections`] | shows hold annotations and a disputed cutoff to manual commands |
+//! | [`objections`] | shows hold annotations to manual commands |
 //! | [`watermark`] | the evidence with which a program lets the nodes prune |
 //! | [`mod@file`] | one backup as one file |
 //!
@@ -35,6 +36,7 @@
 //! Nothing that is read is believed: neither the node, nor the bucket, nor the file.
 
 mod advice;
+pub mod age;
 mod azure_batch;
 pub mod bucket;
 mod cache;

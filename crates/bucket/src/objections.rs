@@ -1,8 +1,8 @@
 //! Markers that tell the trash and a person's commands what only the operator and the archiver know.
 //!
-//! `prune`, `discard` and `delete` run from a shell, often after the archiver has stopped. They see
-//! neither the hold annotations of CretoBackups nor the archiver's age, so the programs that get
-//! those settings note them here. A marker can only keep more, so it needs no key. Each has the tag
+//! `prune`, `discard` and `delete` run from a shell, often after the archiver has stopped. They do not
+//! see the hold annotations of CretoBackups, so the programs that get those note them
+//! here. A marker can only keep more, so it needs no key. Each has the tag
 //! of its cluster, because several clusters may share a directory.
 
 use crate::{
@@ -10,7 +10,7 @@ use crate::{
     manifest::owner_tag,
     repository::{ChainStore, Repository},
 };
-use cretoai_trash::{ANNOTATED, DISPUTED, HELD, release_annotated_hold};
+use cretoai_trash::{ANNOTATED, HELD, release_annotated_hold};
 use std::collections::BTreeSet;
 
 /// Returns the IDs of the backups that any cluster holds by an annotation.
@@ -20,15 +20,6 @@ use std::collections::BTreeSet;
 pub async fn annotated_holds(repository: &Repository) -> Result<BTreeSet<String>, BackupError> {
     let names = repository.names(ANNOTATED).await?;
     Ok(names.iter().filter_map(|name| Some(name.split_once('.')?.1.to_owned())).collect())
-}
-
-/// Returns the IDs of the backups that are held by `cretoai-backup hold` or by an annotation.
-///
-/// # Errors
-/// [`BackupError::Bucket`].
-#[deprecated(note = "use `Repository::held`")]
-pub async fn all_holds(repository: &Repository) -> Result<BTreeSet<String>, BackupError> {
-    repository.held().await
 }
 
 /// Whether `cretoai-backup hold` has held this backup. Its annotation does not count.
@@ -74,25 +65,6 @@ pub async fn forget_annotated_hold(repository: &Repository, id: &str) -> Result<
         if name.split_once('.').is_some_and(|(_, held)| held == id) {
             release_annotated_hold(&ChainStore::new(repository), &name).await?;
         }
-    }
-    Ok(())
-}
-
-/// Notes whether the settings of the archiver of `cluster` disagree with its cutoff.
-///
-/// # Errors
-/// [`BackupError::Bucket`].
-pub async fn note_dispute(
-    repository: &Repository,
-    cluster: &str,
-    is_disputed: bool,
-) -> Result<(), BackupError> {
-    let tag = owner_tag(cluster);
-    let is_noted = repository.names(DISPUTED).await?.contains(&tag);
-    if crate::guard!(DisputeIsNoted, is_disputed && !is_noted) {
-        repository.mark(&repository.path_in(DISPUTED, &tag)).await?;
-    } else if is_noted && !is_disputed {
-        tolerate(repository.remove(&repository.path_in(DISPUTED, &tag)).await);
     }
     Ok(())
 }

@@ -17,6 +17,7 @@ use crate::{
     gc::{Collector, Kept, NOT_MOVED},
     history::{self, Records},
     increment::IncrementName,
+    inventory::Inventory,
     key::KeyId,
     manifest::{is_merged, owner},
     repository::{
@@ -36,7 +37,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const UNFINISHED: SignedDuration = SignedDuration::from_hours(24 * 6);
 /// The time for which an increment outlives its merge, so that a replica rarely receives its delete
 /// before the merged object.
-const MERGED_SECONDS: u64 = 3600;
+const MERGED_SECONDS: i64 = 3600;
 /// Backups that are removed at a time. Kubernetes keeps 4096 bytes of a Job's result, and the
 /// operator has to learn of every removed backup.
 const AT_A_TIME: usize = 32;
@@ -282,7 +283,7 @@ pub async fn run(repository: &Repository, mut request: Request<'_>, now: Timesta
     if let Some(error) = collector.not_moved {
         outcome.pruned.warn(&format!("{NOT_MOVED}: {error}"));
     }
-    if repository.trash_delay().is_zero() {
+    if repository.is_emptying_now() {
         empty_trash(repository, request.expiry, &mut outcome).await;
     }
     if let Some(warning) = outcome.trash.warning() {
@@ -308,7 +309,8 @@ async fn remove(
     collector: &mut Collector<'_>,
     Outcome { pruned, keeps_last_copy, .. }: &mut Outcome,
 ) -> Result<(), BackupError> {
-    let (mut all_known, is_urgent) = (true, repository.trash_delay().is_zero());
+    let mut all_known = true;
+    let is_urgent = repository.is_emptying_now();
     // A backup is there before its note goes, so that looking in this order misses neither.
     for (name, found) in repository.notes().await? {
         if is_urgent || age(&found, now) > UNFINISHED.as_secs() {
@@ -417,18 +419,34 @@ async fn remove(
     collector.remove_objects(garbage, &backups, !*keeps_last_copy, now).await
 }
 
-/// Returns the increments whose merge is at least [`MERGED_SECONDS`] old, or the delay of the trash.
+/// Returns the increments whose merge is at least [`MERGED_SECONDS`] old, or all of them
+/// if the trash is emptied now.
 async fn merged_increments(
     repository: &Repository,
     now: Timestamp,
 ) -> Result<Vec<IncrementName>, BackupError> {
     let mut names = repository.readable_increments().await?;
-    let wait = MERGED_SECONDS.min(repository.trash_delay().as_secs()).cast_signed();
-    if !names.is_empty() && wait > 0 {
-        let end = repository.verified_end_at(now.as_second() - wait).await?;
+    if !names.is_empty() && !repository.is_emptying_now() {
+        let end = repository.verified_end_at(now.as_second() - MERGED_SECONDS).await?;
         names.retain(|name| name.last <= end);
     }
     Ok(names)
+}
+
+/// Fails if the backup `id` lacks an object, because a restore may then need the increments that it
+/// has merged. A loss that a person has accepted is for good, and must not stop pruning for ever.
+async fn check_whole_or_accepted(repository: &Repository, id: &str) -> Result<(), BackupError> {
+    let backup = repository.view(id).await?;
+    let fault = match repository.check_listed(&backup).await {
+        Err(error) if error.is_unreadable() => error,
+        checked => return checked,
+    };
+
+    let inventory = Inventory::open_sparse(repository).await?;
+    let mut holes = inventory.holes();
+    holes.retain(|hole| hole.first <= backup.sequence && hole.last >= backup.first());
+    let is_accepted = !holes.is_empty() && holes.iter().all(|hole| hole.accepted);
+    if is_accepted { Ok(()) } else { Err(fault) }
 }
 
 /// Deletes the increments whose records are in a verified backup that stays, and moves those to the
@@ -453,7 +471,7 @@ async fn remove_increments(
     let names =
         names.into_iter().map(|name| (name, name.first.max(expired + 1)..=name.last)).collect();
     for (id, within) in plan.merged(names, &repository.key_id()) {
-        repository.check_listed(&repository.view(id).await?).await?;
+        check_whole_or_accepted(repository, id).await?;
         for name @ IncrementName { first, last, .. } in within {
             let path = format!("{INCREMENTS}/{name}");
             let why = match purge.delete(&path).await? {

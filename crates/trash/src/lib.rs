@@ -10,10 +10,12 @@
 //! 4. A [`Reader`] confirms a watermark only for records that it has read in the bucket.
 //! 5. [`discard()`] deletes the only copy of a record only if a person names that record.
 //! 6. It reads the [`holds()`] of a directory itself, and refuses a key in no known directory.
+//! 7. An entry stays for at least [`MIN_DELAY`], unless a person has ordered [`EmptyNow`].
 //!
 //! The crate assumes that a request reaches the bucket within the delay of the trash, or never.
 //! A *key* is `DIRECTORY/NAME` within the directory of one chain.
 
+mod delay;
 mod discard;
 mod holds;
 mod moves;
@@ -25,6 +27,7 @@ mod store;
 mod tests;
 mod verdict;
 
+pub use delay::{EmptyNow, MIN_DELAY, delay_of};
 pub use discard::{Consent, discard};
 pub use holds::{holds, release_annotated_hold, release_hold};
 pub use moves::{Written, remove, take_back, write};
@@ -32,7 +35,7 @@ pub use purge::Purge;
 pub use reader::Reader;
 pub use settings::Settings;
 pub use store::{
-    ANNOTATED, DISPUTED, Decoder, Error, Expiry, Fact, HELD, Integrity, Listed, Read, Records,
-    Store, Subject, TRASH, delay_of, original,
+    ANNOTATED, Decoder, Error, Expiry, Fact, HELD, Integrity, Listed, Read, Records, Store,
+    Subject, TRASH, original,
 };
 pub use verdict::{Reason, Verdict};

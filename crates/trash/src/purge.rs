@@ -7,18 +7,17 @@
 //! 4. It has no entry younger than the delay either, because its delete may be on its way.
 //! 5. A fact has expired only if a stored cutoff and the present [`Settings`] both give it up, and
 //!    no backup is held.
-//! 6. An order to empty the trash now overrides every delay. Unless it states an age, it also
-//!    confirms the stored cutoffs, provided that no archiver disputes them.
+//! 6. An order to empty the trash now overrides every delay, and no other rule.
 //!
 //! For example, objects A and B have the same records, and two prunes each remove one of them.
 //! Neither entry has a copy outside the trash, so both stay until one is taken back.
 
 use crate::{
+    delay::delay_of,
     holds::holds,
     settings::Settings,
     store::{
-        Class, DISPUTED, Decoder, Expiry, Fact, Integrity, Listed, Read, Records, Subject, TRASH,
-        delay_of, original,
+        Class, Decoder, Expiry, Fact, Integrity, Listed, Read, Records, Subject, TRASH, original,
     },
     verdict::{Reason, Verdict},
 };
@@ -50,10 +49,9 @@ impl<'a, D: Decoder> Purge<'a, D> {
     /// A request failed.
     pub async fn begin(store: &'a D, mut settings: Settings) -> Result<Self, D::Error> {
         let (entries, mut now_ms) = (store.list(TRASH).await?, store.now_ms());
-        let delay = store.delay();
         let is_due = |entry: &Listed, now_ms: u64| {
             let age_ms = u128::from(now_ms.saturating_sub(entry.written_ms));
-            delay.is_zero() || age_ms >= delay_of(&entry.key, delay).as_millis()
+            store.empty_now().is_some() || age_ms >= delay_of(&entry.key, store.delay()).as_millis()
         };
         if entries.iter().any(|entry| is_due(entry, now_ms)) {
             // The probe is empty, so that it fits on a full disk. If its write fails, older objects
@@ -69,12 +67,6 @@ impl<'a, D: Decoder> Purge<'a, D> {
                 due.insert(entry.key, entry.written_ms);
             } else {
                 unsettled.extend(original(&entry.key));
-            }
-        }
-        if delay.is_zero() && settings.max_age_days.is_none() {
-            settings.is_disputed |= !store.list(DISPUTED).await?.is_empty();
-            if !settings.is_disputed {
-                (settings.max_age_days, settings.expires_ancestors) = (Some(0), true);
             }
         }
         settings.has_hold |= !holds(store).await?.is_empty();

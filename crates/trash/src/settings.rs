@@ -18,9 +18,6 @@ pub struct Settings {
     /// Whether a backup is held by other means than a marker in this directory, such as a marker
     /// of a related chain, or an annotation that has no marker yet.
     pub has_hold: bool,
-    /// Whether a cutoff is disputed by other means than a marker in this directory, such as a
-    /// marker of the chain that continues this one.
-    pub is_disputed: bool,
 }
 
 impl Settings {
@@ -30,7 +27,6 @@ impl Settings {
     pub const fn objection(self, time_ms: u64, is_inherited: bool, now_ms: u64) -> Option<Reason> {
         match self.max_age_days {
             _ if self.has_hold => Some(Reason::Held),
-            None if self.is_disputed => Some(Reason::Disputed),
             None => Some(Reason::NoAge),
             Some(days) if time_ms >= now_ms.saturating_sub(days.saturating_mul(DAY_MS)) => {
                 Some(Reason::WithinAge)

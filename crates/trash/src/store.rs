@@ -1,5 +1,6 @@
 //! What this crate needs of a bucket and of the formats, and the names of its objects.
 
+use crate::delay::EmptyNow;
 use async_trait::async_trait;
 use bytes::Bytes;
 use std::{ops::RangeInclusive, time::Duration};
@@ -10,8 +11,6 @@ pub const TRASH: &str = "trash";
 pub const HELD: &str = "held";
 /// The directory of the holds that are annotations in Kubernetes. A marker is `annotated/OWNER.ID`.
 pub const ANNOTATED: &str = "annotated";
-/// The directory in which an archiver notes that its settings disagree with the cutoff.
-pub const DISPUTED: &str = "disputed";
 
 /// Consecutive records, by their first and last sequence.
 pub type Records = RangeInclusive<u64>;
@@ -22,16 +21,6 @@ pub fn original(entry: &str) -> Option<String> {
     let (name, _nonce) = entry.strip_prefix("trash/")?.rsplit_once('.')?;
     let (directory, name) = name.split_once('.')?;
     Some(format!("{directory}/{name}"))
-}
-
-/// Returns the time for which an entry stays: the delay in its name, or the program's `own` if that
-/// is longer. The names of release 0.7 state none.
-#[must_use]
-pub fn delay_of(entry: &str, own: Duration) -> Duration {
-    let given = entry.rsplit_once('.').and_then(|(_, suffix)| {
-        suffix.split_once('-')?.1.strip_suffix('s')?.parse().ok().map(Duration::from_secs)
-    });
-    given.map_or(own, |given| given.max(own))
 }
 
 pub(crate) fn directory(key: &str) -> &str {
@@ -72,7 +61,7 @@ impl Class {
             TRASH | "read" => Self::Internal,
             "verified" | "damaged" | "incomplete" | "superseded" | "deleted" | "unreadable"
             | "unfinished" | "verifying" | "rereads" | "scrub" | "expiry" | "summaries"
-            | "filters" | "probes" | "anchors" | DISPUTED => Self::Disposable,
+            | "filters" | "probes" | "anchors" => Self::Disposable,
             _ => Self::Unknown,
         }
     }
@@ -153,9 +142,10 @@ pub trait Store: Sync {
     fn now_ms(&self) -> u64;
     /// Returns a number that no other call in any process returns.
     fn nonce(&self) -> u64;
-    /// Returns this program's delay of the trash. Zero is a person's order to empty it now, which
-    /// is safe only while no other program writes to the bucket.
+    /// Returns this program's delay of the trash.
     fn delay(&self) -> Duration;
+    /// Returns a person's order to skip every delay, if this program has one.
+    fn empty_now(&self) -> Option<EmptyNow>;
 }
 
 /// What a [`Fact`] is about. Two objects hold the same only if their subjects are equal.

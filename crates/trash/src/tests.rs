@@ -12,8 +12,8 @@ use std::{
     time::Duration,
 };
 
-const DELAY: u64 = 1000;
 const DAY: u64 = 86_400_000;
+const DELAY: u64 = DAY;
 const A: &str = "objects/1-4_a";
 const B: &str = "objects/1-4_b";
 
@@ -34,6 +34,7 @@ struct State {
     vanishing: Option<&'static str>,
     /// The delay of the program, if it is not [`DELAY`].
     delay_ms: Option<u64>,
+    empty_now: Option<EmptyNow>,
     settings: Settings,
     expiry: Expiry,
     inherited_expiry: Expiry,
@@ -65,12 +66,7 @@ const fn kept(reason: Reason) -> Verdict {
 }
 
 const fn age(days: u64) -> Settings {
-    Settings {
-        max_age_days: Some(days),
-        expires_ancestors: false,
-        has_hold: false,
-        is_disputed: false,
-    }
+    Settings { max_age_days: Some(days), expires_ancestors: false, has_hold: false }
 }
 
 impl Memory {
@@ -192,6 +188,10 @@ impl Store for Memory {
 
     fn delay(&self) -> Duration {
         Duration::from_millis(self.state().delay_ms.unwrap_or(DELAY))
+    }
+
+    fn empty_now(&self) -> Option<EmptyNow> {
+        self.state().empty_now
     }
 }
 
@@ -368,7 +368,7 @@ fn object_whose_delete_may_be_under_way_is_no_copy() {
 #[test]
 fn delay_must_have_passed_on_both_clocks() {
     for (now_ms, skew_ms, verdict) in
-        [(999, 5000, NotDue), (5000, -4001, NotDue), (1000, 0, Deleted)]
+        [(DELAY - 1, 5000, NotDue), (DELAY + 4000, -4001, NotDue), (DELAY, 0, Deleted)]
     {
         let store = Memory::with(&[A, B]);
         let entry = store.due_entry(A);
@@ -379,12 +379,15 @@ fn delay_must_have_passed_on_both_clocks() {
 }
 
 #[test]
-fn entry_stays_for_the_longer_of_two_delays_unless_the_trash_is_emptied_now() {
+fn entry_stays_for_the_longest_of_both_delays_and_a_day() {
     for (given, own, now_ms, verdict) in [
-        (30_000, 7_000, 29_999, NotDue),
-        (30_000, 7_000, 30_000, Deleted),
-        (7_000, 30_000, 29_999, NotDue),
-        (30_000, 0, 0, Deleted),
+        (30 * DAY, 7 * DAY, 30 * DAY - 1, NotDue),
+        (30 * DAY, 7 * DAY, 30 * DAY, Deleted),
+        (7 * DAY, 30 * DAY, 30 * DAY - 1, NotDue),
+        (30 * DAY, 0, 30 * DAY - 1, NotDue),
+        (0, 0, DAY - 1, NotDue),
+        (7_000, 7_000, DAY - 1, NotDue),
+        (7_000, 7_000, DAY, Deleted),
     ] {
         let store = Memory::with(&[A, B]);
         store.state().delay_ms = Some(given);
@@ -392,6 +395,26 @@ fn entry_stays_for_the_longer_of_two_delays_unless_the_trash_is_emptied_now() {
         store.state().delay_ms = Some(own);
         store.state().now_ms = now_ms;
         assert_eq!(store.purge(&entry), verdict, "{given} and {own}");
+    }
+}
+
+#[test]
+fn order_to_empty_the_trash_skips_the_delay_and_stands_for_no_age() {
+    for (keys, settings, verdict) in [
+        (&[A, B][..], Settings::default(), Deleted),
+        (&[A], Settings::default(), kept(NoAge)),
+        (&[A], age(3), kept(WithinAge)),
+        (&[A], Settings { has_hold: true, ..age(1) }, kept(Held)),
+        (&[A], age(1), Deleted),
+    ] {
+        let store = Memory::with(keys);
+        store.state().now_ms = 2 * DAY;
+        run(remove(&store, A)).unwrap();
+        store.state().expiry = Expiry { sequence: 4, before_ms: 41 };
+        store.state().settings = settings;
+        store.state().empty_now = Some(EmptyNow::from_command_line());
+
+        assert_eq!(store.purge(&store.keys(TRASH)[0]), verdict, "{keys:?}, {settings:?}");
     }
 }
 
@@ -427,7 +450,6 @@ fn record_expires_only_within_both_limits_and_without_a_hold() {
 #[test]
 fn stored_cutoff_counts_only_as_far_as_the_present_settings_agree() {
     let with_ancestors = Settings { expires_ancestors: true, ..age(2) };
-    let disputed = Settings { is_disputed: true, ..Settings::default() };
     for (settings, is_inherited, delay_ms, now_ms, verdict) in [
         (age(2), false, DELAY, 2 * DAY + 41, Deleted),
         (age(2), false, DELAY, 2 * DAY + 40, kept(WithinAge)),
@@ -437,13 +459,8 @@ fn stored_cutoff_counts_only_as_far_as_the_present_settings_agree() {
         (age(2), true, DELAY, 9 * DAY, kept(OfAncestor)),
         (with_ancestors, true, DELAY, 9 * DAY, Deleted),
         (with_ancestors, true, DELAY, DAY, kept(WithinAge)),
-        // The order to empty the trash now confirms a cutoff, unless it states an age.
-        (Settings::default(), false, 0, DELAY, Deleted),
-        (Settings::default(), true, 0, DELAY, Deleted),
-        (age(2), false, 0, DAY, kept(WithinAge)),
-        (disputed, true, 0, DAY, kept(crate::Reason::Disputed)),
-        (Settings { max_age_days: Some(2), ..disputed }, false, 0, 9 * DAY, Deleted),
-        (Settings { has_hold: true, ..Settings::default() }, false, 0, DAY, kept(Held)),
+        // A delay of zero stands for no age.
+        (Settings::default(), false, 0, DAY, kept(NoAge)),
     ] {
         let (store, cutoff) = (Memory::with(&[A]), Expiry { sequence: 4, before_ms: 41 });
         let entry = store.due_entry(A);

@@ -32,8 +32,6 @@ pub enum Reason {
     Held,
     /// It has expired, but this program has no age.
     NoAge,
-    /// It has expired, but this program has no age, and an archiver disputes the cutoff.
-    Disputed,
     /// It has expired, but is younger than this program's age.
     WithinAge,
     /// It has expired with a later chain, but this program does not expire ancestors.
@@ -44,9 +42,6 @@ impl Reason {
     /// Whether the present settings keep the object. The other reasons are faults.
     #[must_use]
     pub const fn is_setting(self) -> bool {
-        matches!(
-            self,
-            Self::Held | Self::NoAge | Self::Disputed | Self::WithinAge | Self::OfAncestor
-        )
+        matches!(self, Self::Held | Self::NoAge | Self::WithinAge | Self::OfAncestor)
     }
 }

@@ -26,6 +26,8 @@ pub(super) fn backup(seen: &Seen, status: &CretoClusterStatus) -> String {
         phase += &format!("; archived up to sequence {sequence}, {} ago", ago(seen.now, until.0));
     }
     phase.extend(archive.and_then(|archive| archive.trash.as_ref()).map(trash));
+    let first_expiry = archive.and_then(|archive| archive.first_expiry.as_ref());
+    phase.extend(first_expiry.map(|time| format!("; the first records expire from {} on", time.0)));
     match &status.last_backup {
         Some(last) => format!(
             "{} is {} old and verified, up to sequence {}{phase}",

@@ -189,10 +189,9 @@ impl World {
         match self.buckets[bucket].objects[path].contents {
             Contents::Verified { .. } => self.judge_marker(program, bucket, path),
             Contents::Records(_) | Contents::Increment(_)
-                // Running `copy` is the consent to the source's unencrypted objects.
                 if !path.contains('.')
-                    && self.programs[program].actor != Actor::Copy
-                    && self.was_encrypted(program, bucket, path) =>
+                    && (self.is_copy_with_key(program)
+                        || self.was_encrypted(program, bucket, path)) =>
             {
                 self.violate((Invariant::Encrypted, Actor::Backup, Cause::Plaintext), path);
             }
@@ -217,13 +216,10 @@ impl World {
             && others.iter().any(|(_, object)| object.is_listed() && is_older(object))
     }
 
-    /// Whether the earlier destination has an intact object that was read there. A tool's copy with
-    /// the same time of writing passes for read, until the move ends with a read of all objects.
-    fn awaits_read_by_copy(&self, path: &str, copy: &Object) -> bool {
-        let original = self.earlier.and_then(|earlier| self.buckets[earlier].objects.get(path));
-        original.is_some_and(|original| {
-            original.is_intact() && original.was_read && original.written() == copy.written()
-        })
+    /// Whether `program` is a copy to a destination that has a key.
+    fn is_copy_with_key(&self, program: usize) -> bool {
+        let Program { actor, has_all_keys, .. } = self.programs[program];
+        actor == Actor::Copy && has_all_keys && self.is_encrypted
     }
 
     /// The marker of a verified backup says that all its objects are intact. A copied one says so
@@ -258,11 +254,6 @@ impl World {
                     Some(_) => Some((path, Cause::DeletedCopy)),
                     None => Some((path, absent(path))),
                 };
-            };
-            let object = &Object {
-                was_read: object.was_read
-                    || (source.is_none() && self.awaits_read_by_copy(path, object)),
-                ..object.clone()
             };
             let damage = object.damage.filter(|_| !checked.exempts(path, object))?;
             let cause = match damage.harm {

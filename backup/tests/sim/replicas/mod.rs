@@ -82,8 +82,7 @@ impl Case<'_> {
             let request = Request { point: Some(Point::Sequence(sequence)), ..short_restore() };
             let open = async || Ok(self.open(end.chain_id, &history.keys));
             let contents = run_preflight(open, &request, |_| ()).await?.contents;
-            // The second error says that the order hides an entry of the last restored record.
-            if matches!(contents, Err(BackupError::OrderLost(_) | BackupError::Settings(_))) {
+            if matches!(contents, Err(BackupError::OrderLost(_) | BackupError::EndHidden(_))) {
                 return Ok(true);
             }
         }

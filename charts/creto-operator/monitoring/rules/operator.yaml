@@ -92,9 +92,22 @@ groups:
         annotations:
           summary: The archive of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} is
             degraded
-          description: Records are missing from the bucket or have expired too early, or merges
-            keep failing.
+          description: Records are missing from the bucket or have expired too early, an age needs
+            a confirmation, or merges keep failing.
           runbook_url: docs/runbooks/ArchiveDegraded.md
+
+      - alert: FirstExpiryAhead
+        expr: |
+          max by (namespace, cluster_namespace, cluster_name)
+            (creto_operator_first_expiry_timestamp_seconds) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The first records of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }}
+            expire within a week
+          description: Check that spec.backup.records.maxAgeDays is the age that you meant.
+          runbook_url: docs/runbooks/FirstExpiryAhead.md
 
       - alert: AnchorsUnwitnessed
         expr: |

@@ -345,9 +345,31 @@ tests:
               cluster_namespace: 'apps'
               cluster_name: 'prod'
             exp_annotations:
-              description: 'Records are missing from the bucket or have expired too early, or merges keep failing.'
+              description: 'Records are missing from the bucket or have expired too early, an age needs a confirmation, or merges keep failing.'
               runbook_url: 'docs/runbooks/ArchiveDegraded.md'
               summary: 'The archive of apps/prod is degraded'
+  - name: an archiver announces the first expiry after ten minutes
+    interval: 1m
+    input_series:
+      - series: 'creto_operator_first_expiry_timestamp_seconds{namespace="sys",
+          cluster_namespace="apps", cluster_name="prod"}'
+        values: '0x10 605400x10'
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: FirstExpiryAhead
+        exp_alerts: []
+      - eval_time: 20m
+        alertname: FirstExpiryAhead
+        exp_alerts:
+          - exp_labels:
+              severity: 'warning'
+              namespace: 'sys'
+              cluster_namespace: 'apps'
+              cluster_name: 'prod'
+            exp_annotations:
+              description: 'Check that spec.backup.records.maxAgeDays is the age that you meant.'
+              runbook_url: 'docs/runbooks/FirstExpiryAhead.md'
+              summary: 'The first records of apps/prod expire within a week'
   - name: a backup fails, and the next one makes up for it
     interval: 1m
     input_series:

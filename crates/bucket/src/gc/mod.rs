@@ -67,10 +67,10 @@ impl<'a> Collector<'a> {
         Self { repository, references, unusable, released, removed: 0, not_moved: None }
     }
 
-    /// Returns the age in seconds up to which an unnamed object stays. A trash without a delay means
-    /// that no backup is under way.
+    /// Returns the age in seconds up to which an unnamed object stays. Whoever empties the trash now
+    /// has stopped all backups.
     const fn min_age(&self) -> i64 {
-        if self.repository.trash_delay().is_zero() { i64::MIN } else { MIN_OBJECT_AGE_SECONDS }
+        if self.repository.is_emptying_now() { i64::MIN } else { MIN_OBJECT_AGE_SECONDS }
     }
 
     /// Keeps the objects of a backup.

@@ -37,6 +37,10 @@ pub(super) struct Duty {
     /// Whether the chain was restored, and the bucket has neither a backup nor the start of an
     /// ancestor.
     pub(super) lacks_ancestor: bool,
+    /// The chain's own cutoff.
+    stored_cutoff: Option<Cutoff>,
+    /// The markers of the chain, and then those of each ancestor.
+    markers: Vec<BTreeSet<String>>,
     /// The marker that records `first`, if it is yet to be written.
     unrecorded: Option<String>,
     /// An ancestor's cutoff, as this chain is to store it.
@@ -93,11 +97,13 @@ impl Duty {
         let (directory, tag) = (Arc::clone(&chains[0].directory), owner_tag(&head.cluster));
         let (mut recorded, mut is_required, mut losses) = (Vec::new(), false, Vec::new());
         let mut names = BTreeSet::new();
+        let mut markers_by_chain = Vec::new();
         for (depth, chain) in chains.iter().enumerate() {
             let markers = chain.directory.names(MARKERS).await?;
             is_required |= depth == 0 && markers.contains(REQUIRED);
             recorded.push(markers.iter().filter_map(|name| parse_marker(name, &tag)).min());
-            names.extend(markers);
+            names.extend(markers.iter().cloned());
+            markers_by_chain.push(markers);
             for (name, object) in chain.directory.document_names(LOSSES).await? {
                 let loss = chain.directory.document::<Loss>(LOSSES, &name, &object).await?;
                 // After a restore to an earlier point, the sequences name other records.
@@ -150,7 +156,10 @@ impl Duty {
             // The backup that had the cutoff's chain hash may be among the lost ones.
             expired: cutoff.as_ref().map_or(0, |cutoff| cutoff.sequence).max(candidates.cutoff),
             cutoff: cutoff
+                .as_ref()
                 .and_then(|cutoff| Some((cutoff.sequence, cutoff.chain_hash.parse().ok()?))),
+            stored_cutoff: cutoff,
+            markers: markers_by_chain,
             lacks_ancestor,
             unrecorded,
             losses,
@@ -193,6 +202,16 @@ impl Duty {
 }
 
 impl Inventory {
+    /// Returns the names of the markers of the chain, and then those of each ancestor.
+    pub(crate) fn markers(&self) -> &[BTreeSet<String>] {
+        &self.duty.markers
+    }
+
+    /// Returns the cutoff of the ledger, which may be an ancestor's.
+    pub(crate) fn cutoff(&self) -> Option<&Cutoff> {
+        self.duty.stored_cutoff.as_ref().or(self.duty.inherited.as_ref())
+    }
+
     /// Returns the accepted losses that are yet to be logged in the chain.
     #[must_use]
     pub fn unlogged_losses(&self) -> &[Loss] {

@@ -21,6 +21,7 @@ mod replay;
 mod scrub;
 mod stored_tails;
 mod tail;
+mod transfer;
 mod walk;
 
 pub use crate::span::Cause;

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 
 impl Span {
     /// Returns the unverified times of its first and its last record, in Unix milliseconds.
-    async fn times(&self) -> Result<(u64, u64), BackupError> {
+    pub(crate) async fn times(&self) -> Result<(u64, u64), BackupError> {
         let content = self.download().await?.clip(self.first..=self.last);
         let content = content.map_err(|why| self.error(why))?;
         content.times().map(std::ops::RangeInclusive::into_inner).ok_or_else(|| {

@@ -3,12 +3,9 @@
 //! Invariant: success means that the earlier destination has no record of the ledger that the
 //! present one lacks, so that it may be retired.
 
-use super::{
-    Inventory, Span,
-    copy::{Plaintext, copy_with},
-};
+use super::{Inventory, Span, copy::copy_with};
 use crate::{
-    BackupError,
+    BackupError, age,
     history::LATEST,
     repository::{Paging, Repository},
     timeline::{Timeline, TimelineView},
@@ -29,8 +26,8 @@ pub async fn receive(
 /// have reached the nodes: whatever they have pruned before its start is then in `from`.
 ///
 /// # Errors
-/// A bucket failed, `from` has another history or a hole that `to` has too, or only `to` is
-/// encrypted. The same call continues the copy.
+/// A bucket failed, or `from` has another history or a hole that `to` has too. The
+/// same call continues the copy.
 pub async fn receive_history(
     from: &Repository,
     to: &Repository,
@@ -62,7 +59,7 @@ pub async fn receive_history(
             return target.take_over(&source).await;
         }
     }
-    let (_, source) = copy_with(from, to, Plaintext::Refused).await?;
+    let (_, source) = copy_with(from, to).await?;
     Inventory::open(to).await?.take_over(&source).await
 }
 
@@ -90,6 +87,7 @@ impl Inventory {
             self.check_increments_up_to(tail.timeline.manifest.sequence).await?;
         }
         source.copy_orders_to(self.repository()).await?;
+        age::copy_log(source, self).await?;
         self.orders().await?.check(self.first())?;
         self.repository().succeed(source.repository(), permit).await
     }

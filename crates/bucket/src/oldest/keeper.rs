@@ -7,6 +7,8 @@ pub enum Keeper {
     Age,
     /// A backup is held.
     Hold,
+    /// The age that gives it up is not confirmed.
+    UnconfirmedAge,
     /// Its age counts from the chain's newest record, which is old itself.
     IdleChain,
     /// Its object, or the next one, also has much later records.
@@ -56,6 +58,7 @@ impl Keeper {
         match self {
             Self::Age => ("age", "they are within the age"),
             Self::Hold => ("hold", "a backup is held"),
+            Self::UnconfirmedAge => ("unconfirmedAge", "the age is not confirmed"),
             Self::IdleChain => {
                 ("idleChain", "their age counts from the chain's newest record, so write any event")
             }

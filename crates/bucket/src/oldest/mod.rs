@@ -35,6 +35,7 @@ use object_store::path::Path;
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::RangeInclusive,
+    time::Duration,
 };
 
 /// The number of an ancestor's oldest objects among which one that can be read is sought.
@@ -114,7 +115,9 @@ impl OldestWatch {
     ) -> Result<Vec<Kept>, BackupError> {
         let inventory = Inventory::open_sparse(repository).await?;
         let now_ms = repository.now().as_millisecond().max(0).unsigned_abs();
-        let delay_ms = u64::try_from(repository.trash_delay().as_millis()).unwrap_or(u64::MAX);
+        let delay =
+            if repository.is_emptying_now() { Duration::ZERO } else { repository.trash_delay() };
+        let delay_ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
         let cutoff = repository.cutoff(&inventory.head.cluster).await?;
         let mut survey = Survey {
             repository,
@@ -325,7 +328,7 @@ impl Survey<'_> {
             let path = entry.found.location;
             let written_ms = entry.found.last_modified.timestamp_millis().max(0).unsigned_abs();
             let delay = delay_of(path.as_ref(), repository.trash_delay());
-            let is_due = repository.trash_delay().is_zero()
+            let is_due = repository.is_emptying_now()
                 || u128::from(self.now_ms.saturating_sub(written_ms)) >= delay.as_millis();
             let keeper = if is_due { directory.keeper_of_expired() } else { Keeper::Trash };
             match (&*entry.directory, watch.held_by(&path)) {

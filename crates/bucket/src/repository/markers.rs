@@ -3,9 +3,19 @@
 use super::{ChainStore, Listed, Paging, Repository, catalog::CatalogEntry, io::is_immutable};
 use crate::{BackupError, view::ManifestView};
 use cretoai_archive_rules::backup::{BackupState, Markers};
+use cretoai_types::Hash;
 use jiff::Timestamp;
 use object_store::path::Path;
 use std::collections::BTreeSet;
+
+/// What the marker of a verified backup says.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Verification {
+    /// The time up to which all re-reads are done.
+    pub(crate) cursor: Timestamp,
+    /// Whether its objects were read at another destination, from which a tool has copied them.
+    pub(crate) is_foreign: bool,
+}
 
 impl Repository {
     pub(super) fn verified_path(&self, id: &str) -> Path {
@@ -36,7 +46,8 @@ impl Repository {
     /// Marks a backup as verified, with all re-reads done that were due up to `cursor`.
     pub(crate) async fn mark_reread(&self, id: &str, cursor: Timestamp) -> Result<(), BackupError> {
         Box::pin(self.replicate_backup(id, &self.view(id).await?)).await?;
-        match self.write_raw(&self.verified_path(id), cursor.to_string().into()).await {
+        let content = format!("{cursor}{}", self.destination_annotation());
+        match self.write_raw(&self.verified_path(id), content.into()).await {
             // The marker of an earlier verification stays.
             Err(error) if is_immutable(&error) => Ok(()),
             written => written,
@@ -45,10 +56,23 @@ impl Repository {
 
     /// The cursor of a verified backup, unless its marker is missing or unreadable.
     pub async fn reread_cursor(&self, id: &str) -> Result<Option<Timestamp>, BackupError> {
-        match self.read(&self.verified_path(id), 64).await {
-            Err(error) if error.is_unreadable() => Ok(None),
-            text => Ok(String::from_utf8_lossy(&text?).parse().ok()),
-        }
+        Ok(self.verification(id).await?.map(|verification| verification.cursor))
+    }
+
+    /// Reads the marker of a verified backup, unless it is missing or unreadable.
+    pub(crate) async fn verification(&self, id: &str) -> Result<Option<Verification>, BackupError> {
+        let bytes = match self.read(&self.verified_path(id), 64).await {
+            Err(error) if error.is_unreadable() => return Ok(None),
+            bytes => bytes?,
+        };
+        let text = String::from_utf8_lossy(&bytes);
+        let is_foreign = text.ends_with(']') && !text.ends_with(&self.destination_annotation());
+        Ok(text.parse().ok().map(|cursor| Verification { cursor, is_foreign }))
+    }
+
+    /// Names this destination as an annotation of a timestamp (RFC 9557), which parsers skip.
+    fn destination_annotation(&self) -> String {
+        format!("[at={:.16}]", Hash::of_bytes(self.location().as_bytes()).to_string())
     }
 
     /// Records that a backup does not verify, because an object is lost or damaged.

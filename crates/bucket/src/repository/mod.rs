@@ -17,11 +17,10 @@
 //! PREFIX/CHAIN/filters/NAME       the merged filter of many summaries, encrypted likewise
 //! PREFIX/CHAIN/held/ID            there while the backup is exempt from retention
 //! PREFIX/CHAIN/annotated/OWNER.ID  there while the backup's CretoBackup has the hold annotation
-//! PREFIX/CHAIN/disputed/OWNER     there while the archiver's settings disagree with the cutoff
 //! PREFIX/CHAIN/unfinished/NAME    the segments that a cluster's unfinished backup has
 //! PREFIX/CHAIN/cutoffs/NAME       the point up to which records have expired; encrypted
 //! PREFIX/CHAIN/superseded/ID      there if the bucket refused to delete an outdated backup
-//! PREFIX/CHAIN/inventory/NAME     the sequence from which the bucket must hold the ledger
+//! PREFIX/CHAIN/inventory/NAME     the ledger's start, withdrawals, and the ages that were set
 //! PREFIX/CHAIN/losses/NAME        a hole that an administrator has accepted; encrypted
 //! PREFIX/CHAIN/erasures/NAME      an erasure order of the chain or an ancestor; encrypted
 //! PREFIX/CHAIN/erasures/present   there once the directory has an order
@@ -67,7 +66,7 @@ mod unreadable;
 mod versioning;
 
 pub use anchors::PACK_LEAVES;
-pub use cretoai_trash::{Consent, Reason as KeptReason, Settings as ExpirySettings};
+pub use cretoai_trash::{Consent, EmptyNow, Reason as KeptReason, Settings as ExpirySettings};
 pub(crate) use erasures::{BlindSpot, ERASURES};
 pub(crate) use identity::{ABANDON_EARLIER, IDENTITY};
 #[doc(hidden)]
@@ -220,6 +219,8 @@ pub struct Repository {
     /// Whether [`Self::with_trash`] has no effect.
     ignores_trash: bool,
     trash_delay: Duration,
+    /// A person's order to skip every wait of a prune.
+    empty_now: Option<EmptyNow>,
     root: Path,
     /// The directory that takes the marks of unreadable objects, also of an ancestor's.
     running_chain: Path,
@@ -262,6 +263,7 @@ impl Repository {
             live_store: None,
             ignores_trash: false,
             trash_delay: trash::DEFAULT_DELAY,
+            empty_now: None,
             running_chain: root.clone(),
             root,
             bucket: bucket.to_owned(),

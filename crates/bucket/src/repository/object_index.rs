@@ -104,6 +104,11 @@ impl ObjectIndex {
 }
 
 impl Repository {
+    /// Makes the next operation list the objects again, as a new process would.
+    pub fn forget_listings(&self) {
+        self.caches.indexes().clear();
+    }
+
     /// Lists all objects, or one response's worth after the name `after`. Also returns the last
     /// name, if more may follow.
     pub(super) async fn list_objects(

@@ -177,7 +177,7 @@ impl Repository {
         Ok(packed)
     }
 
-    pub(super) async fn unpacked(
+    pub(crate) async fn unpacked(
         &self,
         path: &Path,
         object: &Object,

@@ -86,7 +86,7 @@ impl Repository {
     }
 
     /// Stores the pages of a new manifest, and returns it in the form that names them.
-    pub(super) async fn paginate(&self, manifest: &ManifestView) -> Result<Manifest, BackupError> {
+    pub(crate) async fn paginate(&self, manifest: &ManifestView) -> Result<Manifest, BackupError> {
         let mut manifest = manifest.clone();
         manifest.pages.clear();
         if manifest.version < VERSION_3 {

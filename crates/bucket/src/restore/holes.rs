@@ -9,7 +9,6 @@ use crate::{
 };
 use cretoai_archive::Lineage;
 use std::ops::RangeInclusive;
-use tracing::warn;
 
 /// Lists the ledger's holes up to the timeline's end, each with whether its loss was accepted.
 /// `head` is the timeline's backup, if that has no marker and so no inventory would find it.
@@ -28,7 +27,7 @@ pub(super) async fn holes(
     Ok(holes.map(|hole| (hole.first..=hole.last, hole.accepted)).collect())
 }
 
-/// Takes an inventory that reaches the end of the timeline's backup, unless a page of that is lost.
+/// Takes an inventory that reaches the end of the timeline's backup.
 ///
 /// If the longest backups are incomplete, the inventory and the restore each fall back to another
 /// one. For example, the former may end at record 5 and the latter at 17. A hole at 6 would then
@@ -43,20 +42,43 @@ async fn inventory_for(
     if !crate::guard!(InventoryReachesSelection, timeline.is_latest && inventory.last() < end) {
         return Ok(inventory);
     }
-    let longer = async {
-        let TimelineView { manifest, lineage, .. } =
-            TimelineView::load(repository, &timeline.id, Paging::Sparse).await?;
-        if manifest.sequence <= inventory.last() {
-            return Ok(None);
-        }
-        Inventory::up_to(repository, manifest, lineage, Paging::Sparse).await.map(Some)
-    };
-    match longer.await {
-        // A short restore does not need the lost page, and must remain possible.
-        Err(error) if error.is_unreadable() => {
-            warn!(%error, last = inventory.last(), "cannot seek holes in the later records");
-            Ok(inventory)
-        }
-        longer => Ok(longer?.unwrap_or(inventory)),
+
+    let TimelineView { mut manifest, lineage, .. } =
+        TimelineView::load(repository, &timeline.id, Paging::Lazy).await?;
+    if manifest.sequence <= inventory.last() {
+        return Ok(inventory);
     }
+    let paging = match repository.view(&timeline.id).await {
+        Err(error) if error.is_unreadable() => {
+            if !crate::guard!(PreflightFindsSelectedGaps) {
+                return Ok(inventory);
+            }
+            drop_through_lost_page(repository, &mut manifest).await?;
+            Paging::Eager
+        }
+        view => {
+            manifest = view?;
+            Paging::Sparse
+        }
+    };
+    Inventory::up_to(repository, manifest, lineage, paging).await
+}
+
+/// Drops a backup's newest lost page, and all before it. An inventory then seeks those records in
+/// the other backups, and names the rest as holes.
+async fn drop_through_lost_page(
+    repository: &Repository,
+    manifest: &mut ManifestView,
+) -> Result<(), BackupError> {
+    for page in manifest.pages.clone().into_iter().rev() {
+        match repository.load_records(manifest, page.last..=page.last).await {
+            Err(error) if error.is_unreadable() => {
+                manifest.skip(manifest.count_through(page.last));
+                manifest.pages.retain(|later| later.last > page.last);
+                break;
+            }
+            loaded => _ = loaded?,
+        }
+    }
+    Ok(())
 }

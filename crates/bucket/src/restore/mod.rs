@@ -312,10 +312,7 @@ fn last_hidden(orders: &Orders, first: u64, end: u64) -> Result<Option<u64>, Bac
     let hidden =
         orders.last_hidden_by_discarded(first)?.filter(|_| crate::guard!(RestoreWithholdsHidden));
     if hidden >= Some(end) {
-        return Err(BackupError::Settings(format!(
-            "no record is left to restore, because a later order hides an entry of record {end}; \
-             choose a point before the hidden entries, or one after them"
-        )));
+        return Err(BackupError::EndHidden(end));
     }
     Ok(hidden)
 }

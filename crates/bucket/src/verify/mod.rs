@@ -519,11 +519,16 @@ async fn incremental(
     base: &str,
     reread: Reread,
 ) -> Result<(Verified, Timestamp), BackupError> {
-    let cursor = repository.reread_cursor(base).await?;
+    let marker = repository.verification(base).await?;
+    let cursor = marker.map(|marker| marker.cursor);
+    // A tool may keep the times of the objects that it copies, so those do not show its writes. It may
+    // also have left out the marker, which tells where the base was verified.
+    let is_foreign = marker.is_none_or(|marker| marker.is_foreign);
+    let is_foreign = crate::guard!(VerifyIsBoundToDestination, is_foreign);
     let published_at = repository.stat_manifest(base).await?.written_at();
     let mut base = repository.view(base).await?;
     let listing = repository.checked_listing().await?;
-    let is_unread = |found: Stored| is_rewritten(&found.written_at(), &published_at);
+    let is_unread = |found: Stored| is_foreign || is_rewritten(&found.written_at(), &published_at);
     listing.load_suspects(manifest).await?;
     listing.load_pages_with(manifest, is_unread).await?;
     repository.align(manifest, &mut base).await?;

@@ -147,6 +147,7 @@ impl Checks {
         metrics.archived_until.reset();
         metrics.archive_max_lag.reset();
         metrics.archive_degraded.reset();
+        metrics.first_expiry.reset();
         metrics.anchors_unwitnessed.reset();
         metrics.history_unavailable.reset();
         metrics.superseded.reset();
@@ -165,6 +166,9 @@ impl Checks {
                 && let Some((until, max_lag)) = lag.metrics()
             {
                 metrics.archive_degraded.with_label_values(cluster).set(lag.is_degraded().into());
+                let first_expiry = lag.status.first_expiry.as_ref();
+                let first_expiry = first_expiry.map_or(0, |time| time.0.as_second());
+                metrics.first_expiry.with_label_values(cluster).set(first_expiry);
                 metrics
                     .anchors_unwitnessed
                     .with_label_values(cluster)

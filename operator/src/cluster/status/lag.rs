@@ -32,6 +32,8 @@ pub(crate) struct Report {
     /// Releases before 0.9 do not tell.
     #[serde(rename = "oldestRecord")]
     oldest_record: Option<OldestRecordStatus>,
+    #[serde(rename = "firstExpiry")]
+    first_expiry: Option<Time>,
 }
 
 impl Report {
@@ -123,7 +125,12 @@ impl Lag {
         if let Some(report) = best {
             status.trash.clone_from(&report.trash);
             status.oldest_record.clone_from(&report.oldest_record);
+            status.first_expiry.clone_from(&report.first_expiry);
         }
+        let state = match &status.first_expiry {
+            Some(time) => format!("{state}; the first records expire from {} on", time.0),
+            None => state,
+        };
         let finding = match (status.lag_seconds, cause) {
             _ if is_stopped => ("Unknown", "NotRunning", format!("no chain runs; {state}")),
             (_, Some(cause)) if !status.problems.is_empty() => {
@@ -336,6 +343,18 @@ mod tests {
             assert_eq!(json!(lag.status.oldest_record), oldest);
             assert_eq!(lag.is_degraded(), is_degraded);
         }
+    }
+
+    #[test]
+    fn first_expiry_is_announced_and_degrades_nothing() {
+        let mut world = World::healthy();
+        let mut response = json!(report(9, 5));
+        response["firstExpiry"] = json!("2027-02-01T00:00:00Z");
+
+        assert_eq!(world.check_json(1010, json!([response])), ("True", "Archiving"));
+        let lag = world.lag.unwrap();
+        assert_eq!(json!(lag.status.first_expiry), response["firstExpiry"]);
+        assert!(lag.finding.2.ends_with("expire from 2027-02-01T00:00:00Z on"));
     }
 
     #[test]

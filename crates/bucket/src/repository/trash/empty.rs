@@ -7,7 +7,7 @@ use crate::{
     repository::{Paging, Repository, age},
     verify::read_lineage,
 };
-use cretoai_trash::{DISPUTED, Decoder, Expiry, Purge, Records, Settings, Verdict};
+use cretoai_trash::{Decoder, Expiry, Purge, Records, Settings, Verdict};
 use cretoai_types::Hash;
 use tracing::warn;
 
@@ -58,7 +58,13 @@ impl ChainStore {
     /// Starts a run that deletes for good.
     pub(crate) async fn purge(&self, settings: Settings) -> Result<Purge<'_, Self>, BackupError> {
         let any_age = Settings { max_age_days: Some(0), expires_ancestors: true, ..settings };
-        let settings = if crate::guard!(TrashNeedsSettings) { settings } else { any_age };
+        let lacks_age = self.repository.is_emptying_now() && settings.max_age_days.is_none();
+        let applies = if lacks_age {
+            crate::guard!(EmptyingNeedsAge)
+        } else {
+            crate::guard!(TrashNeedsSettings)
+        };
+        let settings = if applies { settings } else { any_age };
         Box::pin(Purge::begin(self, settings)).await
     }
 
@@ -71,7 +77,7 @@ impl ChainStore {
     ) -> Result<(), BackupError> {
         match self.delete_due(settings, limit, emptied).await {
             // A retention policy that is longer than the delay releases the entries later.
-            Err(error) if error.is_retained() && !self.repository.trash_delay.is_zero() => Ok(()),
+            Err(error) if error.is_retained() && !self.repository.is_emptying_now() => Ok(()),
             result => result,
         }
     }
@@ -84,7 +90,8 @@ impl ChainStore {
     ) -> Result<(), BackupError> {
         let repository = self.repository.clone();
         let is_old = |found: &_| {
-            age(found, repository.now()).max(0).unsigned_abs() >= repository.trash_delay.as_secs()
+            let seconds = age(found, repository.now()).max(0).unsigned_abs();
+            repository.is_emptying_now() || seconds >= repository.trash_delay.as_secs()
         };
         let entries = repository.trash().await?;
         if !entries.iter().any(|entry| is_old(&entry.found)) {
@@ -173,7 +180,7 @@ impl Repository {
     }
 
     /// Deletes the entries of the trash that are older than the delay, and whose content can be
-    /// read elsewhere. It has no age, so expired records go only with a delay of zero. It also
+    /// read elsewhere. It has no age, so expired records stay. It also
     /// covers the chains that this one continues, in batches.
     ///
     /// # Errors
@@ -201,7 +208,8 @@ pub(crate) async fn empty_trash(
     repository: &Repository,
     mut settings: Settings,
 ) -> Result<Emptied, BackupError> {
-    let (mut emptied, is_urgent) = (Emptied::default(), repository.trash_delay.is_zero());
+    let mut emptied = Emptied::default();
+    let is_urgent = repository.is_emptying_now();
     Box::pin(ChainStore::new(repository).empty(settings, usize::MAX, &mut emptied)).await?;
     let stores = repository.ancestor_stores().await?;
     if stores.is_empty() {
@@ -220,7 +228,6 @@ pub(crate) async fn empty_trash(
         Ok(has_hold) => has_hold,
         Err(error) => return tolerate(error).and(Ok(emptied)),
     };
-    settings.is_disputed |= is_urgent && !repository.list(DISPUTED).await?.is_empty();
     for store in stores {
         let has_deadline = is_urgent || store.inherited_expiry.sequence > 0;
         let limit = if has_deadline { usize::MAX } else { ANCESTOR_BATCH };

@@ -30,7 +30,6 @@ impl KeptEntry {
             Reason::Undecodable => "undecodable",
             Reason::Held => "held",
             Reason::NoAge => "no_age",
-            Reason::Disputed => "disputed",
             Reason::WithinAge => "within_age",
             Reason::OfAncestor => "of_ancestor",
         }
@@ -57,11 +56,6 @@ impl KeptEntry {
             Reason::NoAge => {
                 "only an age deletes expired records, so pass the archiver's --max-age-days, and \
                  its --expire-ancestors"
-            }
-            Reason::Disputed => {
-                "the archiver's last settings disagree with the cutoff; `cretoai-backup \
-                 withdraw-cutoff` brings the records back, and --max-age-days deletes those that \
-                 are so old"
             }
             Reason::WithinAge => {
                 "its records have expired, but are younger than --max-age-days; `cretoai-backup \

@@ -29,7 +29,7 @@ pub use withdrawal::Withdrawn;
 use super::Repository;
 use crate::{BackupError, environment::Environment, manifest::Object, view::ManifestView};
 use bytes::Bytes;
-use cretoai_trash::{Consent, Error, Reader, TRASH, Written, original};
+use cretoai_trash::{Consent, EmptyNow, Error, MIN_DELAY, Reader, TRASH, Written, original};
 use object_store::{ObjectMeta, path::Path};
 use std::{
     sync::{Arc, PoisonError},
@@ -77,11 +77,25 @@ impl Entry {
 }
 
 impl Repository {
-    /// Sets the time for which a removed object stays in the trash. With zero, pruning also waits
-    /// for no unfinished backup and no replica, so all other writers must have been stopped.
+    /// Sets the time for which a removed object stays in the trash, unless that is too short.
     #[must_use]
-    pub fn with_trash_delay(self, trash_delay: Duration) -> Self {
-        Self { trash_delay, ..self }
+    pub(crate) fn with_trash_delay(self, delay: Duration) -> Self {
+        if delay < MIN_DELAY {
+            tracing::warn!("{DELAY_VARIABLE} is less than the least delay, so one day applies");
+        }
+        Self { trash_delay: delay.max(MIN_DELAY), ..self }
+    }
+
+    /// Lets a prune empty the trash at once. It then also waits for no unfinished backup and no
+    /// replica, so all other writers must have been stopped.
+    #[must_use]
+    pub fn emptying_now(self, order: EmptyNow) -> Self {
+        Self { empty_now: Some(order), ..self }
+    }
+
+    /// Whether a person has ordered a prune to skip every wait.
+    pub(crate) const fn is_emptying_now(&self) -> bool {
+        self.empty_now.is_some()
     }
 
     /// Returns the time for which a removed object stays in the trash.

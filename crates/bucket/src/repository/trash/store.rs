@@ -8,7 +8,7 @@ use crate::{
 };
 use async_trait::async_trait;
 use bytes::Bytes;
-use cretoai_trash::{ANNOTATED, Expiry, HELD, Integrity, Read, Store};
+use cretoai_trash::{ANNOTATED, EmptyNow, Expiry, HELD, Integrity, Read, Store};
 use object_store::{Error, ObjectStore, ObjectStoreExt, PutMode, path::Path};
 use std::{
     collections::BTreeMap,
@@ -160,5 +160,9 @@ impl Store for ChainStore {
 
     fn delay(&self) -> Duration {
         if crate::guard!(TrashWaits) { self.repository.trash_delay } else { Duration::ZERO }
+    }
+
+    fn empty_now(&self) -> Option<EmptyNow> {
+        self.repository.empty_now
     }
 }

@@ -8,21 +8,16 @@
 use super::{ChainStore, Entry, Held, read_held};
 use crate::{
     BackupError,
-    clock::timestamp,
     manifest::Object,
     repository::{Paging, Repository, superseded},
 };
-use cretoai_archive_rules::{
-    deadline::is_large,
-    ranges::{count, covers},
-};
+use cretoai_archive_rules::ranges::{count, covers};
 use cretoai_trash::{Decoder, Reason, Records, Settings, Store, delay_of};
 use jiff::Timestamp;
 use object_store::path::Path;
 use serde::Serialize;
 use std::{
     collections::{BTreeMap, BTreeSet},
-    ops::RangeInclusive,
     sync::atomic::Ordering,
 };
 
@@ -57,19 +52,11 @@ pub struct ExpiryReport {
     pub only_in_trash: Option<OnlyInTrash>,
     /// Why the settings would keep records that the cutoff has given up, and that can return.
     pub objection: Option<Reason>,
-    /// Whether the settings disagree with the cutoff at all. Unlike `objection`, this covers the
-    /// records that no backup names any more, and that have not reached the trash yet.
-    pub is_disputed: bool,
-    /// The times of the first and the last record that only the trash has, if they are so far apart
-    /// that the age may be mistyped.
-    #[doc(hidden)]
-    pub large_period: Option<[Timestamp; 2]>,
 }
 
 /// An entry with expired records.
 struct Remnant {
     records: Records,
-    times_ms: RangeInclusive<u64>,
     written: Timestamp,
     due: Timestamp,
     objection: Option<Reason>,
@@ -138,8 +125,7 @@ impl TrashWatch {
                     let objection =
                         settings.objection(*times_ms.end(), *records.end() > own_end, now_ms);
                     if !covers(copies.iter().cloned(), &records) {
-                        let times_ms = times_ms.clone();
-                        remnants.push(Remnant { records, times_ms, written, due, objection });
+                        remnants.push(Remnant { records, written, due, objection });
                     }
                 }
                 listed.insert(found.location);
@@ -153,9 +139,7 @@ impl TrashWatch {
         let objection = against_cutoff.filter(|_| waiting);
         let objection = objection.or_else(|| remnants.iter().find_map(|entry| entry.objection));
         let only_in_trash = summarize(repository, &remnants, &backed_up).await?;
-        let is_disputed = objection.or(against_cutoff).is_some();
-        let large_period = large_period(repository, &remnants).await?;
-        Ok(Some(ExpiryReport { only_in_trash, objection, is_disputed, large_period }))
+        Ok(Some(ExpiryReport { only_in_trash, objection }))
     }
 
     /// Reads the entries that are new. One that cannot be read is left to the run that empties the
@@ -177,37 +161,6 @@ impl TrashWatch {
         }
         Ok(())
     }
-}
-
-/// Returns the period of the `remnants` that the settings give up, if it makes a large expiry.
-///
-/// Under a retention policy, ordinary expiries pile up in the trash for months. So do their
-/// cutoffs, and the records of each cutoff are judged by themselves.
-async fn large_period(
-    repository: &Repository,
-    remnants: &[Remnant],
-) -> Result<Option<[Timestamp; 2]>, BackupError> {
-    let delay_ms = u64::try_from(repository.trash_delay.as_millis()).unwrap_or(u64::MAX);
-    let large = |entries: &[&Remnant]| {
-        let first = entries.iter().map(|entry| *entry.times_ms.start()).min()?;
-        let last = entries.iter().map(|entry| *entry.times_ms.end()).max()?;
-        is_large(first, last, delay_ms).then(|| [first, last].map(timestamp))
-    };
-    let mut leaving = Vec::from_iter(remnants.iter().filter(|entry| entry.objection.is_none()));
-    let whole = large(&leaving);
-    if whole.is_none() || !refuses_deletes_by_policy(repository).await? {
-        return Ok(whole);
-    }
-    let mut names = repository.names("cutoffs").await?;
-    let removed = repository.trash().await?.into_iter().filter(|it| it.directory == "cutoffs");
-    names.extend(removed.map(|entry| entry.name));
-    let sequence_of = |name: &String| name.split('-').next()?.parse::<u64>().ok();
-    let cutoffs = BTreeSet::from_iter(names.iter().filter_map(sequence_of));
-    let previous = |entry: &Remnant| cutoffs.range(..entry.records.end()).next_back();
-    // The cutoffs before the oldest one that is left may have been many.
-    leaving.retain(|entry| previous(entry).is_some() || entry.due > repository.now());
-    leaving.sort_by_key(|entry| *entry.records.end());
-    Ok(leaving.chunk_by(|one, next| previous(one) == previous(next)).find_map(large))
 }
 
 /// Returns the records of the verified backups that the key ring reads.

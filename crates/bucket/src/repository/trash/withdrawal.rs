@@ -39,8 +39,6 @@ struct Remnant {
     last: u64,
     /// Its entries in the trash.
     entries: Vec<Entry>,
-    /// Whether it is in the trash or on its way there. An ancestor may keep expired objects.
-    is_leaving: bool,
 }
 
 /// Returns the time from which the archiver has counted the age for a cutoff.
@@ -84,8 +82,7 @@ impl Repository {
                 Ok(Some((_, first, last))) if first.sequence.0 <= end => {
                     let entries =
                         Vec::from_iter(entries.iter().filter(|entry| entry.name == *name).cloned());
-                    let is_leaving = !entries.is_empty() || self.root == self.running_chain;
-                    remnants.push(Remnant { first, last: last.min(end), entries, is_leaving });
+                    remnants.push(Remnant { first, last: last.min(end), entries });
                 }
                 Ok(_) => {}
                 Err(error) if error.is_outage() => return Err(error),
@@ -115,11 +112,8 @@ impl Repository {
         }
         remnants.sort_by_key(|remnant| remnant.last);
         let (mut earlier, mut entries) = (cutoff.clone(), Vec::new());
+        // A lost object must not cost the records before it, so a gap becomes a hole.
         while let Some(remnant) = remnants.pop() {
-            // A lost object must not cost the records before it, so a gap becomes a hole.
-            if remnant.last < earlier.sequence && !remnant.is_leaving {
-                continue;
-            }
             let Proposal { sequence, prev, time_ms, .. } = remnant.first;
             entries.extend(remnant.entries);
             if sequence.0 <= earlier.sequence {
@@ -172,18 +166,6 @@ impl Repository {
             self.put_document("cutoffs", earlier.sequence, &document).await?;
         }
         let (sequence, tag) = (earlier.sequence, owner_tag(&old.cluster));
-        self.mark_twice(MARKERS, &format!("{WITHDRAWN}{sequence}-{}-{tag}", computed_ms(old)))
-            .await?;
-        // Release 0.6 knows no withdrawals, and would obey the old document.
-        for (name, object) in self.document_names("cutoffs").await? {
-            if let Some(cutoff) = self.document::<Cutoff>("cutoffs", &name, &object).await?
-                && self.is_withdrawn(&cutoff).await?
-                && let Err(error) = self.remove_document("cutoffs", &name).await
-            {
-                tracing::warn!(%error, "programs of release 0.6 still obey the withdrawn cutoff");
-                break;
-            }
-        }
-        Ok(())
+        self.mark_twice(MARKERS, &format!("{WITHDRAWN}{sequence}-{}-{tag}", computed_ms(old))).await
     }
 }

@@ -36,11 +36,11 @@ pub(super) fn plan_archiver(planner: &mut Planner<'_>) -> Result<()> {
         Some(days) => expiry::setting(cluster, days, snapshot.backups()?),
         None => Ok(Vec::new()),
     };
-    let mut variables = expiry.clone().unwrap_or_default();
-    if variables.is_empty() {
+    if !expiry.as_ref().is_ok_and(|variables| !variables.is_empty()) {
         planner.plan.assessment.expiry_note =
-            pods.iter().find_map(expiry::still_enabled).or(expiry.err());
+            pods.iter().find_map(expiry::still_enabled).or(expiry.clone().err());
     }
+    let mut variables = expiry.unwrap_or_else(|_| vec![expiry::pause()]);
     variables.extend(expiry::holds(cluster, snapshot.backups()?));
     let (mut spec, known) = (spec.clone(), &snapshot.due.destinations);
     spec.anchoring.take_if(|_| destinations::has_later_source(known, backup));

@@ -10,6 +10,8 @@ use k8s_openapi::api::core::v1::{EnvVar, Pod};
 use kube::ResourceExt;
 
 const VARIABLE: &str = "CRETO_RECORDS_MAX_AGE_DAYS";
+const CONFIRMATION: &str = "CRETO_RECORDS_CONFIRM_EXPIRY_BEFORE";
+const PAUSE: &str = "CRETO_RECORDS_PAUSE_EXPIRY";
 const ANCESTORS: &str = "CRETO_RECORDS_EXPIRE_ANCESTORS";
 
 /// A warning about a pod that still has the setting after it was withheld.
@@ -44,7 +46,14 @@ pub(crate) fn setting(
     if records.is_some_and(|records| records.expire_ancestors == Some(true)) {
         variables.push(variable(ANCESTORS, "true"));
     }
+    let confirmation = records.and_then(|records| records.confirm_expiry_before.as_deref());
+    variables.extend(confirmation.map(|date| variable(CONFIRMATION, date)));
     Ok(variables)
+}
+
+/// Tells the archiver that its age is only withheld, so that it needs no confirmation afterwards.
+pub(crate) fn pause() -> EnvVar {
+    variable(PAUSE, "true")
 }
 
 /// Names the held backups to the archiver, which notes them in the bucket for manual commands. An

@@ -1,0 +1,149 @@
+//! Finds out which age is in force, and tells people of one that needs their confirmation.
+//!
+//! Invariant: nothing expires, and no expired record leaves the trash, before the first review.
+
+use super::{Archiver, Inventory};
+use crate::{BackupError, repository::ExpirySettings};
+use cretoai_archive_rules::age::{Decision, NOTICE_MS, Request};
+use cretoai_bucket::{age::Review, clock::timestamp, guard};
+use jiff::{Timestamp, civil::Date, tz::Offset};
+use tracing::warn;
+
+const DAY_MS: u64 = 86_400_000;
+
+/// What a person has set for the expiry of records.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct AgeSettings {
+    /// The age from which records expire. Without one, none leaves the trash either.
+    pub max_age_days: Option<u64>,
+    /// The date in UTC before which a new age may give up stored records.
+    pub confirmed_before: Option<Date>,
+    /// Whether the age is only withheld for a while, so that it needs no confirmation afterwards.
+    pub is_paused: bool,
+}
+
+impl AgeSettings {
+    fn request(self) -> Request {
+        let since_epoch = |date: Date| date.duration_since(Date::constant(1970, 1, 1)).as_millis();
+        let confirmed_before_ms =
+            self.confirmed_before.and_then(|date| since_epoch(date).try_into().ok());
+        Request { days: self.max_age_days, confirmed_before_ms }
+    }
+}
+
+fn date_of(time_ms: u64) -> Date {
+    Offset::UTC.to_datetime(timestamp(time_ms)).date()
+}
+
+/// The settings, and what the bucket makes of them.
+#[derive(Default)]
+pub(super) struct Age {
+    pub(super) settings: AgeSettings,
+    review: Option<Review>,
+}
+
+impl Age {
+    pub(super) fn decision(&self) -> Option<Decision> {
+        self.review.map(|review| review.decision)
+    }
+
+    pub(super) fn needs_confirmation(&self) -> bool {
+        self.decision().is_some_and(|decision| decision.needs_confirmation())
+    }
+
+    /// Describes the requested age and the step that confirms it, if it needs that.
+    pub(super) fn unconfirmed(&self) -> Option<String> {
+        let Review { decision, oldest_ms, time_ms } =
+            self.review.filter(|review| review.decision.needs_confirmation())?;
+        let days = decision.change.days.filter(|_| guard!(StatusNamesUnconfirmedAge))?;
+
+        let before_ms = self.settings.request().expires_before_ms(time_ms)?;
+        let before = date_of(before_ms.next_multiple_of(DAY_MS));
+        let from = oldest_ms.map(|time_ms| format!(" from {}", date_of(time_ms)));
+        let in_force = match decision.days_in_force {
+            Some(days) => format!("{days} days stay in force"),
+            None => "nothing expires".to_owned(),
+        };
+        Some(format!(
+            "the age of {days} days would delete the records{} until {before}, so {in_force}; \
+             correct it, or confirm it with spec.backup.records.confirmExpiryBefore or \
+             --confirm-expiry-before {before}",
+            from.unwrap_or_default()
+        ))
+    }
+}
+
+impl Archiver {
+    /// Sets the age from which records expire.
+    #[must_use]
+    pub fn with_age(self, settings: AgeSettings) -> Self {
+        let is_paused = settings.is_paused || self.state().age.settings.is_paused;
+        self.state().age.settings = AgeSettings { is_paused, ..settings };
+        self
+    }
+
+    /// Returns the time of the ledger's first expiry, from a week before until it has happened.
+    #[must_use]
+    pub fn first_expiry(&self) -> Option<Timestamp> {
+        let state = self.state();
+        let time_ms =
+            state.age.decision()?.first_expiry_ms.filter(|_| !state.expired.has_cutoff)?;
+        let is_near = self.repository.now() >= timestamp(time_ms.saturating_sub(NOTICE_MS));
+        guard!(FirstExpiryIsAnnounced, is_near).then(|| timestamp(time_ms / 1000 * 1000))
+    }
+
+    /// Returns the settings by which the trash deletes. It computes the age by itself.
+    pub(super) fn expiry_settings(&self) -> ExpirySettings {
+        let decision = self.state().age.decision();
+        ExpirySettings {
+            max_age_days: decision.and_then(|decision| decision.days_in_force),
+            expires_ancestors: self.expires_ancestors,
+            ..ExpirySettings::default()
+        }
+    }
+
+    /// As [`Self::expiry_settings`], with the age that a person has set.
+    pub(super) fn requested_expiry_settings(&self) -> ExpirySettings {
+        let max_age_days = self.state().age.settings.max_age_days;
+        ExpirySettings { max_age_days, ..self.expiry_settings() }
+    }
+
+    /// Reviews the age unless that has been done.
+    pub(super) async fn ensure_age_reviewed(&self) -> Result<(), BackupError> {
+        let is_reviewed = self.state().age.review.is_some();
+        if is_reviewed { Ok(()) } else { self.review_age_again().await }
+    }
+
+    /// Reviews the age, if there is one, against a new inventory.
+    pub(super) async fn review_age_again(&self) -> Result<(), BackupError> {
+        if self.state().age.settings.max_age_days.is_none() {
+            return Ok(());
+        }
+        self.review_age(&Inventory::open_sparse(&self.repository).await?).await
+    }
+
+    /// Logs the settings in the bucket, and finds the age in force.
+    pub(super) async fn review_age(&self, inventory: &Inventory) -> Result<(), BackupError> {
+        let settings = self.state().age.settings;
+        let mut running_days = None;
+        if settings.max_age_days.is_some() {
+            running_days = self.running_age_days().await?;
+        } else if guard!(AgeSurvivesPause, settings.is_paused) {
+            return Ok(());
+        }
+
+        let mut log = self.age_log.lock().await;
+        let request = settings.request();
+        let review = log.review(&self.repository, inventory, &self.cluster, request, running_days);
+        let review = Box::pin(review).await?;
+
+        self.state().age.review = Some(review);
+        if let Some(message) = self.state().age.unconfirmed() {
+            warn!("{message}");
+        }
+        if let Some(time) = self.first_expiry() {
+            warn!("the ledger's first records expire from {time} on; check the age");
+        }
+        Ok(())
+    }
+}
