@@ -22,15 +22,14 @@ pub struct Anchoring {
         .message("takeOverFrom is the old cluster's status.chainId, 64 hexadecimal digits"))]
     pub take_over_from: Option<String>,
     /// Raise it to start a new log after the old one or its key was lost. Witnesses and auditors
-    /// must then add the new log's key. It cannot go back. The default is 1. Needs images of 0.4.0
-    /// or later.
+    /// must then add the new log's key. It cannot go back. The default is 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1000))]
     pub origin_number: Option<i32>,
     /// Name of the log that this cluster's chain starts, such as ledger.example.com/west-1. Give
     /// each standby a new one, so that the witnesses can learn status.standby.anchorKey before a
     /// failover. Only a log of this name is taken over, and an existing log keeps its name. The
-    /// default follows from the chain ID. Needs images of 0.7.0 or later.
+    /// default follows from the chain ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 200))]
     #[x_kube(validation = Rule::new("self.matches('^[A-Za-z0-9./_-]+$')")

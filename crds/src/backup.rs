@@ -147,7 +147,7 @@ pub struct Continuous {
     #[schemars(range(min = 10, max = 3600))]
     pub max_lag_seconds: i32,
     /// Has witnesses cosign an anchor every minute, so that an auditor can detect a rewritten
-    /// history. Needs images of 0.3.0 or later.
+    /// history.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub anchoring: Option<Anchoring>,
     /// Has the gateway serve pruned records from the bucket. It is on by default if
@@ -396,12 +396,12 @@ pub struct Recovery {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time: Option<Time>,
     /// For a switchover: `status.chainEnd` of the hibernated cluster. The restore is retried until
-    /// the bucket ends exactly there, and lacks no record. Needs a node image of 0.6.0 or later.
+    /// the bucket ends exactly there, and lacks no record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 84), pattern(r"^[0-9a-f]{64}:[0-9]{1,19}$"))]
     pub end: Option<String>,
     /// Restores only about this many MiB of the newest records. The bucket then has the only copy
-    /// of the others, so this needs a history reader. Node images before 0.6.0 restore all records.
+    /// of the others, so this needs a history reader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1_073_741_824))]
     pub newest_mb: Option<i32>,

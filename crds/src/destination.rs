@@ -13,10 +13,10 @@ pub struct Destination {
     /// A bucket of Amazon S3 or a compatible server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub s3: Option<S3>,
-    /// A container of Azure Blob Storage. Needs a node image of 0.2.0 or later.
+    /// A container of Azure Blob Storage.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub azure: Option<Azure>,
-    /// A bucket of Google Cloud Storage. Needs a node image of 0.2.0 or later.
+    /// A bucket of Google Cloud Storage.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gcs: Option<Gcs>,
     /// Secret in this namespace whose key CRETO_BACKUP_KEY holds 64 hexadecimal digits. Backups are

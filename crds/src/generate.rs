@@ -10,9 +10,6 @@ use serde_json::{Value, json};
 /// and all annotations together may have 256 KiB.
 const MAX_JSON_BYTES: usize = 240 * 1024;
 
-/// A size that no check applies: Kubernetes limits a definition's JSON, not its YAML.
-pub const MAX_YAML_BYTES: usize = 176 * 1024;
-
 /// Kubernetes' own pattern of quantities.
 const QUANTITY: &str = concat!(
     r"^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))",

@@ -48,7 +48,7 @@ pub use gateway::{
     AccessRecord, Cors, EnvKey, EnvSource, Gateway, GatewayEnv, GatewayService, GatewayTls,
     GatewayTokens, ParentRef, Route, ServiceType, TrafficPolicy,
 };
-pub use generate::{MAX_YAML_BYTES, backup_crd, crd, files};
+pub use generate::{backup_crd, crd, files};
 pub use history::History;
 pub use members::{ExternalMember, Members};
 pub use platform::{INHERITED_KEYS, InheritedMetadata, Placement, Placements};
@@ -70,5 +70,5 @@ pub const PROTOCOL_VERSION: &str = "cretoai.io/protocol-version";
 /// newest sequence, so it has no effect once the node has moved on.
 pub const REJOIN_AT: &str = "cretoai.io/rejoin-at";
 
-/// The loopback port of `cretoai-operator relay`.
+/// The loopback port of `cretoai-backup proxy`.
 pub const RELAY_PORT: u16 = 3128;

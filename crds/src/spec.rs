@@ -589,7 +589,7 @@ pub struct Consensus {
     pub max_pending_vertices: i32,
     /// The decision budget: most decisions per second, from protocol version 2 on. The default is
     /// 200. A lower value saves traffic and disk space, and adds latency for every client; lingerMs
-    /// in spec.api.intake.topics does so for one topic. Nodes of release 0.1 do not start with it.
+    /// in spec.api.intake.topics does so for one topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1000))]
     pub max_decisions_per_second: Option<i32>,

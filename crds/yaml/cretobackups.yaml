@@ -163,7 +163,7 @@ spec:
                 nullable: true
                 properties:
                   azure:
-                    description: A container of Azure Blob Storage. Needs a node image of 0.2.0 or later.
+                    description: A container of Azure Blob Storage.
                     nullable: true
                     properties:
                       account:
@@ -229,7 +229,7 @@ spec:
                     nullable: true
                     type: string
                   gcs:
-                    description: A bucket of Google Cloud Storage. Needs a node image of 0.2.0 or later.
+                    description: A bucket of Google Cloud Storage.
                     nullable: true
                     properties:
                       bucket:

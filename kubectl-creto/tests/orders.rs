@@ -1045,6 +1045,13 @@ async fn first_step_follows_the_cause() {
                 pod["status"]["containerStatuses"] = json!([{ "name": "node", "state": state }]);
             }
             set_condition(parts, [kind, status, reason, &message]);
+            if message.contains("the API server refuses") {
+                let rejection = cretoai_crds::conditions::RejectionReason::classify(&message);
+                set_condition(parts, ["Admitted", "False", rejection.as_str(), &message]);
+            }
+            if reason == "HostLost" {
+                parts["cluster"]["status"]["lostNodes"] = json!(["host-a"]);
+            }
         };
         let output = World::new(None, edit).await.done(&["status", "prod", "-o", "json"]).await;
         let steps = serde_json::from_str::<Value>(&output).unwrap()["next"].take();

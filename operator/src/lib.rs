@@ -26,7 +26,6 @@ pub mod metrics;
 pub mod names;
 pub mod nodes;
 pub mod quantity;
-pub mod relay;
 #[doc(hidden)]
 pub mod render;
 pub mod resources;

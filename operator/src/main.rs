@@ -7,17 +7,15 @@ use cretoai_serve::{logging, threads};
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    let is_relay = std::env::args_os().skip(1).eq(["relay"]);
-    let arguments = (!is_relay).then(Arguments::parse);
+    let arguments = Arguments::parse();
     match threads::runtime().build().context("starting the runtime") {
         Ok(runtime) => logging::ended(runtime.block_on(start(arguments))),
         Err(error) => logging::ended(Err(error)),
     }
 }
 
-async fn start(arguments: Option<Arguments>) -> Result<()> {
+async fn start(arguments: Arguments) -> Result<()> {
     logging::init().context("starting the logging thread")?;
-    let Some(arguments) = arguments else { return Ok(cretoai_operator::relay::run().await?) };
     rustls::crypto::aws_lc_rs::default_provider()
         .install_default()
         .map_err(|_| anyhow!("another TLS provider was installed before ours"))?;

@@ -1,9 +1,49 @@
-//! Compares the versions that nodes report.
+//! Decides which releases the operator manages: its own, the previous one and all later ones.
+//!
+//! An older image gets the reason `ImageTooOld`. No chain is created with it, and no record is
+//! pruned or expires until `spec.image` is upgraded. Backups go on.
 
-/// Whether every version in a comma-separated list is at least this major and minor version.
-pub(crate) fn at_least(versions: &str, least: (u32, u32)) -> bool {
-    versions.split(',').all(|version| {
+use cretoai_crds::CretoClusterStatus;
+
+/// The major and the minor version of the previous release.
+const OLDEST_SUPPORTED: (u32, u32) = (0, 9);
+
+/// Whether a version in this comma-separated list is too old. Text that is no version is not.
+pub(crate) fn is_too_old(versions: &str) -> bool {
+    versions.split(',').any(|version| {
         let mut numbers = version.trim().split('.').map_while(|number| number.parse().ok());
-        numbers.next().zip(numbers.next()).is_some_and(|found| found >= least)
+        numbers.next().zip(numbers.next()).is_some_and(|found| found < OLDEST_SUPPORTED)
     })
+}
+
+/// Returns the message for `subject`, which is too old, and whose image is set in `field`.
+pub(crate) fn refusal(subject: &str, field: &str) -> String {
+    let (major, minor) = OLDEST_SUPPORTED;
+    format!(
+        "{subject} is too old for this operator; set {field} to release {major}.{minor} or later"
+    )
+}
+
+/// Returns the release of the image that all nodes ran last, which backup pods run too.
+pub(crate) fn of_nodes(status: &CretoClusterStatus) -> Option<&str> {
+    // A new cluster has no `status.image` yet, and runs the image of its spec.
+    let version = if status.image.is_some() { &status.image_version } else { &status.version };
+    version.as_deref()
+}
+
+/// Returns the message for that release, if it is too old.
+pub(crate) fn refusal_of_nodes(status: &CretoClusterStatus) -> Option<String> {
+    let release = of_nodes(status).filter(|release| is_too_old(release))?;
+    Some(refusal(&format!("the nodes' release {release}"), "spec.image"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_too_old;
+
+    #[test]
+    fn only_a_release_before_the_previous_one_is_too_old() {
+        assert_eq!(["0.8.3", "0.10.0, 0.1.0"].map(is_too_old), [true; 2]);
+        assert_eq!(["0.9.0", "0.10.0", "1.0.0", "latest"].map(is_too_old), [false; 4]);
+    }
 }

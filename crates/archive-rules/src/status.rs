@@ -23,26 +23,6 @@ pub const CUTOFF_DISPUTED: &str = "cutoff_disputed";
 pub const EXPIRY_OVERDUE: &str = "expiry_overdue";
 /// The age would give up stored records, and is not in force until a person confirms that.
 pub const AGE_UNCONFIRMED: &str = "age_unconfirmed";
-/// A release without codes has reported a problem.
-pub const UNKNOWN: &str = "unknown";
 
-/// Starts the message about a degraded archive. Releases before 0.6 know only this prefix.
+/// Starts the message about a degraded archive.
 pub const DEGRADED_PREFIX: &str = "degraded: ";
-
-/// Returns the code for a message that a release before 0.6 has sent or stored.
-#[must_use]
-pub fn of_released_message(message: &str) -> Option<&'static str> {
-    let rest = message.strip_prefix(DEGRADED_PREFIX)?;
-    Some(if rest.starts_with("rollback") { ROLLBACK } else { UNKNOWN })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn messages_of_earlier_releases_get_codes() {
-        let messages = ["degraded: rollback: 3 of 4", "degraded: merging: 503", "merging: 503"];
-        assert_eq!(messages.map(of_released_message), [Some(ROLLBACK), Some(UNKNOWN), None]);
-    }
-}

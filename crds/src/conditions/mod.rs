@@ -6,7 +6,6 @@
 pub mod kind;
 mod reference;
 mod rejection;
-pub mod released;
 mod table;
 
 pub(crate) use reference::reference;
@@ -130,7 +129,6 @@ pub fn out_of_service_command(node: &str) -> String {
 pub fn lost_nodes(status: &CretoClusterStatus) -> Vec<&str> {
     let is_lost = |found: &&Condition| found.type_ == kind::HOSTS && found.status == "False";
     match status.conditions.iter().find(is_lost) {
-        Some(hosts) if status.lost_nodes.is_empty() => released::lost_nodes(hosts),
         Some(_) => status.lost_nodes.iter().map(String::as_str).collect(),
         None => Vec::new(),
     }

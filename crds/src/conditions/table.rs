@@ -48,7 +48,6 @@ pub const RULES: &[Rule] = &[
         exceptions: &[
             ("Checking", Some(Progress)),
             ("CheckFailed", Some(Warning)),
-            ("WaitingForImage", Some(Warning)),
             ("OlderLedger", Some(Warning)),
             ("ReplicaEmpty", Some(Warning)),
             ("FailoverAtRisk", Some(Degraded)),
@@ -117,7 +116,6 @@ pub const RULES: &[Rule] = &[
             ("CertificateRejected", Some(Degraded)),
             ("ReconcileFailed", Some(Degraded)),
             ("CertificateExpiring", Some(Warning)),
-            ("WaitingForImage", Some(Notice)),
             ("NotRunning", None),
         ],
         command: Some("kubectl describe creto NAME"),
@@ -134,7 +132,6 @@ pub const RULES: &[Rule] = &[
             ("NotApplied", Some(Degraded)),
             ("ReconcileFailed", Some(Degraded)),
             ("WaitingForRule", Some(Warning)),
-            ("WaitingForImage", Some(Notice)),
             ("NotRunning", None),
         ],
         command: Some(
@@ -182,7 +179,7 @@ pub const RULES: &[Rule] = &[
         healthy: "True",
         severity: Degraded,
         deadline_minutes: 5,
-        exceptions: &[("WaitingForImage", Some(Warning)), ("NotRunning", None)],
+        exceptions: &[("NotRunning", None)],
         command: Some("kubectl logs deployment/NAME-archiver"),
         advice: "shows which witness does not cosign, and why",
     },
@@ -192,12 +189,7 @@ pub const RULES: &[Rule] = &[
         healthy: "True",
         severity: Degraded,
         deadline_minutes: 10,
-        exceptions: &[
-            ("ImageTooOld", Some(Warning)),
-            ("NoGateway", Some(Warning)),
-            ("NotRunning", None),
-            ("Paused", None),
-        ],
+        exceptions: &[("NoGateway", Some(Warning)), ("NotRunning", None), ("Paused", None)],
         command: Some(
             "kubectl describe pods -l app.kubernetes.io/component=history,cretoai.io/cluster=NAME",
         ),

@@ -32,7 +32,7 @@ pub struct ApiClient {
     #[schemars(inner(length(min = 1, max = 64), regex(pattern = r"^([-A-Za-z0-9._:/]+|[*])$")))]
     pub topics: Option<Vec<String>>,
     /// The roles also apply to topics that begin with one of these, such as "tenant-". Needs
-    /// `topics`, which may be empty, and a gateway of 0.4.0 or later.
+    /// `topics`, which may be empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
     #[schemars(inner(length(min = 1, max = 64), regex(pattern = r"^[-A-Za-z0-9._:/]+$")))]

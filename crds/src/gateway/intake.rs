@@ -23,7 +23,7 @@ pub struct Intake {
     pub senders: Vec<IntakeSender>,
     /// Source profiles in YAML, which say where events have their fields. They are tried before the
     /// shipped ones, and also apply to stored entries. Check them with `cretoai fields`: a gateway
-    /// does not start with an invalid one. Gateways before 0.4 ignore them.
+    /// does not start with an invalid one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 32768))]
     pub profiles: Option<String>,
@@ -72,7 +72,6 @@ pub struct IntakeTopic {
     /// saves traffic, CPU and disk space. At most 2000; the default is 0, which turns it off.
     /// A sender that waits for each response on a new connection, as behind a proxy, gets one
     /// request through in each period if its events have no time, or get it as they are sent.
-    /// Gateways before 0.8 ignore it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = Rule::new("self >= 0 && self <= 2000").message(
         "lingerMs must be from 0 to 2000 milliseconds; 1000 suits log shippers, and 0 turns it off"
@@ -103,14 +102,5 @@ impl IntakeTopic {
         ]
         .into_iter()
         .filter_map(|(name, pointer)| Some((name, pointer.as_deref()?)))
-    }
-}
-
-impl Intake {
-    /// Whether it has rules that a gateway before 0.3 ignores.
-    #[must_use]
-    pub fn needs_recent_gateway(&self) -> bool {
-        !self.senders.is_empty()
-            || self.topics.iter().any(|it| it.events.is_some() || it.fields().next().is_some())
     }
 }

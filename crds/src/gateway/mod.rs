@@ -79,7 +79,7 @@ pub struct Gateway {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub intake: Option<Intake>,
     /// Named queries in TOML, whose matches become Prometheus metrics. A gateway reports an
-    /// invalid one as down. Gateways before 0.5 ignore them.
+    /// invalid one as down.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 32768))]
     pub queries: Option<String>,

@@ -2,7 +2,7 @@
 
 use cretoai_crds::{
     CretoClusterStatus,
-    conditions::{RULES, Severity, kind, lost_nodes, out_of_service_command, problems},
+    conditions::{RULES, Severity, kind, lost_nodes, problems},
 };
 use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::{Condition, Time},
@@ -48,12 +48,10 @@ fn unknown_counts_as_a_problem_once_its_deadline_has_passed() {
 }
 
 #[test]
-fn lost_nodes_are_read_from_the_message_only_without_the_field() {
-    let [one, other] = ["host-a", "host-b"].map(out_of_service_command);
-    let message = format!("run `{one}`; run `{other}`");
-    let lost = [Condition { message, ..condition(kind::HOSTS, "False", "HostLost") }];
-    let mut status = CretoClusterStatus { conditions: lost.into(), ..Default::default() };
-    assert_eq!(lost_nodes(&status), ["host-a", "host-b"]);
-    status.lost_nodes = vec!["host-c".into()];
+fn nodes_count_as_lost_only_while_the_condition_says_so() {
+    let lost_nodes_field = vec!["host-c".to_owned()];
+    let mut status = CretoClusterStatus { lost_nodes: lost_nodes_field, ..Default::default() };
+    assert_eq!(lost_nodes(&status), [""; 0]);
+    status.conditions.push(condition(kind::HOSTS, "False", "HostLost"));
     assert_eq!(lost_nodes(&status), ["host-c"]);
 }

@@ -14,7 +14,6 @@ use crate::{
 };
 use anyhow::{Context, Result, bail, ensure};
 use cretoai_types::SignedGenesis;
-use serde_json::json;
 use std::time::{Duration, Instant};
 use tokio::process::Command;
 
@@ -25,7 +24,7 @@ pub async fn install(lab: &mut Lab) -> Result<String> {
     lab.installation.install(&lab.settings, &lab.client).await?;
     let installed = began.elapsed();
     let began = Instant::now();
-    lab.apply_sample(&json!({})).await?;
+    lab.apply_sample().await?;
     let message =
         lab.cluster.condition("QuorumAvailable", "True", Duration::from_secs(120)).await?;
     let quorum = began.elapsed();

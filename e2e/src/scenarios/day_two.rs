@@ -11,7 +11,6 @@ use super::{
     members::volume_lost,
     operator::killed_meanwhile,
     plugin::creto,
-    protocol::{OldReceipt, downgrade_is_held, raise_and_convert, roll_out},
     traffic::longest_gap,
 };
 use crate::{
@@ -90,9 +89,6 @@ enum Part {
     /// The chain begins with the image of an older release, which `CRETO_OLD_NODE_IMAGE` names. All
     /// pods get the present one, go back to the old one, and get the present one again.
     Release,
-    /// Like `release`, without the operator's pauses between pods. Then the protocol version is
-    /// raised, the stores are converted, and the old image is refused.
-    Protocol,
 }
 
 /// The changes that need no older release.
@@ -452,20 +448,6 @@ async fn make(lab: &Lab, part: Part) -> Result<Vec<Change>> {
                 Change::make("to this release again", patched(cluster, &present)).await?,
             ]
         }
-        Part::Protocol => {
-            let present = lab.settings.node_image.name();
-            let old = lab.settings.old_node_image.as_ref().context("no old image")?.name();
-            let receipt = OldReceipt::fetch(lab).await?;
-            let changes = vec![
-                Change::make("old release to this one", roll_out(cluster, &present)).await?,
-                Change::make("back to the old release", roll_out(cluster, &old)).await?,
-                Change::make("to this release again", roll_out(cluster, &present)).await?,
-                Change::make("protocol 2 and conversion", raise_and_convert(lab)).await?,
-            ];
-            downgrade_is_held(cluster, &old, &present).await?;
-            receipt.verify(lab).await?;
-            changes
-        }
     })
 }
 
@@ -512,7 +494,7 @@ async fn changes(lab: &Lab, arguments: &Arguments) -> Result<bool> {
     let cluster = &lab.cluster;
     let parts: &[Part] = if arguments.parts.is_empty() { USUAL } else { &arguments.parts };
     let mut settings = lab.settings.clone();
-    if parts.contains(&Part::Release) || parts.contains(&Part::Protocol) {
+    if parts.contains(&Part::Release) {
         settings.node_image = settings.old_node_image.clone().context(
             "CRETO_OLD_NODE_IMAGE is not set; name the folder with the binaries of an older \
              release: make day-two CHANGES=release OLD=FOLDER",
@@ -520,13 +502,7 @@ async fn changes(lab: &Lab, arguments: &Arguments) -> Result<bool> {
     }
     restricted_namespace(&lab.client, &cluster.namespace).await?;
     lab.installation.install(&settings, &lab.client).await?;
-    // Unless it is pinned, the operator raises the protocol, which ends the way back.
-    let annotations = if parts.contains(&Part::Protocol) {
-        json!({ "cretoai.io/protocol-version": "1" })
-    } else {
-        json!({})
-    };
-    lab.apply_sample(&annotations).await?;
+    lab.apply_sample().await?;
     cluster.whole(CHANGED).await?;
 
     let (rate, batch) = (arguments.rate, arguments.batch);

@@ -130,19 +130,14 @@ impl Lab {
         self.installation.operator(&self.settings).await
     }
 
-    /// Creates the cluster of four from the sample `cretocluster.yaml`, without a gateway, and with
-    /// these annotations.
+    /// Creates the cluster of four from the sample `cretocluster.yaml`, without a gateway.
     ///
     /// # Errors
     /// The API server refuses it.
-    pub async fn apply_sample(&self, annotations: &Value) -> Result<()> {
+    pub async fn apply_sample(&self) -> Result<()> {
         let sample = self.settings.samples.join("cretocluster.yaml");
         let sample = sample.to_string_lossy();
-        let patch = json!({
-            "metadata": { "annotations": annotations },
-            "spec": { "api": no_gateway() },
-        });
-        let patch = patch.to_string();
+        let patch = json!({ "spec": { "api": no_gateway() } }).to_string();
         let edit = ["patch", "--local", "-f", &sample, "--type=merge", "-p", &patch, "-ojson"];
 
         let resource = serde_json::from_str(&kubectl(&self.settings, &edit).await?)?;

@@ -31,7 +31,6 @@ mod owners;
 mod partition;
 mod plugin;
 pub mod prometheus;
-mod protocol;
 mod recovery;
 pub mod schedule;
 pub mod soak;

@@ -119,7 +119,7 @@ async fn soak(lab: &Lab, arguments: &Arguments) -> Result<()> {
     let cluster = &lab.cluster;
     restricted_namespace(&lab.client, &cluster.namespace).await?;
     lab.installation.install(&lab.settings, &lab.client).await?;
-    lab.apply_sample(&serde_json::json!({})).await?;
+    lab.apply_sample().await?;
     cluster.whole(Duration::from_secs(180)).await?;
     partition::possible(cluster).await?;
 

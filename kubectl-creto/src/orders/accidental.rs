@@ -186,8 +186,7 @@ fn confirmed_end(stopped: &CretoCluster, chain: &str) -> Result<u64, Error> {
     sequence.ok_or_else(|| {
         failed(format!(
             "chain {chain} is not deleted: it has no status.chainEnd, so its volumes may hold \
-             records that the bucket lacks. Resume it, and run this again once it has a quorum \
-             and an operator of 0.7 or later"
+             records that the bucket lacks. Resume it, and run this again once it has a quorum"
         ))
     })
 }

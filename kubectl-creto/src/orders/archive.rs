@@ -108,7 +108,7 @@ async fn check_standby(
         crate::print(&output)?;
         let problem = match code {
             0 => continue,
-            USAGE_ERROR => "checking a standby needs a node image of 0.7.0 or later",
+            USAGE_ERROR => "the cluster's image refuses these arguments, as the output says",
             _ => {
                 "the replica is not ready for a failover, as the output says; for missing objects, \
                  check the replication, and run this in the active region too"
@@ -170,7 +170,7 @@ async fn run(scope: &Scope, cluster: &CretoCluster, arguments: Vec<String>) -> R
     match code {
         0 => Ok(()),
         USAGE_ERROR => Err(Error::Check(
-            "the cluster's image refuses these arguments; `repair` needs 0.6.0 or later".into(),
+            "the cluster's image refuses these arguments, as the output says".into(),
         )),
         _ => Err(Error::Check(format!(
             "the archive needs attention, as the output says; `kubectl creto repair {name}` \

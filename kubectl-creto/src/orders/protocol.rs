@@ -42,7 +42,7 @@ pub async fn protocol(scope: &Scope, wanted: &Protocol) -> Result<(), Error> {
     if protocol >= PROTOCOL_4 && current < i64::from(PROTOCOL_4) {
         eprintln!(
             "Upgrade all auditors, monitors and standbys to 0.9 first. Under protocol 4, six \
-             validators decide with four, and verifiers of 0.8 call such receipts invalid."
+             validators decide with four, and verifiers without that protocol call such receipts invalid."
         );
     }
     confirm(wanted.yes, trial, &risk)?;

@@ -154,9 +154,7 @@ impl<'a> Connector<'a> {
                 Ok(route) => self.route = Some(route),
                 // The proxy itself fails with 1. Any other code comes from an image without it.
                 Err(Error::PodExited { code, .. }) if code != 1 => {
-                    eprintln!(
-                        "warning: {image} is no node image of 0.7 or later: exit code {code}"
-                    );
+                    eprintln!("warning: {image} is no node image: exit code {code}");
                     continue;
                 }
                 Err(why) => eprintln!("warning: cannot read it through the cluster: {why}"),

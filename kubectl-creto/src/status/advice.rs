@@ -8,8 +8,7 @@ use crate::{
 use cretoai_crds::{
     LostVolume,
     conditions::{
-        Rejection, RejectionReason, Severity, kind, lost_nodes, out_of_service_command, released,
-        rule,
+        Rejection, RejectionReason, Severity, kind, lost_nodes, out_of_service_command, rule,
     },
     ownership::is_restorer,
     replacement::Replacement,
@@ -59,7 +58,7 @@ pub(super) fn steps(seen: &Seen, account: &Account, word: &Word) -> Vec<Step> {
             .iter()
             .any(|member| member.takes_part && member.host.as_deref() == Some(node))
     });
-    let rejection = Rejection::reported(conditions).or_else(|| released::rejection(conditions));
+    let rejection = Rejection::reported(conditions);
     let is_rejected = rejection.is_some();
     // The pods of a hibernating cluster are absent on purpose, and those of a lost Node are silent.
     let members = account.members.iter().filter(|member| {
@@ -389,10 +388,6 @@ fn about_reason(seen: &Seen, account: &Account, reason: &str) -> Option<Step> {
             format!("kubectl creto release-fields {name}{flags}"),
             "gives the spec back to the manifest; then apply that",
         ),
-        "WaitingForImage" | "GatewayOutdated" => Step::new(
-            format!("kubectl edit creto {name}{flags}"),
-            "upgrade spec.image or spec.api.image to the release that the message names",
-        ),
         "KeyNotSaved" | "NotSaved" => Step::new(
             format!("kubectl creto recovery-file {name}{flags}"),
             "saves the keys; if that file exists, it may be the only key to an earlier ledger",
@@ -412,7 +407,7 @@ fn about_reason(seen: &Seen, account: &Account, reason: &str) -> Option<Step> {
         ),
         "ImageTooOld" => Step::new(
             format!("kubectl edit creto {name}{flags}"),
-            "set spec.image to an image that supports the chain's protocol version",
+            "set the image that the message asks for",
         ),
         "PodsRefused" => Step::new(
             format!("kubectl describe statefulset {name}{flags}"),

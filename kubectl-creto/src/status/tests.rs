@@ -485,14 +485,6 @@ fn advice_for_a_rejection_follows_its_reason_and_not_its_wording() {
 }
 
 #[test]
-fn rejection_that_an_operator_of_0_5_reports_gets_the_same_advice() {
-    let mut seen = whole();
-    let message = "the API server refuses pods: exceeded quota: compute";
-    set_condition(&mut seen, "Stalled", "True", "PodsRefused", message);
-    assert_eq!(commands(&account(&seen)), ["kubectl describe resourcequota -n team"]);
-}
-
-#[test]
 fn change_is_not_expected_to_pass_while_a_pod_does_not_start() {
     for (reason, created, command) in [
         ("ImagePullBackOff", "2026-12-17T19:59:50Z", "kubectl describe pod prod-restore"),

@@ -1,6 +1,7 @@
 //! What the gateway's pods have loaded, and the conditions that follow from it.
 
 use super::{Finding, protection::Protection, validate::Cluster};
+use crate::version;
 use anyhow::Result;
 use cretoai_control::gateway::LoadedConfig;
 use k8s_openapi::{api::core::v1::Pod, jiff::Timestamp};
@@ -10,9 +11,8 @@ use std::collections::BTreeSet;
 
 /// A certificate is about to expire in its last 14 days, or the last fifth of a shorter life.
 const EXPIRY_WARNING_SECONDS: u64 = 14 * 86_400;
-const OUTDATED: &str = "that needs a gateway image of 0.3.0 or later";
 
-/// What gateways of 0.6 or later report beside their [`LoadedConfig`].
+/// What gateways report beside their [`LoadedConfig`].
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct Diagnostics {
@@ -36,8 +36,8 @@ pub(crate) struct Gateways {
     pub(crate) protections: Vec<(String, Protection)>,
     /// Why the reports are incomplete.
     missing: Option<String>,
-    /// Whether a pod has no such route, and so is older than 0.3.
-    is_outdated: bool,
+    /// Whether a pod runs a release that is too old.
+    is_too_old: bool,
     /// Silent pods that are terminating or on a lost Node. The Service sends them no new clients,
     /// so they delay no new token. They may still admit a revoked one over an open connection.
     unconfirmed: Vec<String>,
@@ -63,12 +63,13 @@ impl Gateways {
         let is_leaving = pod.metadata.deletion_timestamp.is_some() || lost_nodes.contains(&host);
         let name = pod.name_any();
         match report {
-            Ok(Some(report)) => self.reports.push(report),
+            // Every supported release reports its protocol version.
+            Ok(Some(report)) if report.protocol.is_some() => self.reports.push(report),
             Err(_) if is_leaving => self.unconfirmed.push(format!("{name} on Node {host}")),
-            _ if self.is_outdated => {}
-            Ok(None) => {
-                self.is_outdated = true;
-                self.missing = Some(format!("{name} does not report its files: {OUTDATED}"));
+            _ if self.is_too_old => {}
+            Ok(_) => {
+                self.is_too_old = true;
+                self.missing = Some(version::refusal(&name, "spec.api.image"));
             }
             Err(error) => self.missing = Some(format!("{name} does not report its files: {error}")),
         }
@@ -76,8 +77,8 @@ impl Gateways {
 
     fn unknown(&self) -> Option<Finding> {
         let none = self.reports.is_empty().then(|| "no gateway pod runs".to_owned());
-        let reason = match (self.is_outdated(), self.is_stopped) {
-            (true, _) => "WaitingForImage",
+        let reason = match (self.is_too_old, self.is_stopped) {
+            (true, _) => "ImageTooOld",
             (false, true) => "NotRunning",
             (false, false) => "NotReported",
         };
@@ -124,16 +125,6 @@ impl Gateways {
     /// Whether gateways run, and all of them report.
     pub(crate) fn is_reported(&self) -> bool {
         self.unknown().is_none()
-    }
-
-    /// Whether a gateway is known to be older than 0.3.
-    pub(crate) const fn is_outdated(&self) -> bool {
-        self.is_outdated
-    }
-
-    /// Whether a gateway is known to be older than 0.4.
-    pub(crate) fn lacks_topic_prefixes(&self) -> bool {
-        self.is_outdated() || self.reports.iter().any(|report| !report.supports_topic_prefixes)
     }
 
     /// Whether a gateway is known to reject a tokens file with `expires_at`.
@@ -247,12 +238,13 @@ mod tests {
     }
 
     #[test]
-    fn one_gateway_of_0_3_withholds_topic_prefixes() {
-        let mut gateways =
-            two(LoadedConfig { supports_topic_prefixes: true, ..Default::default() });
-        assert!(!gateways.lacks_topic_prefixes());
-        gateways.reports[1] = serde_json::from_str(r#"{"tokens": []}"#).unwrap();
-        assert!(gateways.lacks_topic_prefixes());
+    fn gateway_that_is_too_old_confirms_no_token() {
+        let hashes = ["new".to_owned()];
+        let report = LoadedConfig { tokens: hashes.to_vec(), ..LoadedConfig::default() };
+        let mut gateways = two(report.clone());
+        gateways.add(&Pod::default(), Ok(Some(report)), &[]);
+        assert_eq!(gateways.credentials("it", &hashes).1, "ImageTooOld");
+        assert!(!gateways.have_loaded(&hashes[0]));
     }
 
     #[test]

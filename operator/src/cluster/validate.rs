@@ -448,24 +448,32 @@ impl Cluster {
         records.and_then(|kept| kept.require_archived).unwrap_or(true)
     }
 
-    /// Whether every node accepts `storage.require_archived`. An image that is being rolled out may
-    /// be an older one.
+    /// Whether the nodes have reported a supported release, and no other image is being rolled out.
     #[must_use]
-    pub fn nodes_support_watermarks(&self) -> bool {
-        let is_settled = self.spec.image.is_none() || self.spec.image == self.status.image;
-        is_settled && self.status.version.as_ref().is_some_and(|it| version::at_least(it, (0, 3)))
+    pub fn runs_supported_image(&self) -> bool {
+        let has_version = self.status.version.is_some();
+        has_version && !self.is_changing_image() && self.image_refusal().is_none()
+    }
+
+    /// Whether the spec names another image than all nodes ran last.
+    #[must_use]
+    pub fn is_changing_image(&self) -> bool {
+        self.spec.image.is_some() && self.spec.image != self.status.image
+    }
+
+    /// Returns the message for the image that all nodes ran last, if it is too old.
+    #[must_use]
+    pub fn image_refusal(&self) -> Option<String> {
+        version::refusal_of_nodes(&self.status)
     }
 
     /// Whether a history reader runs. It has the image that all nodes ran last.
     #[must_use]
     pub fn serves_history(&self) -> bool {
         let continuous = self.spec.backup.as_ref().and_then(|it| it.continuous.as_ref());
-        let status = &self.status;
-        // A new cluster has no `status.image` yet, and runs the image of its spec.
-        let version = if status.image.is_some() { &status.image_version } else { &status.version };
         continuous.is_some_and(|it| it.history.is_some())
             && self.spec.api.is_some()
-            && version.as_ref().is_some_and(|it| version::at_least(it, (0, 3)))
+            && version::of_nodes(&self.status).is_some()
     }
 
     /// Name of the Secret with the admin key, unless a signer holds the key.

@@ -76,8 +76,6 @@ pub struct View {
     pub gateway_trouble: Option<String>,
     /// How many OIDC entries of the gateway admit every customer of a shared issuer, if known.
     pub gateway_warnings: Option<u32>,
-    /// Whether the gateway is too old for the rules in `spec.api.intake`, if that is known.
-    pub gateway_is_outdated: Option<bool>,
     /// The gateways and backup pods that may not support protocol 4, while that is asked for.
     pub before_protocol_4: Vec<String>,
     /// Whether the validators' Nodes are known to be in several zones, and none runs on a Node

@@ -34,7 +34,7 @@ fn render(fields: &Value) -> BTreeMap<&'static str, BTreeSet<String>> {
         }
     }
     let (mut cluster, settings) = (cluster(spec), settings());
-    cluster.status.version = Some("0.6.0".into());
+    cluster.status.version = Some("0.9.0".into());
     cluster.status.protocol_version = Some(2);
     let (builder, backup) = (builder(&cluster, &settings), cluster.spec.backup.as_ref().unwrap());
     let expiry = expiry::max_age_days(&cluster)

@@ -67,8 +67,7 @@ fn text(blueprint: &Blueprint<'_>, spec: &CretoClusterSpec) -> String {
         && status.last_backup.is_none();
     let mut records = String::new();
     let is_guarded = blueprint.cluster.requires_archived();
-    let is_paused =
-        if is_guarded { !blueprint.cluster.nodes_support_watermarks() } else { unsaved };
+    let is_paused = if is_guarded { !blueprint.cluster.runs_supported_image() } else { unsaved };
     let is_paused = is_paused || blueprint.cluster.has_unsaved_key();
     if let Some(kept) = spec.storage.records.as_ref().filter(|_| !is_paused) {
         writeln!(records, "require_archived = {is_guarded}").unwrap_or_default();

@@ -387,7 +387,7 @@ fn a_restored_chain_keeps_its_old_records_until_its_first_backup() {
 fn pausing_and_resuming_pruning_restarts_nobody() {
     let records = json!({ "maxSizeMb": 500, "requireArchived": true });
     let mut cluster = cluster(json!({ "replicas": 4, "storage": { "records": records } }));
-    let [paused, resumed] = [None, Some("0.3.0".to_owned())].map(|version| {
+    let [paused, resumed] = [None, Some("0.9.0".to_owned())].map(|version| {
         cluster.status.version = version;
         objects_of(&cluster)
     });

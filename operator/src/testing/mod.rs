@@ -112,7 +112,7 @@ pub(crate) fn report(name: &str, sequence: u64, family: &str) -> NodeStatus {
         first: 1,
         peers: (0..31).map(|ordinal| peer(&format!("prod-{ordinal}"), sequence)).collect(),
         recent: recent.collect(),
-        version: "0.1.0".into(),
+        version: "0.9.0".into(),
         ready: true,
         ..NodeStatus::default()
     }

@@ -99,7 +99,10 @@ impl World {
                 if self.genesis.is_some() {
                     return;
                 }
-                let signed = SignedGenesis::sign(genesis.as_ref().clone(), &[admin]);
+                // A world's chain has the first protocol version until its test raises that.
+                let mut genesis = genesis.as_ref().clone();
+                genesis.protocol = cretoai_types::GENESIS_PROTOCOL;
+                let signed = SignedGenesis::sign(genesis, &[admin]);
                 self.found(signed);
             }
             Step::WriteOffer(offer) => {

@@ -132,7 +132,7 @@ impl World {
                     key: disk.key.public_key().clone(),
                     possession: disk.key.sign(&Genesis::possession_message(&chain, &name)),
                     chain_id: disk.chain.clone(),
-                    version: "0.1.0".into(),
+                    version: "0.9.0".into(),
                     measured: None,
                 })
             };
@@ -177,7 +177,6 @@ impl World {
             pods_refused: None,
             gateway_trouble: None,
             gateway_warnings: None,
-            gateway_is_outdated: None,
             before_protocol_4: Vec::new(),
             has_several_zones: false,
             lacks_zones: false,

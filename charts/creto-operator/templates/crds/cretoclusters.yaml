@@ -561,7 +561,7 @@ spec:
                         topicPrefixes:
                           description: |-
                             The roles also apply to topics that begin with one of these, such as "tenant-". Needs
-                            `topics`, which may be empty, and a gateway of 0.4.0 or later.
+                            `topics`, which may be empty.
                           items:
                             maxLength: 64
                             minLength: 1
@@ -724,7 +724,7 @@ spec:
                         description: |-
                           Source profiles in YAML, which say where events have their fields. They are tried before the
                           shipped ones, and also apply to stored entries. Check them with `cretoai fields`: a gateway
-                          does not start with an invalid one. Gateways before 0.4 ignore them.
+                          does not start with an invalid one.
                         maxLength: 32768
                         nullable: true
                         type: string
@@ -812,7 +812,6 @@ spec:
                                 saves traffic, CPU and disk space. At most 2000; the default is 0, which turns it off.
                                 A sender that waits for each response on a new connection, as behind a proxy, gets one
                                 request through in each period if its events have no time, or get it as they are sent.
-                                Gateways before 0.8 ignore it.
                               format: int32
                               maximum: 2147483647.0
                               minimum: -2147483648.0
@@ -870,7 +869,7 @@ spec:
                   queries:
                     description: |-
                       Named queries in TOML, whose matches become Prometheus metrics. A gateway reports an
-                      invalid one as down. Gateways before 0.5 ignore them.
+                      invalid one as down.
                     maxLength: 32768
                     nullable: true
                     type: string
@@ -1161,7 +1160,7 @@ spec:
                       anchoring:
                         description: |-
                           Has witnesses cosign an anchor every minute, so that an auditor can detect a rewritten
-                          history. Needs images of 0.3.0 or later.
+                          history.
                         nullable: true
                         properties:
                           keySecret:
@@ -1176,7 +1175,7 @@ spec:
                               Name of the log that this cluster's chain starts, such as ledger.example.com/west-1. Give
                               each standby a new one, so that the witnesses can learn status.standby.anchorKey before a
                               failover. Only a log of this name is taken over, and an existing log keeps its name. The
-                              default follows from the chain ID. Needs images of 0.7.0 or later.
+                              default follows from the chain ID.
                             maxLength: 200
                             nullable: true
                             type: string
@@ -1186,8 +1185,7 @@ spec:
                           originNumber:
                             description: |-
                               Raise it to start a new log after the old one or its key was lost. Witnesses and auditors
-                              must then add the new log's key. It cannot go back. The default is 1. Needs images of 0.4.0
-                              or later.
+                              must then add the new log's key. It cannot go back. The default is 1.
                             format: int32
                             maximum: 1000.0
                             minimum: 1.0
@@ -1284,7 +1282,7 @@ spec:
                     description: Location of the backups.
                     properties:
                       azure:
-                        description: A container of Azure Blob Storage. Needs a node image of 0.2.0 or later.
+                        description: A container of Azure Blob Storage.
                         nullable: true
                         properties:
                           account:
@@ -1350,7 +1348,7 @@ spec:
                         nullable: true
                         type: string
                       gcs:
-                        description: A bucket of Google Cloud Storage. Needs a node image of 0.2.0 or later.
+                        description: A bucket of Google Cloud Storage.
                         nullable: true
                         properties:
                           bucket:
@@ -1552,7 +1550,7 @@ spec:
                       confirmExpiryBefore:
                         description: |-
                           Confirms that a new or shorter age gives up the stored records before this date in UTC, such
-                          as "2027-01-31". Until then the earlier age stays in force, and the status names the date.
+                          as "2027-01-31": today minus the age, to within a week. Until then the earlier age stays.
                         format: date
                         nullable: true
                         type: string
@@ -1748,7 +1746,7 @@ spec:
                         nullable: true
                         properties:
                           azure:
-                            description: A container of Azure Blob Storage. Needs a node image of 0.2.0 or later.
+                            description: A container of Azure Blob Storage.
                             nullable: true
                             properties:
                               account:
@@ -1814,7 +1812,7 @@ spec:
                             nullable: true
                             type: string
                           gcs:
-                            description: A bucket of Google Cloud Storage. Needs a node image of 0.2.0 or later.
+                            description: A bucket of Google Cloud Storage.
                             nullable: true
                             properties:
                               bucket:
@@ -1952,7 +1950,7 @@ spec:
                       end:
                         description: |-
                           For a switchover: `status.chainEnd` of the hibernated cluster. The restore is retried until
-                          the bucket ends exactly there, and lacks no record. Needs a node image of 0.6.0 or later.
+                          the bucket ends exactly there, and lacks no record.
                         maxLength: 84
                         nullable: true
                         pattern: ^[0-9a-f]{64}:[0-9]{1,19}$
@@ -1968,7 +1966,7 @@ spec:
                       newestMb:
                         description: |-
                           Restores only about this many MiB of the newest records. The bucket then has the only copy
-                          of the others, so this needs a history reader. Node images before 0.6.0 restore all records.
+                          of the others, so this needs a history reader.
                         format: int32
                         maximum: 1073741824.0
                         minimum: 1.0
@@ -2039,7 +2037,7 @@ spec:
                     description: |-
                       The decision budget: most decisions per second, from protocol version 2 on. The default is
                       200. A lower value saves traffic and disk space, and adds latency for every client; lingerMs
-                      in spec.api.intake.topics does so for one topic. Nodes of release 0.1 do not start with it.
+                      in spec.api.intake.topics does so for one topic.
                     format: int32
                     maximum: 1000.0
                     minimum: 1.0

@@ -41,7 +41,7 @@ pub(super) fn opening(seen: &Seen, volumes: &[Volume]) -> Option<String> {
         return None;
     }
     if !is_fenced(&seen.cluster) {
-        return Some("an operator of 0.8 or later fences the chain".into());
+        return Some("the operator fences the chain".into());
     }
     let gateway = seen.other_pods.iter().find(|pod| {
         pod.labels().get("app.kubernetes.io/name").is_some_and(|name| name == "cretoai-api")

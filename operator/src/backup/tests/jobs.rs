@@ -157,17 +157,9 @@ fn history_reader_has_its_own_credentials_and_admits_only_the_gateway() {
     spec["backup"]["continuous"] =
         json!({ "history": { "replicas": 3, "credentialsSecret": "read-only" } });
     let (mut cluster, settings) = (cluster(spec), settings());
-    for (version, serves) in [("0.2.0", false), ("0.3.0", true)] {
-        cluster.status.version = Some(version.into());
-        assert_eq!(cluster.serves_history(), serves);
-    }
-    // During a rollout, the nodes that respond may run another image than the reader.
-    cluster.status.image = Some("settled".into());
-    for (image, nodes, serves) in [("0.2.0", "0.3.0", false), ("0.3.0", "0.2.0, 0.3.0", true)] {
-        cluster.status.image_version = Some(image.into());
-        cluster.status.version = Some(nodes.into());
-        assert_eq!(cluster.serves_history(), serves);
-    }
+    assert!(!cluster.serves_history(), "the image is unknown");
+    cluster.status.version = Some("0.9.0".into());
+    assert!(cluster.serves_history());
     let backup = cluster.spec.backup.clone().unwrap();
     let spec = backup.continuous.unwrap().history.unwrap();
     let destination = &deployments::history_destination(&backup.destination, &spec);

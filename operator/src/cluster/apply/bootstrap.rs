@@ -13,7 +13,6 @@ use crate::{
         BOOTSTRAP_VERSION, CLUSTER_UID, GENESIS_KEY, IMAGE, RESTORED_FROM, SAFEGUARDS, SEED_KEY,
     },
     resources::{metadata::retained, parts::owner},
-    version,
 };
 use cretoai_control::keys::{MlDsa87, SecretKey};
 use cretoai_types::{Genesis, Hash, SignedGenesis};
@@ -193,7 +192,7 @@ async fn store_genesis(
     }
     annotations.insert(SAFEGUARDS.to_string(), json!(view.cluster.safeguards).to_string());
     let attested = view.reports.values().find_map(|report| match report {
-        Report::Attested(node) if version::at_least(&node.version, (0, 3)) => Some(&node.version),
+        Report::Attested(node) => Some(&node.version),
         _ => None,
     });
     if let Some(version) = view.cluster.status.bootstrap_version.as_ref().or(attested) {

@@ -19,7 +19,6 @@ use cretoai_control::{
     admin::AdminEvents,
     archive::ArchiveClient,
     archiver::{PruningStatus, SetWatermark, Watermark, WatermarkSource},
-    client::ControlError,
 };
 use cretoai_types::Hash;
 use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
@@ -215,12 +214,7 @@ async fn authorize(nodes: Nodes, reader: Option<Hash>) -> Result<()> {
         anyhow::Ok(())
     });
     let result = join_all(requests).await.into_iter().reduce(Result::or).unwrap_or(Ok(()));
-    result.map_err(|error| match error.downcast_ref() {
-        Some(ControlError::Refused { status, .. }) if status.as_u16() == 404 => {
-            anyhow!("no node admits the archiver, which needs 0.2.0 or later: {error}")
-        }
-        _ => anyhow!("no node responded to the admission of the archiver: {error}"),
-    })
+    result.map_err(|error| anyhow!("no node has admitted the archiver: {error}"))
 }
 
 /// Sends equal payloads to all nodes, because a Byzantine one may confirm what it has dropped.

@@ -245,7 +245,7 @@ pub async fn apply(
         }
         Step::Rejoin { to, sequence } => {
             let nodes = seen.nodes.as_ref().ok_or(StepError::AdminKeyChanged)?;
-            let what = format!("letting {} rejoin, which needs release 0.3 or later", to.pod);
+            let what = format!("letting {} rejoin", to.pod);
             nodes.rejoin(to, *sequence).await.map_err(|source| StepError::Node { what, source })?;
             Ok(None)
         }

@@ -16,23 +16,17 @@ use kube::{Api, Client};
 use std::{net::SocketAddr, time::Duration};
 
 const METRIC: &str = "cretoai_api_config_warnings ";
-/// Gateways export it from 0.3 on.
-const RECENT_METRIC: &str = "cretoai_intake_refused_requests_total";
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Notes the OIDC entries with a shared issuer, and whether the gateway supports all settings.
+/// Notes the OIDC entries with a shared issuer.
 pub(super) async fn observe(client: &Client, view: &mut View) -> Result<(), kube::Error> {
     let api = view.cluster.spec.api.as_ref();
     let has_tokens = api.is_some_and(|api| api.tokens.is_some());
-    let continuous = view.cluster.spec.backup.as_ref().and_then(|it| it.continuous.as_ref());
-    let needs_recent =
-        api.and_then(|api| api.intake.as_ref()).is_some_and(|it| it.needs_recent_gateway())
-            || api.and(continuous).is_some_and(|it| it.history.is_some() || it.anchoring.is_some());
-    let metrics = if has_tokens || needs_recent { metrics(client, view).await? } else { None };
-    view.gateway_warnings =
-        if has_tokens { metrics.as_deref().and_then(warnings) } else { Some(0) };
-    view.gateway_is_outdated =
-        if needs_recent { metrics.map(|text| !text.contains(RECENT_METRIC)) } else { Some(false) };
+    view.gateway_warnings = if has_tokens {
+        metrics(client, view).await?.as_deref().and_then(warnings)
+    } else {
+        Some(0)
+    };
     Ok(())
 }
 

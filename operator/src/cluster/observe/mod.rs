@@ -159,7 +159,6 @@ pub async fn observe(
         pods_refused: None,
         gateway_trouble: None,
         gateway_warnings: None,
-        gateway_is_outdated: None,
         before_protocol_4: Vec::new(),
         has_several_zones: false,
         lacks_zones: false,

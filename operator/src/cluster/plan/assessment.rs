@@ -1,6 +1,10 @@
 //! What a reconcile has found, as opposed to what it is to do, and to what it has done.
 
-use super::{Membership, downgrade::held_image, drain, owners, replacement, volumes};
+use super::{
+    Membership,
+    downgrade::{held_image, refusal_of_running_image},
+    drain, owners, replacement, volumes,
+};
 use crate::{
     cluster::{
         identity::{ChainIdentity, Refusal},
@@ -161,8 +165,6 @@ pub struct Assessment {
     pub gateway_holds_writes: bool,
     /// How many OIDC entries of the gateway admit every customer of a shared issuer, if known.
     pub gateway_warnings: Option<u32>,
-    /// As in the view.
-    pub gateway_is_outdated: Option<bool>,
     /// Why the Service for clients does not let them in from outside yet.
     pub service_waits: Option<String>,
     /// Disks, clocks and the network of nodes that were attested in this pass.
@@ -222,7 +224,8 @@ impl Assessment {
             protocol: view.protocol(),
             image_held: held_image(view)
                 .filter(|_| view.cluster.spec.image.is_some())
-                .map(|held| held.message),
+                .map(|held| held.message)
+                .or_else(|| refusal_of_running_image(view)),
             storage: view.storage.values().copied().collect(),
             full_volumes: (view.storage.iter())
                 .filter_map(|(ordinal, it)| (it.available_bytes == 0).then_some(*ordinal))
@@ -265,7 +268,6 @@ impl Assessment {
             .filter(|_| !view.cluster.is_being_replaced()),
             gateway_holds_writes: resources::gateway_holds_writes(&view.cluster, &view.live),
             gateway_warnings: view.gateway_warnings,
-            gateway_is_outdated: view.gateway_is_outdated,
             service_waits: resources::unexposed(&view.cluster, &view.live),
             preflight: preflight(view),
             unavailable: repair::unavailable(view),

@@ -1,9 +1,10 @@
-//! Keeps an image that cannot run the chain's protocol version out of the pod template.
+//! Keeps an image that is too old for the operator or for the chain's protocol version out
+//! of the pod template.
 //!
 //! It is not enough to stop the rollout, because every pod that is deleted or evicted would return
 //! with that image. An image that nothing is known about is rolled out like any other.
 
-use crate::cluster::view::View;
+use crate::{cluster::view::View, version};
 use cretoai_roster::budget::ACCEPT_DISRUPTION;
 
 /// An image that is not rolled out.
@@ -15,39 +16,50 @@ pub struct HeldImage {
     pub message: String,
 }
 
-/// The newest protocol version that `image` supports, if it ran here or its tag names a release.
-fn supported(view: &View, image: &str) -> Option<u32> {
-    let seen = view.cluster.status.image_history.iter().find(|seen| seen.image == image);
-    match seen {
-        Some(seen) => u32::try_from(seen.protocol_version).ok(),
-        None => supported_by_tag(image),
+/// Returns the reason why the pods must not get `image`, as its tag or an earlier run shows it.
+fn objection(view: &View, image: &str, protocol: u32) -> Option<String> {
+    let template = view.stateful_set().and_then(|set| set.image());
+    let is_in_use = [template, view.running_image()].contains(&Some(image));
+    if !is_in_use && has_old_tag(image) {
+        return Some(version::refusal(&format!("image {image}"), "spec.image"));
     }
+
+    let seen = view.cluster.status.image_history.iter().find(|seen| seen.image == image)?;
+    let newest = u32::try_from(seen.protocol_version).ok().filter(|newest| *newest < protocol)?;
+    Some(format!(
+        "image {image} supports protocol versions up to {newest}, and the chain runs version \
+         {protocol}; set spec.image to a newer one, or restore a backup from before the version \
+         was raised"
+    ))
 }
 
-fn supported_by_tag(image: &str) -> Option<u32> {
+fn has_old_tag(image: &str) -> bool {
     let name = image.split('@').next().and_then(|name| name.rsplit('/').next());
     let tag = name.and_then(|name| name.split_once(':')).map(|(_, tag)| tag);
-    match tag?.trim_start_matches('v').get(..4)? {
-        "0.1." => Some(1),
-        "0.2." | "0.3." | "0.4." => Some(2),
-        "0.5." | "0.6." | "0.7." | "0.8." => Some(3),
-        _ => None,
-    }
+    let release = tag.map(|tag| tag.trim_start_matches('v'));
+    // No release had such a number, and private builds often do.
+    release.is_some_and(|release| !release.starts_with("0.0.") && version::is_too_old(release))
+}
+
+/// Returns the message for nodes that run a release that is too old, unless they get another image.
+pub(crate) fn refusal_of_running_image(view: &View) -> Option<String> {
+    let cluster = &view.cluster;
+    let is_upgrading = cluster.status.bootstrapped && cluster.is_changing_image();
+    cluster.image_refusal().filter(|_| !is_upgrading)
 }
 
 /// The hold on the image that the pods would get, if it is too old.
 pub(crate) fn held_image(view: &View) -> Option<HeldImage> {
     let (cluster, protocol) = (&view.cluster, view.protocol()?);
     let wanted = cluster.spec.image.as_deref().or(view.running_image())?;
-    let newest = supported(view, wanted).filter(|newest| *newest < protocol)?;
+    let reason = objection(view, wanted, protocol)?;
+
     let live = view.stateful_set().and_then(|set| set.image());
     let history = cluster.status.image_history.iter().rev().map(|seen| seen.image.as_str());
     let mut candidates = live.into_iter().chain(history).chain(view.running_image());
-    let kept = candidates.find(|image| supported(view, image).is_none_or(|it| it >= protocol))?;
+    let kept = candidates.find(|image| objection(view, image, protocol).is_none())?;
     let message = format!(
-        "image {wanted} supports protocol versions up to {newest}, and the chain runs version \
-         {protocol}, so the nodes keep {kept}; set spec.image to that or a newer one, or restore \
-         a backup from before the version was raised; if the tag now names a newer release, set \
+        "{reason}; until then the nodes keep {kept}; if the tag now names a newer release, set \
          the annotation {ACCEPT_DISRUPTION}={}",
         cluster.generation
     );
@@ -56,17 +68,17 @@ pub(crate) fn held_image(view: &View) -> Option<HeldImage> {
 
 #[cfg(test)]
 mod tests {
-    use super::supported_by_tag;
+    use super::has_old_tag;
 
     #[test]
     fn only_the_tag_names_the_release() {
-        for image in ["node:0.1.0", "r.example:5000/a/node:v0.1.0-arm64", "node:0.1.0@sha256:ab"] {
-            assert_eq!(supported_by_tag(image), Some(1), "{image}");
+        for image in ["node:0.8.0", "r.example:5000/a/node:v0.1.0-arm64", "node:0.1.0@sha256:ab"] {
+            assert!(has_old_tag(image), "{image}");
         }
-        assert_eq!(["node:0.2.0", "node:0.4.1"].map(supported_by_tag), [Some(2); 2]);
-        assert_eq!(["node:0.5.0", "node:0.8.0"].map(supported_by_tag), [Some(3); 2]);
-        for image in ["node", "node:0.9.0", "node:0.10.1", "node:10.1.0", "10.0.1.2:5000/node"] {
-            assert_eq!(supported_by_tag(image), None, "{image}");
+        for image in
+            ["node", "node:0.0.7", "node:0.9.0", "node:0.10.1", "node:10.1.0", "10.0.1.2:5000/node"]
+        {
+            assert!(!has_old_tag(image), "{image}");
         }
     }
 }

@@ -5,7 +5,7 @@
 //! down, and then the validators fail, it is ten records short.
 
 use crate::cluster::view::{Report, View};
-use cretoai_archive_rules::status::{ROLLBACK, of_released_message};
+use cretoai_archive_rules::status::ROLLBACK;
 use cretoai_control::api::NodeStatus;
 use cretoai_crds::conditions::kind;
 use cretoai_types::believed;
@@ -101,11 +101,7 @@ fn unmet_precondition(view: &View) -> Option<DrainObstacle> {
     }
     // After a rollback the archive's sequence belongs to another history.
     let problems = cluster.status.archive.as_ref().map_or(&[][..], |archive| &archive.problems);
-    // A status that an earlier release has stored has no codes.
-    let stored = cluster.condition("ContinuousArchiving").filter(|_| problems.is_empty());
-    if problems.iter().any(|code| code == ROLLBACK)
-        || stored.and_then(|it| of_released_message(&it.message)) == Some(ROLLBACK)
-    {
+    if problems.iter().any(|code| code == ROLLBACK) {
         return Some(DrainObstacle::Rollback);
     }
     // A revocation reaches the bucket only through a new archiver pod. If the old one sufficed, a

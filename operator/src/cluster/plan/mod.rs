@@ -43,9 +43,10 @@ use crate::{
         identity::{self, Blocker, ChainIdentity, Refusal, RefusalReason},
         members, repair,
         validate::Settings,
-        view::{GenesisFound, View},
+        view::{GenesisFound, Report, View},
     },
     resources::{self, Key, Kind, Owner},
+    version,
 };
 use assessment::objects_of;
 use bootstrap::{Unborn, attested, pushes};
@@ -323,6 +324,18 @@ fn with_identity(
     } else {
         let current = revision.is_some() && outdated.is_empty();
         let preflight = plan.assessment.preflight.as_ref();
+        // A genesis cannot be changed, so none is made for nodes that might not run it.
+        let old_release = view.reports.values().find_map(|report| match report {
+            Report::Attested(node) if version::is_too_old(&node.version) => Some(&node.version),
+            _ => None,
+        });
+        if let Some(release) = old_release {
+            let refusal = version::refusal(&format!("the nodes' release {release}"), "spec.image");
+            plan.assessment.image_held = Some(refusal.clone());
+            plan.assessment.stage = Stage::Bootstrapping(refusal);
+            plan.steps.extend(replaced);
+            return;
+        }
         plan.assessment.stage =
             match attested(view, identity, &plan.assessment.roll, current, preflight) {
                 Ok((admin, members)) if view.cluster.spec.owners().is_some() => {

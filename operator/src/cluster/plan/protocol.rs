@@ -6,24 +6,13 @@
 //! [`PROTOCOL_VERSION`] pins a chain, and raises it if it is below.
 
 use super::step::Ordered;
-use crate::{
-    cluster::view::{Pod, Report, View},
-    version,
-};
+use crate::cluster::view::{Pod, View};
 use cretoai_crds::PROTOCOL_VERSION;
 use cretoai_roster::epoch::ProvenEpoch;
 use cretoai_types::{Change, DEFAULT_PROTOCOL, GENESIS_PROTOCOL, PROTOCOL, PROTOCOL_4};
 
 /// Returns the version for the genesis of a new chain.
 pub(super) fn of_new_chain(view: &View) -> u32 {
-    // A genesis cannot be changed, so it must not name a version that `spec.image` cannot run.
-    let is_too_old = |report: &Report| match report {
-        Report::Attested(node) => !version::at_least(&node.version, (0, 9)),
-        _ => false,
-    };
-    if view.reports.values().any(is_too_old) {
-        return GENESIS_PROTOCOL;
-    }
     view.cluster.protocol.map_or(PROTOCOL, |pinned| pinned.clamp(GENESIS_PROTOCOL, PROTOCOL))
 }
 

@@ -200,9 +200,7 @@ fn advance(
             let why = "it exists but does not belong to this CretoCluster; delete or rename it";
             return Err(Pending::Job { job, why: why.to_owned().into() });
         };
-        if without_settings(restores) != builder.restores(&target.what)
-            || live.is_outdated(&builder.revision())
-        {
+        if *restores != builder.restores(&target.what) || live.is_outdated(&builder.revision()) {
             steps.push(RestoreStep::DeleteJob(Box::new(live.job.clone())));
             return Err(Pending::Records { sequence, job });
         }
@@ -245,14 +243,6 @@ fn advance(
             (_, None) => Pending::Records { sequence, job },
         },
     )
-}
-
-/// Operators up to 0.4 added a hash of the pod's settings. An upgrade must not restart their Job.
-fn without_settings(restores: &str) -> String {
-    match restores.rsplit_once("} with ").and_then(|(start, end)| Some((start, end.get(64..)?))) {
-        Some((start, end)) => format!("{start}}}{end}"),
-        None => restores.to_owned(),
-    }
 }
 
 /// A warning if the Job found a newer backup of this cluster than the one that it restored, or had
@@ -414,14 +404,13 @@ mod tests {
     }
 
     #[test]
-    fn job_of_release_0_4_is_replaced_only_if_it_has_not_started() {
-        let released = |job: &mut Job| {
+    fn job_of_another_revision_is_replaced_only_if_it_has_not_started() {
+        let outdated = |job: &mut Job| {
             let annotations = job.metadata.annotations.as_mut().unwrap();
             annotations.remove(crate::job::REVISION);
-            *annotations.get_mut(RESTORES).unwrap() += &format!(" with {}", Hash::ZERO);
         };
         for (state, is_replaced) in [("waiting", true), ("running", false), ("terminated", false)] {
-            let (steps, _) = planned(released, &[json!({ state: {} })]);
+            let (steps, _) = planned(outdated, &[json!({ state: {} })]);
             assert_eq!(matches!(steps[0], RestoreStep::DeleteJob(_)), is_replaced, "{state}");
         }
     }

@@ -44,7 +44,7 @@ pub(crate) async fn reconcile(
 
     let outcome = Outcome { assessment: &assessment, applied: &applied };
     checks.of(&cluster.uid, |last| {
-        notices.extend(derive(cluster, &snapshot, &outcome, &mut last.results, status));
+        derive(cluster, &snapshot, &outcome, &mut last.results, status);
         last.credentials_inputs = credentials::inputs(cluster, status);
         if outcome.error(Component::AdminRecord).is_none()
             && let Some(recorded) = &assessment.recorded

@@ -13,15 +13,6 @@ pub(crate) struct Report {
     key: Option<String>,
     witnessed_at: Option<i64>,
     error: Option<String>,
-    #[serde(skip)]
-    is_unsupported: bool,
-}
-
-impl Report {
-    /// Stands for the report of an image without anchoring.
-    pub(super) fn unsupported() -> Self {
-        Self { is_unsupported: true, ..Self::default() }
-    }
 }
 
 /// Status, reason and message of the condition.
@@ -33,14 +24,14 @@ pub(crate) fn judge(
     if is_stopped {
         return ("Unknown", "NotRunning", "no chain runs, so this time is unwitnessed".into());
     }
-    let Some(best) = reports.iter().max_by_key(|it| (it.witnessed_at, !it.is_unsupported)) else {
+    let Some(best) = reports.iter().max_by_key(|it| it.witnessed_at) else {
         return ("False", "ArchiverUnavailable", "see the condition ContinuousArchiving".into());
     };
     let is_fresh = best.witnessed_at.is_some_and(|at| now.as_second() - at <= MAX_AGE_SECONDS);
-    let (status, reason, usual) = match (best.is_unsupported, is_fresh) {
-        (true, _) => ("False", "WaitingForImage", "anchoring needs an image of 0.3.0 or later"),
-        (_, true) => ("True", "Cosigned", "all witnesses cosign"),
-        (_, false) => ("False", "NotCosigned", "no recent anchor has all cosignatures"),
+    let (status, reason, usual) = if is_fresh {
+        ("True", "Cosigned", "all witnesses cosign")
+    } else {
+        ("False", "NotCosigned", "no recent anchor has all cosignatures")
     };
     let log = best.key.as_ref().map_or_else(String::new, |key| format!("log {key} ; "));
     (status, reason, log + best.error.as_deref().unwrap_or(usual))
@@ -56,10 +47,6 @@ mod tests {
         let at = |second| Report { witnessed_at: Some(second), ..Report::default() };
         assert_eq!(reason(&[at(900), Report::default()]), "Cosigned");
         assert_eq!(reason(&[at(700)]), "NotCosigned");
-        assert_eq!(
-            reason(&[Report { is_unsupported: true, ..Report::default() }]),
-            "WaitingForImage"
-        );
         assert_eq!(reason(&[]), "ArchiverUnavailable");
     }
 }

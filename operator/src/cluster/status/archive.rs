@@ -1,7 +1,7 @@
 //! Assesses the pods of the archiver and of the history reader.
 
 use super::{
-    anchors, condition,
+    condition,
     lag::{Lag, Observed, Report},
     outcome::Outcome,
 };
@@ -45,7 +45,7 @@ pub(super) fn assess(
     let is_archived = lag.status.sequence.is_some();
     let list = destinations::updated(&snapshot.due.destinations, backup, is_archived, has_history);
     if let Some(source) = destinations::source(&list, backup) {
-        lag.await_history(cluster, &source.place());
+        lag.await_history(&source.place());
     }
     lag.status.destinations = list;
     Some(lag)
@@ -101,7 +101,7 @@ fn archivers(
         if let Ok(report) = snapshot.report(pod, ANCHORS_STATUS_PATH)
             && !destinations::has_later_source(known, backup)
         {
-            observed.anchors.push(report.unwrap_or_else(anchors::Report::unsupported));
+            observed.anchors.extend(report);
         }
     }
     observed
@@ -124,7 +124,7 @@ fn history(cluster: &Cluster, snapshot: &Snapshot, outcome: &Outcome<'_>) -> Opt
             ("False", "NoGateway", "only a gateway serves history; remove spec.api.disabled".into())
         }
         _ if !cluster.serves_history() => {
-            ("False", "ImageTooOld", "waiting for nodes of 0.3.0 or later".into())
+            ("Unknown", "NotRunning", "no node has reported its image yet".into())
         }
         _ if cluster.hibernates() => ("Unknown", "NotRunning", "the cluster hibernates".into()),
         (_, Err(error)) => judge(&[], Some(error.to_string())),

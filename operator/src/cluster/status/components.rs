@@ -13,7 +13,6 @@ use super::{
 use crate::{
     cluster::{
         Finding, destinations,
-        notice::Notice,
         plan::components::{
             Component, Permanent,
             ledger_search::{self, Phase},
@@ -24,16 +23,12 @@ use crate::{
     failure::Failure,
     resources::backup::schedule,
     text::shorten,
-    version,
 };
 use anyhow::{Result, ensure};
 use cretoai_crds::CretoClusterStatus;
 use k8s_openapi::jiff::Timestamp;
 
 const CHECKING: &str = "Checking";
-
-const OUTDATED: &str = "the key ring needs a node image of 0.3.0 or later: until then only the \
-                        current backup key decrypts, and history is not re-encrypted";
 
 /// The results of the last checks, which stand until the next ones are due.
 #[derive(Clone, Debug, Default)]
@@ -61,15 +56,15 @@ pub(crate) struct CheckResults {
     pub(crate) replica: Option<(i64, i64)>,
 }
 
-/// Updates `last` with the checks that were due, and completes `status`. Returns an Event, if any.
+/// Updates `last` with the checks that were due, and completes `status`.
 pub(crate) fn derive(
     cluster: &Cluster,
     snapshot: &Snapshot,
     outcome: &Outcome<'_>,
     last: &mut CheckResults,
     status: &mut CretoClusterStatus,
-) -> Option<Notice> {
-    let (due, now, mut notice) = (&snapshot.due, snapshot.now, None);
+) {
+    let (due, now) = (&snapshot.due, snapshot.now);
     earlier_ledger(cluster, outcome, status, now);
     standby(cluster, outcome, last, status);
     superseded(cluster, snapshot, last, status);
@@ -105,10 +100,7 @@ pub(crate) fn derive(
     }
     if due.backups {
         match backup_health(cluster, snapshot, outcome) {
-            Ok(mut health) => {
-                if let Some((_, _, message)) = &mut health.finding {
-                    notice = check_image(cluster, outcome.assessment.key_ids.len(), message);
-                }
+            Ok(health) => {
                 last.pruning = pruning::finding(
                     cluster,
                     outcome.error(Component::Watermark),
@@ -138,7 +130,6 @@ pub(crate) fn derive(
             admission::report(status, &cluster.status.conditions, Some(rejection.clone()), now);
         }
     }
-    notice
 }
 
 /// Fails after a transient error, which says nothing about the backups.
@@ -184,17 +175,12 @@ fn earlier_ledger(
         (Phase::Suspended, _) => return,
         (Phase::NotNeeded, _) | (_, None) => None,
         (Phase::Done, Some(backup)) => Some(ledger_search::clear(backup)),
-        (Phase::ImageTooOld, _) => {
-            let why = "spec.backup.waitForRestore needs a node image of 0.4.0 or later";
-            Some(("Unknown", "WaitingForImage", why.to_owned()))
-        }
         (phase, Some(backup)) => {
             let error = outcome.error(Component::LedgerSearch);
             let result = error
                 .map(|why| ledger_search::failed(backup, &why))
                 .or(outcome.assessment.search_result.clone());
-            let has_last =
-                cluster.earlier_ledger().is_some_and(|last| last.reason != "WaitingForImage");
+            let has_last = cluster.earlier_ledger().is_some();
             if result.is_none() && has_last && phase == Phase::Searching {
                 // The last result stands while the search is repeated.
                 return;
@@ -253,45 +239,4 @@ fn superseded(
 pub fn is_searching(status: &CretoClusterStatus) -> bool {
     find(&status.conditions, condition::EARLIER_LEDGER)
         .is_some_and(|found| found.reason == CHECKING)
-}
-
-/// Adds a note to a condition's message if the ring has earlier keys that the node image ignores.
-/// Returns an Event unless the status has the note already.
-fn check_image(cluster: &Cluster, key_count: usize, message: &mut String) -> Option<Notice> {
-    if key_count < 2 || version::at_least(cluster.status.version.as_ref()?, (0, 3)) {
-        return None;
-    }
-    *message = format!("{message}; {OUTDATED}");
-    let is_new = !cluster.status.conditions.iter().any(|it| it.message.contains(OUTDATED));
-    is_new.then(|| Notice {
-        reason: "WaitingForImage",
-        action: "Backup",
-        note: OUTDATED.to_owned(),
-        warning: true,
-        related: None,
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn earlier_keys_warn_once_of_an_old_image() {
-        for (version, keys, warns) in [
-            (Some("0.2.0"), 2, true),
-            (Some("0.2.0, 0.3.0"), 2, true),
-            (Some("0.2.0"), 1, false),
-            (Some("0.3.0"), 2, false),
-            (None, 2, false),
-        ] {
-            let mut cluster = crate::testing::cluster(serde_json::json!({ "replicas": 4 }));
-            cluster.status.version = version.map(str::to_owned);
-            let mut message = String::new();
-            assert_eq!(check_image(&cluster, keys, &mut message).is_some(), warns, "{version:?}");
-            let finding = Some(("True", "BackupVerified", message));
-            set(&mut cluster.status, condition::BACKUP, finding, Timestamp::UNIX_EPOCH);
-            assert_eq!(check_image(&cluster, keys, &mut String::new()), None);
-        }
-    }
 }

@@ -58,16 +58,8 @@ pub(super) fn derive(
         let tls = cluster.spec.api.as_ref()?.tls.as_ref()?;
         Some(gateways.certificate(&tls.secret(&cluster.names.cluster), now))
     });
-    let TokenFiles { sources, hashes, withholds_prefixes, waiting } =
-        &outcome.assessment.token_files;
-    let loaded = match gateways.credentials(sources, hashes) {
-        ("True", ..) if *withholds_prefixes => {
-            let why = "topicPrefixes needs a gateway image of 0.4.0 or later; until then those \
-                       clients have only their topics";
-            ("Unknown", "WaitingForImage", why.to_owned())
-        }
-        finding => check_deadline(finding, status, now),
-    };
+    let TokenFiles { sources, hashes, waiting } = &outcome.assessment.token_files;
+    let loaded = check_deadline(gateways.credentials(sources, hashes), status, now);
     let loaded = match (loaded, waiting) {
         (("True", ..), Some(waiting)) => ("False", WAITING_FOR_RULE, waiting.clone()),
         // A revocation that is still on its way matters more.

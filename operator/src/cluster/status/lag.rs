@@ -4,13 +4,8 @@
 //! only if the archive has the sequence that the validators had reached by then.
 
 use super::anchors;
-use crate::{
-    cluster::{Finding, validate::Cluster},
-    version,
-};
-use cretoai_archive_rules::status::{
-    DEGRADED_PREFIX, RECEIVING_HISTORY, ROLLBACK, of_released_message,
-};
+use crate::cluster::{Finding, validate::Cluster};
+use cretoai_archive_rules::status::{DEGRADED_PREFIX, RECEIVING_HISTORY, ROLLBACK};
 use cretoai_control::archiver::ArchiverStatus;
 use cretoai_crds::{ArchiveStatus, Continuous, OldestRecordStatus, TrashStatus};
 use k8s_openapi::{
@@ -25,22 +20,15 @@ use std::ops::Deref;
 pub(crate) struct Report {
     #[serde(flatten)]
     status: ArchiverStatus,
-    /// The codes of the problems that degrade the archive. Releases before 0.6 send none.
-    problems: Option<Vec<String>>,
-    /// The expired records that only the trash has. Releases before 0.8 do not tell.
+    /// The codes of the problems that degrade the archive.
+    #[serde(default)]
+    problems: Vec<String>,
+    /// The expired records that only the trash has.
     trash: Option<TrashStatus>,
-    /// Releases before 0.9 do not tell.
     #[serde(rename = "oldestRecord")]
     oldest_record: Option<OldestRecordStatus>,
     #[serde(rename = "firstExpiry")]
     first_expiry: Option<Time>,
-}
-
-impl Report {
-    fn problems(&self) -> Vec<String> {
-        let released = || self.error.as_deref().and_then(of_released_message).map(str::to_owned);
-        self.problems.clone().unwrap_or_else(|| Vec::from_iter(released()))
-    }
 }
 
 impl Deref for Report {
@@ -120,7 +108,8 @@ impl Lag {
         };
         let state = observed.note.map_or(state.clone(), |note| format!("{state}; {note}"));
         let is_stopped = cluster.hibernates() || cluster.status.chain_id.is_none();
-        status.problems = best.filter(|_| !is_stopped).map(Report::problems).unwrap_or_default();
+        status.problems =
+            best.filter(|_| !is_stopped).map(|report| report.problems.clone()).unwrap_or_default();
         // A silent archiver has not emptied the trash, so its last report stands.
         if let Some(report) = best {
             status.trash.clone_from(&report.trash);
@@ -165,7 +154,7 @@ impl Lag {
 
     /// Says that the earlier destination at `place` is still needed. A rollback or a lagging
     /// archive keeps its reason.
-    pub(crate) fn await_history(&mut self, cluster: &Cluster, place: &str) {
+    pub(crate) fn await_history(&mut self, place: &str) {
         let is_current =
             self.status.lag_seconds.zip(self.limit).is_some_and(|(lag, max)| lag <= max);
         let (status, reason, message) = &mut self.finding;
@@ -176,12 +165,9 @@ impl Lag {
         if is_current && problems.iter().all(|code| code != RECEIVING_HISTORY) {
             problems.push(RECEIVING_HISTORY.to_owned());
         }
-        let is_outdated =
-            cluster.status.version.as_ref().is_some_and(|nodes| !version::at_least(nodes, (0, 4)));
-        let needs = if is_outdated { ", which needs a node image of 0.4.0 or later" } else { "" };
         let prefix = if problems.is_empty() { "" } else { DEGRADED_PREFIX };
         *message = format!(
-            "{prefix}do not retire {place} until its history is copied{needs}; to give that up, \
+            "{prefix}do not retire {place} until its history is copied; to give that up, \
              list it in spec.backup.abandonedDestinations; {}",
             message.trim_start_matches(DEGRADED_PREFIX)
         );
@@ -294,8 +280,9 @@ mod tests {
         assert_eq!(world.check(1010, vec![failing("merging: 503")]).0, "True");
         assert!(world.lag.as_ref().unwrap().finding.2.ends_with("merging: 503"));
         assert!(!world.lag.as_ref().unwrap().is_degraded());
-        let degraded = vec![failing("degraded: merging: 503")];
-        assert_eq!(world.check(1020, degraded), ("False", "ArchivingFailed"));
+        let mut degraded = json!(failing("degraded: merging: 503"));
+        degraded["problems"] = json!(["merges_failing"]);
+        assert_eq!(world.check_json(1020, json!([degraded])), ("False", "ArchivingFailed"));
         assert!(world.lag.unwrap().is_degraded());
     }
 
@@ -311,7 +298,7 @@ mod tests {
             assert_eq!(world.check_json(1010, json!([response])), condition);
             let mut lag = world.lag.unwrap();
             assert_eq!(lag.status.problems, problems);
-            lag.await_history(&world.cluster, "s3://old");
+            lag.await_history("s3://old");
             assert_eq!(lag.finding.1 == "ReceivingHistory", problems != [ROLLBACK]);
         }
     }
@@ -367,9 +354,9 @@ mod tests {
 
     #[test]
     fn current_archive_is_degraded_and_names_the_earlier_destination_until_it_is_copied() {
-        let World { cluster, lag, .. } = World::healthy();
+        let World { lag, .. } = World::healthy();
         let mut lag = lag.unwrap();
-        lag.await_history(&cluster, "s3://old");
+        lag.await_history("s3://old");
         assert_eq!((lag.finding.0, lag.finding.1), ("False", "ReceivingHistory"));
         assert!(lag.is_degraded() && lag.finding.2.contains("do not retire s3://old"));
     }

@@ -119,6 +119,9 @@ fn current_change(cluster: &Cluster, assessment: &Assessment, applied: &Applied)
             finding("False", Reason::Refused(refusal.reason), refusal.message.clone())
         }
         Stage::Departing(what) => finding("True", Reason::WaitingForDeletion, what.clone()),
+        Stage::Bootstrapping(waits) if assessment.image_held.as_ref() == Some(waits) => {
+            finding("False", Reason::ImageTooOld, waits.clone())
+        }
         Stage::Bootstrapping(waits) if assessment.is_standing_by => {
             finding("False", Reason::Standby, waits.clone())
         }

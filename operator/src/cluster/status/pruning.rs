@@ -22,8 +22,8 @@ pub(super) fn finding(
         let why = "nothing is pruned until `kubectl creto recovery-file` has saved the backup key";
         return Some(("True", KEY_NOT_SAVED, why.to_owned()));
     }
-    if !cluster.nodes_support_watermarks() {
-        let why = "nothing is pruned until all nodes run the same image of 0.3.0 or later, because \
+    if !cluster.runs_supported_image() {
+        let why = "nothing is pruned until all nodes run the same supported image, because \
                    spec.storage.records.requireArchived is in force";
         return Some(("True", "WaitingForImage", why.to_owned()));
     }

@@ -126,8 +126,6 @@ pub enum Reason {
     LoadBalancerClassMissing,
     /// An OIDC entry of the gateway admits every customer of a shared issuer.
     SharedIssuer,
-    /// The gateway is too old for some intake rules.
-    GatewayOutdated,
     /// The restore left out a newer backup of this cluster, or records that it could not read.
     RolledBack,
     /// The restore gave the nodes only the newest records, as its request asked.
@@ -228,7 +226,6 @@ impl Reason {
             Self::WaitingForWindow => "WaitingForWindow",
             Self::BootstrapLeft => "BootstrapLeft",
             Self::LoadBalancerClassMissing => "LoadBalancerClassMissing",
-            Self::GatewayOutdated => "GatewayOutdated",
             Self::SharedIssuer => "SharedIssuer",
             Self::RolledBack => "RolledBack",
             Self::ShortRestore => "ShortRestore",

@@ -121,19 +121,10 @@ pub(super) fn warning(
                        set allow_any_subject = true";
         warnings.push((Reason::SharedIssuer, message.to_owned()));
     }
-    let outdated = "upgrade the gateway to 0.3.0 or later: until then it serves no archived \
-                    history or anchors, and ignores senders and a topic's events, actor, action, \
-                    outcome and time in spec.api.intake";
-    if assessment
-        .gateway_is_outdated
-        .unwrap_or(before.is_some_and(|it| it.message.contains(outdated)))
-    {
-        warnings.push((Reason::GatewayOutdated, outdated.to_owned()));
-    }
     if cluster.spec.api.iter().any(|api| resources::lacks_load_balancer_class(&api.service)) {
         let message = format!(
             "spec.api.service requests an internal AWS load balancer without loadBalancerClass; \
-             a new one is internal, but one that Service {} got before operator 0.2.0 may be \
+             a new one is internal, but one that Service {} already had may be \
              public; check it, and set loadBalancerClass",
             cluster.names.api()
         );

@@ -27,7 +27,7 @@ pub(super) fn unknown(cluster: &Cluster, snapshot: &Snapshot) -> Option<Finding>
     }
     let (reason, why) = match reports.into_iter().find_map(|report| report.error) {
         Some(error) => ("SearchFailed", format!("the archiver cannot search the bucket: {error}")),
-        None => ("NoReport", "no archiver of 0.6 or later has searched the bucket".to_owned()),
+        None => ("NoReport", "no archiver has searched the bucket".to_owned()),
     };
     Some(("Unknown", reason, format!("the fence would not notice a restored chain; {why}")))
 }

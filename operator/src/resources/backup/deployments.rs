@@ -20,7 +20,6 @@ use crate::{
         },
         pod::{Workload, annotate},
     },
-    version,
 };
 use cretoai_control::archiver::ARCHIVER_STATUS_PATH;
 use cretoai_crds::{Continuous, Destination, History};
@@ -121,15 +120,14 @@ pub(crate) fn archiver(
     annotate(&mut template, PLACE, builder.destination.place());
     annotate(&mut template, READER, reader);
     annotate(&mut template, INPUTS, inputs);
-    // Admission policies may require both probes. An upgrade of the operator alone restarts no pod.
-    let is_older = cluster.status.version.iter().any(|it| !version::at_least(it, (0, 7)));
+    // Admission policies may require both probes.
     for container in template.spec.iter_mut().flat_map(|pod| &mut pod.containers) {
         container.env.get_or_insert_default().extend(
             spec.anchoring.iter().flat_map(anchoring_variables).chain(expiry.iter().cloned()),
         );
         container.ports = Some(vec![container_port("status", METRICS_PORT, "TCP")]);
         container.liveness_probe = Some(probe(ARCHIVER_STATUS_PATH, 20, 10, 6));
-        container.readiness_probe = (!is_older).then(|| probe(ARCHIVER_STATUS_PATH, 5, 5, 6));
+        container.readiness_probe = Some(probe(ARCHIVER_STATUS_PATH, 5, 5, 6));
         let summaries = spec.history.as_ref().map(|_| variable("CRETO_SUMMARIES", "true"));
         container.env.get_or_insert_default().extend(summaries);
         let abandons = cluster.spec.backup.iter().any(|it| !it.abandoned_destinations.is_empty());
@@ -185,9 +183,7 @@ pub(crate) fn history(builder: &JobBuilder<'_>, spec: &History, inputs: Hash) ->
     ];
     let mut template = builder.pod(Workload::History, selector.clone(), arguments, Some(&name));
     annotate(&mut template, INPUTS, inputs);
-    // An older reader would ignore the variable, so it must not be restarted for it.
-    let is_current = cluster.status.version.iter().any(|it| version::at_least(it, (0, 6)));
-    let abandoned = abandoned_chains(cluster).filter(|_| is_current);
+    let abandoned = abandoned_chains(cluster);
     for container in template.spec.iter_mut().flat_map(|pod| &mut pod.containers) {
         let abandoned = abandoned.iter().map(|chains| variable(ABANDONED_CHAINS, chains));
         container.env.get_or_insert_default().extend(abandoned);

@@ -41,7 +41,7 @@ pub(super) fn plan_archiver(planner: &mut Planner<'_>) -> Result<()> {
             pods.iter().find_map(expiry::still_enabled).or(expiry.clone().err());
     }
     let mut variables = expiry.unwrap_or_else(|_| vec![expiry::pause()]);
-    variables.extend(expiry::holds(cluster, snapshot.backups()?));
+    variables.extend(expiry::holds(snapshot.backups()?));
     let (mut spec, known) = (spec.clone(), &snapshot.due.destinations);
     spec.anchoring.take_if(|_| destinations::has_later_source(known, backup));
     let source = destinations::source(known, backup);

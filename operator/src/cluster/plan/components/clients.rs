@@ -34,8 +34,6 @@ pub(crate) struct TokenFiles {
     /// Where they come from, for messages.
     pub(crate) sources: String,
     pub(crate) hashes: Vec<String>,
-    /// Whether they lack `topicPrefixes`, because a gateway is too old.
-    pub(crate) withholds_prefixes: bool,
     /// Says which clients wait for a rule that a gateway lacks.
     pub(crate) waiting: Option<String>,
 }
@@ -106,37 +104,6 @@ fn without_expiry(clients: &[Issued], now: Timestamp) -> Vec<Issued> {
         (!has_expired).then(|| Issued { spec, narrowed: None, ..client.clone() })
     };
     clients.iter().filter_map(unless_expired).collect()
-}
-
-/// A client as a 0.3 gateway can load it: with only the topics that it names, which may be none.
-fn without_prefixes(client: &Issued) -> Issued {
-    let mut client = Issued { spec: client.granted().clone(), narrowed: None, ..client.clone() };
-    if client.spec.topic_prefixes.take().is_some() {
-        client.spec.topics.get_or_insert_default();
-    }
-    client
-}
-
-/// A client as a 0.2 gateway can load it: with only the token in its Secret, and without the role
-/// `monitor`. Such a gateway would otherwise reject the file, and with it every revocation.
-fn downgraded(client: &Issued, published: &str) -> Option<Issued> {
-    let mut client = without_prefixes(client);
-    let published = hex::encode(digest(&SHA256, published.as_bytes()));
-    if std::mem::take(&mut client.retiring).contains(&published) {
-        client.sha256 = published;
-    }
-    client.spec.roles.retain(|role| json!(role) != "monitor");
-    (!client.spec.roles.is_empty()).then_some(client)
-}
-
-fn downgraded_file(secrets: &Secrets<'_>, cluster: &Cluster, clients: &[Issued]) -> Result<String> {
-    let mut older = Vec::new();
-    for client in clients {
-        let name = ApiClient::secret_name(&cluster.names.cluster, &client.spec.name);
-        let secret = if client.retiring.is_empty() { None } else { secrets.get(&name)? };
-        older.extend(downgraded(client, &text(secret, "token")));
-    }
-    Ok(tokens_file(&older))
 }
 
 fn seed(secrets: &mut Secrets<'_>, cluster: &Cluster) -> Result<Vec<u8>> {
@@ -264,21 +231,7 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
     let is_unchanged = !gateways.is_reported() && tokens_file(&unexpired) == text(live, TOKENS_KEY);
     let loadable = if gateways.lacks_expiry() || is_unchanged { &unexpired } else { &list.clients };
 
-    let mut file = tokens_file(loadable);
-    let by_name = tokens_file(&loadable.iter().map(without_prefixes).collect::<Vec<_>>());
-    let withholds_prefixes = by_name != file
-        && (gateways.lacks_topic_prefixes()
-            || (!gateways.is_reported() && by_name == text(live, TOKENS_KEY)));
-    if withholds_prefixes {
-        file = by_name;
-    }
-    if !gateways.is_reported() {
-        let older = downgraded_file(secrets, cluster, &unexpired)?;
-        // A gateway that cannot load the file never starts, so it could not report its version.
-        if gateways.is_outdated() || older == text(live, TOKENS_KEY) {
-            file = older;
-        }
-    }
+    let file = tokens_file(loadable);
     if declared.is_some() {
         let hash = Hash::of_bytes(file.as_bytes()).to_string();
         if gateways.have_loaded(&hash) {
@@ -303,8 +256,7 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
     }
     secrets.put(&name, &[(LIST_KEY, &list.encode(&seed)), (TOKENS_KEY, &file)])?;
     let waiting = missing.explain(&waiting);
-    plan.assessment.token_files =
-        TokenFiles { sources: sources.join(" and "), hashes, withholds_prefixes, waiting };
+    plan.assessment.token_files = TokenFiles { sources: sources.join(" and "), hashes, waiting };
     result
 }
 
@@ -365,30 +317,11 @@ mod tests {
     }
 
     #[test]
-    fn outdated_gateway_gets_the_published_token_and_no_new_syntax() {
-        let first = advance(&spec(1), None, b"seed", 0);
-        let second = advance(&spec(2), Some(&first), b"seed", 1);
-        let mut third = advance(&spec(3), Some(&second), b"seed", 2);
-        third.spec.roles = serde_json::from_value(json!(["submit", "monitor"])).unwrap();
-        for published in [first, second] {
-            let file = tokens_file(downgraded(&third, &published.token(b"seed")).as_slice());
-            assert_eq!(file, tokens_file(&[Issued { retiring: Vec::new(), ..published }]));
-        }
-    }
-
-    #[test]
-    fn gateway_without_prefixes_gets_the_client_with_its_named_topics_only() {
-        for (topics, expected) in [(json!(["audit"]), r#"["audit"]"#), (json!(null), "[]")] {
-            let mut spec = json!({ "name": "a", "roles": ["read"], "topicPrefixes": ["t-"] });
-            spec["topics"] = topics;
-            let client = advance(&serde_json::from_value(spec).unwrap(), None, b"seed", 0);
-            let file = tokens_file(std::slice::from_ref(&client));
-            assert!(file.ends_with(r#"topic_prefixes = ["t-"]"#), "{file}");
-            for older in [without_prefixes(&client), downgraded(&client, "").unwrap()] {
-                let file = tokens_file(&[older]);
-                assert!(file.ends_with(&format!("\ntopics = {expected}")), "{file}");
-            }
-        }
+    fn tokens_file_has_the_topic_prefixes_of_a_client() {
+        let spec = json!({ "name": "a", "roles": ["read"], "topics": [], "topicPrefixes": ["t-"] });
+        let client = advance(&serde_json::from_value(spec).unwrap(), None, b"seed", 0);
+        let file = tokens_file(&[client]);
+        assert!(file.ends_with(r#"topic_prefixes = ["t-"]"#), "{file}");
     }
 
     #[test]

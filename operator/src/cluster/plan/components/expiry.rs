@@ -3,7 +3,6 @@
 use crate::{
     cluster::{backups::is_held, validate::Cluster},
     resources::{backup::jobs::HELD, parts::variable},
-    version,
 };
 use cretoai_crds::CretoBackup;
 use k8s_openapi::api::core::v1::{EnvVar, Pod};
@@ -38,8 +37,8 @@ pub(crate) fn setting(
     if cluster.has_unsaved_key() {
         return Err("no records expire until the recovery file is saved".to_owned());
     }
-    if !cluster.nodes_support_watermarks() || cluster.status.protocol_version < Some(2) {
-        return Err("no records expire until all nodes run 0.3.0 and protocol 2".to_owned());
+    if !cluster.runs_supported_image() || cluster.status.protocol_version < Some(2) {
+        return Err("no records expire until all nodes run one image and protocol 2".to_owned());
     }
     let records = cluster.spec.backup.as_ref().and_then(|backup| backup.records.as_ref());
     let mut variables = vec![variable(VARIABLE, days.to_string())];
@@ -56,14 +55,12 @@ pub(crate) fn pause() -> EnvVar {
     variable(PAUSE, "true")
 }
 
-/// Names the held backups to the archiver, which notes them in the bucket for manual commands. An
-/// older archiver would ignore the variable, and is not restarted for it.
-pub(crate) fn holds(cluster: &Cluster, backups: &[CretoBackup]) -> Option<EnvVar> {
-    let is_older = cluster.status.version.iter().any(|own| !version::at_least(own, (0, 8)));
+/// Names the held backups to the archiver, which notes them in the bucket for manual commands.
+pub(crate) fn holds(backups: &[CretoBackup]) -> Option<EnvVar> {
     let held = backups.iter().filter(|backup| is_held(backup));
     let mut ids = Vec::from_iter(held.filter_map(|backup| backup.status.as_ref()?.id.as_deref()));
     ids.sort_unstable();
-    (!is_older && !ids.is_empty()).then(|| variable(HELD, ids.join(",")))
+    (!ids.is_empty()).then(|| variable(HELD, ids.join(",")))
 }
 
 #[cfg(test)]
@@ -75,7 +72,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn archiver_that_can_note_holds_gets_them_in_a_stable_order() {
+    fn archiver_gets_the_holds_in_a_stable_order() {
         let backups = [("c", "true"), ("b", "false"), ("a", "true")].map(|(id, value)| {
             let spec = serde_json::from_value(json!({ "cluster": "prod" })).unwrap();
             let mut backup = CretoBackup::new(id, spec);
@@ -83,20 +80,16 @@ mod tests {
             backup.status.get_or_insert_default().id = Some(id.into());
             backup
         });
-        let mut cluster = crate::testing::cluster(json!({ "replicas": 4 }));
-        for (version, expected) in [("0.7.0", None), ("0.8.0", Some(variable(HELD, "a,c")))] {
-            cluster.status.version = Some(version.into());
-            assert_eq!(holds(&cluster, &backups), expected);
-            assert_eq!(holds(&cluster, &backups[1..2]), None);
-        }
+        assert_eq!(holds(&backups), Some(variable(HELD, "a,c")));
+        assert_eq!(holds(&backups[1..2]), None);
     }
 
     #[test]
     fn expiry_waits_for_capable_nodes_and_for_holds() {
         let mut cluster = crate::testing::cluster(json!({ "replicas": 4 }));
-        cluster.status.version = Some("0.2.0".into());
-        assert!(setting(&cluster, 400, &[]).unwrap_err().contains("0.3.0"));
-        cluster.status.version = Some("0.3.0".into());
+        cluster.status.version = Some("0.8.0".into());
+        assert!(setting(&cluster, 400, &[]).unwrap_err().contains("one image"));
+        cluster.status.version = Some("0.9.0".into());
         setting(&cluster, 400, &[]).unwrap_err();
         cluster.status.protocol_version = Some(2);
         let spec = serde_json::from_value(json!({ "cluster": "prod" })).unwrap();

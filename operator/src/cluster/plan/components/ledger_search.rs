@@ -11,7 +11,6 @@ use crate::{
         Key, Kind,
         backup::jobs::{JobBuilder, PLACE, SEARCHES},
     },
-    version,
 };
 use anyhow::{Result, ensure};
 use cretoai_crds::{Backup, CretoClusterStatus, Destination, conditions::kind::EARLIER_LEDGER};
@@ -89,13 +88,9 @@ fn judge(cluster: &Cluster, backup: &Backup, status: &CretoClusterStatus, result
         chains.chain(more).collect::<Vec<_>>().join(", ")
     );
     // An upgrade must not degrade a cluster that has long been running beside another ledger.
-    let is_new = status.bootstrap_version.as_ref().is_some_and(|nodes| is_capable(nodes));
+    let is_new = status.bootstrap_version.is_some();
     let reason = if is_new || !status.bootstrapped { "LedgerFound" } else { "OlderLedger" };
     ("True", reason, message)
-}
-
-fn is_capable(versions: &str) -> bool {
-    version::at_least(versions, (0, 4))
 }
 
 fn is_owned(job: &Job, cluster: &Cluster) -> bool {
@@ -111,7 +106,6 @@ pub(crate) enum Phase {
     /// This destination has been found to hold no other ledger.
     Done,
     VersionUnknown,
-    ImageTooOld,
     Searching,
 }
 
@@ -128,11 +122,9 @@ pub(crate) fn phase(cluster: &Cluster, chain: &CretoClusterStatus) -> Phase {
     if last.is_some_and(|last| last.message == clear(backup).2) {
         return Phase::Done;
     }
-    let nodes = if chain.image.is_some() { &chain.image_version } else { &chain.version };
-    match nodes.as_deref().map(is_capable) {
-        Some(true) => Phase::Searching,
-        _ if chain.bootstrapped => Phase::NotNeeded,
-        Some(false) => Phase::ImageTooOld,
+    match crate::version::of_nodes(chain) {
+        Some(_) => Phase::Searching,
+        None if chain.bootstrapped => Phase::NotNeeded,
         None => Phase::VersionUnknown,
     }
 }

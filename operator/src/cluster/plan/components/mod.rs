@@ -25,6 +25,7 @@ use crate::{
     },
     failure::Failure,
     resources::{self, Key, Kind, Owner, Wanted, backup::Desired},
+    version,
 };
 use anyhow::{Result, anyhow};
 pub(crate) use clients::TokenFiles;
@@ -135,7 +136,10 @@ pub(crate) fn plan(
         planner.run(Component::Metadata, metadata::plan);
     }
     if due.ledger_search {
-        planner.run(Component::LedgerSearch, |planner| ledger_search::plan(planner, chain));
+        planner.run(Component::LedgerSearch, |planner| match version::refusal_of_nodes(chain) {
+            Some(refusal) => Err(Permanent(refusal).into()),
+            None => ledger_search::plan(planner, chain),
+        });
     }
     // A restore brings its own credentials.
     if due.credentials && !cluster.awaits_destination() {

@@ -7,24 +7,12 @@ use cretoai_crds::{Backup, StandbyStatus};
 use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
 use serde::Deserialize;
 
-/// The result of `cretoai-backup ledgers`. Images before 0.7 report only `ledgers`.
+/// The result of `cretoai-backup ledgers`.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Found {
-    ledgers: Vec<Ledger>,
     restore: Option<Restore>,
     anchor_log: Option<AnchorLog>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Ledger {
-    chain_id: String,
-    sequence: Option<i64>,
-    made_at: Option<String>,
-    /// The end of the increments after its newest backup. Images before 0.6 do not report it.
-    archived_to: Option<i64>,
-    archived_at: Option<String>,
 }
 
 /// What a failover would restore.
@@ -48,25 +36,13 @@ struct AnchorLog {
     error: Option<String>,
 }
 
-/// Returns the chain that was archived last, for an image that runs no preflight.
-fn last_archived(ledgers: Vec<Ledger>) -> Option<Restore> {
-    let ends = ledgers.into_iter().filter_map(|ledger| {
-        let time: Timestamp = ledger.archived_at.or(ledger.made_at)?.parse().ok()?;
-        Some((time, ledger.archived_to.or(ledger.sequence)?, ledger.chain_id))
-    });
-    let (time, sequence, chain_id) = ends.max()?;
-    let unchecked = Some("a node image before 0.7.0 does not look for missing objects".to_owned());
-    let archived_at = Some(time.to_string());
-    Some(Restore { chain_id, sequence, archived_at, unchecked, ..Restore::default() })
-}
-
 /// Returns the new status, unless the check has failed, and the condition. Returns `None` if the
 /// Job's result is gone.
 pub(super) fn judge(backup: &Backup, result: &str) -> Option<(Option<StandbyStatus>, Finding)> {
-    let Found { ledgers, restore, anchor_log } = serde_json::from_str(result).ok()?;
+    let Found { restore, anchor_log } = serde_json::from_str(result).ok()?;
     let (place, log) = (backup.destination.place(), anchor_log.unwrap_or_default());
     let mut status = StandbyStatus { anchor_key: log.key, ..StandbyStatus::default() };
-    let Some(restore) = restore.or_else(|| last_archived(ledgers)) else {
+    let Some(restore) = restore else {
         let message = format!(
             "{place} has no readable backup of this namespace and name; check the replication of \
              the bucket, and spec.backup.destination"
@@ -91,7 +67,7 @@ pub(super) fn judge(backup: &Backup, result: &str) -> Option<(Option<StandbyStat
     let (reason, message) = match restore.problem {
         Some(problem) => ("FailoverAtRisk", format!("a failover is at risk: {problem}; {found}")),
         None if has_origin && status.anchor_key.is_none() => {
-            let why = log.error.as_deref().unwrap_or("it needs a node image of 0.7.0 or later");
+            let why = log.error.as_deref().unwrap_or("the check has found no key of the log");
             let field = "spec.backup.continuous.anchoring.origin";
             ("OriginUnusable", format!("the witnesses cannot learn {field}: {why}; {found}"))
         }

@@ -54,7 +54,7 @@ pub(crate) fn is_required(cluster: &Cluster) -> bool {
 
 pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
     let cluster = planner.cluster;
-    if is_required(cluster) && !cluster.has_unsaved_key() && cluster.nodes_support_watermarks() {
+    if is_required(cluster) && !cluster.has_unsaved_key() && cluster.runs_supported_image() {
         let watermark = select(
             cluster,
             planner.snapshot.backups()?,

@@ -4,9 +4,24 @@ use super::*;
 use cretoai_crds::PROTOCOL_VERSION;
 use cretoai_types::GENESIS_PROTOCOL;
 
+async fn settled_on_protocol_1() -> (Shared, Nodes, Arc<CretoCluster>, Arc<Context>) {
+    let (server, resource) = begin();
+    let (nodes, resource) = (Nodes::new(), Arc::new(resource));
+    let context = context(&server, &nodes);
+    let annotate = |annotations| {
+        let change = json!({ "metadata": { "annotations": annotations } });
+        merge(server.lock().unwrap().objects.get_mut(CLUSTER).unwrap(), &change);
+    };
+
+    annotate(json!({ PROTOCOL_VERSION: "1" }));
+    first_passes(&server, &resource, &context, 3).await;
+    annotate(Value::Null);
+    (server, nodes, resource, context)
+}
+
 #[tokio::test]
 async fn the_protocol_version_rises_on_request_once_every_validator_speaks_the_higher_one() {
-    let (server, nodes, resource, context) = settled().await;
+    let (server, nodes, resource, context) = settled_on_protocol_1().await;
     let next = GENESIS_PROTOCOL + 1;
     let progressing = async |newer: usize| {
         *nodes.newer.lock().unwrap() = newer;
@@ -43,7 +58,7 @@ async fn the_protocol_version_rises_on_request_once_every_validator_speaks_the_h
 #[tokio::test]
 async fn protocol_4_is_never_offered_and_waits_for_every_gateway_and_backup_pod() {
     const PODS: &str = "/api/v1/namespaces/apps/pods";
-    let (server, nodes, resource, context) = settled().await;
+    let (server, nodes, resource, context) = settled_on_protocol_1().await;
     (*nodes.newer.lock().unwrap(), *nodes.newest.lock().unwrap()) = (4, 4);
     server.lock().unwrap().objects.get_mut(CLUSTER).unwrap()["metadata"]["annotations"] =
         json!({ PROTOCOL_VERSION: "1" });

@@ -45,11 +45,9 @@ async fn standby() -> Setup {
 #[tokio::test]
 async fn standby_is_healthy_for_as_long_as_it_waits_and_shows_the_newest_record() {
     let (mut setup, chain) = (standby().await, "5a".repeat(32));
-    let ledger = json!({
-        "chainId": chain, "sequence": 9, "madeAt": "2026-12-01T00:00:00Z",
-        "archivedTo": 12, "archivedAt": "2026-12-01T00:10:00.5Z",
-    });
-    setup.finish_search(0, &json!({ "ledgers": [ledger], "omitted": 0 }).to_string()).await;
+    let restore =
+        json!({ "chainId": chain, "sequence": 12, "archivedAt": "2026-12-01T00:10:00.5Z" });
+    setup.finish_search(0, &assessed(restore, Value::Null)).await;
     let later = || Timestamp::now() + SignedDuration::from_hours(48);
     Arc::get_mut(&mut setup.context).unwrap().clock = Clock::new(later);
     setup.reconcile().await;
@@ -120,7 +118,7 @@ async fn witnessed_standby_warns_until_it_has_the_key_of_its_own_origin() {
 
 #[tokio::test]
 async fn successor_is_not_reported_as_an_earlier_ledger() {
-    let (setup, chain) = (Setup::new(Some(false), "0.7.0").await, "5a".repeat(32));
+    let (setup, chain) = (Setup::new(Some(false), "0.9.0").await, "5a".repeat(32));
     setup.save_recovery_file();
     setup.reconcile().await;
     let successors = json!([{ "chainId": chain, "authentic": true }]);
@@ -156,7 +154,7 @@ async fn short_restore_of_a_standby_needs_a_reader_of_its_source() {
 }
 
 /// Has a running archiver report these successors, and a gateway this configuration.
-async fn report(production: &Production, successors: Value, gateway: Value) {
+async fn report(production: &Production, successors: Value, mut gateway: Value) {
     let setup = &production.setup;
     let (names, status) = (crate::names::Names::new("apps", "prod"), status_of(setup));
     let labels = crate::resources::backup::deployments::selector(&names, "archiver");
@@ -166,6 +164,7 @@ async fn report(production: &Production, successors: Value, gateway: Value) {
     });
     setup.put("/api/v1/namespaces/apps/pods/archiver", pod);
     let successors = json!({ "chainId": status.chain_id, "successors": successors });
+    gateway["protocol"] = json!(4);
     let reports = [(SUCCESSORS_PATH, successors), (CONFIG_PATH, gateway)];
     production.nodes.pod_reports.lock().unwrap().extend(reports);
     setup.context.checks.of("uid-1", |last| last.archive_at = None);
@@ -281,17 +280,29 @@ async fn hibernation_waits_for_the_archiver_that_stores_a_revocation() {
 }
 
 #[tokio::test]
-async fn abandoned_chains_reach_only_a_reader_that_knows_them() {
+async fn abandoned_chains_reach_the_reader() {
     let (mut production, chain) = (Production::new(), "5a".repeat(32));
     production.install().await;
     production.setup.edit_spec(&json!({ "backup": { "abandonedChains": [chain] } }));
-    for (version, is_told) in [("0.5.0", false), ("0.6.0", true)] {
+    production.reconcile(2).await;
+    let pod = production.setup.get(READER).unwrap()["spec"]["template"]["spec"].take();
+    let variable = json!({ "name": "CRETO_ABANDONED_CHAINS", "value": chain });
+    assert!(pod["containers"][0]["env"].as_array().unwrap().contains(&variable));
+}
+
+#[tokio::test]
+async fn nodes_of_an_old_release_stall_the_cluster_and_expire_nothing_until_they_are_upgraded() {
+    let mut production = Production::new();
+    production.install().await;
+    production.setup.edit_spec(&json!({ "backup": { "records": { "maxAgeDays": 30 } } }));
+    for (version, is_too_old) in [("0.8.0", true), ("0.9.0", false)] {
         production.nodes.version = version;
-        production.reconcile(2).await;
-        let pod = production.setup.get(READER).unwrap()["spec"]["template"]["spec"].take();
-        let variable = json!({ "name": "CRETO_ABANDONED_CHAINS", "value": chain });
-        let has_list = pod["containers"][0]["env"].as_array().unwrap().contains(&variable);
-        assert_eq!(has_list, is_told, "{version}");
+        production.reconcile(3).await;
+
+        let stalled = production.setup.condition(condition::STALLED);
+        assert_eq!(stalled[..2] == ["True", "ImageTooOld"], is_too_old, "{stalled:?}");
+        let archiver = production.setup.get(&READER.replace("history", "archiver")).unwrap();
+        assert_eq!(archiver.to_string().contains("CRETO_RECORDS_MAX_AGE_DAYS"), !is_too_old);
     }
 }
 

@@ -78,7 +78,7 @@ impl Nodes {
             suspected: Arc::default(),
             newer: Arc::default(),
             newest: Arc::new(Mutex::new(2)),
-            version: "0.1.0",
+            version: "0.9.0",
             opening: None,
             storage: None,
             posing_as: None,

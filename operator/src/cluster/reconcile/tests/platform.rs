@@ -70,7 +70,7 @@ async fn job_follows_the_spec_unless_its_container_runs() {
         team(Some("corrected")),
     ] {
         for (state, is_replaced) in [("waiting", true), ("running", false)] {
-            let setup = Setup::new(Some(true), "0.4.0").await;
+            let setup = Setup::new(Some(true), "0.9.0").await;
             setup.start_job("prod-ledgers", "backup", &json!({ state: {} }));
             setup.edit(JOB, &json!({ "spec": { "template": { "spec": { "hostname": "hook" } } } }));
             setup.reconcile().await;
@@ -89,7 +89,7 @@ async fn search_ends_with_its_container_although_a_sidecar_runs() {
         (0, found(&["5a"]), "LedgerFound"),
         (1, "403".into(), "CheckFailed"),
     ] {
-        let setup = Setup::new(Some(true), "0.4.0").await;
+        let setup = Setup::new(Some(true), "0.9.0").await;
         let state = json!({ "terminated": { "exitCode": code, "message": message } });
         setup.start_job("prod-ledgers", "backup", &state);
         setup.reconcile().await;
@@ -110,7 +110,7 @@ async fn scheduled_job_blocks_no_later_one() {
         (json!({ "waiting": {} }), None, true, false),
         (json!({ "running": {} }), Some("corrected"), true, false),
     ] {
-        let setup = Setup::new(Some(false), "0.3.0").await;
+        let setup = Setup::new(Some(false), "0.9.0").await;
         setup.change(&json!({ "backup": { "schedule": "@daily" } })).await;
         let cron_job = setup.get(CRON_JOB).unwrap();
         let owners = [json!({ "kind": "CronJob", "uid": cron_job["metadata"]["uid"] })];
@@ -263,7 +263,7 @@ async fn refused_object_stalls_and_is_quoted_in_plain_text() {
 
 #[tokio::test]
 async fn message_that_only_quotes_the_words_of_a_rejection_does_not_stall() {
-    let setup = Setup::new(Some(true), "0.4.0").await;
+    let setup = Setup::new(Some(true), "0.9.0").await;
     setup.finish_search(1, "the API server refuses: said the bucket").await;
     assert_eq!(setup.condition(condition::EARLIER_LEDGER)[1], "CheckFailed");
     assert_eq!(setup.condition(condition::STALLED)[0], "False");
@@ -277,7 +277,7 @@ async fn rejected_token_review_or_pod_of_a_job_stalls_the_bootstrap() {
     assert_eq!(run.setup.condition(condition::STALLED)[..2], ["True", "ReconcileFailed"]);
     assert_eq!(run.setup.condition(condition::ADMITTED)[..2], ["False", "SpecRejected"]);
 
-    let setup = Setup::new(Some(true), "0.4.0").await;
+    let setup = Setup::new(Some(true), "0.9.0").await;
     let event = json!({
         "metadata": { "name": "quota" }, "reason": "FailedCreate",
         "involvedObject": { "uid": setup.get(JOB).unwrap()["metadata"]["uid"] },
@@ -318,7 +318,7 @@ async fn second_operator_is_a_warning_but_a_moved_one_is_not() {
 #[tokio::test]
 async fn saved_key_stays_saved_without_the_annotation_until_it_changes() {
     let (setup, path) =
-        (Setup::new(Some(false), "0.3.0").await, format!("{SECRETS}/prod-backup-key"));
+        (Setup::new(Some(false), "0.9.0").await, format!("{SECRETS}/prod-backup-key"));
     setup.save_recovery_file();
     for annotations in [json!({}), Value::Null] {
         setup.edit(CLUSTER, &json!({ "metadata": { "annotations": annotations } }));

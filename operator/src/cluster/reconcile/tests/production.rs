@@ -57,7 +57,7 @@ impl Production {
         server.lock().unwrap().has_defaults = true;
         server.lock().unwrap().objects.insert(CLUSTER.into(), json!(*resource));
         let fuse = Arc::clone(&server.lock().unwrap().fuse);
-        let nodes = Nodes { version: "0.4.0", fuse, ..Nodes::new() };
+        let nodes = Nodes { version: "0.9.0", fuse, ..Nodes::new() };
         let setup = Setup { context: context(&server, &nodes), server, resource };
         Self {
             setup,
@@ -101,7 +101,8 @@ impl Production {
     fn run_pods(&self) {
         let file = self.text(("prod-api-clients", "clients.toml"));
         let tokens = Vec::from_iter(file.map(|file| Hash::of_bytes(file.as_bytes()).to_string()));
-        let mut report = json!(LoadedConfig { tokens, ..LoadedConfig::default() });
+        let mut report =
+            json!(LoadedConfig { tokens, protocol: Some(4), ..LoadedConfig::default() });
         report["rules"] = self.rules.clone();
         self.nodes.pod_reports.lock().unwrap().insert(CONFIG_PATH, report);
         let labels =

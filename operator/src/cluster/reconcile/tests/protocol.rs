@@ -24,6 +24,15 @@ impl Setup {
         setup
     }
 
+    /// As [`Self::new`], for a chain that has begun with protocol 1.
+    async fn on_protocol_1(newer: usize, change: Value) -> Self {
+        let mut setup = Self::new(newer, change).await;
+        setup.patch(&pinned("1"));
+        setup.settle().await;
+        setup.patch(&json!({ "metadata": { "annotations": null } }));
+        setup
+    }
+
     fn patch(&self, change: &Value) {
         merge(self.server.lock().unwrap().objects.get_mut(CLUSTER).unwrap(), change);
     }
@@ -76,7 +85,7 @@ async fn new_chain_names_the_newest_version_in_its_genesis_unless_it_is_pinned()
 
 #[tokio::test]
 async fn older_chain_is_raised_to_3_once_its_nodes_support_that_and_never_to_4() {
-    let mut setup = Setup::new(4, json!({})).await;
+    let mut setup = Setup::on_protocol_1(4, json!({})).await;
     assert_eq!(setup.settle().await["protocolVersion"], 1);
     *setup.nodes.newest.lock().unwrap() = 4;
     setup.settle().await;
@@ -86,7 +95,7 @@ async fn older_chain_is_raised_to_3_once_its_nodes_support_that_and_never_to_4()
 
 #[tokio::test]
 async fn late_validator_delays_the_raise_and_blocks_nothing() {
-    let mut setup = Setup::new(4, json!({})).await;
+    let mut setup = Setup::on_protocol_1(4, json!({})).await;
     *setup.nodes.newest.lock().unwrap() = 3;
     setup.nodes.opening = Some(3);
     let status = setup.settle().await;
@@ -111,7 +120,7 @@ async fn pinned_chain_is_not_raised_until_the_annotation_is_removed() {
 
 #[tokio::test]
 async fn older_image_is_rolled_out_before_the_raise_and_held_after_it() {
-    let mut setup = Setup::new(0, image("node:old")).await;
+    let mut setup = Setup::on_protocol_1(0, image("node:old")).await;
     setup.settle().await;
     for (name, newer) in [("node:new", 4), ("node:old", 0), ("node:new", 4)] {
         setup.patch(&image(name));

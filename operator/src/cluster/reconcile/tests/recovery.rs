@@ -124,7 +124,7 @@ pub(super) fn found(chains: &[&str]) -> String {
 
 #[tokio::test]
 async fn bootstrap_waits_beside_an_earlier_ledger_until_that_is_abandoned() {
-    let (setup, old) = (Setup::new(Some(true), "0.4.0").await, "5a".repeat(32));
+    let (setup, old) = (Setup::new(Some(true), "0.9.0").await, "5a".repeat(32));
     setup.finish_search(0, &found(&[&old])).await;
     assert_eq!(setup.get(GENESIS), None);
     for kind in [condition::STALLED, condition::DEGRADED] {
@@ -149,7 +149,7 @@ async fn bootstrap_waits_beside_an_earlier_ledger_until_that_is_abandoned() {
 #[tokio::test]
 async fn unreadable_bucket_delays_the_bootstrap_only_if_the_spec_asks_for_that() {
     for (waits, code, message) in [(true, 1, "403"), (true, 0, ""), (false, 1, "403")] {
-        let setup = Setup::new(Some(waits), "0.4.0").await;
+        let setup = Setup::new(Some(waits), "0.9.0").await;
         setup.finish_search(code, message).await;
         assert_eq!(setup.get(GENESIS).is_none(), waits);
         assert_eq!(setup.condition(condition::EARLIER_LEDGER)[..2], ["Unknown", "CheckFailed"]);
@@ -157,16 +157,17 @@ async fn unreadable_bucket_delays_the_bootstrap_only_if_the_spec_asks_for_that()
 }
 
 #[tokio::test]
-async fn image_that_cannot_search_gets_no_job() {
+async fn image_that_is_too_old_gets_no_job_and_no_genesis() {
     for waits in [true, false] {
-        let setup = Setup::new(Some(waits), "0.3.0").await;
-        assert_eq!((setup.get(JOB), setup.get(GENESIS).is_none()), (None, waits));
+        let setup = Setup::new(Some(waits), "0.8.0").await;
+        assert_eq!((setup.get(JOB), setup.get(GENESIS)), (None, None));
+        assert_eq!(setup.condition(condition::STALLED)[..2], ["True", "ImageTooOld"]);
     }
 }
 
 #[tokio::test]
 async fn ledger_that_does_not_wait_starts_beside_an_earlier_one_and_is_degraded() {
-    let (setup, old) = (Setup::new(Some(false), "0.4.0").await, "5a".repeat(32));
+    let (setup, old) = (Setup::new(Some(false), "0.9.0").await, "5a".repeat(32));
     assert!(setup.get(GENESIS).is_some());
     setup.finish_search(0, &found(&[&old])).await;
     let [status, _, message] = setup.condition(condition::EARLIER_LEDGER);
@@ -198,7 +199,7 @@ async fn lost_node_is_named_with_its_fix_until_it_returns() {
 
 #[tokio::test]
 async fn deleted_secrets_are_rebuilt_with_the_same_content() {
-    let setup = Setup::new(Some(false), "0.3.0").await;
+    let setup = Setup::new(Some(false), "0.9.0").await;
     let check_archiver = async |generation: i64| {
         setup.edit(CLUSTER, &json!({ "metadata": { "generation": generation } }));
         setup.reconcile().await;
@@ -224,7 +225,7 @@ async fn deleted_secrets_are_rebuilt_with_the_same_content() {
 
 #[tokio::test]
 async fn deleted_key_ring_is_rebuilt_with_the_earlier_keys() {
-    let setup = Setup::new(Some(false), "0.3.0").await;
+    let setup = Setup::new(Some(false), "0.9.0").await;
     let with_one_key = setup.secret("prod-backup-keyring").unwrap();
     setup.delete_secret("prod-backup-key");
     setup.reconcile().await;
@@ -237,7 +238,7 @@ async fn deleted_key_ring_is_rebuilt_with_the_earlier_keys() {
 
 #[tokio::test]
 async fn client_list_that_is_lost_with_its_copy_keeps_published_tokens_valid() {
-    let setup = Setup::new(Some(false), "0.3.0").await;
+    let setup = Setup::new(Some(false), "0.9.0").await;
     let labels =
         setup.get(&format!("{SECRETS}/prod-api-seed")).unwrap()["metadata"]["labels"].clone();
     // The token is "secret".

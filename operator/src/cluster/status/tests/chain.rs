@@ -14,7 +14,7 @@ fn a_healthy_chain_is_told_in_the_columns() {
         ("4/4", "yes (needs 3)", "1 faulty")
     );
     assert_eq!(summary.status, "4 of 4 validators are participating, 3 are needed");
-    assert_eq!(status.version.as_deref(), Some("0.1.0"));
+    assert_eq!(status.version.as_deref(), Some("0.9.0"));
     assert_eq!(status.leader.as_deref(), Some("prod-0"));
     assert!(status.bootstrapped && status.sequence.unwrap() > 0);
     assert_eq!(is(&status, condition::READY).0, "True");

@@ -221,16 +221,3 @@ fn unconfirmed_credentials_degrade_five_minutes_after_the_gateways_should_run() 
         before = status;
     }
 }
-
-#[test]
-fn intake_rules_wait_for_a_capable_gateway_and_say_so() {
-    let mut world = exposed(json!({}));
-    for (reported, expected) in
-        [(Some(true), "GatewayOutdated"), (None, "GatewayOutdated"), (Some(false), "AsExpected")]
-    {
-        let status =
-            status_of(&View { gateway_is_outdated: reported, ..world.view() }, &[], world.now());
-        assert_eq!(is(&status, condition::CONFIG_WARNING).1, expected);
-        world.resource.status = Some(status);
-    }
-}

@@ -257,12 +257,12 @@ fn pruning_is_guarded_unless_the_spec_opts_out_and_waits_for_capable_nodes() {
         serde_json::from_value(json!({ "maxSizeMb": 9 })).unwrap();
     run(&mut world, 2);
     for (stated, nodes, image, expected) in [
-        (Some(false), "0.3.0", None, [true, false, true]),
-        (None, "0.3.0", None, [true, true, false]),
-        (None, "0.2.0, 0.3.0", None, [false, false, false]),
-        (None, "0.3.0", Some("another"), [false, false, false]),
+        (Some(false), "0.9.0", None, [true, false, true]),
+        (None, "0.9.0", None, [true, true, false]),
+        (None, "0.8.0", None, [false, false, false]),
+        (None, "0.9.0", Some("another"), [false, false, false]),
     ] {
-        world.resource.status.as_mut().unwrap().version = Some(nodes.into());
+        world.resource.status.as_mut().unwrap().image_version = Some(nodes.into());
         world.resource.spec.storage.records.as_mut().unwrap().require_archived = stated;
         world.resource.spec.image = image.map(Into::into);
         world.plan().steps.iter().for_each(|step| world.take(step));

@@ -201,8 +201,6 @@ fn transient_failure_to_create_a_pod_is_no_refusal() {
         let message = is(&status, condition::DEGRADED).2;
         assert!(message.contains(why), "{message}");
         assert_eq!(has(&status.conditions, condition::ADMITTED, "False"), is_refusal, "{why}");
-        let for_old_plugins = cretoai_crds::conditions::released::rejection(&status.conditions);
-        assert_eq!(for_old_plugins.is_some(), is_refusal, "{why}");
         assert_eq!(is(&status, condition::STALLED).0 == "True", is_refusal, "{why}");
     }
 }
