@@ -90,18 +90,14 @@ pub(crate) struct Options {
 /// The topic of a chain to which an import goes.
 struct Destination {
     topic: String,
-    /// Whether the server can give each event of a batch its own key.
-    derives_keys: bool,
-    /// Whether the topic may have hidden entries. A server before 0.6 does not tell.
+    /// Whether the topic may have hidden entries.
     may_have_hidden: bool,
-    /// Whether the server cuts XML at the ends of its events, and not at line ends.
-    cuts_xml: bool,
     chain: Hash,
     /// The chain that it was restored from.
     origin: Option<Hash>,
 }
 
-/// The path and query of a topic's intake. A server of 0.4 refuses the one that derives keys.
+/// The path and query of a topic's intake. A journal may hold a batch that derives no keys.
 fn intake_route(topic: &str, derives_keys: bool) -> String {
     let suffix = if derives_keys { "/batch" } else { "" };
     with_topic_parameter(&format!("/v1/intake/{}{suffix}?listAbsent=true", encoded(topic)), topic)
@@ -115,12 +111,10 @@ impl Destination {
             client.post(&route, "application/json", Bytes::from("[]")).await?.success()?;
         let ids = response.header("x-creto-chain").unwrap_or_default();
         let mut ids = ids.split(' ').map(|id| id.parse().ok());
-        let chain = ids.next().flatten().context("an import needs a server of 0.4 or later")?;
-        let derives_keys = response.header("x-creto-batch").is_some();
+        let chain = ids.next().flatten().context("the response lacks the header x-creto-chain")?;
         let (may_have_hidden, origin) =
             (response.header("x-creto-hidden").is_some(), ids.next().flatten());
-        let cuts_xml = response.header("x-creto-xml").is_some();
-        Ok(Self { topic: topic.into(), derives_keys, cuts_xml, may_have_hidden, chain, origin })
+        Ok(Self { topic: topic.into(), may_have_hidden, chain, origin })
     }
 
     fn journal(&self, options: &Options, home: Option<&Path>) -> Result<PathBuf> {
@@ -195,11 +189,6 @@ pub(crate) async fn run(
     }
     let digests = DigestFile::open(path.as_deref(), &state)?;
     let mut files = plan::files(inputs, &state, &digests, &settings, options)?;
-    if destination.is_some_and(|own| !own.cuts_xml) {
-        let multiline = files.iter().filter(|file| file.has_multiline_xml);
-        let why = "events in XML that span several lines need a server of 0.9 or later";
-        plan::refuse(multiline.map(|file| format!("{}: {why}", file.input.name)).collect())?;
-    }
     let known = Known::read(&digests, &state, &mut files)?;
     let skips_stored = options.skip_stored;
     let is_restored = destination.is_some_and(|own| own.origin.is_some());
@@ -251,12 +240,6 @@ pub(crate) async fn run(
     summary["waiting"] = json!(waiting);
     let mut text = "Nothing was written.".to_owned();
     if let Some((destination, journal)) = target {
-        if new > 0 && !destination.derives_keys {
-            eprintln!(
-                "cretoai: warning: a server before 0.5 gives all events of a batch one key, so \
-                 they can only be hidden together"
-            );
-        }
         if new > 0 && !options.yes && io::stdin().is_terminal() && io::stderr().is_terminal() {
             confirm()?;
         }

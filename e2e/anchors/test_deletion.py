@@ -57,8 +57,8 @@ def expire(region: Region, case: str) -> None:
     flags += [f"--listen={region.host}:8002", "--cluster=ledger/prod"]
     flags += [f"--chain-id={region.chain_id}", *flags_of(case, "archive")]
     date = (datetime.now(UTC) - timedelta(days=RECORDS["maxAgeDays"])).date().isoformat()
-    settings = variables_of(case, "archive").items()
-    variables = {name: value.replace(RECORDS["confirmExpiryBefore"], date) for name, value in settings}
+    settings, stated = variables_of(case, "archive").items(), RECORDS["confirmExpiryBefore"]
+    variables = {name: value.replace(stated, date) for name, value in settings}
     with patch.dict(region.env, variables, SKIP_FILE=str(skip)):
         region.spawn("archiver", "cretoai-backup", "archive", *flags)
     region.await_archive()

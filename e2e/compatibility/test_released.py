@@ -339,7 +339,8 @@ def test_stored_delay_dispute_and_hold_stop_a_prune(programs, history, tmp_path,
 
     monkeypatch.setenv("CRETO_TRASH_DELAY", "1s")
     shutil.copytree(history.directory / "delayed", history.directory / "unprotected")
-    assert json.loads(prune("unprotected", ["--empty-trash", trash_markers.AGE]).stdout)["trash"]["expired"]
+    emptied = prune("unprotected", ["--empty-trash", trash_markers.AGE])
+    assert json.loads(emptied.stdout)["trash"]["expired"]
     for name, flags in trash_markers.PRUNES.items():
         # A prune that is told to empty the trash fails if it has to keep something.
         assert prune(name, flags).returncode == ("--empty-trash" in flags), name

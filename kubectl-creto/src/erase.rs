@@ -170,7 +170,6 @@ impl Deployment for Cluster<'_> {
         let last_backup = cluster.status.and_then(|status| status.last_backup);
         Ok(Components {
             nodes: self.pods("name=cretoai-node", CONTROL_PORT).await?,
-            gateways: self.pods("name=cretoai-api", METRICS_PORT).await?,
             readers: Some(self.pods("component=history", METRICS_PORT).await?),
             archivers: self.pods("component=archiver", METRICS_PORT).await?,
             has_bucket: Some(cluster.spec.backup.is_some()),

@@ -20,10 +20,3 @@ pub mod transport;
 #[doc(inline)]
 pub use cretoai_store as storage;
 use cretoai_store::sync;
-
-// The paths that these modules had in 0.1.
-pub use backup::{export as archive, import as restore};
-pub use cli::{db, dev, evidence_file, init};
-pub use config::{reload, trusted_checkpoint};
-pub use process::{log_level as levels, preflight, termination, version};
-pub use runtime::handle;

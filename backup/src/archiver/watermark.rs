@@ -4,7 +4,6 @@
 //! node again.
 
 use super::Nodes;
-use crate::manifest::Summary;
 use cretoai_bucket::watermark::Permit;
 use cretoai_control::archiver::{
     ArchiveIdentity, PruningStatus, SetWatermark, Watermark, WatermarkSource,
@@ -14,23 +13,6 @@ use std::{collections::BTreeMap, time::Duration};
 use tokio::time::timeout;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Sets the watermark of `source` on all nodes to a verified backup, or withdraws it. Returns each
-/// node's response.
-#[deprecated(note = "it checks nothing and names no archive; use `jobs::verify`")]
-pub async fn publish(
-    nodes: &dyn Nodes,
-    source: WatermarkSource,
-    backup: Option<&Summary>,
-) -> BTreeMap<String, Result<PruningStatus, String>> {
-    let watermark = backup.map(|backup| Watermark {
-        first: backup.first,
-        sequence: backup.sequence,
-        chain_hash: backup.chain_hash.to_string(),
-        archive: None,
-    });
-    set(nodes, source, watermark).await
-}
 
 /// Sets the watermark of `source` on all nodes, or withdraws it unless there is a valid permit.
 /// Returns each node's response.

@@ -1,6 +1,5 @@
 //! The parts of the catalog that the simulator lacks: read-only credentials, several epochs, files,
 //! and the commands' own output.
-#![allow(deprecated, reason = "the functions of earlier releases must keep working")]
 
 use crate::{
     KEEP_ONE, bucket,
@@ -19,8 +18,9 @@ use cretoai_backup::{
     history::Trust,
     point::Point,
     prune::prune_at,
+    repository::Paging,
     repository::Repository,
-    restore::{open, open_lazily, restore, restore_timeline},
+    restore::{open_view, replay_selection, restore},
     timeline::Retained,
     verify::verify,
 };
@@ -252,8 +252,8 @@ async fn lazy_restore_equals_an_eager_one_and_needs_only_its_own_pages() {
     let process = || bucket("chains", &mock.url).repository(chain.id).unwrap().scaled_down();
     let repository = &process();
     let id = chain.verified_backup(repository, "prod").await;
-    let eager = open(repository, &id, None).await.unwrap();
-    let lazy = open_lazily(repository, &id, None).await.unwrap();
+    let eager = open_view(repository, &id, None, Paging::Eager).await.unwrap();
+    let lazy = open_view(repository, &id, None, Paging::Lazy).await.unwrap();
     assert_eq!(lazy.manifest.summary(), eager.manifest.summary());
 
     let time =
@@ -265,23 +265,22 @@ async fn lazy_restore_equals_an_eager_one_and_needs_only_its_own_pages() {
             [(Point::Sequence(record), by_age), (Point::Time(time(record)), by_size)]
         {
             let from = async |timeline| {
-                let restored =
-                    restore_timeline(repository, timeline, Some(point), retained, Vec::new());
+                let restored = replay_selection(repository, timeline, Some(point), retained);
                 restored.await.map_err(|error| error.to_string())
             };
             assert_eq!(from(lazy.clone()).await, from(eager.clone()).await, "{point}");
         }
     }
 
-    let needed = eager.manifest.pages[1];
+    let needed = repository.manifest(&id).await.unwrap().pages[1];
     mock.state()
         .objects
         .retain(|path, _| !path.contains("/pages/") || path.ends_with(&needed.hash.to_string()));
     let (point, newest) =
         (Some(Point::Sequence(needed.last)), Retained { max_age: None, max_size: Some(1) });
     let repository = &process();
-    let lazy = open_lazily(repository, "latest", None).await.unwrap();
-    let restored = restore_timeline(repository, lazy, point, newest, Vec::new()).await.unwrap();
+    let lazy = open_view(repository, "latest", None, Paging::Lazy).await.unwrap();
+    let restored = replay_selection(repository, lazy, point, newest).await.unwrap();
     assert_eq!((restored.first, restored.sequence), (Some(needed.last - 1), needed.last));
     assert!(restore(repository, &id, None, point, Vec::new()).await.unwrap_err().is_lost());
 }

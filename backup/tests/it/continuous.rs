@@ -1,5 +1,4 @@
 //! Continuous archiving from nodes that lag, fail or serve a fork.
-#![allow(deprecated, reason = "the functions of earlier releases must keep working")]
 
 use crate::{KEEP_ONE, bucket, chain::Chain, ids, in_memory, mock::Mock, prune_increments};
 use async_trait::async_trait;
@@ -11,7 +10,7 @@ use cretoai_backup::{
     point::Point,
     prune::prune,
     repository::Repository,
-    restore::{open, restore, restore_timeline},
+    restore::{open_view, replay_selection, restore},
     timeline::Retained,
 };
 use cretoai_control::client::ControlError;
@@ -219,7 +218,10 @@ async fn merge_skips_a_lagging_node_and_an_open_restore_survives_it() {
     let lagging = chain.clone();
     nodes.serve(chain.grow(3, 0));
     assert!(archiver.round().await.unwrap());
-    let timeline = open(&repository, "latest", None).await.unwrap();
+    let timeline =
+        open_view(&repository, "latest", None, cretoai_backup::repository::Paging::Eager)
+            .await
+            .unwrap();
     nodes.serve(&lagging);
     let error = archiver.merge().await.unwrap_err().to_string();
     assert!(error.contains("has not reached sequence 5"), "{error}");
@@ -227,6 +229,6 @@ async fn merge_skips_a_lagging_node_and_an_open_restore_survives_it() {
     archiver.merge().await.unwrap();
     prune_increments(&repository).await;
     assert_eq!(repository.increments(None).await.unwrap(), []);
-    let restore = restore_timeline(&repository, timeline, None, Retained::default(), Vec::new());
+    let restore = replay_selection(&repository, timeline, None, Retained::default());
     assert_eq!(restore.await.unwrap().sequence, 5);
 }

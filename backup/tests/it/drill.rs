@@ -7,10 +7,11 @@ use crate::{
 };
 use cretoai_backup::{
     drill::{Drilled, drill},
-    extract::extract,
+    extract::extract_view,
     inventory::accept_loss,
+    repository::Paging,
     repository::Repository,
-    timeline::Timeline,
+    timeline::TimelineView,
 };
 use cretoai_verify::extract::Scope;
 use object_store::{ObjectStoreExt, memory::InMemory, path::Path};
@@ -55,7 +56,7 @@ async fn drill_proves_the_ancestors_records_and_fails_on_damage_until_it_is_acce
 async fn extract_reads_either_side_of_a_hole_and_names_one_in_its_period() {
     let (store, repository, objects) = restored().await;
     store.delete(&objects[2]).await.unwrap();
-    let timeline = Timeline::open(&repository, "latest").await.unwrap();
+    let timeline = TimelineView::load(&repository, "latest", Paging::Eager).await.unwrap();
     // Record n has the time 1000 + n milliseconds.
     for (since_ms, until_ms, words) in [
         (0, Some(1002), ": 1, "),
@@ -67,7 +68,9 @@ async fn extract_reads_either_side_of_a_hole_and_names_one_in_its_period() {
     ] {
         let directory = tempfile::tempdir().unwrap();
         let scope = Scope { topic: "audit".parse().unwrap(), since_ms, until_ms };
-        let made = extract(&repository, &timeline, scope, &directory.path().join("extract")).await;
+        let made =
+            extract_view(&repository, &timeline, (scope, 0), &directory.path().join("extract"))
+                .await;
         let text = made.map_or_else(|error| error.to_string(), |made| made.summary);
         assert!(text.contains(words), "{since_ms}: {text}");
     }

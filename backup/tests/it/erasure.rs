@@ -1,5 +1,4 @@
 //! Hidden entries in the parts that the simulator lacks: searches, lookups, files and commands.
-#![allow(deprecated, reason = "the functions of earlier releases must keep working")]
 
 use crate::{
     bucket,
@@ -18,8 +17,10 @@ use cretoai_backup::{
     file,
     point::Point,
     reader::summarize,
+    repository::Paging,
     repository::Repository,
-    restore::{RestoreSink, open, restore, restore_into},
+    restore::{Request, RestoreSink, open_view, restore, run_preflight},
+    view::Part,
 };
 use cretoai_control::{
     archive::{RestorePlan, Restored},
@@ -158,7 +159,8 @@ async fn lost_order_is_derived_from_its_record_or_withholds_content_until_it_is_
     assert!(command(&mock, &chain, &["forget-order", "6"]).await.unwrap_err().contains("no lost"));
 
     let repository = process(&mock, &chain);
-    let record = open(&repository, "latest", None).await.unwrap().manifest.segments.pop().unwrap();
+    let mut timeline = open_view(&repository, "latest", None, Paging::Eager).await.unwrap();
+    let Some(Part::Object(record)) = timeline.manifest.parts.pop() else { panic!("no object") };
     repository.lose_object(&record.object.name()).await.unwrap();
     assert_eq!(reader().await.code("entries?to=3").await, "history_damaged");
     assert_eq!(reader().await.probes.get(PATH, TIMEOUT).await.unwrap().status, 503);
@@ -249,10 +251,10 @@ impl RestoreSink for Sink {
 async fn resumed_restore_refuses_a_node_that_may_have_a_hidden_entry() {
     let (mock, chain, before) = hidden().await;
     let repository = process(&mock, &chain);
-    let timeline = open(&repository, &before, None).await.unwrap();
-    let refused =
-        restore_into(&repository, timeline, None, <_>::default(), vec![Box::new(Sink(3))]).await;
-    assert!(refused.unwrap_err().to_string().contains("empty volumes"));
+    let request = Request { id: before, ..Request::default() };
+    let outcome = run_preflight(async || Ok(repository.clone()), &request, |_| ()).await.unwrap();
+    let refused = outcome.contents.unwrap().deliver(&[Box::new(Sink(3))]).await;
+    assert!(refused.err().unwrap().to_string().contains("empty volumes"));
 }
 
 #[tokio::test]
@@ -293,7 +295,8 @@ async fn restore_without_orders_needs_no_listing() {
 async fn plaintext_order_without_its_record_outlives_the_first_key() {
     let (mock, chain, before) = hidden().await;
     let repository = process(&mock, &chain);
-    let record = open(&repository, "latest", None).await.unwrap().manifest.segments.pop().unwrap();
+    let mut timeline = open_view(&repository, "latest", None, Paging::Eager).await.unwrap();
+    let Some(Part::Object(record)) = timeline.manifest.parts.pop() else { panic!("no object") };
     repository.lose_object(&record.object.name()).await.unwrap();
     let keyed = Bucket { encryption_key: Some("7".repeat(64)), ..bucket("chains", &mock.url) };
     let restored =

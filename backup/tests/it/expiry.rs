@@ -16,13 +16,14 @@ use cretoai_backup::{
     archiver::{AgeSettings, Archiver, LiveSource},
     bucket::Bucket,
     create::{Subject, create},
-    extract::extract,
+    extract::extract_view,
     inventory::Inventory,
     key::BackupKey,
     prune::{Request, Tracked, prune, prune_at},
     reader::{Reader, summarize},
+    repository::Paging,
     repository::{EmptyNow, ExpirySettings, Repository},
-    timeline::Timeline,
+    timeline::TimelineView,
     verify::verify,
 };
 use cretoai_control::{
@@ -131,8 +132,12 @@ impl<M: Sync> World<M> {
         Ok(archiver.merge().await?)
     }
 
-    async fn latest(&self) -> Timeline {
-        Timeline::open(&self.repository, "latest").await.unwrap()
+    async fn latest(&self) -> TimelineView {
+        TimelineView::load(&self.repository, "latest", Paging::Eager).await.unwrap()
+    }
+
+    async fn oldest_object(&self) -> cretoai_backup::manifest::Object {
+        self.repository.manifest(&self.latest().await.id).await.unwrap().segments[0].object
     }
 
     async fn scheduled_backup(&self) -> String {
@@ -150,7 +155,7 @@ async fn expiry_is_logged_shrinks_the_bucket_and_is_named_by_extracts() {
 pub async fn check_expiry(bucket: &Bucket) {
     let world = World::in_bucket(bucket, ()).await;
     let (repository, scheduled) = (&world.repository, world.scheduled_backup().await);
-    let oldest = world.latest().await.manifest.segments[0].object;
+    let oldest = world.oldest_object().await;
     world.expire().await.unwrap();
     assert_eq!(restored(repository).await, (13, 7));
     repository.get(&oldest).await.expect("a backup within its retention stays whole");
@@ -170,7 +175,7 @@ pub async fn check_expiry(bucket: &Bucket) {
     let (timeline, directory) = (world.latest().await, tempfile::tempdir().unwrap());
     let since = async |since_ms| {
         let scope = Scope { topic: CUTOFF_TOPIC.parse().unwrap(), since_ms, until_ms: None };
-        extract(repository, &timeline, scope, &directory.path().join("extract")).await
+        extract_view(repository, &timeline, (scope, 0), &directory.path().join("extract")).await
     };
     let Err(BackupError::Expired(cutoff)) = since(1005).await else { panic!("not expired") };
     assert_eq!((cutoff.sequence, cutoff.before_ms), (6, 1009));
@@ -283,7 +288,7 @@ async fn reader_starts_at_the_cutoff_and_summaries_go_with_their_objects() {
     let world = World::new().await;
     let repository = &world.repository;
     world.scheduled_backup().await;
-    let oldest = world.latest().await.manifest.segments[0].object.name();
+    let oldest = world.oldest_object().await.name();
     let copies = || world.mock.state().objects.keys().filter(|it| it.ends_with(&oldest)).count();
     summarize(repository).await.unwrap();
     world.expire().await.unwrap();
@@ -428,9 +433,11 @@ async fn ancestors_objects_expire_only_on_request_and_discarded_records_go_last(
     let scope = Scope { topic: CUTOFF_TOPIC.parse().unwrap(), since_ms: 0, until_ms: None };
     let directory = tempfile::tempdir().unwrap();
     let (timeline, path) = (world.latest().await, directory.path().join("extract"));
-    let refused = extract(&world.repository, &timeline, scope.clone(), &path).await;
+    let refused = extract_view(&world.repository, &timeline, (scope.clone(), 0), &path).await;
     assert!(matches!(refused, Err(BackupError::Expired(_))), "{refused:?}");
-    extract(&world.repository, &timeline, Scope { since_ms: 1009, ..scope }, &path).await.unwrap();
+    extract_view(&world.repository, &timeline, (Scope { since_ms: 1009, ..scope }, 0), &path)
+        .await
+        .unwrap();
 
     world.node.chain.lock().await.grow(2, 1).grow(2, 1).grow(2, 1);
     world.archiver().merge().await.unwrap();

@@ -100,7 +100,7 @@ async fn orphans_expire_only_once_they_have_for_every_owner() {
             before_ms: 0,
             max_age_seconds: 1,
         };
-        repository.put_cutoff(&cutoff).await.unwrap();
+        cretoai_bucket::cutoff::store_cutoff(&repository, &cutoff, Vec::new()).await.unwrap();
         prune_in_two_days(&repository).await;
         let third = repository.get(&lost.segments[2].object).await;
         assert_eq!(third.is_ok(), is_kept, "after the cutoff of {owner} at {sequence}");

@@ -374,10 +374,10 @@ async fn copy_succeeds_if_the_destination_has_the_records_that_the_source_lacks(
     mount_point.require_whole_ledger().await.unwrap();
     let id = chain.verified_backup(&mount_point, "prod").await;
     let manifest = mount_point.manifest(&id).await.unwrap();
-    let awaited = mount_point.identity(&manifest, false).await.unwrap().ids;
+    let awaited = mount_point.identity_for(&manifest.to_view(), false).await.unwrap().ids;
     jobs::copy(&mount_point, &in_memory(&chain)).await.unwrap_err();
 
     jobs::copy(&mount_point, &disk).await.unwrap();
-    assert!(disk.identity(&manifest, false).await.unwrap().ids.is_superset(&awaited));
+    assert!(disk.identity_for(&manifest.to_view(), false).await.unwrap().ids.is_superset(&awaited));
     assert!(check(&disk, false).await.unwrap().problems.is_empty());
 }

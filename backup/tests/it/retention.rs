@@ -78,24 +78,3 @@ async fn list_does_not_call_a_backup_with_an_expired_object_verified() {
     assert_eq!((&listed[0]["verified"], &listed[1]["verified"]), (&true.into(), &false.into()));
     assert_eq!(listed[1]["missing"], expired);
 }
-
-#[tokio::test]
-#[allow(deprecated, reason = "the functions of earlier releases must keep working")]
-async fn newer_backup_of_the_restored_cluster_is_found_in_any_chain() {
-    use cretoai_backup::rollback::newer_backup;
-    let mut chain = crate::chain::Chain::new();
-    let both = [crate::in_memory(&chain), crate::in_memory(&chain)];
-    let old = chain.grow(2, 0).verified_backup(&both[0], "apps/prod").await;
-    let made_at = both[0].manifest(&old).await.unwrap().made_at;
-    chain.grow(2, 0).verified_backup(&both[1], "apps/other").await;
-    chain.backup(&both[1], "apps/prod").await.unwrap();
-    assert_eq!(newer_backup(&both, "apps/prod", made_at).await.unwrap(), None);
-    let new = chain.grow(2, 0).verified_backup(&both[1], "apps/prod").await;
-    assert!(newer_backup(&both, "apps/prod", made_at).await.unwrap().unwrap().contains(&new));
-
-    let lost = both[1].manifest(&new).await.unwrap().segments.pop().unwrap();
-    both[1].lose_object(&lost.object.name()).await.unwrap();
-    cretoai_backup::verify::verify(&both[1], &new, None).await.unwrap_err();
-    let damaged = newer_backup(&both, "apps/prod", made_at).await.unwrap();
-    assert!(damaged.unwrap().contains(&new), "a damaged backup still counts");
-}

@@ -1,5 +1,4 @@
 //! A restore manifest that is applied again after the restored cluster has lived on.
-#![allow(deprecated, reason = "the functions of earlier releases must keep working")]
 
 use crate::{bucket, chain::Chain, continuous::Cluster, mock::Mock, retention::command};
 use cretoai_backup::{
@@ -7,12 +6,22 @@ use cretoai_backup::{
     key::BackupKey,
     manifest::Manifest,
     repository::Repository,
-    rollback::{descend, later_chains, successors},
+    rollback::{Descent, Family},
 };
 use cretoai_types::Hash;
 use jiff::{SignedDuration, Timestamp};
 use object_store::memory::InMemory;
 use std::sync::Arc;
+
+async fn successors(chains: &[(Hash, Repository)], chain_id: Hash) -> Vec<Hash> {
+    let family = Family::read(chains).await.unwrap();
+    family.successors(chain_id).iter().map(|successor| successor.chain_id).collect()
+}
+
+async fn descend(chains: &[(Hash, Repository)]) -> Descent {
+    let chain_ids = Vec::from_iter(chains.iter().map(|(chain_id, _)| *chain_id));
+    Family::read(chains).await.unwrap().descend(&chain_ids).await.unwrap().unwrap()
+}
 
 #[tokio::test]
 async fn restore_is_refused_if_the_cluster_had_a_later_chain_since_the_request() {
@@ -62,11 +71,9 @@ async fn only_geneses_prove_that_a_later_chain_continues_this_one() {
     let encrypted = open(&restored, Some("11"));
     restored.grow(1, 0).verified_backup(&encrypted.1, "apps/prod").await;
 
-    let with_key = later_chains(&[open(&lost, None), encrypted], lost.id).await.unwrap();
-    assert_eq!((with_key.successors[0].chain_id, with_key.unreadable), (restored.id, vec![]));
+    assert_eq!(successors(&[open(&lost, None), encrypted], lost.id).await, [restored.id]);
     let other_key = [open(&lost, None), open(&restored, Some("22"))];
-    assert_eq!(successors(&other_key, lost.id).await.unwrap(), []);
-    assert_eq!(later_chains(&other_key, lost.id).await.unwrap().unreadable, [restored.id]);
+    assert_eq!(successors(&other_key, lost.id).await, []);
 }
 
 #[tokio::test]
@@ -112,10 +119,9 @@ async fn successor_wins_although_the_old_chain_has_returned_and_made_a_backup() 
         (&listed[0]["chainId"], &listed[1]["continued"]),
         (&serde_json::json!(new.id.to_string()), &serde_json::json!(true))
     );
-    let later = later_chains(&chains, old.id).await.unwrap();
-    assert_eq!(Vec::from_iter(later.successors.iter().map(|next| next.chain_id)), [new.id]);
-    let descent = descend(&chains).await.unwrap().unwrap();
-    assert_eq!((descent.newest, descent.fork, later.fork), (new.id, None, None));
+    assert_eq!(successors(&chains, old.id).await, [new.id]);
+    let descent = descend(&chains).await;
+    assert_eq!((descent.newest, descent.fork), (new.id, None));
     let abandoned = descent.abandoned.into_iter().map(|left| (left.chain_id, left.records));
     assert_eq!(Vec::from_iter(abandoned), [(old.id, 3..=4)]);
 
@@ -145,11 +151,11 @@ async fn old_chain_with_records_after_the_start_of_its_successor_is_a_fork() {
     let (mut old, new, chains) = failed_over(&mock).await;
     // Its archiver uploads them, and no backup follows.
     Cluster::of(old.grow(3, 0)).archiver(&chains[0].1).round().await.unwrap();
-    let fork = descend(&chains).await.unwrap().unwrap().fork.unwrap();
+    let fork = descend(&chains).await.fork.unwrap();
     let ends = Vec::from_iter(fork.ends.iter().map(|end| (end.chain_id, end.sequence)));
     assert_eq!(ends, [(old.id, 5), (new.id, 3)]);
-    assert_eq!(later_chains(&chains, old.id).await.unwrap().fork, Some(fork));
-    assert_eq!(later_chains(&chains, new.id).await.unwrap().fork, None);
+    assert_eq!(successors(&chains, old.id).await, [new.id]);
+    assert_eq!(successors(&chains, new.id).await, []);
 }
 
 #[tokio::test]
@@ -165,8 +171,8 @@ async fn two_successors_compete_and_an_old_copy_under_another_name_does_not() {
         chains.push((other.id, repository));
     }
     old.verified_backup(&chains[0].1, "apps/prod").await;
-    let later = later_chains(&chains, old.id).await.unwrap();
     let competing = [new.id, chains[2].0];
-    assert_eq!(Vec::from_iter(later.successors.iter().map(|next| next.chain_id)), competing);
-    assert_eq!(Vec::from_iter(later.fork.unwrap().ends.iter().map(|end| end.chain_id)), competing);
+    assert_eq!(successors(&chains, old.id).await, competing);
+    let fork = descend(&chains[..3]).await.fork.unwrap();
+    assert_eq!(Vec::from_iter(fork.ends.iter().map(|end| end.chain_id)), competing);
 }

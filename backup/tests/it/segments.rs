@@ -6,8 +6,9 @@ use cretoai_backup::{
     manifest::Manifest,
     point::Point,
     prune::prune,
+    repository::Paging,
     restore::restore,
-    timeline::{Retained, Timeline},
+    timeline::{Retained, TimelineView},
     verify::{Reread, verify, verify_with},
 };
 use jiff::SignedDuration;
@@ -110,7 +111,7 @@ async fn restore_starts_at_the_segments_that_retention_keeps() {
     let chain = raised(6);
     let repository = in_memory(&chain);
     let id = chain.verified_backup(&repository, "prod").await;
-    let whole = Timeline::open(&repository, &id).await.unwrap();
+    let whole = TimelineView::load(&repository, &id, Paging::Eager).await.unwrap();
     // Record n has the time 1000 + n milliseconds.
     let age = |ms| Retained { max_age: Some(SignedDuration::from_millis(ms)), max_size: None };
     let size = |bytes| Retained { max_age: None, max_size: Some(bytes) };

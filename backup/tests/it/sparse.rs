@@ -1,6 +1,5 @@
 //! Large archives, whose routine work leaves intact pages unloaded. It must give the results that
 //! loading them all gives.
-#![allow(deprecated, reason = "the functions of earlier releases must keep working")]
 
 use crate::{
     KEEP_ONE,
@@ -42,7 +41,7 @@ impl Archive {
         let repository = encrypted(&store, chain.raise()).scaled_down();
         let id = chain.verified_backup(&repository, "prod").await;
         let first = repository.manifest(&id).await.unwrap();
-        assert!(repository.sparse_manifest(&id).await.unwrap().segments.len() < 25);
+        assert!(repository.view(&id).await.unwrap().parts.len() < 25);
         Self { store, chain, first }
     }
 
@@ -145,7 +144,9 @@ async fn expiry_at_any_record_leaves_exactly_what_the_new_backup_names() {
             before_ms: 0,
             max_age_seconds: 1,
         };
-        archive.process().put_cutoff(&cutoff).await.unwrap();
+        cretoai_bucket::cutoff::store_cutoff(&archive.process(), &cutoff, Vec::new())
+            .await
+            .unwrap();
         archive.assert_same_inventory(&[]).await;
         let id = archive.back_up(LISTING_ONLY).await.unwrap();
         let later = Timestamp::now() + SignedDuration::from_hours(72);
@@ -234,16 +235,18 @@ async fn summarizer_keeps_up_between_its_daily_listings() {
 async fn audit_finds_a_loss_within_a_page_before_the_next_listing() {
     let archive = Archive::new().await;
     let (repository, id) = (archive.process(), archive.first.id());
-    let sparse = repository.sparse_manifest(&id).await.unwrap();
+    let sparse = repository.view(&id).await.unwrap();
     let lost = archive.first.segments[9].object.name();
     for after in ["", &lost] {
-        repository.check_page(&sparse, after).await.unwrap();
-        assert_eq!(repository.sparse_manifest(&id).await.unwrap(), sparse);
+        repository.check_listed_after(&sparse, after).await.unwrap();
+        assert_eq!(repository.view(&id).await.unwrap(), sparse);
     }
     archive.store.delete(&archive.path_of(10)).await.unwrap();
-    repository.check_present(&sparse).await.expect("the listing is reused");
-    assert!(repository.check_page(&sparse, "").await.unwrap_err().to_string().contains(&lost));
-    repository.check_present(&sparse).await.unwrap_err();
+    repository.check_listed(&sparse).await.expect("the listing is reused");
+    assert!(
+        repository.check_listed_after(&sparse, "").await.unwrap_err().to_string().contains(&lost)
+    );
+    repository.check_listed(&sparse).await.unwrap_err();
 }
 
 #[tokio::test]
@@ -284,13 +287,13 @@ async fn first_and_renewed_listings_show_a_loss_from_the_time_in_which_they_read
         let (store, mut chain) = (Arc::<FaultyStore>::default(), chain_of(38));
         let repository = store.process(chain.raise()).scaled_down();
         let id = chain.verified_backup(&repository, "prod").await;
-        let sparse = repository.sparse_manifest(&id).await.unwrap();
-        repository.check_present(&sparse).await.unwrap();
+        let sparse = repository.view(&id).await.unwrap();
+        repository.check_listed(&sparse).await.unwrap();
         let lost = store.path_of(&chain, &id, 10).await;
         store.faults().vanishes_with_page = Some(lost);
         tokio::time::advance(Duration::from_secs(5)).await;
         let repository = if is_first { store.process(&chain).scaled_down() } else { repository };
-        assert!(repository.check_present(&sparse).await.unwrap_err().is_lost());
+        assert!(repository.check_listed(&sparse).await.unwrap_err().is_lost());
     }
 }
 
@@ -299,12 +302,12 @@ async fn concurrent_tasks_share_one_listing() {
     let (store, mut chain) = (Arc::<FaultyStore>::default(), chain_of(38));
     let repository = store.process(chain.raise()).scaled_down();
     let id = chain.verified_backup(&repository, "prod").await;
-    let sparse = repository.sparse_manifest(&id).await.unwrap();
+    let sparse = repository.view(&id).await.unwrap();
     let objects = Path::from(format!("{}/objects", chain.id));
     store.faults().slow = store.paths(&chain, "pages").await.pop();
     tokio::time::advance(Duration::from_secs(5)).await;
     store.take_requests(&objects);
-    let check = || repository.check_present(&sparse);
+    let check = || repository.check_listed(&sparse);
     tokio::try_join!(check(), check()).unwrap();
     assert_eq!(store.take_requests(&objects), 1);
 }
@@ -317,7 +320,7 @@ async fn verification_resumes_in_a_process_that_has_loaded_other_pages() {
         || Repository::new(store.clone(), "bucket", "", chain_id, Some(key.clone())).scaled_down();
     let running = process();
     let mut id = chain.verified_backup(&running, "prod").await;
-    running.sparse_manifest(&id).await.unwrap();
+    running.view(&id).await.unwrap();
     // The running process has listed the bucket before these pages were written, so it loads them.
     for is_base in [true, false] {
         (0..20).for_each(|_| _ = chain.grow(1, 0));

@@ -127,7 +127,7 @@ impl Disk {
             before_ms: chain.start_ms + sequence + 2,
             max_age_seconds: 1,
         };
-        self.open().put_cutoff(&cutoff).await.unwrap();
+        cretoai_bucket::cutoff::store_cutoff(&self.open(), &cutoff, Vec::new()).await.unwrap();
         self.back_up(chain).await;
         self.age(2 * DAY);
         self.run("prune --keep=1").await;

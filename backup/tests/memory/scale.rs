@@ -251,12 +251,12 @@ async fn costs(count: u64) -> Vec<Cost> {
     let emptied = store.measure("emptying the trash", due.empty_trash()).await.unwrap();
     assert!(emptied.deleted > 0 && emptied.kept.is_empty(), "{emptied:?}");
     store.measure("reader's start", async { Catalog::open(&process()).await.unwrap() }).await;
-    #[allow(deprecated, reason = "this measures the search for a point, without the listing")]
+    // This measures the search for a point, without the listing.
     let restore = async {
         let (repository, point) = (process(), Some(Point::Sequence(count + 2)));
         let timeline = open_view(&repository, "latest", None, Paging::Lazy).await.unwrap();
         let newest = Retained { max_age: None, max_size: Some(1) };
-        restore::restore_view(&repository, timeline, point, newest, Vec::new()).await.unwrap()
+        restore::replay_selection(&repository, timeline, point, newest).await.unwrap()
     };
     store.measure("restore point", restore).await;
 

@@ -62,8 +62,6 @@ pub(super) struct File {
     pub(super) discarded: BTreeSet<String>,
     /// The JSON Pointer of a list that may hold events, in a document that becomes one entry.
     pub(super) unsplit_list: Option<String>,
-    /// Whether it has an event in XML that spans several lines.
-    pub(super) has_multiline_xml: bool,
     /// The earlier path of its source, if that differs.
     pub(super) renamed_from: Option<String>,
     /// The number of its first event that is in no batch.
@@ -152,7 +150,6 @@ fn read(
     let (mut candidates, mut early_digests): (&[usize], _) = (&[], Vec::new());
     let (mut probes, mut last, mut header) = (Vec::new(), Chunk::default(), 0);
     let (mut has_time, mut census, mut keyed) = (false, Census::default(), Vec::new());
-    let mut has_multiline_xml = false;
     let (fingerprint, ending) = chunks(
         reader,
         |event, running| {
@@ -160,7 +157,6 @@ fn read(
                 candidates = starting_like(index, &running.marks);
             }
             keyed.push(key.digest(event));
-            has_multiline_xml |= format == Format::Xml && event.contains(&b'\n');
             // The census starts over after the events that an earlier import has read.
             let imported = prefixes.last().map_or(0, |id: &usize| sources[*id].fingerprint.count);
             if running.count - imported <= examined {
@@ -225,7 +221,6 @@ fn read(
         has_tail: ending.has_tail,
         discarded: ending.discarded,
         unsplit_list: ending.unsplit_list,
-        has_multiline_xml,
         renamed_from: None,
         next: 0,
         shared_start: header,

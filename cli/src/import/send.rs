@@ -31,8 +31,6 @@ const NEVER_ACCEPTED: Duration = Duration::from_secs(75);
 const BACKOFF: Duration = Duration::from_secs(1);
 /// A request that expires while it is handled gets a 410 without the list, and its retry one with.
 const MAX_UNLISTED: usize = 10;
-/// How long after its validity a batch waits for the servers of 0.4 to be replaced.
-const ROLLOUT_MS: u64 = 15 * 60_000;
 
 enum Message {
     /// The following chunks are of the file with this number.
@@ -134,9 +132,7 @@ struct Sender<'a> {
 impl Sender<'_> {
     fn begin(&self, source: usize, content: Content, replaced: Option<u128>) -> Result<Batch> {
         let mut naming = self.client.new_naming(VALIDITY);
-        if self.destination.derives_keys {
-            naming.key[..BATCH_KEY_PREFIX.len()].copy_from_slice(&BATCH_KEY_PREFIX);
-        }
+        naming.key[..BATCH_KEY_PREFIX.len()].copy_from_slice(&BATCH_KEY_PREFIX);
         let batch = Batch::new(source, naming, content);
         self.journal.borrow_mut().append(Record::Sending(batch.clone(), replaced))?;
         Ok(batch)
@@ -152,13 +148,6 @@ impl Sender<'_> {
             {
                 Ok(response) if response.is_passing() && !needs_other_nodes(&response) => {
                     response.message()
-                }
-                Ok(response) if derives_keys && response.status == 404 => {
-                    let why = "a batch was begun with a server of 0.5, and this one is older; \
-                               upgrade it, or pass a new --journal and --skip-stored";
-                    let now_ms = self.client.new_naming(Duration::ZERO).valid_until_ms;
-                    ensure!(now_ms.saturating_sub(batch.valid_until_ms) < ROLLOUT_MS, why);
-                    why.to_owned()
                 }
                 Err(error) if self.client.may_pass(&error) => error.to_string(),
                 result => return Ok(result?),

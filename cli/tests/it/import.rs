@@ -35,8 +35,6 @@ struct Intake {
     search_warning: Option<&'static str>,
     /// When the records that cause that warning were written, in Unix milliseconds.
     warning_since_ms: u64,
-    /// How many more requests a server of 0.4 handles.
-    old_requests: usize,
     /// Whether the chain was restored from the one that it was at first.
     is_restored: bool,
 }
@@ -104,13 +102,7 @@ fn respond(mut stream: TcpStream, intake: &Mutex<Intake>) -> io::Result<()> {
     let intake = &mut *intake.lock().unwrap();
     let restored = if intake.is_restored { "cd".repeat(32) + " " } else { String::new() };
     let mut head = format!("200 OK\r\nx-creto-chain: {restored}{}", "ab".repeat(32));
-    let (is_old, is_batch) = (intake.old_requests > 0, request.contains("/batch?"));
-    intake.old_requests = intake.old_requests.saturating_sub(1);
-    if is_old && is_batch {
-        return write!(stream, "HTTP/1.1 404 Not Found\r\nconnection: close\r\n\r\n");
-    } else if !is_old {
-        head += "\r\nx-creto-batch: true";
-    }
+    let is_batch = request.contains("/batch?");
     if intake.search_warning == Some("hidden_entries") {
         head += "\r\nx-creto-hidden: true";
     }
@@ -418,23 +410,35 @@ fn truncated_document_of_one_line_is_refused() {
 }
 
 #[test]
-fn batch_keeps_its_route_across_an_upgrade_and_among_mixed_servers() {
-    for (old_before, old_after, first_route) in [(usize::MAX, 0, "plain"), (0, 2, "batch")] {
-        let lab = Lab::new();
+fn batch_in_a_journal_keeps_the_route_on_which_it_began() {
+    for began_on_plain_route in [true, false] {
+        let (lab, command) = (Lab::new(), format!("{IMPORT} --journal journal"));
         lab.write("logs/a.log", "one\nthree\ntwo\n");
         let (failing, arrivals) = mpsc::channel();
-        *lab.intake.lock().unwrap() =
-            Intake { failing: Some(failing), old_requests: old_before, ..Intake::default() };
-        let mut import = lab.command(IMPORT).stdout(Stdio::null()).spawn().unwrap();
+        lab.intake.lock().unwrap().failing = Some(failing);
+        let mut import = lab.command(&command);
+        let journal = import.get_current_dir().unwrap().join("journal");
+        let mut import = import.stdout(Stdio::null()).spawn().unwrap();
         let held = arrivals.recv().unwrap();
         import.kill().unwrap();
         import.wait().unwrap();
         drop(held);
+
         let mut intake = lab.intake.lock().unwrap();
-        assert!(intake.keys.keys().all(|key| key.starts_with(first_route)));
-        (intake.failing, intake.old_requests) = (None, old_after);
+        intake.failing = None;
+        let (name, stored) = intake.keys.drain().next().unwrap();
+        let key = name.strip_prefix("batch ").unwrap();
+        if began_on_plain_route {
+            let key = u128::from_str_radix(key, 16).unwrap().to_string();
+            let text = std::fs::read_to_string(&journal).unwrap();
+            std::fs::write(&journal, text.replace(&key, "1")).unwrap();
+            intake.keys.insert(format!("plain {:032x}", 1), stored);
+        } else {
+            intake.keys.insert(name, stored);
+        }
         drop(intake);
-        lab.run(IMPORT).unwrap();
+
+        lab.run(&command).unwrap();
         assert_eq!(lab.take().0, ["one", "three", "two"]);
     }
 }

@@ -60,12 +60,17 @@ fn log(inventory: &Inventory, tag: &str) -> Vec<Change> {
     log
 }
 
-/// Copies the log of a chain to the destination that takes the place of its archive.
-pub(crate) async fn copy_log(source: &Inventory, target: &Inventory) -> Result<(), BackupError> {
+/// Copies the log of a chain to the destination that takes the place of its archive. `target` is
+/// the inventory of `repository`.
+pub(crate) async fn copy_log(
+    source: &Inventory,
+    target: &Inventory,
+    repository: &Repository,
+) -> Result<(), BackupError> {
     let markers = source.markers().first().into_iter().flatten();
     for name in markers.filter(|name| parse(name).is_some()) {
         if target.markers().first().is_none_or(|own| !own.contains(name)) {
-            target.repository().mark_twice(MARKERS, name).await?;
+            repository.mark_twice(MARKERS, name).await?;
         }
     }
     Ok(())

@@ -162,9 +162,4 @@ impl Repository {
         }
         Ok(None)
     }
-
-    /// Stores a cutoff in the place of the previous one, unless that is later.
-    pub async fn put_cutoff(&self, cutoff: &Cutoff) -> Result<(), BackupError> {
-        store_cutoff(self, cutoff, Vec::new()).await
-    }
 }

@@ -6,7 +6,7 @@ use crate::{
     inventory::{Inventory, timeline_orders},
     readahead::read_ahead,
     repository::{Paging, Repository},
-    timeline::{Timeline, TimelineView},
+    timeline::TimelineView,
     verify::{Check, read_lineage},
 };
 use cretoai_archive::Taken;
@@ -128,26 +128,6 @@ async fn segment_before(
         }
     }
     Ok(before.checked_sub(1))
-}
-
-/// As [`extract_view`], without a margin.
-pub async fn extract(
-    repository: &Repository,
-    timeline: &Timeline,
-    scope: Scope,
-    path: &Path,
-) -> Result<Extracted, BackupError> {
-    extract_with_margin(repository, timeline, (scope, 0), path).await
-}
-
-/// As [`extract_view`], for a [`Timeline`].
-pub async fn extract_with_margin(
-    repository: &Repository,
-    timeline: &Timeline,
-    period: (Scope, u64),
-    path: &Path,
-) -> Result<Extracted, BackupError> {
-    extract_view(repository, &timeline.to_view(), period, path).await
 }
 
 /// Writes the payloads of `scope` with their proof into a file that must not exist. The records

@@ -71,7 +71,6 @@ mod pack;
 pub mod point;
 pub mod prune;
 mod readahead;
-mod released;
 pub mod repository;
 pub mod restore;
 mod reuse;

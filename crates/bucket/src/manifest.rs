@@ -381,7 +381,7 @@ mod tests {
         let id = manifest.id();
         assert!(id.starts_with("20261217t164500007z-") && id.len() == 20 + DIGITS, "{id}");
         assert_eq!(Manifest::read(&id, &manifest.encode()), Ok(manifest.clone()));
-        assert_eq!((manifest.payloads(), manifest.stored()), (4, 6));
+        assert_eq!((manifest.payloads(), manifest.to_view().stored()), (4, 6));
         assert_eq!(manifest.to_view().volume(0..1), (3, 4), "stored bytes, not unpacked ones");
         let mut raised = manifest.clone();
         raised.segments.push(Segment { last: 10, blocks: true, ..manifest.segments[0] });

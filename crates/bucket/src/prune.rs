@@ -680,7 +680,7 @@ mod tests {
     async fn what_an_unfinished_backup_has_stays_as_long_as_it_may_go_on() {
         let bucket = Repository::new(Arc::new(InMemory::new()), "bucket", "", Hash::ZERO, None);
         let (object, _) = bucket.put("records".into(), false).await.unwrap();
-        bucket.note(&manifest(1, object)).await.unwrap();
+        bucket.note_view(&manifest(1, object).to_view()).await.unwrap();
         let retention = Retention { count: None, max_age: None };
         for (days, objects) in [(5, 0), (7, 1)] {
             let now = Timestamp::now() + DAY * days;

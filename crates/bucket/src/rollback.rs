@@ -6,44 +6,13 @@
 
 mod family;
 mod relatives;
-mod released;
 
 pub use family::Family;
 pub use relatives::Relatives;
-pub use released::*;
 
-use crate::{
-    BackupError,
-    increment::IncrementName,
-    manifest::Summary,
-    repository::{INCREMENTS, Repository},
-};
-use cretoai_archive_rules::map::tail::reach;
 use cretoai_types::Hash;
 use jiff::Timestamp;
 use std::{fmt, ops::RangeInclusive};
-
-/// Returns the sequence up to which increments continue `backup` without a gap, and the time at
-/// which that record was archived. It judges by a listing, and so needs no key.
-///
-/// # Errors
-/// [`BackupError::Bucket`].
-#[deprecated(note = "it does not look for the objects of `backup`; use `standby::Replica`")]
-pub async fn archived_end(
-    repository: &Repository,
-    backup: &Summary,
-) -> Result<(u64, Timestamp), BackupError> {
-    let listed = repository.list(INCREMENTS).await?.into_iter().filter_map(|(name, found)| {
-        let name = IncrementName::parse(&name, found.size)?;
-        let time = Timestamp::from_millisecond(found.last_modified.timestamp_millis()).ok()?;
-        Some((name.first, name.last, time))
-    });
-    let mut increments = Vec::from_iter(listed);
-    increments.sort_unstable();
-    let end = reach(backup.sequence, increments.iter().map(|(first, last, _)| *first..=*last));
-    let newest = increments.iter().find(|(_, last, _)| *last == end && end > backup.sequence);
-    Ok((end, newest.map_or(backup.made_at, |(.., time)| *time)))
-}
 
 /// A chain that continues another one.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -57,7 +57,7 @@ impl TailRecords {
             format!(
                 "a node has reported the final records {} to {}, but the bucket has no readable \
                  proof of them, so their events are left out; keep that node's volume, and back up \
-                 each surviving node with release 0.7 or later",
+                 each surviving node",
                 self.last + 1,
                 self.executed
             )

@@ -126,6 +126,38 @@ pub struct ManifestView {
     pub parts: Vec<Part>,
 }
 
+impl Manifest {
+    /// Returns the view of a manifest that has all its segments.
+    #[must_use]
+    pub fn to_view(&self) -> ManifestView {
+        ManifestView::new(self, self.segments.iter().copied().map(Part::Object).collect())
+    }
+
+    /// Returns the facts that a list shows.
+    #[must_use]
+    pub fn summary(&self) -> Summary {
+        self.to_view().summary()
+    }
+
+    /// Returns the number of payloads.
+    #[must_use]
+    pub fn payloads(&self) -> u64 {
+        self.to_view().payloads()
+    }
+
+    /// Returns the first sequence.
+    #[must_use]
+    pub fn first(&self) -> u64 {
+        self.start.map_or(1, |start| start.sequence.saturating_add(1))
+    }
+
+    /// Returns the objects that it names, apart from its pages.
+    pub fn objects(&self) -> impl Iterator<Item = &Object> {
+        let segments = self.segments.iter().map(|segment| &segment.object);
+        std::iter::once(&self.lineage).chain(&self.snapshot).chain(segments)
+    }
+}
+
 impl ManifestView {
     /// Returns the view of a stored manifest, with none of its pages loaded.
     pub(crate) fn of_stored(manifest: &Manifest) -> Self {

@@ -52,8 +52,6 @@ impl Endpoint {
 pub struct Components {
     /// The control ports of the nodes.
     pub nodes: Vec<Endpoint>,
-    /// The metrics ports of the gateways.
-    pub gateways: Vec<Endpoint>,
     /// The status ports of the history readers. `None` means that it is unknown whether any runs.
     pub readers: Option<Vec<Endpoint>>,
     /// The status ports of the archivers.

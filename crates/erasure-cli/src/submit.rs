@@ -23,8 +23,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The first release that applies orders.
-const CAPABLE: (u32, u32) = (0, 5);
 /// The pause in which the next validator executes an order that the previous one has submitted.
 const REPLICATION_DELAY: Duration = Duration::from_millis(250);
 
@@ -77,7 +75,6 @@ async fn order(deployment: &impl Deployment, arguments: &OrderArguments, verb: V
         deployment.raise_command()
     );
     let change = if verb == Verb::Hide {
-        check_releases(&survey).await?;
         let masks = Masks::from_iter(survey.orders());
         Change::hide(&plan, &Standing::new(&masks), |order| survey.is_discarded(order))?
     } else {
@@ -162,36 +159,6 @@ async fn all_masks(deployment: &impl Deployment, plan: &PlanFile, timeout: u32) 
         ensure!(Instant::now() < deadline, "{PRUNED}; reader {name} failed: {error:#}");
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-}
-
-/// Refuses a reader or gateway of an older release. One that is down must not delay an order, and
-/// the status waits for each reader.
-async fn check_releases(survey: &Survey) -> Result<()> {
-    let mut older = Vec::new();
-    for reader in survey.components.readers.iter().flatten() {
-        if reader.get(PATH).await.is_ok_and(|response| response.status == 404) {
-            older.push(format!("reader {}", reader.name));
-        }
-    }
-    for gateway in &survey.components.gateways {
-        if let Ok(metrics) = gateway.get("/metrics").await
-            && gateway_release(&String::from_utf8_lossy(&metrics.body)) < Some(CAPABLE)
-        {
-            older.push(format!("gateway {}", gateway.name));
-        }
-    }
-    ensure!(
-        older.is_empty(),
-        "hiding needs release 0.5 or later; first upgrade {}",
-        older.join(", ")
-    );
-    Ok(())
-}
-
-fn gateway_release(metrics: &str) -> Option<(u32, u32)> {
-    let line = metrics.lines().find(|line| line.starts_with("cretoai_api_build_info"))?;
-    let mut numbers = line.split_once("version=\"")?.1.split('.').map(|it| it.parse().ok());
-    numbers.next()?.zip(numbers.next()?)
 }
 
 /// Sends the order to one validator after another until a weak quorum has it, because a Byzantine

@@ -1,6 +1,6 @@
 //! The topics that a caller may use.
 
-use crate::{Search, Topics, json::abridged};
+use crate::{Search, json::abridged};
 use cretoai_search::{Query, WantedTopic};
 use std::{
     collections::BTreeSet,
@@ -105,12 +105,6 @@ impl TopicGrant {
             &within(prefixes, &search.topic_prefixes) | &within(&search.topic_prefixes, prefixes)
         };
         search.topics = Some(topics);
-    }
-}
-
-impl From<Topics> for TopicGrant {
-    fn from(Topics(names): Topics) -> Self {
-        Self::Only { names, prefixes: Arc::default() }
     }
 }
 

@@ -21,7 +21,7 @@ use futures::{
     FutureExt,
     future::{BoxFuture, join_all, ready},
 };
-use std::{collections::BTreeSet, num::NonZeroU64, sync::Arc, time::Duration};
+use std::{num::NonZeroU64, sync::Arc, time::Duration};
 use tokio::sync::watch;
 
 /// An answer that may take a while.
@@ -415,11 +415,6 @@ impl Lookup {
         (place.outcome == Outcome::Executed).then_some(*place)
     }
 }
-
-/// The only topics that a caller may use, by name. [`crate::router()`] and [`crate::internal_router`]
-/// take it from the extensions of a request in place of a [`crate::TopicGrant`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Topics(pub Arc<BTreeSet<String>>);
 
 /// Says whether a caller still has the rights with which its request was let in. A layer before the
 /// router adds it to the extensions of a request, and a stream asks it while it goes on.

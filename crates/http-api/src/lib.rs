@@ -19,7 +19,6 @@ mod cancel;
 mod capacity;
 mod chains;
 mod commit;
-mod compat;
 mod continuity;
 mod count_loop;
 mod counts;
@@ -91,9 +90,6 @@ mod writing_clients;
 pub use batch::PartlyAccepted;
 pub use binary_record::{BinaryRecord, StreamForm};
 pub use cancel::cancel_on_drop;
-/// The former name of [`ApiBackend`].
-pub use compat::ApiBackend as Ledger;
-pub use compat::{ApiBackend, check_sender, internal_router, router};
 pub use cretoai_ledger::{PAGE_PAYLOADS, ordered_payload};
 pub use cretoai_search::{Found, Search};
 pub use error::ApiError;
@@ -104,7 +100,7 @@ pub use hosts::Hosts;
 pub use layer::Layered;
 pub use ledger::{
     Answer, Backends, EPOCHS_BYTES, Located, Lookup, Progress, ReadBackend, Rights, Submitted,
-    Tally, Topics, WriteBackend, epoch_page, unknown_payload,
+    Tally, WriteBackend, epoch_page, unknown_payload,
 };
 pub use linked_vertex::LinkedVertex;
 pub use metrics::IntakeMetrics;

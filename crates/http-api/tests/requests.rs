@@ -19,17 +19,20 @@ use axum::{
 };
 use cretoai_client::api::{EvidenceList, NodeStatus, RecordPage, VertexView};
 use cretoai_control::api::encode_base64;
-use cretoai_entry::{ANONYMOUS, EntryView, Metadata};
+use cretoai_entry::{ANONYMOUS, EntryView, Metadata, SourceList};
 use cretoai_http_api::{
-    ACCEPT_UNEVALUATED, Answer, ApiBackend, ApiError, AuthenticatedGateway, Description, Found,
-    Lookup, Progress, RELAYED, Search, Submitted, Topics, cancel_on_drop, router,
+    ACCEPT_UNEVALUATED, Answer, ApiError, AuthenticatedGateway, Backends, Description, Found,
+    IntakeMetrics, Layered, Located, Lookup, Progress, RELAYED, ReadBackend, Search, Submitted,
+    TopicGrant, WriteBackend, api_router, cancel_on_drop, unknown_payload,
 };
+use cretoai_intake::Rules;
 use cretoai_search::Cancellation;
 use cretoai_serve::{Arriving, Limits, Listener, Watch};
 use cretoai_types::{
     Epoch, EpochStep, Hash, Height, MAX_PAYLOAD_DATA, NodeId, Payload, Proposal, Receipt, Sequence,
     SignedGenesis, Topic, View,
 };
+use cretoai_verify::extract::{Cursor, Page, Scope};
 use futures::{
     FutureExt,
     future::{pending, ready},
@@ -38,6 +41,7 @@ use http_body_util::BodyExt;
 use serde_json::{Value, json};
 use std::{
     collections::HashSet,
+    num::NonZeroU64,
     sync::{
         Arc, Mutex, MutexGuard,
         atomic::{AtomicUsize, Ordering},
@@ -93,16 +97,29 @@ impl Backend {
     }
 }
 
-impl ApiBackend for Backend {
+impl Backend {
+    fn find(&self, id: Hash) -> Answer<'_, Option<Lookup>> {
+        if self.fails_lookups {
+            return ready(Err(ApiError::overloaded("it is busy"))).boxed();
+        }
+        let executed = self.chain().and_then(|chain| chain.lookup(id));
+        ok(executed.or_else(|| self.ledger.as_ref()?.lookup(id)))
+    }
+}
+
+impl WriteBackend for Backend {
     fn time_ms(&self) -> Result<u64, ApiError> {
         Ok(self.chain().map_or(NOW, |chain| chain.time_ms()))
     }
+
     fn accepts_relayed_entries(&self) -> bool {
         self.accepts_relays
     }
+
     fn is_too_late(&self, payload: Payload) -> Answer<'_, bool> {
         ok(self.chain().is_none_or(|chain| chain.is_too_late(&payload)))
     }
+
     fn submit(&self, payload: Payload, _: Duration) -> Answer<'_, Submitted> {
         let id = payload.id(Hash::ZERO);
         if let Some(mut chain) = self.chain() {
@@ -114,17 +131,44 @@ impl ApiBackend for Backend {
         self.submitted.lock().unwrap().push(payload);
         ok(Submitted { id, progress: Progress::Pending })
     }
-    fn lookup(&self, id: Hash) -> Answer<'_, Option<Lookup>> {
-        if self.fails_lookups {
-            return ready(Err(ApiError::overloaded("it is busy"))).boxed();
-        }
-        let executed = self.chain().and_then(|chain| chain.lookup(id));
-        ok(executed.or_else(|| self.ledger.as_ref()?.lookup(id)))
+
+    fn evidence(&self, _: usize, _: usize) -> Answer<'_, EvidenceList> {
+        ok(EvidenceList { chain_id: String::new(), total: 0, items: Vec::new(), next: None })
     }
+
+    fn intake_rules(&self) -> Option<Rules> {
+        None
+    }
+
+    fn intake_metrics(&self) -> Option<&IntakeMetrics> {
+        None
+    }
+
+    fn older_id<'a>(&'a self, _: &'a Payload) -> Answer<'a, Option<Hash>> {
+        ok(None)
+    }
+}
+
+impl ReadBackend for Backend {
+    fn lookup(&self, id: Hash, _: Option<u64>) -> Answer<'_, Located> {
+        let found = self.find(id);
+        let absent = move || Located::Absent(unknown_payload(self, &id));
+        async move { Ok(found.await?.map_or_else(absent, Located::Found)) }.boxed()
+    }
+
+    fn sources(&self, _: Search, _: Option<NonZeroU64>) -> Answer<'_, SourceList> {
+        ready(Err(ApiError::not_ready("it has no index"))).boxed()
+    }
+
+    fn extract_page(&self, _: Scope, _: Cursor) -> Answer<'_, Page> {
+        ready(Err(ApiError::not_ready("it makes no extracts"))).boxed()
+    }
+
     fn receipt(&self, id: Hash) -> Answer<'_, Box<Receipt>> {
         let receipt = self.receipt.as_ref().map(|(receipt, _)| Box::new(receipt.clone()));
-        ready(receipt.ok_or_else(|| self.unknown_payload(&id))).boxed()
+        ready(receipt.ok_or_else(|| unknown_payload(self, &id))).boxed()
     }
+
     fn search(&self, mut search: Search) -> Answer<'_, Found> {
         if let Some(ledger) = &self.ledger {
             return ledger.search(search).map(Ok).boxed();
@@ -141,9 +185,11 @@ impl ApiBackend for Backend {
         }
         ready(self.found.clone().ok_or_else(|| ApiError::not_ready("it has no index"))).boxed()
     }
+
     fn records(&self, from: Sequence, _: usize, _: Option<Topic>) -> Answer<'_, RecordPage> {
         ok(RecordPage { records: Vec::new(), next: from.0, newest: None })
     }
+
     /// One record each millisecond.
     fn first_since(&self, _: Sequence, time_ms: u64) -> Answer<'_, Sequence> {
         if self.refuses_times {
@@ -151,6 +197,7 @@ impl ApiBackend for Backend {
         }
         ok(Sequence(time_ms))
     }
+
     fn proposal(&self, sequence: Sequence) -> Answer<'_, Option<Proposal>> {
         ok(Some(Proposal {
             sequence,
@@ -160,37 +207,47 @@ impl ApiBackend for Backend {
             cut: vec![],
         }))
     }
+
     fn ordered(&self, _: NodeId, _: Height) -> Answer<'_, Sequence> {
         ok(Sequence(1))
     }
+
     fn vertex(&self, _: NodeId, _: Height) -> Answer<'_, Option<VertexView>> {
         ok(None)
     }
+
     fn genesis(&self) -> Result<Vec<u8>, ApiError> {
         Ok(self.chains.last().map(SignedGenesis::encode).unwrap_or_default())
     }
+
     fn older_genesis(&self, chain_id: Hash) -> Answer<'_, Option<SignedGenesis>> {
         ok(self.chains.iter().find(|chain| chain.genesis.chain_id() == chain_id).cloned())
     }
+
     fn epochs(&self, from: Epoch) -> Answer<'_, Vec<EpochStep>> {
         self.epoch_reads.fetch_add(1, Ordering::Relaxed);
         let mut steps: Vec<_> = self.receipt.iter().map(|(_, step)| step.clone()).collect();
         steps.iter_mut().for_each(|step| step.validators.epoch = from.next());
         ok(steps)
     }
+
     fn first(&self) -> Result<Sequence, ApiError> {
         Ok(Sequence(self.missing + 1))
     }
+
     fn newest(&self) -> Result<watch::Receiver<Option<Sequence>>, ApiError> {
         Ok(watch::channel(self.newest).1)
     }
-    fn evidence(&self, _: usize, _: usize) -> Answer<'_, EvidenceList> {
-        ok(EvidenceList { chain_id: String::new(), total: 0, items: Vec::new(), next: None })
-    }
+
     fn status(&self) -> NodeStatus {
         let chain_id = self.chain.as_ref().map(|_| Hash::ZERO.to_string());
         NodeStatus { chain_id, ..NodeStatus::default() }
     }
+}
+
+fn router(backend: Arc<Backend>, default_wait_ms: u64, description: Description) -> Layered {
+    let backends = Backends { reads: backend.clone(), writes: backend };
+    api_router(move |_| backends.clone(), default_wait_ms, description)
 }
 
 struct Reply {
@@ -276,8 +333,9 @@ async fn oversized_long_receipt_is_refused_for_good_and_the_short_one_reads_no_e
 }
 
 #[tokio::test]
-async fn released_topics_extension_restricts_reads_and_writes() {
-    let (api, topics) = (Api::default(), Topics(Arc::new(["orders".to_owned()].into())));
+async fn grant_restricts_reads_and_writes() {
+    let names = Arc::new(["orders".to_owned()].into());
+    let (api, topics) = (Api::default(), TopicGrant::Only { names, prefixes: Arc::default() });
     for request in
         [Request::get("/v1/records?topic=bills"), Request::post("/v1/payloads?topic=bills")]
     {

@@ -220,19 +220,13 @@ async fn resubmit_one(
         Ok(decode(&agreed(ports, CLAIM_PATH, &body, ports.confirmations).await?)?)
     };
     let run = async {
-        let is_exclusive = takes_claims(ports).await;
-        if is_exclusive {
-            ownership::acquire(name, takeover, &send).await?;
-        } else {
-            print("nodes before 0.9 cannot refuse a second run, so make sure that there is none")?;
-            agreed(ports, RESUBMIT_PATH, &request(Step::Start), 1).await?;
-        }
+        ownership::acquire(name, takeover, &send).await?;
         for order in &orders {
             agreed(ports, cretoai_erasure::PATH, &order.encode(), ports.confirmations).await?;
         }
         let mut ids = Vec::new();
         while ids.len() < plan.payloads.len() {
-            if is_exclusive && !ids.is_empty() {
+            if !ids.is_empty() {
                 ownership::confirm(name, &send).await?;
             }
             let offset = ids.len() as u64;
@@ -310,20 +304,6 @@ fn next_batch(plan: &Plan, ids: &[Hash]) -> Vec<(Origin, Payload)> {
 
 async fn post(node: &Server, path: &str, body: &[u8]) -> Result<Vec<u8>> {
     Ok(node.post(path, body.to_vec(), MAX_PLAN, REQUEST_TIMEOUT).await?.success()?.body.into())
-}
-
-/// Whether enough validators may know claims to agree on one. The probe is no valid claim. Only a
-/// 404 counts against a validator, so that an outage never turns the protection off.
-async fn takes_claims(ports: &ControlPorts) -> bool {
-    let mut capable = 0;
-    for (.., node) in &ports.validators {
-        let response = node.post(CLAIM_PATH, Vec::new(), MAX_PLAN, REQUEST_TIMEOUT).await;
-        capable += usize::from(!response.is_ok_and(|response| response.status == 404));
-        if capable >= ports.confirmations {
-            return true;
-        }
-    }
-    capable == ports.validators.len()
 }
 
 /// Sends a request to the validators in turn, until `needed` of them give the same response.

@@ -19,13 +19,14 @@ use cretoai_client::{
 };
 use cretoai_control::report::NodeReport;
 use cretoai_control::{api::Role, keys::SecretKey, tls::server_config};
-use cretoai_entry::EntryView;
+use cretoai_entry::{EntryView, SourceList};
 use cretoai_erasure::{Order, OrderList, Reason, RecordedOrder, Target, Verb};
 use cretoai_gateway::{Arguments, Listening, run_until};
 use cretoai_http_api::{
-    Answer, ApiError, Description, Found, Ledger, Lookup, PAGE_PAYLOADS, Progress, Search,
-    Submitted, router, unix_ms,
+    Answer, ApiError, Backends, Description, Found, IntakeMetrics, Located, Lookup, PAGE_PAYLOADS,
+    Progress, ReadBackend, Search, Submitted, WriteBackend, api_router, unix_ms, unknown_payload,
 };
+use cretoai_intake::Rules;
 use cretoai_serve::{Arriving, Limits, Listener, Watch};
 use cretoai_types::{
     AdminPolicy, CheckpointCertificate, CheckpointState, Epoch, EpochPin, EpochStep, Genesis,
@@ -297,7 +298,37 @@ fn ready<'a, T: Send + 'a>(value: Result<T, ApiError>) -> Answer<'a, T> {
     std::future::ready(value).boxed()
 }
 
-impl Ledger for Node {
+impl Node {
+    fn find(&self, id: Hash) -> Answer<'_, Option<Lookup>> {
+        if self.manner == Manner::LacksIds {
+            return async { Err(ApiError::not_ready("a file of ids is missing")) }.boxed();
+        }
+        self.find_retry(id, u64::MAX)
+    }
+
+    fn find_retry(&self, id: Hash, _: u64) -> Answer<'_, Option<Lookup>> {
+        let found = self.decided(id).map(|decided| {
+            let mut place = decided.view.place(&decided.view.payloads[0]).unwrap();
+            if self.lies() {
+                place.sequence = place.sequence.next();
+            }
+            let mut payload = decided.payload;
+            if self.manner == Manner::Forges {
+                payload.data.push(0);
+            }
+            Lookup::Final { place, payload }
+        });
+        async move {
+            if self.manner == Manner::Loaded {
+                tokio::time::sleep(Duration::from_millis(700)).await;
+            }
+            Ok(found)
+        }
+        .boxed()
+    }
+}
+
+impl WriteBackend for Node {
     fn time_ms(&self) -> Result<u64, ApiError> {
         Ok(self.shared.time_ms())
     }
@@ -360,32 +391,34 @@ impl Ledger for Node {
         .boxed()
     }
 
-    fn lookup(&self, id: Hash) -> Answer<'_, Option<Lookup>> {
-        if self.manner == Manner::LacksIds {
-            return async { Err(ApiError::not_ready("a file of ids is missing")) }.boxed();
-        }
-        self.lookup_retry(id, u64::MAX)
+    fn evidence(&self, _: usize, _: usize) -> Answer<'_, EvidenceList> {
+        let chain_id = self.shared.genesis.chain_id().to_string();
+        let total = if self.lies() { 5 } else { 0 };
+        ready(Ok(EvidenceList { chain_id, total, items: Vec::new(), next: None }))
     }
 
-    fn lookup_retry(&self, id: Hash, _: u64) -> Answer<'_, Option<Lookup>> {
-        let found = self.decided(id).map(|decided| {
-            let mut place = decided.view.place(&decided.view.payloads[0]).unwrap();
-            if self.lies() {
-                place.sequence = place.sequence.next();
-            }
-            let mut payload = decided.payload;
-            if self.manner == Manner::Forges {
-                payload.data.push(0);
-            }
-            Lookup::Final { place, payload }
-        });
-        async move {
-            if self.manner == Manner::Loaded {
-                tokio::time::sleep(Duration::from_millis(700)).await;
-            }
-            Ok(found)
-        }
-        .boxed()
+    fn intake_rules(&self) -> Option<Rules> {
+        None
+    }
+
+    fn intake_metrics(&self) -> Option<&IntakeMetrics> {
+        None
+    }
+}
+
+impl ReadBackend for Node {
+    fn lookup(&self, id: Hash, valid_until_ms: Option<u64>) -> Answer<'_, Located> {
+        let found = valid_until_ms.map_or_else(|| self.find(id), |end| self.find_retry(id, end));
+        let absent = move || Located::Absent(unknown_payload(self, &id));
+        async move { Ok(found.await?.map_or_else(absent, Located::Found)) }.boxed()
+    }
+
+    fn sources(&self, _: Search, _: Option<std::num::NonZeroU64>) -> Answer<'_, SourceList> {
+        ready(Err(ApiError::not_ready("it lists no sources")))
+    }
+
+    fn older_genesis(&self, _: Hash) -> Answer<'_, Option<SignedGenesis>> {
+        ready(Ok(None))
     }
 
     fn receipt(&self, id: Hash) -> Answer<'_, Box<Receipt>> {
@@ -525,12 +558,6 @@ impl Ledger for Node {
 
     fn newest(&self) -> Result<watch::Receiver<Option<Sequence>>, ApiError> {
         Ok(self.shared.newest.subscribe())
-    }
-
-    fn evidence(&self, _: usize, _: usize) -> Answer<'_, EvidenceList> {
-        let chain_id = self.shared.genesis.chain_id().to_string();
-        let total = if self.lies() { 5 } else { 0 };
-        ready(Ok(EvidenceList { chain_id, total, items: Vec::new(), next: None }))
     }
 
     fn report(&self) -> NodeReport {
@@ -725,7 +752,8 @@ impl World {
                 Node { index, shared: Arc::clone(&shared), manner, has_started: false.into() };
             let description = Description { title: "node", tokens: false, rates: false };
             let dated = from_fn_with_state(Arc::clone(&shared), dated);
-            let node = router(Arc::new(node), 5_000, description);
+            let backends = Backends::of(node);
+            let node = api_router(move |_| backends.clone(), 5_000, description);
             let (state, own_genesis) = (Arc::clone(&shared), signed.encode());
             let answer = move |request: Request<Body>| match &*state.scans.lock().unwrap() {
                 Some(handler) if request.uri().path() == "/v1/scan" => {

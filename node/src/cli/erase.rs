@@ -44,8 +44,8 @@ pub struct OnChain<A: Args> {
     /// The --listen address of the archiver, which confirms that the bucket has an order.
     #[arg(long, value_name = "HOST:PORT", value_parser = address)]
     archiver: Option<String>,
-    /// The --metrics-listen address of each gateway, whose release is then checked.
-    #[arg(long = "gateway", value_name = "HOST:PORT", value_delimiter = ',', value_parser = address)]
+    /// Accepted without effect.
+    #[arg(long = "gateway", value_name = "HOST:PORT", value_delimiter = ',', hide = true)]
     gateways: Vec<String>,
 }
 
@@ -70,7 +70,6 @@ impl<A: Args> Deployment for OnChain<A> {
     async fn components(&self, validators: &[&str]) -> Result<Components> {
         Ok(Components {
             nodes: endpoints(&self.chain.hosts(validators.iter().copied())?),
-            gateways: endpoints(&self.gateways),
             readers: (self.no_reader || !self.readers.is_empty()).then(|| endpoints(&self.readers)),
             archivers: endpoints(self.archiver.as_slice()),
             has_bucket: (self.archiver.is_some() || !self.readers.is_empty() || self.no_bucket)

@@ -19,7 +19,7 @@ use crate::{
     process::{cpus::half_of_processors, log_level, version::VERSION},
     run::{self, Options},
 };
-use anyhow::{Context, anyhow, bail};
+use anyhow::{Context, bail};
 use clap::{Args, Parser, Subcommand};
 use cretoai_client::{API_PORT, LARGEST_ANSWER, api::EvidenceItem};
 use cretoai_control::{api::encode_base64, keys::MlDsa87};
@@ -152,14 +152,6 @@ pub struct RunArguments {
     #[arg(long, env = "CRETO_CONTROL_KEY", value_parser = parse_fingerprint)]
     #[arg(help_heading = "Control port")]
     pub control_key: Option<Hash>,
-    /// Deprecated: the former name of --control-key.
-    #[arg(
-        long,
-        env = "CRETO_ADMIN_KEY",
-        value_name = "FINGERPRINT",
-        help_heading = "Control port"
-    )]
-    pub admin_key: Option<String>,
     /// How many milliseconds a stopping node keeps serving. It reports that it is not ready during
     /// that time, so that clients go elsewhere first.
     #[arg(
@@ -292,15 +284,7 @@ fn run(arguments: RunArguments) -> anyhow::Result<()> {
     log(&config.node.log_level)?;
     raise_file_limit()?;
     keep_files_private();
-    // The variable may be set for another program, so it is parsed only where it takes effect.
-    let control = match (arguments.control_key.or(config.network.control_key), arguments.admin_key)
-    {
-        (None, Some(deprecated)) if !deprecated.is_empty() => {
-            tracing::warn!("--admin-key and CRETO_ADMIN_KEY are deprecated; use --control-key");
-            Some(parse_fingerprint(&deprecated).map_err(|fix| anyhow!("--admin-key: {fix}"))?)
-        }
-        (control, _) => control,
-    };
+    let control = arguments.control_key.or(config.network.control_key);
     let default_listen = SocketAddr::new(config.network.listen_addr.ip(), API_PORT);
     let api_listen = arguments.api_listen.unwrap_or(default_listen);
     // The operator tells the nodes of a CretoCluster whom they serve before they get a genesis.

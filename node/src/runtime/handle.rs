@@ -26,9 +26,6 @@ use tokio::sync::{oneshot, watch};
 pub use cretoai_client::api::Place;
 pub use cretoai_http_api::Lookup;
 
-/// The name of [`NodeHandle`] in 0.1.
-pub use self::NodeHandle as Ledger;
-
 /// The running ledger, as clients see it.
 pub trait NodeHandle: Send + Sync + 'static {
     /// Accepts a payload, to be sealed into the next vertex. `caller` is the address that it comes

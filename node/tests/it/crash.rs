@@ -8,9 +8,9 @@ use crate::{
     init::{Process, init, run},
 };
 use cretoai_node::{
+    cli::init::read_genesis,
     config::Config,
     http::server_state::Identification,
-    init::read_genesis,
     run::{Options, run_until},
     runtime::{NodeRuntime, POINTS},
 };

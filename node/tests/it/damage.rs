@@ -6,7 +6,7 @@ use crate::{
     init::{Process, command, finalised, init, run},
 };
 use cretoai_node::{
-    archive::{Archive, Encoding},
+    backup::export::{Archive, Encoding},
     metrics::Metrics,
 };
 use cretoai_store_harness::{BODIES, Validator, admin, decided, flip, key_of, open};

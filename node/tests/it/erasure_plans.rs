@@ -9,7 +9,7 @@ use crate::{
 };
 use cretoai_control::{api::encode_base64, keys::SecretKey};
 use cretoai_erasure::MAX_SPANS;
-use cretoai_node::init::read_genesis;
+use cretoai_node::cli::init::read_genesis;
 use cretoai_types::{AdminPolicy, SignedGenesis, Signer};
 use serde_json::{Value, json};
 use std::{fs, path::Path};

@@ -18,10 +18,6 @@ use cretoai_control::{
 };
 use cretoai_node::{
     config::Config,
-    handle::{
-        GenesisRefused, GenesisStore, Ledger, Lookup, OrderRefused, Place, SubmitError,
-        SubmitTicket, Unreadable,
-    },
     http::{
         Listening, ServerState, client_api, control,
         door::{self, Door},
@@ -29,6 +25,10 @@ use cretoai_node::{
         server_state::Identification,
     },
     metrics::{Metrics, Port},
+    runtime::handle::{
+        GenesisRefused, GenesisStore, Lookup, NodeHandle, OrderRefused, Place, SubmitError,
+        SubmitTicket, Unreadable,
+    },
     storage::{Decided, OrderedVertex, Receipted},
 };
 use cretoai_serve::{Caller, Limits};
@@ -171,7 +171,7 @@ impl Fake {
     }
 }
 
-impl Ledger for Fake {
+impl NodeHandle for Fake {
     fn submit(
         &self,
         payload: Payload,

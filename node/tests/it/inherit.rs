@@ -6,7 +6,7 @@ use crate::{
     init::{init_as_typed, run},
     members::Chain,
 };
-use cretoai_node::init::load_config;
+use cretoai_node::cli::init::load_config;
 use cretoai_types::Hash;
 use std::{fs, path::Path};
 

@@ -12,7 +12,7 @@ use cretoai_control::{
     client::{ControlClient, ControlError},
     keys::{MlDsa87, SecretKey},
 };
-use cretoai_node::init::{load_config, read_genesis};
+use cretoai_node::cli::init::{load_config, read_genesis};
 use cretoai_store_harness::open;
 use cretoai_types::{
     Change, Epoch, Genesis, PublicKey, Reconfig, Signature, SignedReconfig, Verifier,
@@ -494,30 +494,4 @@ async fn dev_serves_at_its_port_and_survives_a_killed_leader() {
     drop(running);
 
     assert!(refusal("4000").contains("uses port 3000"));
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_deprecated_admin_key_opens_the_control_port() {
-    for (number, by_flag) in [(4, true), (5, false)] {
-        let volume = tempfile::tempdir().unwrap();
-        let address = host(3, number);
-        assert!(init(volume.path(), &["--nodes", "1", "--host", &address]).status.success());
-        let config = volume.path().join("node-0/node.toml");
-        let text = fs::read_to_string(&config).unwrap();
-        fs::write(&config, text.replace("control_key =", "# control_key =")).unwrap();
-        let key = SecretKey::load(volume.path().join("control/control.key")).unwrap();
-        let fingerprint = key.public_key().fingerprint().to_string();
-        let mut command = command();
-        command.args(["run", "--config"]).arg(&config);
-        if by_flag {
-            command.args(["--admin-key", &fingerprint]);
-        } else {
-            command.env("CRETO_ADMIN_KEY", &fingerprint);
-        }
-        let _node = logged(&mut command, &volume.path().join("log"));
-        let genesis = read_genesis(volume.path()).unwrap().unwrap().genesis;
-        let client = ControlClient::new(&key).unwrap();
-        let (port, node) = (format!("{address}:9000"), &genesis.members[0].key);
-        until("a status", async || client.status(port.parse().unwrap(), node).await.ok()).await;
-    }
 }

@@ -14,7 +14,7 @@ use cretoai_backup::{
     verify::verify,
 };
 use cretoai_control::{archive::ArchiveClient, keys::SecretKey};
-use cretoai_node::init::read_genesis;
+use cretoai_node::cli::init::read_genesis;
 use cretoai_types::Hash;
 use std::{
     cell::Cell,

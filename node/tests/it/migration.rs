@@ -5,7 +5,7 @@ use crate::{
     host,
     init::{Process, command, finalised, init, run},
 };
-use cretoai_node::init::read_genesis;
+use cretoai_node::cli::init::read_genesis;
 use cretoai_types::{Hash, Outcome, Payload, Signature, TaggedHasher, encode, merkle_root};
 use rocksdb::{DB, Options};
 use serde_json::{Value, json};

@@ -9,7 +9,7 @@ use cretoai_control::{
     keys::{MlDsa87, SecretKey},
     report::NodeReport,
 };
-use cretoai_node::init::read_genesis;
+use cretoai_node::cli::init::read_genesis;
 use cretoai_types::{PROTOCOL, Receipt};
 use std::{fs, net::SocketAddr, path::Path};
 

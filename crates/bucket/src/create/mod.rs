@@ -550,7 +550,7 @@ mod tests {
         let bucket = Repository::new(store.clone(), "bucket", "", Hash::ZERO, None);
         backup(&bucket, 1, b"until monday").await;
         let (object, _) = bucket.put("until tuesday".into(), false).await.unwrap();
-        bucket.note(&manifest(2, object)).await.unwrap();
+        bucket.note_view(&manifest(2, object).to_view()).await.unwrap();
         assert_eq!(known(&bucket).await.unwrap().rest.unwrap().last(), 2);
         let place = format!("{}/unfinished/{}", Hash::ZERO, note_of(""));
         let note = store.get(&Path::from(place.as_str())).await.unwrap().bytes().await.unwrap();

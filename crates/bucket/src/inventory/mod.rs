@@ -35,7 +35,7 @@ pub(crate) use erasures::{attach_orders, backup_orders, timeline_orders};
 pub use hole::Hole;
 pub(crate) use join::prepend_older_records;
 pub use rebuild::{Rebuild, rebuild};
-pub use receive::{receive, receive_history};
+pub use receive::receive_history;
 pub use stored_tails::CheckedTails;
 pub use tail::Tail;
 

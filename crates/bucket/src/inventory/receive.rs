@@ -8,19 +8,10 @@ use crate::{
     BackupError, age,
     history::LATEST,
     repository::{Paging, Repository},
-    timeline::{Timeline, TimelineView},
+    timeline::TimelineView,
     view::ManifestView,
 };
 use cretoai_archive_rules::retirement::{Permit, State, Target, judge};
-
-/// As [`receive_history`], for a [`Timeline`].
-pub async fn receive(
-    from: &Repository,
-    to: &Repository,
-    current: &Timeline,
-) -> Result<(), BackupError> {
-    receive_history(from, to, &current.to_view()).await
-}
 
 /// Copies what `to` lacks of the ledger in `from`. `current` is the timeline of `to`, which must
 /// have reached the nodes: whatever they have pruned before its start is then in `from`.
@@ -87,7 +78,7 @@ impl Inventory {
             self.check_increments_up_to(tail.timeline.manifest.sequence).await?;
         }
         source.copy_orders_to(self.repository()).await?;
-        age::copy_log(source, self).await?;
+        age::copy_log(source, self, self.repository()).await?;
         self.orders().await?.check(self.first())?;
         self.repository().succeed(source.repository(), permit).await
     }

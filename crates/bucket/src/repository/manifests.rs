@@ -67,6 +67,14 @@ impl Repository {
         Ok(view.to_manifest(view.segments().copied().collect()))
     }
 
+    /// Writes a manifest that has all its segments, and returns the backup's ID.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`], and those of [`Self::manifest`].
+    pub async fn publish(&self, manifest: &Manifest) -> Result<String, BackupError> {
+        self.publish_view(&manifest.to_view()).await
+    }
+
     /// Returns the [sparse](Paging::Sparse) view of a backup's manifest.
     ///
     /// # Errors

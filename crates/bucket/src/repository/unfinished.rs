@@ -15,7 +15,7 @@ impl Repository {
     ///
     /// # Errors
     /// [`BackupError::Bucket`].
-    pub(crate) async fn note_view(&self, unfinished: &ManifestView) -> Result<(), BackupError> {
+    pub async fn note_view(&self, unfinished: &ManifestView) -> Result<(), BackupError> {
         let path = self.note_path(&note_of(&unfinished.cluster));
         let unfinished = Box::pin(self.paginate(unfinished)).await?;
         let content = [unfinished.id().as_bytes(), b"\n".as_slice(), &unfinished.encode()].concat();
@@ -34,7 +34,7 @@ impl Repository {
     ///
     /// # Errors
     /// Those of [`Self::manifest`].
-    pub(crate) async fn noted_view(
+    pub async fn noted_view(
         &self,
         name: &str,
         paging: Paging,

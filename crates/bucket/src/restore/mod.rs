@@ -11,7 +11,6 @@ mod earlier;
 mod holes;
 mod preflight;
 mod proof;
-mod released;
 mod request;
 mod source;
 mod start;
@@ -23,7 +22,6 @@ pub use cretoai_archive_rules::preflight::{Form, Intent};
 pub use preflight::{Delivered, Outcome, Preflight, run_preflight};
 #[doc(hidden)]
 pub use proof::Proved;
-pub use released::*;
 pub use request::{End, Request};
 pub use verdict::{Approval, Warning};
 
@@ -116,6 +114,41 @@ struct Target<'a> {
 #[must_use]
 pub fn sinks(nodes: Vec<ArchiveClient>) -> Vec<Box<dyn RestoreSink>> {
     nodes.into_iter().map(|node| Box::new(node) as Box<dyn RestoreSink>).collect()
+}
+
+/// Brings the backup `id` into all `nodes`, whole or up to the last checkpoint before `point`. With
+/// `expected`, the backup must end at that chain hash. Returns what the nodes have then.
+///
+/// # Errors
+/// [`BackupError`]. The same call continues the restore.
+pub async fn restore(
+    repository: &Repository,
+    id: &str,
+    expected: Option<Hash>,
+    point: Option<Point>,
+    nodes: Vec<ArchiveClient>,
+) -> Result<Verified, BackupError> {
+    let request = Request { id: id.to_owned(), chain_hash: expected, point, ..Request::default() };
+    let open = || std::future::ready(Ok(repository.clone()));
+    let outcome = Box::pin(run_preflight(open, &request, |_| ())).await?;
+    outcome.contents?.restore(nodes).await
+}
+
+/// Selects and verifies the records of a timeline without a preflight, so that a test can observe
+/// those steps alone.
+///
+/// # Errors
+/// [`BackupError`].
+#[cfg(feature = "mutants")]
+pub async fn replay_selection(
+    repository: &Repository,
+    timeline: TimelineView,
+    point: Option<Point>,
+    retained: Retained,
+) -> Result<Verified, BackupError> {
+    let selection = Selection::select(repository, timeline, point, retained).await?;
+    let (restored, late_start) = execute(selection, &[]).await?;
+    Ok(Verified { warning: late_start.map(|late| late.message), ..restored })
 }
 
 /// Returns the timeline that a restore of `id` reads. With `expected`, it must end at that chain

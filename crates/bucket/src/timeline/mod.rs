@@ -3,10 +3,6 @@
 //! Invariant: an increment joins the timeline only after it was replayed from the timeline's end to
 //! a certificate. Increments may overlap, because several archivers may run at once.
 
-mod released;
-
-pub use released::Timeline;
-
 use crate::{
     BackupError,
     content::{Content, Fault},

@@ -1,10 +1,10 @@
 //! Reads that meet slow searches, and events that have lost their parts.
 
-use super::{Api, Backend};
+use super::{Api, Backend, router};
 use axum::{body::Body, http::Request};
 use cretoai_client::api::Place;
 use cretoai_entry::{Cursor, EntryView, Metadata};
-use cretoai_http_api::{Description, Found, Lookup, Search, router};
+use cretoai_http_api::{Description, Found, Lookup, Search};
 use cretoai_types::{Hash, Outcome, Payload, Sequence};
 use futures::StreamExt;
 use serde_json::Value;

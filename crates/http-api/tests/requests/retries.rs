@@ -1,11 +1,11 @@
 //! Retries of intake requests without a name, against a chain that stops and resumes.
 
-use super::{Backend, NOW};
+use super::{Backend, NOW, router};
 use axum::{body::Body, http::Request};
 use cretoai_client::api::Place;
 use cretoai_entry::{Content, Entry, Stored};
 use cretoai_http_api::{
-    Description, GATHER, Layered, Lookup, PAYLOAD_LIST, Progress, RELAYED, Sender, router,
+    Description, GATHER, Layered, Lookup, PAYLOAD_LIST, Progress, RELAYED, Sender,
 };
 use cretoai_serve::{Arriving, Limits, Listener, Watch};
 use cretoai_types::{Hash, Outcome, Payload, Sequence, encode};

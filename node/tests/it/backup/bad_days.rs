@@ -8,8 +8,10 @@ use cretoai_backup::{
     create::{UPLOADS, create},
     manifest::Object,
     point::Point,
+    repository::Paging,
     restore::restore,
     verify::verify,
+    view::Part,
 };
 use cretoai_control::archive::SEGMENT;
 use cretoai_types::Hash;
@@ -112,7 +114,7 @@ async fn the_next_backup_replaces_what_the_bucket_lost_or_damaged() {
     // The certificates are repaired from their second copy.
     damage(&objects[0]).await;
     verify(&repository, &first.id, None).await.unwrap();
-    repository.check_present(&repository.manifest(&first.id).await.unwrap()).await.unwrap();
+    repository.check_listed(&repository.view(&first.id).await.unwrap()).await.unwrap();
     for (seed, object) in (3..).zip(&objects[1..]) {
         damage(object).await;
         let damaged = verify(&repository, &first.id, None).await.unwrap_err().to_string();
@@ -140,23 +142,24 @@ async fn a_backup_that_broke_off_goes_on_with_another_node() {
     let through = Bucket { retry: Duration::from_millis(500), ..proxy.bucket(&s3) };
     chain.backup(1, &through.repository(chain.id).unwrap()).await.unwrap_err();
     let (name, _) = repository.notes().await.unwrap().pop().unwrap();
-    let mut noted = repository.noted(&name).await.unwrap();
-    assert_eq!(noted.segments.len(), 1);
+    let mut noted = repository.noted_view(&name, Paging::Eager).await.unwrap();
+    let [Part::Object(mut segment)] = noted.parts[..] else { panic!("{:?}", noted.parts) };
 
     // That node had other certificates than this one has.
-    let content = repository.get(&noted.segments[0].object).await.unwrap();
+    let content = repository.get(&segment.object).await.unwrap();
     let mut other = Vec::new();
     for frame in Frames::of(&content).map(Result::unwrap) {
         let copies = if matches!(frame, Frame::Checkpoint(_)) { 2 } else { 1 };
         other.extend(frame.to_bytes().repeat(copies));
     }
     assert!(other.len() > content.len());
-    noted.segments[0].object = repository.put(other.into(), false).await.unwrap().0;
-    repository.note(&noted).await.unwrap();
+    segment.object = repository.put(other.into(), false).await.unwrap().0;
+    noted.parts = vec![Part::Object(segment)];
+    repository.note_view(&noted).await.unwrap();
 
     let made = chain.backup(2, &repository).await.unwrap();
     let segments = repository.manifest(&made.id).await.unwrap().segments;
-    assert_eq!((segments.len(), segments[0]), (2, noted.segments[0]));
+    assert_eq!((segments.len(), segments[0]), (2, segment));
     verify(&repository, &made.id, None).await.unwrap();
     assert!(repository.notes().await.unwrap().is_empty());
     chain.node.stop().await;

@@ -1,6 +1,5 @@
 //! Four processes at protocol 2 are archived continuously to SeaweedFS, and lose their volumes
 //! under load.
-#![allow(deprecated, reason = "the functions of earlier releases must keep working")]
 
 use super::{S3, create, restore::Empty, subject, verify};
 use crate::{
@@ -10,14 +9,14 @@ use crate::{
 };
 use cretoai_backup::{
     archiver::{Addresses, Archiver},
-    restore::{open, restore, restore_timeline},
+    restore::{Request, restore, run_preflight},
     timeline::Retained,
 };
 use cretoai_control::{
     archive::ArchiveClient,
     keys::{MlDsa87, SecretKey},
 };
-use cretoai_node::init::read_genesis;
+use cretoai_node::cli::init::read_genesis;
 use cretoai_types::Receipt;
 use serde_json::Value;
 use std::{
@@ -130,10 +129,10 @@ async fn chain_that_loses_all_volumes_under_load_is_restored_up_to_the_reported_
     // A repeated restore sends nothing.
     assert_eq!(restore(&repository, "latest", None, None, writer()).await.unwrap(), restored);
     let retaining = async |node: &Empty, id: &str, size: u64| {
-        let timeline = open(&repository, id, None).await.unwrap();
-        let (retained, nodes) =
-            (Retained { max_age: None, max_size: Some(size) }, vec![node.writer.clone()]);
-        restore_timeline(&repository, timeline, None, retained, nodes).await.unwrap()
+        let retained = Retained { max_age: None, max_size: Some(size) };
+        let request = Request { id: id.to_owned(), retained, ..Request::default() };
+        let outcome = run_preflight(async || Ok(repository.clone()), &request, |_| ()).await;
+        outcome.unwrap().contents.unwrap().restore(vec![node.writer.clone()]).await.unwrap()
     };
     let part = retaining(&newest, "latest", 1).await;
     assert!(part.sequence == restored.sequence && part.payloads < restored.payloads);

@@ -57,7 +57,13 @@ async fn a_server_is_believed_if_the_authority_that_the_user_names_signed_its_ce
             retry: Duration::from_millis(100),
             ..s3.bucket()
         };
-        bucket.repository(Hash::ZERO).unwrap().noted("none").await.unwrap_err().to_string()
+        bucket
+            .repository(Hash::ZERO)
+            .unwrap()
+            .noted_view("none", cretoai_backup::repository::Paging::Eager)
+            .await
+            .unwrap_err()
+            .to_string()
     };
     let answered = read("authority.pem").await;
     assert!(answered.contains("is not in the bucket"), "{answered}");
