@@ -339,8 +339,10 @@ def test_stored_delay_dispute_and_hold_stop_a_prune(programs, history, tmp_path,
 
     monkeypatch.setenv("CRETO_TRASH_DELAY", "1s")
     shutil.copytree(history.directory / "delayed", history.directory / "unprotected")
+    # The exit code depends on the date, because the remaining records become overdue.
     emptied = prune("unprotected", ["--empty-trash", trash_markers.AGE])
-    assert json.loads(emptied.stdout)["trash"]["expired"]
+    assert "deleted expired records" in emptied.stderr
+    assert not list(history.directory.glob("unprotected/*/trash/objects.*"))
     for name, flags in trash_markers.PRUNES.items():
         # A prune that is told to empty the trash fails if it has to keep something.
         assert prune(name, flags).returncode == ("--empty-trash" in flags), name
