@@ -7,7 +7,7 @@ use crate::{BackupError, repository::ExpirySettings};
 use cretoai_archive_rules::age::{Decision, NOTICE_MS, Request};
 use cretoai_bucket::{age::Review, clock::timestamp, guard};
 use jiff::{Timestamp, civil::Date, tz::Offset};
-use tracing::warn;
+use tracing::{info, warn};
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -64,11 +64,14 @@ impl Age {
             Some(days) => format!("{days} days stay in force"),
             None => "nothing expires".to_owned(),
         };
+        let misfit =
+            self.settings.confirmed_before.map(|date| format!("{date} is no confirmation of it; "));
         Some(format!(
             "the age of {days} days would delete the records{} until {before}, so {in_force}; \
-             correct it, or confirm it with spec.backup.records.confirmExpiryBefore or \
+             {}correct it, or confirm it with spec.backup.records.confirmExpiryBefore or \
              --confirm-expiry-before {before}",
-            from.unwrap_or_default()
+            from.unwrap_or_default(),
+            misfit.unwrap_or_default()
         ))
     }
 }
@@ -137,12 +140,17 @@ impl Archiver {
         let review = log.review(&self.repository, inventory, &self.cluster, request, running_days);
         let review = Box::pin(review).await?;
 
-        self.state().age.review = Some(review);
+        let previous = self.state().age.review.replace(review);
+        let in_force = review.decision.days_in_force;
+        if in_force != previous.and_then(|previous| previous.decision.days_in_force) {
+            info!(days = in_force, "this age is in force");
+        }
         if let Some(message) = self.state().age.unconfirmed() {
             warn!("{message}");
         }
         if let Some(time) = self.first_expiry() {
-            warn!("the ledger's first records expire from {time} on; check the age");
+            let time = time.max(self.repository.now());
+            warn!("the ledger's first records expire from {time:.0} on; check the age");
         }
         Ok(())
     }

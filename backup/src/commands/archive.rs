@@ -45,7 +45,7 @@ pub struct Arguments {
     /// Confirm that a new or shorter age gives up the stored records before this date, such as
     /// 2027-01-31: today minus the age, to within a week. Until then the earlier age stays.
     #[arg(long, env = "CRETO_RECORDS_CONFIRM_EXPIRY_BEFORE", value_name = "DATE")]
-    #[arg(requires = "max_age_days")]
+    #[arg(requires = "max_age_days", value_parser = parse_date)]
     confirm_expiry_before: Option<Date>,
     /// Run without an age for a while. The earlier one then needs no confirmation when it returns.
     #[arg(long, env = "CRETO_RECORDS_PAUSE_EXPIRY", conflicts_with = "max_age_days")]
@@ -79,6 +79,10 @@ fn max_lag(text: &str) -> Result<Duration, &'static str> {
     let lag =
         cretoai_args::duration::parse(text).ok().filter(|it| (1..=86_400).contains(&it.as_secs()));
     lag.ok_or("use a duration from 1s to 24h, such as 60s")
+}
+
+fn parse_date(text: &str) -> Result<Date, &'static str> {
+    text.parse().or(Err("write a date such as 2027-01-31"))
 }
 
 pub async fn run(arguments: Arguments) -> Result<Value> {

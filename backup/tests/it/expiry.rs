@@ -342,6 +342,17 @@ async fn problems_with(world: &World<impl Sync>, settings: AgeSettings) -> Vec<&
     problems
 }
 
+#[tokio::test(start_paused = true)]
+async fn status_names_a_confirmation_that_does_not_fit_the_age() {
+    let world = World::of_three_days().await;
+    let settings = AgeSettings { confirmed_before: Some(date(1999, 1, 1)), ..unconfirmed(30) };
+    let archiver = world.archiver().with_age(settings);
+    archiver.round().await.unwrap();
+
+    let error = archiver.status().error.unwrap();
+    assert!(error.contains("1999-01-01 is no confirmation of it"), "{error}");
+}
+
 fn unconfirmed(days: u64) -> AgeSettings {
     AgeSettings { max_age_days: Some(days), ..AgeSettings::default() }
 }
