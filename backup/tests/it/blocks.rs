@@ -197,7 +197,7 @@ async fn object_that_is_written_again_gives_the_same_results() {
     let (content, before) =
         (archived.repository.get(&object).await.unwrap(), archived.stored(2).await);
     archived.store.delete(&path).await.unwrap();
-    archived.repository.put(content, false).await.unwrap();
+    archived.repository.put_object(content).await.unwrap();
     assert!(archived.stored(2).await != before);
     assert!(question(&archived.repository).await == (expected.clone(), 0));
 

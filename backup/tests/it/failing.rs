@@ -173,7 +173,7 @@ async fn failing_or_damaged_orphan_stays_until_it_is_discarded() {
     let repository = store.process(&chain);
     let mut orphans = Vec::new();
     for content in ["failing", "damaged"] {
-        let (object, _) = repository.put(content.into(), false).await.unwrap();
+        let (object, _) = repository.put_object(content.into()).await.unwrap();
         orphans.push(Path::from(format!("{}/objects/{}", chain.id, object.name())));
     }
     store.intact.put(&orphans[1], "other bytes".into()).await.unwrap();

@@ -465,7 +465,7 @@ async fn check_fails_with_the_range_and_verify_reports_it() {
 async fn object_that_appears_after_a_403_is_read() {
     let (mock, chain) = (crate::mock::Mock::start("access-key").await, Chain::new());
     let repository = crate::bucket("chains", &mock.url).repository(chain.id).unwrap();
-    let (object, _) = repository.put("content".into(), false).await.unwrap();
+    let (object, _) = repository.put_object("content".into()).await.unwrap();
     mock.state().early_reads = 1;
     assert_eq!(repository.get(&object).await.unwrap(), "content");
     mock.state().early_reads = 2;

@@ -89,13 +89,13 @@ async fn cancelled_mark_counts_again_after_new_damage() {
 async fn prune_keeps_an_unused_object_that_was_written_again_since_its_listing() {
     let (store, chain, id) = backed_up(10).await;
     let repository = store.process(&chain).scaled_down();
-    let (object, _) = repository.put("unused".into(), false).await.unwrap();
+    let (object, _) = repository.put_object("unused".into()).await.unwrap();
     let day_later = Timestamp::now() + SignedDuration::from_secs(24 * 3600 + 1);
     repository.check_listed(&repository.view(&id).await.unwrap()).await.unwrap();
     // The store's times are whole seconds of the real clock. The listing expires by the paused one.
     std::thread::sleep(Duration::from_secs(1));
     store.process(&chain).lose_object(&object.name()).await.unwrap();
-    store.process(&chain).put("unused".into(), true).await.unwrap();
+    store.process(&chain).put_object("unused".into()).await.unwrap();
     prune_after(&repository, day_later).await;
     repository.get(&object).await.unwrap();
 }
@@ -104,7 +104,7 @@ async fn prune_keeps_an_unused_object_that_was_written_again_since_its_listing()
 async fn damaged_resume_marker_keeps_unused_objects_until_it_expires() {
     let (store, chain, _) = backed_up(1).await;
     let repository = store.process(&chain);
-    let (object, _) = repository.put("unused".into(), false).await.unwrap();
+    let (object, _) = repository.put_object("unused".into()).await.unwrap();
     store.put(&format!("{}/unfinished/note", chain.id).into(), "damaged".into()).await.unwrap();
     for (days, is_kept) in [(5, true), (7, false)] {
         prune_after(&repository, Timestamp::now() + SignedDuration::from_hours(24 * days)).await;

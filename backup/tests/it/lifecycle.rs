@@ -159,7 +159,7 @@ async fn forged_backup_that_the_bucket_calls_verified_is_no_base_for_a_verificat
     let (_mock, mut chain, repository, _) = backed_up(8).await;
     let trusted = repository.backups().await.unwrap().remove(0).id;
     let mut forged = repository.manifest(&trusted).await.unwrap();
-    forged.segments[0].object = repository.put("no records".into(), false).await.unwrap().0;
+    forged.segments[0].object = repository.put_object("no records".into()).await.unwrap().0;
     forged.made_at += SignedDuration::from_millis(1);
     repository.mark_verified(&repository.publish(&forged).await.unwrap()).await.unwrap();
     let id = chain.grow(2, 0).backup(&repository, "prod").await.unwrap().id;

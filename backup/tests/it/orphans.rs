@@ -77,7 +77,7 @@ async fn orphans_are_deleted_only_while_their_replacements_are_present() {
     prune_in_two_days(&repository).await;
     assert_objects_remain(&repository, &lost).await;
 
-    repository.put(content, true).await.unwrap();
+    repository.put_object(content).await.unwrap();
     assert_eq!(prune_in_two_days(&repository).await.warning, None);
     let left: BTreeSet<String> = repository.objects().await.unwrap().into_keys().collect();
     assert_eq!(left, current.objects().map(Object::name).collect());

@@ -237,7 +237,7 @@ async fn unreadable_objects_are_named_errors() {
     let forked = fork.grow(1, 2).verified_backup(&elsewhere, "prod").await;
     let forked = elsewhere.manifest(&forked).await.unwrap().segments[3].object;
     manifest.segments[3].object =
-        repository.put(elsewhere.get(&forked).await.unwrap(), false).await.unwrap().0;
+        repository.put_object(elsewhere.get(&forked).await.unwrap()).await.unwrap().0;
     repository.mark_verified(&repository.publish(&manifest).await.unwrap()).await.unwrap();
     repository.withdraw(&id).await.unwrap();
     let path = |nth: usize| {

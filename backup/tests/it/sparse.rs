@@ -406,7 +406,7 @@ async fn verification_reads_what_its_own_process_has_overwritten_since_its_listi
     tokio::time::sleep(Duration::from_secs(1)).await;
     store.process(&chain).lose_object(&segment.object.name()).await.unwrap();
     store.faults().bad_write = Some(path);
-    running.put(content.unwrap(), true).await.unwrap();
+    running.put_object(content.unwrap()).await.unwrap();
     let id = chain.grow(1, 0).backup(&running, "prod").await.unwrap().id;
     assert!(verify_with(&running, &id, None, LISTING_ONLY, None).await.unwrap_err().is_lost());
 }

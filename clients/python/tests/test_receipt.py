@@ -4,9 +4,8 @@ import json
 from pathlib import Path
 
 import pytest
-
 from cretoai import InvalidReceipt, Receipt, verify
-from cretoai.receipt import quoted
+from cretoai.encoding import quoted
 
 VECTORS = Path(__file__).parents[2] / "vectors"
 INDEX = json.loads((VECTORS / "vectors.json").read_text())

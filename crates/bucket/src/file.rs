@@ -436,7 +436,7 @@ mod tests {
         let (chain, store) = (Hash([1; 32]), Arc::new(InMemory::new()));
         let bucket = Repository::new(store.clone(), "bucket", "", chain, None);
         let content = Bytes::from(encode(&cretoai_archive::Lineage(Vec::new())));
-        let (lineage, _) = bucket.put(content.clone(), false).await.unwrap();
+        let (lineage, _) = bucket.put_object(content.clone()).await.unwrap();
         let id = bucket.publish(&manifest(chain, lineage)).await.unwrap();
         export(&bucket, &id, &path).await.unwrap();
         let place = format!("{chain}/objects/{}", lineage.name());

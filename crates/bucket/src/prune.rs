@@ -531,7 +531,7 @@ mod tests {
 
     async fn no_certificates(bucket: &Repository) -> Object {
         let lineage = cretoai_types::encode(&cretoai_archive::Lineage(Vec::new()));
-        bucket.put(lineage.into(), false).await.unwrap().0
+        bucket.put_object(lineage.into()).await.unwrap().0
     }
 
     fn backup(day: i64, verified: bool) -> Listed {
@@ -620,7 +620,7 @@ mod tests {
     #[tokio::test]
     async fn what_is_removed_while_it_is_verified_is_not_called_verified() {
         let bucket = Repository::new(Arc::new(InMemory::new()), "bucket", "", Hash::ZERO, None);
-        let (object, _) = bucket.put("certificates".into(), false).await.unwrap();
+        let (object, _) = bucket.put_object("certificates".into()).await.unwrap();
         let id = bucket.publish(&manifest(1, object)).await.unwrap();
         bucket.mark_verified(&id).await.unwrap();
         bucket.withdraw(&id).await.unwrap();
@@ -633,7 +633,7 @@ mod tests {
         let bucket = Repository::new(Arc::new(InMemory::new()), "bucket", "", Hash::ZERO, None);
         let mut objects = Vec::new();
         for content in ["old", "shared", "new", "of an unfinished backup"] {
-            objects.push(bucket.put(content.into(), false).await.unwrap().0);
+            objects.push(bucket.put_object(content.into()).await.unwrap().0);
         }
         for (day, own) in [(1, objects[0]), (2, objects[2])] {
             let mut manifest = manifest(day, no_certificates(&bucket).await);
@@ -679,7 +679,7 @@ mod tests {
     #[tokio::test]
     async fn what_an_unfinished_backup_has_stays_as_long_as_it_may_go_on() {
         let bucket = Repository::new(Arc::new(InMemory::new()), "bucket", "", Hash::ZERO, None);
-        let (object, _) = bucket.put("records".into(), false).await.unwrap();
+        let (object, _) = bucket.put_object("records".into()).await.unwrap();
         bucket.note_view(&manifest(1, object).to_view()).await.unwrap();
         let retention = Retention { count: None, max_age: None };
         for (days, objects) in [(5, 0), (7, 1)] {

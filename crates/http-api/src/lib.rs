@@ -120,7 +120,7 @@ pub use sources::sender_state;
 pub use status::ServerStatus;
 pub use submission::{Settlement, Submission, not_final};
 pub use topic_path::restore_topic_path;
+#[doc(hidden)]
+pub use unrecognized::UNRECOGNIZED_ENTRIES;
 pub use writer::{AuthenticatedGateway, RELAYED, RELAYED_FIELD, ReservedTopics};
 pub use writing_clients::WritingClients;
-#[doc(hidden)]
-pub use {named_queries::diagnose_except, unrecognized::UNRECOGNIZED_ENTRIES};

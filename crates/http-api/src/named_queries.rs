@@ -4,14 +4,13 @@ use crate::{
     ApiError, Backends, TopicGrant,
     advice::query_advice,
     openapi::Refusal,
-    page_budget::{FIRST_BUDGET, scaled},
     parameters::LARGEST,
     request::{Api, Shared},
     unrecognized::optional_fields,
 };
 use axum::{Extension, http::Extensions, response::Response};
 use cretoai_entry::EntryView;
-use cretoai_search::{EventFilter, Field, Goal, Grouping, Notice, Query, Scan, Search};
+use cretoai_search::{EventFilter, Field, Notice, Query, Search};
 use cretoai_serve::Caller;
 use cretoai_types::Topic;
 use serde::Serialize;
@@ -112,43 +111,16 @@ pub struct Diagnosis {
     pub advice: Vec<Notice>,
     /// Its fields that none of its topics has. It is empty while those have no entries.
     pub absent_fields: Vec<Field>,
-    /// Whether it has recent matches, none of which has a value of `by`. Deprecated: the `missing`
-    /// of a count says how many lack one.
-    pub lacks_groups: bool,
 }
 
-impl Api {
-    /// See [`Diagnosis::lacks_groups`].
-    async fn lacks_groups(&self, search: Search, field: &Field) -> Result<bool, ApiError> {
-        let goal = Goal::Counts(Grouping { by: vec![field.clone()], ..Grouping::default() });
-        let budget = scaled(2 * FIRST_BUDGET, &search);
-        let counts = self.scan(&Scan { search, goal, budget }).await?.counts;
-        Ok(counts.total > 0 && counts.fields.iter().all(|field| field.missing == counts.total))
-    }
-}
-
-/// Checks a query against the newest entries of all topics. It may be counted `by` a field.
+/// Checks a query against the newest entries of all topics. The advice on unrecognized entries also
+/// covers the fields by which the matches are `counted`, and leaves out the `optional` ones.
 ///
 /// # Errors
 /// The ledger cannot be read.
 pub async fn diagnose(
     backends: Backends,
     query: Arc<Query>,
-    by: Option<&Field>,
-) -> Result<Diagnosis, ApiError> {
-    diagnose_except(backends, query, by, &[], &[]).await
-}
-
-/// As [`diagnose`]. The advice on unrecognized entries also covers the fields by which the matches
-/// are `counted`, and leaves out the `optional` ones.
-///
-/// # Errors
-/// The ledger cannot be read.
-#[doc(hidden)]
-pub async fn diagnose_except(
-    backends: Backends,
-    query: Arc<Query>,
-    by: Option<&Field>,
     counted: &[Field],
     optional: &[String],
 ) -> Result<Diagnosis, ApiError> {
@@ -191,19 +163,13 @@ pub async fn diagnose_except(
             .max();
     }
     let mut seen = api.sample_fields(&search).await?.fields;
-    let mut sampled = search.clone();
     // Busier topics can fill the sample, so a second one starts at the query's own newest entry.
     if let Some(to) = newest.filter(|_| seen.is_empty()) {
-        sampled.to = to;
-        seen = api.sample_fields(&sampled).await?.fields;
+        seen = api.sample_fields(&Search { to, ..search.clone() }).await?.fields;
     }
     let mut absent_fields = search.filtered_fields();
     absent_fields.retain(|field| {
         !seen.is_empty() && seen.values().all(|names| !names.contains(field.name()))
     });
-    let lacks_groups = match by {
-        Some(by) => api.lacks_groups(sampled, by).await?,
-        None => false,
-    };
-    Ok(Diagnosis { advice, absent_fields, lacks_groups })
+    Ok(Diagnosis { advice, absent_fields })
 }

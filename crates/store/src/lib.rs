@@ -377,7 +377,7 @@ impl Storage {
         storage.history.vertex_files.full = options.write_buffer_bytes as u64 / 4;
         storage.history.ids = ids;
         storage.check_files()?;
-        storage.upgrade(&cache)?;
+        storage.create_recent(&cache)?;
         let storage = storage.of_this_format()?;
         storage.compress_quickly()?;
         storage.flush_places_early(options)?;

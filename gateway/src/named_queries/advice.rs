@@ -4,7 +4,7 @@
 use super::{POLL_INTERVAL, Source, file::NamedQuery};
 use crate::metrics::Metrics;
 use cretoai_http_api::{
-    ApiError, Backends, Diagnosis, NamedQueryAdvice, UNRECOGNIZED_ENTRIES, diagnose_except,
+    ApiError, Backends, Diagnosis, NamedQueryAdvice, UNRECOGNIZED_ENTRIES, diagnose,
 };
 use cretoai_search::{Field, Notice};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -35,7 +35,7 @@ async fn advice_for(named: &NamedQuery, backends: &Backends) -> Result<Vec<Notic
     let counted: Vec<Field> = named.by.iter().map(|by| by.field.clone()).collect();
     let query = Arc::clone(&named.query);
     let Diagnosis { mut advice, absent_fields, .. } =
-        diagnose_except(backends.clone(), query, None, &counted, &named.optional_fields).await?;
+        diagnose(backends.clone(), query, &counted, &named.optional_fields).await?;
     for notice in advice.iter_mut().filter(|notice| notice.code == UNRECOGNIZED_ENTRIES) {
         notice.message += ", or list what it lacks in optional_fields";
     }

@@ -452,13 +452,7 @@ impl ReadBackend for QuorumBackend {
     fn linked_vertex(&self, lane: NodeId, height: Height) -> Answer<'_, Option<LinkedVertex>> {
         async move {
             let path = format!("/v1/vertices/{lane}/{height}");
-            match self.read::<LinkedVertex>(&path, |vertex, _| Some(vertex)).await {
-                // Nodes of 0.6 send no edges, so they agree with newer ones only on the rest.
-                Err(error) if error.code() == "no_agreement" => {
-                    Ok(self.vertex(lane, height).await?.map(LinkedVertex::from))
-                }
-                result => result.map(Some),
-            }
+            self.read::<LinkedVertex>(&path, |vertex, _| Some(vertex)).await.map(Some)
         }
         .boxed()
     }

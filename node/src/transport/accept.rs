@@ -1,7 +1,7 @@
 //! Accepts connections of members and guests.
 
 use super::{
-    Class, EPOCHS_ALPN, HISTORY_ALPN, HISTORY_KEEP_ALIVE_ALPN, Shared,
+    Class, EPOCHS_ALPN, HISTORY_ALPN, Shared,
     dial::{self, who},
     epoch_sync, history, lock,
     nat::turn::is_behind_relay,
@@ -176,7 +176,7 @@ async fn receive(shared: &Arc<Shared>, endpoint: &quinn::Endpoint, connection: C
     if has_alpn(&connection, EPOCHS_ALPN) {
         return epoch_sync::answer(shared, &peer, &connection).await;
     }
-    if has_alpn(&connection, HISTORY_ALPN) || has_alpn(&connection, HISTORY_KEEP_ALIVE_ALPN) {
+    if has_alpn(&connection, HISTORY_ALPN) {
         return history::serve(shared, &peer, &connection).await;
     }
     let Ok(unopened) = peer.unopened.try_acquire() else {

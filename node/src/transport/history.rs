@@ -3,10 +3,7 @@
 //! The protocol has its own ALPN names, so a release without it refuses the handshake and never
 //! sees a request. Requests and responses are opaque here; the receiver verifies every response.
 
-use super::{
-    HISTORY_ALPN, HISTORY_KEEP_ALIVE_ALPN, Shared, Transport, TransportError, lock, peers::Peer,
-    quic,
-};
+use super::{HISTORY_ALPN, Shared, Transport, TransportError, lock, peers::Peer, quic};
 use crate::metrics::Port;
 use cretoai_control::{keys::SecretKey, tls::Expect};
 use cretoai_types::NodeId;
@@ -83,8 +80,7 @@ impl Transport {
         key: &SecretKey,
         respond: Respond,
     ) -> Result<(), TransportError> {
-        let protocols = [HISTORY_KEEP_ALIVE_ALPN, HISTORY_ALPN];
-        let client = quic::client(key, Expect::Any, &protocols, RECEIVE_WINDOW)?;
+        let client = quic::client(key, Expect::Any, &[HISTORY_ALPN], RECEIVE_WINDOW)?;
         self.shared.history.get_or_init(|| History {
             client,
             idle: Mutex::default(),
@@ -130,11 +126,7 @@ impl Transport {
             anyhow::Ok((connection, response))
         };
         let (connection, response) = timeout(TIMEOUT, fetch).await??;
-        if quic::has_alpn(&connection, HISTORY_KEEP_ALIVE_ALPN) {
-            *lock(&history.idle) = Some((target, connection));
-        } else {
-            connection.close(quic::CLOSE_SUPERFLUOUS, b"done");
-        }
+        *lock(&history.idle) = Some((target, connection));
         Ok(response)
     }
 }
@@ -221,9 +213,5 @@ mod tests {
         }
         first.close(quic::CLOSE_SUPERFLUOUS, b"");
         assert_ne!(fetch(10).await.stable_id(), first.stable_id());
-
-        let released = quic::client(&key(0), Expect::Any, &[HISTORY_ALPN], RECEIVE_WINDOW).unwrap();
-        let connecting = client.endpoint.connect_with(released, address, "creto").unwrap();
-        assert_eq!(exchange(&connecting.await.unwrap(), &[7]).await.unwrap(), [7]);
     }
 }

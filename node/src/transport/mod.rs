@@ -86,10 +86,8 @@ pub const ALPN: &[u8] = b"cretoai/1";
 const PACKED_ALPN: &[u8] = b"cretoai/1+packed";
 /// The ALPN name of a question for the ends of epochs.
 const EPOCHS_ALPN: &[u8] = b"cretoai-epochs/1";
-/// The ALPN name of a request for old records.
-const HISTORY_ALPN: &[u8] = b"cretoai-history/1";
-/// The same with many requests on a connection. A node of 0.6 would never answer the second one.
-const HISTORY_KEEP_ALIVE_ALPN: &[u8] = b"cretoai-history/1+keep-alive";
+/// The ALPN name of a connection with requests for old records.
+const HISTORY_ALPN: &[u8] = b"cretoai-history/1+keep-alive";
 
 /// The largest frame. It is the protocol's limit, because a node has to fit the records that came
 /// in one frame into one again.

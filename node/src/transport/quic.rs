@@ -2,7 +2,7 @@
 //! few MiB, and timers that notice a dead member within three seconds.
 
 use super::{
-    ALPN, EPOCHS_ALPN, HISTORY_ALPN, HISTORY_KEEP_ALIVE_ALPN, PACKED_ALPN, TransportError,
+    ALPN, EPOCHS_ALPN, HISTORY_ALPN, PACKED_ALPN, TransportError,
     nat::stun::Stun,
     socket::{LONGEST_PACKET, Socket as MembersSocket},
 };
@@ -63,9 +63,7 @@ pub(super) fn endpoint(
     members: Arc<dyn Admit>,
 ) -> Result<(quinn::Endpoint, Stun), TransportError> {
     let mut server = tls::server_config(key, members.clone(), PACKED_ALPN)?;
-    server
-        .alpn_protocols
-        .extend([ALPN, EPOCHS_ALPN, HISTORY_KEEP_ALIVE_ALPN, HISTORY_ALPN].map(Vec::from));
+    server.alpn_protocols.extend([ALPN, EPOCHS_ALPN, HISTORY_ALPN].map(Vec::from));
     let server =
         QuicServerConfig::try_from(server).map_err(|e| TransportError::Quic(e.to_string()))?;
     let mut server = quinn::ServerConfig::with_crypto(Arc::new(server));

@@ -10,13 +10,14 @@ from .audit import Audit, audit_extract, audit_receipt
 from .bundle import BundleAudit, audit_bundle
 from .client import Client, OtherHistory, Refused, UnexpectedResponse, Unreachable
 from .counts import Counts, FieldCounts, Group, Groups
+from .encoding import InvalidReceipt
 from .entries import Entry, Extracted
 from .erased import ErasedContent, ErasedRow
 from .extract import Extract, verify_extract
 from .handler import LedgerHandler, SpoolStatus
 from .history import Conflict
 from .proof import fetch_proof, notarize, verify_proof
-from .receipt import InvalidReceipt, Receipt, payload_id, verify
+from .receipt import Receipt, payload_id, verify
 from .search import IncompleteResult, LackingField, LogEntry, QueryAdvice
 from .trust import fetch_epochs
 

@@ -46,8 +46,8 @@ from .counts import (
     lacks_groups,
     largest,
 )
+from .encoding import InvalidReceipt
 from .extract import ERASED_VERSION, EXTRACT_MAGIC, VERSION, Extract, verify_extract
-from .receipt import InvalidReceipt
 from .search import (
     Filters,
     IncompleteResult,

@@ -12,27 +12,16 @@ from functools import lru_cache
 
 from .api import PayloadStatus
 from .certificates import (
-    KEY_BYTES,
-    SIGNATURE_BYTES,
     Checkpoint,
     Commit,
-    Signatures,
     Validators,
     proposal_digest,
-    read_admins,
-    read_checkpoint,
-    read_commit,
-    read_signatures,
-    read_validators,
-    verify_quorum,
 )
-from .encoding import VERSION, InvalidReceipt, Reader, own_file, quoted, refuse, tagged, u64
+from .encoding import InvalidReceipt, Reader, own_file, quoted, refuse, tagged, u64
 from .epochs import NOT_EPOCHS, TIMED_MAGIC, EpochChain, parse_pin, read_steps
 from .files import as_bytes, decode_file, decode_genesis, decodes
 from .genesis import Genesis
 from .receipt_format import (
-    MAX_SIBLINGS,
-    MAX_TOPIC_BYTES,
     PROOF_MAGIC,
     RawProof,
     RawReceipt,
@@ -40,41 +29,7 @@ from .receipt_format import (
     merkle_root,
     read_proof,
     read_receipt,
-    read_topic,
 )
-
-# The names of other modules in this list were defined here in earlier releases.
-__all__ = [
-    "COMMIT",
-    "KEY_BYTES",
-    "MAX_FOLLOWING",
-    "MAX_SIBLINGS",
-    "MAX_TOPIC_BYTES",
-    "SIGNATURE_BYTES",
-    "VERSION",
-    "Checkpoint",
-    "Commit",
-    "InvalidReceipt",
-    "Reader",
-    "Receipt",
-    "Signatures",
-    "Validators",
-    "merkle_root",
-    "payload_id",
-    "quoted",
-    "read_admins",
-    "read_checkpoint",
-    "read_commit",
-    "read_genesis",
-    "read_signatures",
-    "read_topic",
-    "read_validators",
-    "refuse",
-    "tagged",
-    "u64",
-    "verify",
-    "verify_quorum",
-]
 
 # The records of two checkpoint intervals.
 MAX_FOLLOWING = 2048

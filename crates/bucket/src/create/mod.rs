@@ -504,7 +504,7 @@ mod tests {
 
     /// Makes such a backup. Returns its id and its object.
     async fn backup(to: &Repository, second: i64, content: &'static [u8]) -> (String, Object) {
-        let (object, _) = to.put(Bytes::from_static(content), false).await.unwrap();
+        let (object, _) = to.put_object(Bytes::from_static(content)).await.unwrap();
         (to.publish(&manifest(second, object)).await.unwrap(), object)
     }
 
@@ -549,7 +549,7 @@ mod tests {
         let store = Arc::new(InMemory::new());
         let bucket = Repository::new(store.clone(), "bucket", "", Hash::ZERO, None);
         backup(&bucket, 1, b"until monday").await;
-        let (object, _) = bucket.put("until tuesday".into(), false).await.unwrap();
+        let (object, _) = bucket.put_object("until tuesday".into()).await.unwrap();
         bucket.note_view(&manifest(2, object).to_view()).await.unwrap();
         assert_eq!(known(&bucket).await.unwrap().rest.unwrap().last(), 2);
         let place = format!("{}/unfinished/{}", Hash::ZERO, note_of(""));

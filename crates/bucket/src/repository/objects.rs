@@ -54,16 +54,11 @@ impl Repository {
     }
 
     /// Writes content under its hash, unless the bucket has it intact. Returns whether it was
-    /// written. An object that is there is always read, so `_doubt` has no effect.
+    /// written. An object that is there is always read.
     ///
     /// # Errors
     /// [`BackupError::Bucket`].
-    pub async fn put(&self, content: Bytes, _doubt: bool) -> Result<(Object, bool), BackupError> {
-        self.put_object(content).await
-    }
-
-    /// As [`Self::put`].
-    pub(crate) async fn put_object(&self, content: Bytes) -> Result<(Object, bool), BackupError> {
+    pub async fn put_object(&self, content: Bytes) -> Result<(Object, bool), BackupError> {
         let object = self.describe(&content);
         let written = self.pack_and_write(self.object(&object.name()), object, content).await;
         if !matches!(written, Ok((_, false))) {

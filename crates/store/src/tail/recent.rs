@@ -7,38 +7,14 @@
 //! The rule: the rows of a second go once the chain's time has passed it. What is left is exactly
 //! what the engine remembers.
 
-use crate::{
-    CONSENSUS, ConsensusLog, Finalized, History, RECENT, Storage, StorageError,
-    WITHOUT_VERTEX_FILES, consensus::votes::FORMAT_KEY, family_options,
-};
+use crate::{ConsensusLog, Finalized, RECENT, Storage, StorageError, family_options};
 use cretoai_consensus::engine::Remembered;
-use cretoai_types::{
-    CheckedVertex, Domain, Hash, NodeId, Outcome, REMEMBERED_MS, Sequence, decode, encode,
-};
+use cretoai_types::{CheckedVertex, Hash, NodeId, Outcome, Sequence, decode, encode};
 use rocksdb::{Cache, Direction, IteratorMode, WriteBatch};
 use std::{collections::BTreeMap, sync::atomic::Ordering};
 
-/// The last format whose databases have no family `recent`.
-const WITHOUT_RECENT: u32 = 3;
-
 /// Author, id and `valid_until` in Unix milliseconds.
 type Executed = (NodeId, Hash, u64);
-
-impl History {
-    /// The vertices of a record, in order.
-    fn vertices_of(
-        &self,
-        domain: &Domain,
-        finalized: &Finalized,
-    ) -> Result<Vec<CheckedVertex>, StorageError> {
-        let mut vertices = Vec::with_capacity(finalized.record.vertices.len());
-        for (author, tip) in finalized.places() {
-            let vertex = self.vertex_of(finalized.record.proposal.sequence, author, tip)?;
-            vertices.push(CheckedVertex::trusted(vertex, domain));
-        }
-        Ok(vertices)
-    }
-}
 
 impl ConsensusLog<'_> {
     /// Forgets all of them: a node that begins at a snapshot learns what executed since.
@@ -89,7 +65,6 @@ impl Storage {
                 }
             }
         }
-        // The upgrade calls this for older and older decisions.
         for (second, executed) in seconds.split_off(&self.forget_expired(batch, proposal.time_ms)?)
         {
             let key = [second.to_be_bytes(), proposal.sequence.0.to_be_bytes()].concat();
@@ -113,39 +88,13 @@ impl Storage {
         Ok(now.max(before))
     }
 
-    /// Brings a store without `recent` to the next format: the rows are made from the last minute of
-    /// records, all in one batch with the new format.
-    pub(crate) fn upgrade(&self, cache: &Cache) -> Result<(), StorageError> {
-        let genesis = self.genesis()?;
-        let format = self.get::<u32>(CONSENSUS, FORMAT_KEY)?;
-        if genesis.is_some() && format != Some(WITHOUT_RECENT) {
-            return Ok(());
-        }
-        // A store without a genesis may hold the beginning of a restore.
-        if self.db.cf_handle(RECENT).is_none() {
+    /// Creates the family in a store that lacks it and has no genesis. Such a store may hold the
+    /// beginning of a restore.
+    pub(crate) fn create_recent(&self, cache: &Cache) -> Result<(), StorageError> {
+        if self.genesis()?.is_none() && self.db.cf_handle(RECENT).is_none() {
             let options = family_options(cache, RECENT);
-            self.db.create_cf(RECENT, &options).map_err(|e| self.failed(e))?;
+            self.db.create_cf(RECENT, &options).map_err(|error| self.failed(error))?;
         }
-        let Some(genesis) = genesis else { return Ok(()) };
-        let chain_id = genesis.genesis.chain_id();
-        let state = self.state(&genesis.genesis)?;
-        let mut batch = WriteBatch::default();
-        for sequence in (self.before_first()?.next().0..=state.sequence.0).rev().map(Sequence) {
-            let finalized = self.record(sequence)?;
-            if finalized.record.proposal.time_ms + REMEMBERED_MS < state.time_ms {
-                break;
-            }
-            let domain = Domain { chain_id, epoch: finalized.epoch };
-            let vertices = self.vertices_of(&domain, &finalized)?;
-            self.put_recent(&mut batch, &finalized, vertices.iter())?;
-        }
-        self.put(&mut batch, CONSENSUS, FORMAT_KEY, &encode(&WITHOUT_VERTEX_FILES))?;
-        self.commit(batch, true)?;
-        tracing::info!(
-            from = WITHOUT_RECENT,
-            to = WITHOUT_VERTEX_FILES,
-            "upgraded the store format"
-        );
         Ok(())
     }
 }

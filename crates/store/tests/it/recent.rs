@@ -2,7 +2,7 @@
 
 use cretoai_consensus::engine::Remembered;
 use cretoai_store::Storage;
-use cretoai_store_harness::{Cluster, admin, decide, key_of, metrics, open, options, raw, until};
+use cretoai_store_harness::{Cluster, admin, decide, key_of, metrics, options, raw, until};
 use cretoai_types::{Genesis, SignedGenesis};
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
@@ -52,40 +52,4 @@ fn a_start_reads_the_ids_of_valid_payloads_and_no_bytes() {
     let db = raw(&closed.path);
     let rows = db.iterator_cf(&db.cf_handle("recent").unwrap(), rocksdb::IteratorMode::Start);
     assert!((1..=20).contains(&rows.count()));
-}
-
-#[test]
-fn a_store_of_the_format_before_is_brought_to_this_one() {
-    let closed = closed();
-    let genesis = &closed.cluster.genesis;
-    let open = || Storage::open(&closed.path, options(), metrics());
-    let known = recent(&open().unwrap(), genesis);
-    assert_eq!(known.len(), 20);
-    {
-        let db = raw(&closed.path);
-        db.drop_cf("recent").unwrap();
-        db.put_cf(&db.cf_handle("consensus").unwrap(), "format", 3_u32.to_le_bytes()).unwrap();
-    }
-    let stopped = Storage::open_stopped(&closed.path, options()).err().unwrap().to_string();
-    assert!(stopped.contains("has format 3"), "{stopped}");
-    // The second opening has nothing left to do.
-    for _ in 0..2 {
-        assert_eq!(recent(&open().unwrap(), genesis), known);
-    }
-}
-
-#[test]
-fn a_store_of_the_format_before_without_a_chain_is_brought_to_this_one() {
-    let Cluster { genesis, folder, validators, .. } = Cluster::new(1);
-    drop(validators);
-    let path = folder.path().join("0");
-    {
-        let db = raw(&path);
-        db.drop_cf("recent").unwrap();
-        // A restore has written tables, and there is no genesis yet.
-        let family = db.cf_handle("finalized").unwrap();
-        db.put_cf(&family, "row", "").unwrap();
-        db.flush_cf(&family).unwrap();
-    }
-    assert_eq!(recent(&open(&path), &genesis), []);
 }

@@ -153,7 +153,7 @@ async fn a_backup_that_broke_off_goes_on_with_another_node() {
         other.extend(frame.to_bytes().repeat(copies));
     }
     assert!(other.len() > content.len());
-    segment.object = repository.put(other.into(), false).await.unwrap().0;
+    segment.object = repository.put_object(other.into()).await.unwrap().0;
     noted.parts = vec![Part::Object(segment)];
     repository.note_view(&noted).await.unwrap();
 
@@ -262,7 +262,7 @@ async fn objects_go_although_the_server_deletes_only_one_by_one() {
     proxy.always("POST", Some(Fault::Says("501 Not Implemented", "NotImplemented")));
     let bucket = Bucket { retry: Duration::from_millis(500), ..proxy.bucket(&s3) };
     let repository = bucket.repository(Hash::ZERO).unwrap();
-    let (object, _) = repository.put("content".into(), false).await.unwrap();
+    let (object, _) = repository.put_object("content".into()).await.unwrap();
     repository.remove_object(&object.name()).await.unwrap();
     assert!(repository.objects().await.unwrap().is_empty());
 }
