@@ -18,7 +18,7 @@ use cretoai_backup::{
     restore::{Request, run_preflight},
     verify::{Reread, verify_with},
 };
-use cretoai_bucket::source::Summarizer;
+use cretoai_bucket::{guards, source::Summarizer};
 use cretoai_control::archiver::Cutoff;
 use futures::TryStreamExt;
 use jiff::{SignedDuration, Timestamp};
@@ -409,4 +409,32 @@ async fn verification_reads_what_its_own_process_has_overwritten_since_its_listi
     running.put_object(content.unwrap()).await.unwrap();
     let id = chain.grow(1, 0).backup(&running, "prod").await.unwrap().id;
     assert!(verify_with(&running, &id, None, LISTING_ONLY, None).await.unwrap_err().is_lost());
+}
+
+#[tokio::test]
+async fn short_restore_names_the_records_behind_a_lost_page_that_no_older_backup_has() {
+    let mut archive = Archive::new().await;
+    for _ in 0..40 {
+        archive.chain.grow(1, 0);
+    }
+    let id = archive.chain.verified_backup(&archive.process(), "prod").await;
+    let pages = archive.process().manifest(&id).await.unwrap().pages;
+    let lost = pages.iter().rev().nth(1).unwrap();
+    assert!(lost.last > archive.first.sequence);
+    let objects: Vec<_> = archive.store.list(None).try_collect().await.unwrap();
+    for object in objects.iter().filter(|it| it.location.as_ref().contains(&lost.hash.to_string()))
+    {
+        archive.store.delete(&object.location).await.unwrap();
+    }
+
+    let request = Request { id: "latest".into(), newest: Some(1), ..Request::default() };
+    let names_hole = async || {
+        let outcome = run_preflight(async || Ok(archive.process()), &request, |_| ()).await;
+        let found = outcome.unwrap().contents.unwrap();
+        assert_eq!(found.timeline.id, id);
+        found.missing.iter().any(|records| records.contains(&lost.last))
+    };
+    assert!(names_hole().await);
+    guards::remove(Some(guards::Guard::PreflightSeeksBehindLostPage));
+    assert!(!names_hole().await, "this case needs the guard");
 }

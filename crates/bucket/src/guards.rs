@@ -194,6 +194,8 @@ pub enum Guard {
     PreflightFindsSelectedGaps,
     /// Its inventory reaches the end of that backup.
     InventoryReachesSelection,
+    /// It does so even if a page of that backup is lost.
+    PreflightSeeksBehindLostPage,
     /// A standby allows for lag if a pruned backup has arrived before the live ones.
     StandbyAllowsLagOfTrash,
     /// Without the key, it allows for lag if a new backup has taken over an ancestor's records.

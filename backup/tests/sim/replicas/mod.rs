@@ -188,8 +188,8 @@ fn each_planted_breakage_is_caught_beside_replicas() {
 #[test]
 fn each_rare_breakage_is_caught_beside_the_replicas_of_its_seed() {
     for (guard, seed) in [
-        (Guard::PreflightFindsSelectedGaps, 83_050_129),
-        (Guard::PreflightFindsSelectedGaps, 85_070_369),
+        (Guard::PreflightFindsSelectedGaps, 85_070_332),
+        (Guard::PreflightFindsSelectedGaps, 85_070_541),
         (Guard::InventoryReachesSelection, 87_090_458),
         (Guard::StandbyAllowsLagOfTrash, 83_050_357),
         (Guard::StandbyAllowsLagOfOlderRecords, 84_061_267),

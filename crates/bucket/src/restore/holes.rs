@@ -50,7 +50,7 @@ async fn inventory_for(
     }
     let paging = match repository.view(&timeline.id).await {
         Err(error) if error.is_unreadable() => {
-            if !crate::guard!(PreflightFindsSelectedGaps) {
+            if !crate::guard!(PreflightSeeksBehindLostPage) {
                 return Ok(inventory);
             }
             drop_through_lost_page(repository, &mut manifest).await?;
