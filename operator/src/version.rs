@@ -33,8 +33,12 @@ pub(crate) fn of_nodes(status: &CretoClusterStatus) -> Option<&str> {
 
 /// Returns the message for that release, if it is too old.
 pub(crate) fn refusal_of_nodes(status: &CretoClusterStatus) -> Option<String> {
-    let release = of_nodes(status).filter(|release| is_too_old(release))?;
-    Some(refusal(&format!("the nodes' release {release}"), "spec.image"))
+    refusal_of_release(of_nodes(status)?)
+}
+
+/// Returns the message for nodes that report `release`, if it is too old.
+pub(crate) fn refusal_of_release(release: &str) -> Option<String> {
+    is_too_old(release).then(|| refusal(&format!("the nodes' release {release}"), "spec.image"))
 }
 
 #[cfg(test)]

@@ -452,19 +452,15 @@ impl Cluster {
     #[must_use]
     pub fn runs_supported_image(&self) -> bool {
         let has_version = self.status.version.is_some();
-        has_version && !self.is_changing_image() && self.image_refusal().is_none()
+        has_version
+            && !self.is_changing_image()
+            && version::refusal_of_nodes(&self.status).is_none()
     }
 
     /// Whether the spec names another image than all nodes ran last.
     #[must_use]
     pub fn is_changing_image(&self) -> bool {
         self.spec.image.is_some() && self.spec.image != self.status.image
-    }
-
-    /// Returns the message for the image that all nodes ran last, if it is too old.
-    #[must_use]
-    pub fn image_refusal(&self) -> Option<String> {
-        version::refusal_of_nodes(&self.status)
     }
 
     /// Whether a history reader runs. It has the image that all nodes ran last.

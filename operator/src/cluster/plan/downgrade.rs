@@ -45,7 +45,7 @@ fn has_old_tag(image: &str) -> bool {
 pub(crate) fn refusal_of_running_image(view: &View) -> Option<String> {
     let cluster = &view.cluster;
     let is_upgrading = cluster.status.bootstrapped && cluster.is_changing_image();
-    cluster.image_refusal().filter(|_| !is_upgrading)
+    version::refusal_of_nodes(&cluster.status).filter(|_| !is_upgrading)
 }
 
 /// The hold on the image that the pods would get, if it is too old.

@@ -325,12 +325,11 @@ fn with_identity(
         let current = revision.is_some() && outdated.is_empty();
         let preflight = plan.assessment.preflight.as_ref();
         // A genesis cannot be changed, so none is made for nodes that might not run it.
-        let old_release = view.reports.values().find_map(|report| match report {
-            Report::Attested(node) if version::is_too_old(&node.version) => Some(&node.version),
+        let refusal = view.reports.values().find_map(|report| match report {
+            Report::Attested(node) => version::refusal_of_release(&node.version),
             _ => None,
         });
-        if let Some(release) = old_release {
-            let refusal = version::refusal(&format!("the nodes' release {release}"), "spec.image");
+        if let Some(refusal) = refusal {
             plan.assessment.image_held = Some(refusal.clone());
             plan.assessment.stage = Stage::Bootstrapping(refusal);
             plan.steps.extend(replaced);

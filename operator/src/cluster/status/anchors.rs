@@ -24,7 +24,7 @@ pub(crate) fn judge(
     if is_stopped {
         return ("Unknown", "NotRunning", "no chain runs, so this time is unwitnessed".into());
     }
-    let Some(best) = reports.iter().max_by_key(|it| it.witnessed_at) else {
+    let Some(best) = reports.iter().max_by_key(|report| report.witnessed_at) else {
         return ("False", "ArchiverUnavailable", "see the condition ContinuousArchiving".into());
     };
     let is_fresh = best.witnessed_at.is_some_and(|at| now.as_second() - at <= MAX_AGE_SECONDS);

@@ -64,7 +64,8 @@ pub(crate) fn derive(
     last: &mut CheckResults,
     status: &mut CretoClusterStatus,
 ) {
-    let (due, now) = (&snapshot.due, snapshot.now);
+    let due = &snapshot.due;
+    let now = snapshot.now;
     earlier_ledger(cluster, outcome, status, now);
     standby(cluster, outcome, last, status);
     superseded(cluster, snapshot, last, status);

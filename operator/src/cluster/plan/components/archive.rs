@@ -36,11 +36,13 @@ pub(super) fn plan_archiver(planner: &mut Planner<'_>) -> Result<()> {
         Some(days) => expiry::setting(cluster, days, snapshot.backups()?),
         None => Ok(Vec::new()),
     };
-    if !expiry.as_ref().is_ok_and(|variables| !variables.is_empty()) {
-        planner.plan.assessment.expiry_note =
-            pods.iter().find_map(expiry::still_enabled).or(expiry.clone().err());
-    }
-    let mut variables = expiry.unwrap_or_else(|_| vec![expiry::pause()]);
+    let still_enabled = || pods.iter().find_map(expiry::still_enabled);
+    let (mut variables, note) = match expiry {
+        Ok(variables) if variables.is_empty() => (variables, still_enabled()),
+        Ok(variables) => (variables, None),
+        Err(reason) => (vec![expiry::pause()], still_enabled().or(Some(reason))),
+    };
+    planner.plan.assessment.expiry_note = note;
     variables.extend(expiry::holds(snapshot.backups()?));
     let (mut spec, known) = (spec.clone(), &snapshot.due.destinations);
     spec.anchoring.take_if(|_| destinations::has_later_source(known, backup));
