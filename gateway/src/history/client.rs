@@ -12,7 +12,14 @@ use cretoai_http_api::{
 use cretoai_types::Sequence;
 use prometheus::IntGauge;
 use serde::de::DeserializeOwned;
-use std::{fmt::Display, sync::Arc, time::Duration};
+use std::{
+    fmt::Display,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 use tokio::sync::watch;
 
 /// How long a client that has closed its direction, or has left, keeps the reader busy.
@@ -25,13 +32,24 @@ const POLL_INTERVAL: Duration = Duration::from_secs(10);
 pub(crate) struct HistoryClient {
     server: Server,
     live: Arc<QuorumBackend>,
-    /// The last archive that joined the live chain.
-    joined: watch::Sender<Option<HistoryRange>>,
-    /// The accepted losses of that archive.
-    lost: watch::Sender<LostRanges>,
-    /// The number of its erasure orders, and their masks as they were last fetched.
-    erasures: watch::Sender<(usize, Arc<Masks>)>,
+    /// The number of requests that have been sent to the reader.
+    requests: AtomicU64,
+    archive: watch::Sender<ArchiveState>,
+    /// The masks of the archive's erasure orders, as they were last fetched.
+    masks: watch::Sender<Arc<Masks>>,
     pub(super) union: MaskUnion,
+}
+
+/// What the reader has last reported of an archive that joins the live chain.
+#[derive(Default)]
+struct ArchiveState {
+    /// The number of the request that got this report. Responses can arrive out of order, and an
+    /// earlier one must not bring back expired records or forget an erasure order.
+    request: u64,
+    range: Option<HistoryRange>,
+    /// The accepted losses.
+    lost: LostRanges,
+    order_count: usize,
 }
 
 pub(super) fn unavailable(why: impl Display) -> ApiError {
@@ -50,19 +68,19 @@ impl HistoryClient {
         Ok(Self {
             server,
             live,
-            joined: watch::Sender::new(None),
-            lost: watch::Sender::default(),
-            erasures: watch::Sender::default(),
+            requests: AtomicU64::new(0),
+            archive: watch::Sender::default(),
+            masks: watch::Sender::default(),
             union: MaskUnion::default(),
         })
     }
 
     pub(super) fn range(&self) -> Option<HistoryRange> {
-        *self.joined.borrow()
+        self.archive.borrow().range
     }
 
     pub(super) fn lost(&self) -> LostRanges {
-        self.lost.borrow().clone()
+        self.archive.borrow().lost.clone()
     }
 
     /// Returns the masks of the archive's orders, which include all before `boundary`.
@@ -71,7 +89,7 @@ impl HistoryClient {
             let refreshed = tokio::time::timeout(MASKS_TIMEOUT, self.current_range()).await;
             refreshed.map_err(unavailable)??;
         }
-        let count = self.erasures.borrow().0;
+        let count = self.archive.borrow().order_count;
         self.masks_with(count).await
     }
 
@@ -87,14 +105,14 @@ impl HistoryClient {
 
     /// Returns the cached masks if they have `count` orders, and otherwise the reader's current ones.
     async fn masks_with(&self, count: usize) -> Result<Arc<Masks>, ApiError> {
-        let masks = Arc::clone(&self.erasures.borrow().1);
+        let masks = Arc::clone(&self.masks.borrow());
         if count == masks.orders().len() {
             return Ok(masks);
         }
         let list =
             tokio::time::timeout(MASKS_TIMEOUT, self.json::<OrderList>(cretoai_erasure::PATH));
         let masks = Arc::new(Masks::from_iter(list.await.map_err(unavailable)??.orders));
-        self.erasures.send_modify(|cached| cached.1 = Arc::clone(&masks));
+        self.masks.send_replace(Arc::clone(&masks));
         Ok(masks)
     }
 
@@ -139,6 +157,7 @@ impl HistoryClient {
         let needed = self.live.first()?.0 - 1;
         let request = request_within(path, valid_until_ms).header(ACCEPT_UNEVALUATED, "true");
         let request = request.header(HistoryRange::NEEDED, needed).body(bytes::Bytes::new());
+        let request_number = self.requests.fetch_add(1, Ordering::Relaxed) + 1;
         let response = self.server.call(request.map_err(unavailable)?, TIMEOUT).await;
         let response = response.map_err(unavailable)?;
         let problem = response.problem();
@@ -163,12 +182,20 @@ impl HistoryClient {
                     format!("the validators have another record {} than the archive", range.last);
                 return Err(HistoryFault::Forked.error(detail));
             }
-            self.joined.send_replace(Some(range));
         }
-        self.lost
-            .send_replace(LostRanges::parse(response.header(LostRanges::HEADER).unwrap_or("")));
-        let orders = order_count(&response)?;
-        self.erasures.send_modify(|cached| cached.0 = orders);
+
+        let reported = ArchiveState {
+            request: request_number,
+            range: Some(range),
+            lost: LostRanges::parse(response.header(LostRanges::HEADER).unwrap_or("")),
+            order_count: order_count(&response)?,
+        };
+        self.archive.send_modify(|known| {
+            if reported.request > known.request {
+                *known = reported;
+            }
+        });
+
         match problem {
             Some(problem) if problem.code == "records_lost" => {
                 let error = ApiError::new(response.status, "records_lost", problem.detail);

@@ -19,10 +19,13 @@ use cretoai_serve::{Limits, Listener, Watch};
 use cretoai_types::{Hash, Outcome, Proposal, PublicKey, Sequence, View, encode};
 use std::{
     ops::RangeInclusive,
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, Barrier, OnceLock,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
     time::Duration,
 };
-use tokio::sync::watch;
+use tokio::{sync::watch, task::block_in_place};
 
 const LIMIT: Duration = Duration::from_secs(60);
 
@@ -95,6 +98,46 @@ async fn every_response_must_come_from_an_archive_that_joins_the_live_chain() {
         assert_eq!(code(&gateway, path).await, (410, "records_expired".into()), "{path}");
     }
     assert_eq!(code(&with_another_key, "/v1/records/2").await, (503, "history_unavailable".into()));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn late_response_of_the_reader_does_not_bring_back_expired_records() {
+    let world = World::new([Pruned; 4]).await;
+    (0..10).for_each(|number| world.decide(number));
+    let records = world.records();
+    let chain_hash = records[9].chain_hash.parse().unwrap();
+    let chain_id = world.chain_id();
+    let before_expiry = HistoryRange { chain_id, first: 1, last: 10, chain_hash, expired: false };
+    let after_expiry = HistoryRange { first: 2, expired: true, ..before_expiry };
+
+    // The response for record 3 is made before the expiry, and sent after that for record 2.
+    let barrier = Arc::new(Barrier::new(2));
+    let has_expired = Arc::new(AtomicBool::new(false));
+    let (reader_barrier, reader_has_expired) = (barrier.clone(), has_expired.clone());
+    let (url, _open) = start_reader(move |uri| {
+        let range = if reader_has_expired.load(SeqCst) { after_expiry } else { before_expiry };
+        let is_late = uri.query().is_some_and(|query| query.starts_with("from=3"));
+        if is_late {
+            block_in_place(|| (reader_barrier.wait(), reader_barrier.wait()));
+        }
+        let record = records[if is_late { 2 } else { 1 }].clone();
+        let page = RecordPage { next: record.sequence + 1, records: vec![record], newest: None };
+        ([(HistoryRange::HEADER, range.to_string())], Json(page)).into_response()
+    })
+    .await;
+    let gateway = Arc::new(start_gateway(&world, &url, 77, 4).await);
+
+    let late = tokio::spawn({
+        let gateway = gateway.clone();
+        async move { code(&gateway, "/v1/records/3").await }
+    });
+    block_in_place(|| barrier.wait());
+    has_expired.store(true, SeqCst);
+    assert_eq!(code(&gateway, "/v1/records/2").await.0, 200);
+    block_in_place(|| barrier.wait());
+    assert_eq!(late.await.unwrap().0, 200);
+
+    assert_eq!(code(&gateway, "/v1/records/1").await, (410, "records_expired".into()));
 }
 
 /// Two nodes claim the records before [`PARTIAL`], but only one of them can serve those.
