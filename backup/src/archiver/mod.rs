@@ -436,16 +436,29 @@ impl Archiver {
     /// Makes sure that the watermark rests on no object that any program has found lost meanwhile.
     /// Returns whether there still is a timeline.
     async fn reopen_if_damaged(&self) -> Result<bool, BackupError> {
+        if self.renew_permit().await? {
+            return Ok(true);
+        }
+
+        // Another task may mark an object while this round goes on, after its new permit was made.
+        let is_open = Box::pin(self.try_round()).await?;
+        self.renew_permit().await?;
+        Ok(is_open)
+    }
+
+    /// Lists the marks again. If they show damage, it drops the base and returns false.
+    async fn renew_permit(&self) -> Result<bool, BackupError> {
         let cached = self.state().timeline.clone();
         let cached = cached.filter(|_| self.state().base.is_some());
         let permit = self.state().permit.clone();
         let Some((cached, permit)) = cached.zip(permit) else { return Ok(true) };
-        if let Some(renewed) = permit.renewed(&self.repository, &cached.manifest).await? {
-            self.state().permit = Some(renewed);
-            return Ok(true);
-        }
-        self.state().base = None;
-        Box::pin(self.try_round()).await
+
+        let Some(renewed) = permit.renewed(&self.repository, &cached.manifest).await? else {
+            self.state().base = None;
+            return Ok(false);
+        };
+        self.state().permit = Some(renewed);
+        Ok(true)
     }
 
     /// The timeline in the bucket. The cached one counts only while all its parts are there.

@@ -132,8 +132,19 @@ impl Simulation {
             }
             source
         });
-        let copy = self.copy(source, &self.normal());
-        match self.finish(copy).await {
+        let copied = loop {
+            let copy = self.copy(source, &self.normal());
+            let copied = self.finish(copy).await;
+            let text = copied.as_ref().err().map(ToString::to_string).unwrap_or_default();
+            let advice =
+                text.split('`').find_map(|part| part.strip_prefix("cretoai-backup release "));
+            let Some((id, chain)) = advice.and_then(|rest| rest.split_once(" --chain-id ")) else {
+                break copied;
+            };
+            let release = self.release_in(source, chain.parse().unwrap(), id.to_owned());
+            self.finish(release).await.unwrap();
+        };
+        match copied {
             Ok(()) => self.judge_recovery(baseline, (Actor::Copy, Cause::NoCopy)).await,
             Err(error) => {
                 let kind = (Invariant::Heals, Actor::Copy, Cause::KeepsFailing);

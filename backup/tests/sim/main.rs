@@ -205,6 +205,26 @@ fn restore_starts_at_a_second_copy_of_a_lost_record_if_a_hole_precedes_it() {
 }
 
 #[test]
+fn reopened_backup_gets_no_watermark_if_another_task_marks_its_object() {
+    run(126_000_136).assert_no_violation("seed 126000136");
+}
+
+#[test]
+fn copy_names_the_step_that_frees_it_from_an_unreadable_held_backup() {
+    run(126_000_114).assert_no_violation("seed 126000114");
+}
+
+#[test]
+fn backup_from_a_clock_that_was_ahead_keeps_no_expired_records() {
+    run(127_000_084).assert_no_violation("seed 127000084");
+}
+
+#[test]
+fn expired_orphan_is_no_last_copy_if_the_newest_backup_starts_after_a_loss() {
+    run(127_000_444).assert_no_violation("seed 127000444");
+}
+
+#[test]
 fn a_seed_gives_the_same_run_twice() {
     // The last has two archivers, which expire records.
     for seed in [0, 1, 2, 243] {

@@ -320,6 +320,14 @@ impl Simulation {
         })
     }
 
+    /// Ends the hold of a backup in any bucket and chain.
+    pub fn release_in(&mut self, bucket: usize, chain_id: Hash, id: String) -> Outcome<()> {
+        let keys = self.keys.clone();
+        self.job((Actor::Repair, "release"), &self.normal(), async move |process, _| {
+            Ok(repository(process, bucket, &keys).of_chain(chain_id).release(&id).await?)
+        })
+    }
+
     /// Restores `latest` into an empty node. Returns the records that it has then.
     pub async fn restore(
         &mut self,

@@ -44,7 +44,7 @@ fn abbreviate(text: &str) -> String {
 
 /// Runs `CRETO_SEEDS` seeds from `CRETO_SEED` on, or until one catches the mutant `CRETO_MUTANT`.
 /// With `CRETO_UNPLANTED`, it takes only that mutant's faults, and `CRETO_FAULTS` names others,
-/// separated by commas.
+/// separated by commas. `CRETO_DIGESTS` prints the hash of each seed's requests.
 pub fn survey() {
     let number =
         |name, default| env::var(name).map_or(default, |text| text.parse::<u64>().unwrap());
@@ -60,6 +60,9 @@ pub fn survey() {
     for seed in first..first + count {
         let run = run_until(seed, focus, until);
         decisions.push(take_decisions());
+        if env::var_os("CRETO_DIGESTS").is_some() {
+            println!("digest of seed {seed}: {}", run.digest);
+        }
         if count == 1 {
             println!("{}", abbreviate(&run.trace.join("\n")));
         }

@@ -106,7 +106,7 @@ pub enum Until {
 /// What happened in one seed.
 pub struct Run {
     pub trace: Vec<String>,
-    /// A hash of all requests in their order.
+    /// A hash of all requests in their order, with their paths and bodies.
     pub digest: blake3::Hash,
     pub violations: BTreeMap<Kind, Violation>,
     pub steps: u64,
@@ -127,8 +127,9 @@ pub fn run_until(seed: u64, focus: &[Fault], until: Until) -> Run {
         } else {
             simulation.play().await;
         }
-        let (digest, mut world) =
-            (simulation.scheduler.digest.finalize(), simulation.shared.lock());
+        let mut world = simulation.shared.lock();
+        let digest = simulation.scheduler.digest.update(world.written.finalize().as_bytes());
+        let digest = digest.finalize();
         Run {
             trace: std::mem::take(&mut world.trace),
             digest,

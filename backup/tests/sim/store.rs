@@ -104,6 +104,12 @@ impl Store {
 impl World {
     fn put(&mut self, program: usize, bucket: usize, location: &Path, bytes: Bytes) {
         let path = location.as_ref();
+        let is_key_id = |part: &str| part.len() == 16 && u64::from_str_radix(part, 16).is_ok();
+        self.written.update(&bytes.len().to_le_bytes());
+        if !path.split('.').any(is_key_id) {
+            self.written.update(&bytes);
+        }
+
         let manifest = self.buckets[bucket].manifest_of(path).map(|manifest| &manifest.contents);
         let contents = match (split(path).1, manifest) {
             ("verified", Some(Contents::Manifest { end, .. })) => Contents::Verified { end: *end },

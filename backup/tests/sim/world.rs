@@ -27,6 +27,8 @@ const START_MS: u64 = 1_893_456_000_000;
 
 pub struct World {
     pub ledger: Ledger,
+    /// A hash of all written bytes. Encrypted ones have a random nonce, so only their size counts.
+    pub written: blake3::Hasher,
     pub orders: Vec<IssuedOrder>,
     pub nodes: Vec<Node>,
     /// The number of newest records that the nodes' retention keeps.
@@ -119,6 +121,7 @@ impl World {
             pages: BTreeMap::new(),
             tick: 0,
             trace: Vec::new(),
+            written: blake3::Hasher::new(),
             violations: BTreeMap::new(),
             started: Instant::now(),
         }

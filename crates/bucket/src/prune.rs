@@ -35,6 +35,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The time since its last note for which an unfinished backup keeps what it has.
 const UNFINISHED: SignedDuration = SignedDuration::from_hours(24 * 6);
+/// The time by which a backup's date may be ahead of this program's clock.
+const MAX_SKEW: SignedDuration = SignedDuration::from_hours(24);
 /// The time for which an increment outlives its merge, so that a replica rarely receives its delete
 /// before the merged object.
 const MERGED_SECONDS: i64 = 3600;
@@ -98,7 +100,15 @@ fn plan<'a>(
     is_urgent: bool,
     now: Timestamp,
 ) -> Plan<'a> {
-    let facts = backups.iter().map(|backup| rules::Backup {
+    // A backup from a clock that was ahead would stay the newest one until its date, and keep
+    // records that have expired. It counts as the oldest instead.
+    let is_postdated = |backup: &&Listed| {
+        let mut summary = backup.manifest.iter();
+        backup.verified && summary.any(|summary| summary.made_at.duration_since(now) > MAX_SKEW)
+    };
+    let (postdated, others): (Vec<_>, Vec<_>) = backups.iter().partition(is_postdated);
+
+    let facts = postdated.into_iter().chain(others).map(|backup| rules::Backup {
         id: &backup.id,
         is_verified: backup.verified,
         is_held: crate::guard!(PruneKeepsHeld, held.contains(&backup.id)),

@@ -370,7 +370,12 @@ async fn cutoff(repository: &Repository, verified: &[&Listed]) -> Result<u64, Ba
     for (cluster, id) in newest {
         let Some(cutoff) = repository.cutoff(cluster).await? else { return Ok(0) };
         let mut manifest = repository.view(id).await?;
-        sequences.push(repository.expired_up_to(Some(&cutoff), &mut manifest).await?);
+        // A backup that starts after a lost record no longer has the cutoff's chain hash.
+        if cutoff.sequence < manifest.first() - 1 {
+            sequences.push(cutoff.sequence);
+        } else {
+            sequences.push(repository.expired_up_to(Some(&cutoff), &mut manifest).await?);
+        }
     }
     Ok(sequences.into_iter().min().unwrap_or(0))
 }

@@ -68,6 +68,14 @@ impl Inventory {
                         skipped.push(id);
                     }
                     Err(error) if error.is_lost() => warn!(%error, id, "a held backup is lost"),
+                    Err(error) if error.is_failing() => {
+                        let chain_id = chain.directory.chain_id()?;
+                        return Err(BackupError::Settings(format!(
+                            "the held backup {id} cannot be read, but may be intact; recover it \
+                             and copy again, or end its hold in the source with \
+                             `cretoai-backup release {id} --chain-id {chain_id}` ({error})"
+                        )));
+                    }
                     Err(error) => return Err(error),
                 }
             }
