@@ -110,16 +110,17 @@ impl Identity {
     /// # Errors
     /// When a key or the store cannot be written.
     pub fn renew_if_spent(&mut self, storage: &Storage) -> anyhow::Result<()> {
-        let Some(signed) = storage.genesis()? else { return Ok(()) };
+        let Some(signed) = storage.chain().genesis()? else { return Ok(()) };
         let next = self.load_next()?;
-        let is_owner = |key: &SecretKey| storage.is_owned_by(key.public_key().fingerprint());
+        let is_owner =
+            |key: &SecretKey| storage.signer().is_owned_by(key.public_key().fingerprint());
         let handed_over = next.as_ref().map(is_owner).transpose()?.unwrap_or_default();
-        if !handed_over && !storage.is_spent(&signed.genesis, self.key.public_key())? {
+        if !handed_over && !storage.signer().is_spent(&signed.genesis, self.key.public_key())? {
             return Ok(());
         }
         let next = next.map_or_else(|| self.next_key(), Ok)?;
         if !handed_over {
-            storage.hand_over(next.public_key().fingerprint())?;
+            storage.signer().hand_over(next.public_key().fingerprint())?;
         }
         // The old key is gone with this.
         fs::rename(self.folder.join(NEXT_KEY_FILE), self.folder.join(KEY_FILE))?;

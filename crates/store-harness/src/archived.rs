@@ -34,11 +34,11 @@ pub fn archived_with(grow: impl FnOnce(&mut Cluster)) -> Archived {
 pub fn archive_of(mut cluster: Cluster, grow: impl FnOnce(&mut Cluster)) -> Archived {
     let signed = SignedGenesis::sign(cluster.genesis.clone(), &[&admin()]);
     let owner = key_of(&[1; 32]).fingerprint();
-    cluster.validators[0].storage.put_genesis(&signed, owner).unwrap();
+    cluster.validators[0].storage.signer().put_genesis(&signed, owner).unwrap();
     grow(&mut cluster);
     cluster.run_until("a checkpoint of all", |cluster| {
         let first = &cluster.validators[0];
-        let stable = first.storage.stable().unwrap();
+        let stable = first.storage.chain().stable().unwrap();
         stable.is_some_and(|stable| stable.state.sequence == first.engine.executed())
     });
     let first = &cluster.validators[0];
@@ -48,9 +48,10 @@ pub fn archive_of(mut cluster: Cluster, grow: impl FnOnce(&mut Cluster)) -> Arch
             frames.push(frame);
             true
         };
-        assert!(first.storage.frames(sequence, take).unwrap());
+        assert!(first.storage.exporter().frames(sequence, take).unwrap());
     }
-    let (chain_id, lineage) = (cluster.genesis.chain_id(), first.storage.lineage().unwrap());
+    let (chain_id, lineage) =
+        (cluster.genesis.chain_id(), first.storage.chain().lineage().unwrap());
     Archived { chain_id, lineage, frames, time_ms: first.engine.time_ms() }
 }
 
@@ -59,12 +60,12 @@ impl Archived {
         let mut replay = Replay::begin(&self.lineage, self.chain_id, Arc::new(MlDsa87)).unwrap();
         let chain_hash = replay.chain_hash();
         let nothing = Progress { sequence: Sequence(0), chain_hash, payloads: 0, time_ms: 0 };
-        into.begin_restore(&self.lineage, &nothing).unwrap();
+        into.restore().begin_restore(&self.lineage, &nothing).unwrap();
         let mut import = Import::default();
         for frame in &self.frames {
-            into.import(&mut import, replay.take(frame.clone()).unwrap()).unwrap();
+            into.restore().import(&mut import, replay.take(frame.clone()).unwrap()).unwrap();
         }
-        into.finish_import(import, replay.payloads()).unwrap();
+        into.restore().finish_import(import, replay.payloads()).unwrap();
     }
 
     /// Restores the records from `first` on as segments.
@@ -72,13 +73,14 @@ impl Archived {
         let mut replay = Replay::begin(&self.lineage, self.chain_id, Arc::new(MlDsa87)).unwrap();
         let chain_hash = replay.chain_hash();
         let nothing = Progress { sequence: Sequence(0), chain_hash, payloads: 0, time_ms: 0 };
-        into.begin_restore(&self.lineage, &nothing).unwrap();
+        into.restore().begin_restore(&self.lineage, &nothing).unwrap();
         let is_first =
             |it: &Frame| matches!(it, Frame::Record(it) if it.proposal.sequence == first);
         let frames = &self.frames[self.frames.iter().position(is_first).unwrap()..];
         if let (Frame::Record(record), true) = (&frames[0], first > Sequence(1)) {
             let (prev, time_ms) = (record.proposal.prev, record.proposal.time_ms);
-            let before = into.start_restore_at(&self.lineage, first, prev, time_ms).unwrap();
+            let before =
+                into.restore().start_restore_at(&self.lineage, first, prev, time_ms).unwrap();
             replay = replay.after(before.sequence, before.chain_hash, 0);
         }
         let mut import = SegmentImport::new(&self.lineage);

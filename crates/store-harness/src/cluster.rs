@@ -70,7 +70,7 @@ fn start(genesis: &Genesis, seed: &[u8; 32], storage: &Storage) -> Engine {
         limits: Limits { replayed: Some(32), ..Limits::default() },
         seed: u64::from(seed[0]),
     };
-    Engine::new(config, storage.recover(genesis, &key_of(seed)).unwrap())
+    Engine::new(config, storage.log().recover(genesis, &key_of(seed)).unwrap())
 }
 
 pub fn genesis(seeds: &[[u8; 32]], wall_ms: u64) -> Genesis {
@@ -142,7 +142,7 @@ impl Cluster {
 
     pub fn recover(&self, i: usize) -> Recovered {
         let Validator { storage, seed, .. } = &self.validators[i];
-        storage.recover(&self.genesis, &key_of(seed)).unwrap()
+        storage.log().recover(&self.genesis, &key_of(seed)).unwrap()
     }
 
     pub fn now(&self) -> Now {
@@ -159,7 +159,7 @@ impl Cluster {
         let strange: Vec<_> =
             turn.violations.iter().filter(|violation| Some(violation.node) != self.liar).collect();
         assert!(strange.is_empty(), "{strange:?}");
-        validator.storage.write(&turn).unwrap();
+        validator.storage.log().write(&turn).unwrap();
         if let Some(observer) = &mut self.observer {
             observer(i, &turn);
         }
@@ -187,28 +187,41 @@ impl Cluster {
                 continue;
             }
             let answers = match &message {
-                Message::FetchRecords { epoch, from } => {
-                    validator.storage.records(*epoch, *from).unwrap().into_iter().collect()
-                }
-                Message::FetchRanges { epoch, from } => {
-                    validator.storage.ranges(*epoch, *from).unwrap().into_iter().collect()
-                }
+                Message::FetchRecords { epoch, from } => validator
+                    .storage
+                    .peer_server()
+                    .records(*epoch, *from)
+                    .unwrap()
+                    .into_iter()
+                    .collect(),
+                Message::FetchRanges { epoch, from } => validator
+                    .storage
+                    .peer_server()
+                    .ranges(*epoch, *from)
+                    .unwrap()
+                    .into_iter()
+                    .collect(),
                 Message::FetchVertices { from, skip, to, bytes } => {
-                    validator.storage.certified_vertices(*from, *skip, *to, *bytes)
+                    validator.storage.peer_server().certified_vertices(*from, *skip, *to, *bytes)
                 }
                 Message::FetchLane { author, above, up_to } => {
-                    let lane = validator.storage.lane(*author, *above, *up_to).unwrap();
+                    let lane =
+                        validator.storage.peer_server().lane(*author, *above, *up_to).unwrap();
                     lane.map(Result::unwrap).collect()
                 }
                 Message::FetchBranch { author, tip, above } => {
-                    validator.storage.branch(*author, *tip, *above).unwrap()
+                    validator.storage.peer_server().branch(*author, *tip, *above).unwrap()
                 }
                 Message::FetchSnapshot { epoch, above } => {
-                    validator.storage.way_to_snapshot(*epoch, *above).unwrap()
+                    validator.storage.peer_server().way_to_snapshot(*epoch, *above).unwrap()
                 }
-                Message::FetchOutcomes { from } => {
-                    validator.storage.packed_outcomes(*from).unwrap().into_iter().collect()
-                }
+                Message::FetchOutcomes { from } => validator
+                    .storage
+                    .peer_server()
+                    .packed_outcomes(*from)
+                    .unwrap()
+                    .into_iter()
+                    .collect(),
                 _ => {
                     validator.engine.handle(now, Input::Message { from, message });
                     Vec::new()
@@ -319,14 +332,14 @@ pub fn convict_fourth(cluster: &mut Cluster) {
     }
     cluster.validators[3].down = true;
     cluster.run_until("it counts", |c| {
-        c.validators[..3].iter().all(|v| v.storage.evidence(0, 9).unwrap().1 == 1)
+        c.validators[..3].iter().all(|v| v.storage.evidence().page(0, 9).unwrap().1 == 1)
     });
 }
 
 /// Stores a genesis, unless the store has one.
 pub fn put_genesis(storage: &Storage, genesis: &Genesis) {
-    if storage.genesis().unwrap().is_none() {
+    if storage.chain().genesis().unwrap().is_none() {
         let signed = SignedGenesis::sign(genesis.clone(), &[&admin()]);
-        storage.put_genesis(&signed, Hash::ZERO).unwrap();
+        storage.signer().put_genesis(&signed, Hash::ZERO).unwrap();
     }
 }

@@ -80,7 +80,7 @@ pub fn forged(response: &[u8], mut forge: impl FnMut(&mut Frame) -> bool) -> Vec
     encode(&Some(blocks.iter().flat_map(|block| block.as_bytes()).copied().collect::<Vec<u8>>()))
 }
 
-/// Removes all rows of topics, because an earlier release writes none.
+/// Removes all rows of the topic index, with its marker.
 pub fn forget(path: &Path) {
     let db = raw(path);
     let family = db.cf_handle("index_height").unwrap();

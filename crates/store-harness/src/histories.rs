@@ -38,7 +38,7 @@ pub fn newest(n: u32) -> Payload {
 pub fn grown(mut cluster: Cluster, first: u32, more: u32) -> Cluster {
     let signed = SignedGenesis::sign(cluster.genesis.clone(), &[&admin()]);
     for (validator, seed) in cluster.validators.iter().zip(1_u8..) {
-        validator.storage.put_genesis(&signed, key_of(&[seed; 32]).fingerprint()).unwrap();
+        validator.storage.signer().put_genesis(&signed, key_of(&[seed; 32]).fingerprint()).unwrap();
     }
     cluster.validators[3].down = true;
     decide(&mut cluster, (0..first).map(|n| until(40, n)));
@@ -94,7 +94,7 @@ pub fn settle(cluster: &mut Cluster) {
     (0..50).for_each(|_| cluster.step());
     cluster.run_until("a checkpoint of all records", |cluster| {
         cluster.validators.iter().filter(|it| !it.down).all(|it| {
-            let stable = it.storage.stable().unwrap();
+            let stable = it.storage.chain().stable().unwrap();
             stable.is_some_and(|stable| stable.state.sequence == it.engine.executed())
         })
     });
@@ -120,7 +120,7 @@ pub fn raised_chain() -> Cluster {
 }
 
 pub fn seal_all(storage: &Storage, sealing: &Sealing) {
-    while storage.seal(sealing).unwrap() {}
+    while storage.sealer().seal(sealing).unwrap() {}
 }
 
 /// A cluster that decided this many payloads. Its last node is stopped, with all its data in

@@ -9,7 +9,15 @@
 //! Readers find new orders through the topic index, so that no write verifies a signature. The
 //! first two rows only spare a restart that work, and are derived again if they are absent.
 
-use crate::{CONSENSUS, FORMAT, Storage, StorageError, sync::lock};
+use crate::{
+    chain::Chain,
+    db::Database,
+    error::StorageError,
+    read::History,
+    schema::{CONSENSUS, FORMAT},
+    sync::lock,
+    topics::TopicIndex,
+};
 use cretoai_control::keys::MlDsa87;
 use cretoai_erasure::{Masks, RecordedOrder, TOPIC};
 use cretoai_ledger::{RecordData, RecordSource, erasure_orders};
@@ -18,7 +26,7 @@ use rocksdb::WriteBatch;
 use std::{
     collections::BTreeMap,
     ops::Range,
-    sync::{Arc, atomic::Ordering},
+    sync::{Arc, Mutex},
 };
 
 const ORDERS: &[u8] = b"erasure/orders";
@@ -37,7 +45,31 @@ pub(crate) struct ScannedOrders {
     records: Range<u64>,
 }
 
-impl Storage {
+/// Finds the erasure orders in the records, and caches their masks.
+pub struct ErasureOrders {
+    db: Arc<Database>,
+    chain: Arc<Chain>,
+    topics: Arc<TopicIndex>,
+    history: Arc<History>,
+    scanned: Mutex<Option<ScannedOrders>>,
+}
+
+impl ErasureOrders {
+    pub(crate) fn new(
+        db: &Arc<Database>,
+        chain: &Arc<Chain>,
+        topics: &Arc<TopicIndex>,
+        history: &Arc<History>,
+    ) -> Self {
+        Self {
+            db: Arc::clone(db),
+            chain: Arc::clone(chain),
+            topics: Arc::clone(topics),
+            history: Arc::clone(history),
+            scanned: Mutex::default(),
+        }
+    }
+
     /// Returns masks that include every order from `first` to `newest` that the store holds. They
     /// do not cover a record before `first`, which a backfill may add at any time.
     ///
@@ -51,9 +83,9 @@ impl Storage {
         first: Sequence,
         newest: Sequence,
     ) -> Result<Arc<Masks>, StorageError> {
-        let mut cached = lock(&self.erasure);
+        let mut cached = lock(&self.scanned);
         let known = cached.clone().map_or_else(|| self.saved_orders(), Ok)?;
-        let last = newest.0.min(self.last_with_order.load(Ordering::Acquire));
+        let last = newest.0.min(self.topics.last_with_order().0);
         let is_current = known.records.start <= first.0 && last < known.records.end;
         let current =
             if is_current { known } else { self.scan_orders(genesis, known, first, newest)? };
@@ -66,7 +98,7 @@ impl Storage {
     /// As [`Self::masks`].
     pub fn read_masks(&self, genesis: &Genesis) -> Result<Masks, StorageError> {
         let ScannedOrders { effective: masks, records, .. } = self.saved_orders()?;
-        let held = self.first()?.0..self.state(genesis)?.sequence.0 + 1;
+        let held = self.chain.first()?.0..self.chain.state(genesis)?.sequence.0 + 1;
         let (found, _) = self.orders_outside(genesis, &records, held)?;
         Ok(masks.orders().iter().cloned().chain(found).collect())
     }
@@ -76,7 +108,7 @@ impl Storage {
     /// # Errors
     /// When the store cannot be read.
     pub fn pending_tails(&self) -> Result<Tails, StorageError> {
-        Ok(self.get(CONSENSUS, TAILS)?.unwrap_or_default())
+        Ok(self.db.get(CONSENSUS, TAILS)?.unwrap_or_default())
     }
 
     /// Replaces the pending tails durably. Their orders are in no record of this ledger, but they
@@ -85,10 +117,11 @@ impl Storage {
     /// # Errors
     /// When the store cannot be written.
     pub fn set_pending_tails(&self, tails: &Tails) -> Result<(), StorageError> {
-        let (mut cached, mut batch) = (lock(&self.erasure), WriteBatch::default());
-        self.put(&mut batch, CONSENSUS, TAILS, &encode(tails))?;
+        let mut cached = lock(&self.scanned);
+        let mut batch = WriteBatch::default();
+        self.db.put(&mut batch, CONSENSUS, TAILS, &encode(tails))?;
         *cached = None;
-        self.commit(batch, true)
+        self.db.commit(batch, true)
     }
 
     fn with_pending_orders(&self, masks: &Arc<Masks>) -> Result<Arc<Masks>, StorageError> {
@@ -98,9 +131,9 @@ impl Storage {
     }
 
     fn saved_orders(&self) -> Result<ScannedOrders, StorageError> {
-        let orders: Option<Vec<RecordedOrder>> = self.get(CONSENSUS, ORDERS)?;
+        let orders: Option<Vec<RecordedOrder>> = self.db.get(CONSENSUS, ORDERS)?;
         let masks = Arc::new(orders.into_iter().flatten().collect());
-        let records = self.get(CONSENSUS, SCANNED)?.unwrap_or_default();
+        let records = self.db.get(CONSENSUS, SCANNED)?.unwrap_or_default();
         Ok(ScannedOrders { effective: self.with_pending_orders(&masks)?, masks, records })
     }
 
@@ -111,10 +144,11 @@ impl Storage {
         scanned: &Range<u64>,
         Range { start, end }: Range<u64>,
     ) -> Result<(Vec<RecordedOrder>, bool), StorageError> {
-        let topic = Topic::new(TOPIC).map_err(|error| self.damaged(error.to_string()))?;
-        let (mut found, mut has_read) = (Vec::new(), false);
+        let topic = Topic::new(TOPIC).map_err(|error| self.db.damaged(error.to_string()))?;
+        let mut found = Vec::new();
+        let mut has_read = false;
         for mut gap in [start..scanned.start.min(end), scanned.end.max(start)..end] {
-            while let Some(sequence) = self.first_of(&topic, Sequence(gap.start))?
+            while let Some(sequence) = self.topics.first_of(&topic, Sequence(gap.start))?
                 && sequence.0 < gap.end
             {
                 match self.orders_at(genesis, sequence) {
@@ -122,7 +156,8 @@ impl Storage {
                     Err(StorageError::Deleted(_)) => {}
                     orders => found.extend(orders?),
                 }
-                (gap.start, has_read) = (sequence.0 + 1, true);
+                gap.start = sequence.0 + 1;
+                has_read = true;
             }
         }
         Ok((found, has_read))
@@ -135,22 +170,25 @@ impl Storage {
         first: Sequence,
         newest: Sequence,
     ) -> Result<ScannedOrders, StorageError> {
-        let (start, end) = (first.max(self.first()?).0, newest.0 + 1);
+        let start = first.max(self.chain.first()?).0;
+        let end = newest.0 + 1;
         let (mut found, has_read) = self.orders_outside(genesis, &records, start..end)?;
+
         // A snapshot may have removed records during the scan, and a backfill may bring them back.
-        let records = start.max(self.first()?.0)..end;
+        let records = start.max(self.chain.first()?.0)..end;
         found.retain(|order| !masks.orders().contains(order));
         let mut batch = WriteBatch::default();
         if !found.is_empty() {
-            // Releases that ignore orders must not open the store, also after a restore.
-            self.raise_format(FORMAT)?;
+            // A store with an order has the newest format, also after a restore.
+            self.db.raise_format(FORMAT)?;
             masks = Arc::new(masks.with(found));
             effective = self.with_pending_orders(&masks)?;
-            self.put(&mut batch, CONSENSUS, ORDERS, &encode(&masks.orders()))?;
+            self.db.put(&mut batch, CONSENSUS, ORDERS, &encode(&masks.orders()))?;
         }
+
         if has_read {
-            self.put(&mut batch, CONSENSUS, SCANNED, &encode(&records))?;
-            self.commit_alike(batch)?;
+            self.db.put(&mut batch, CONSENSUS, SCANNED, &encode(&records))?;
+            self.db.commit_unsynced(batch)?;
         }
         Ok(ScannedOrders { masks, effective, records })
     }
@@ -161,19 +199,19 @@ impl Storage {
         sequence: Sequence,
     ) -> Result<Vec<RecordedOrder>, StorageError> {
         let missing =
-            |what: &str| self.missing(sequence, format!("the {what} of sequence {sequence}"));
-        let record = self.source(genesis.chain_id()).record(sequence)?;
+            |what: &str| self.chain.missing(sequence, format!("the {what} of sequence {sequence}"));
+        let record = self.history.source(genesis.chain_id()).record(sequence)?;
         let record = record.ok_or_else(|| missing("record"))?;
         let epoch = record.head().domain.epoch;
-        let validators = match self.past_of(sequence)? {
+        let validators = match self.chain.past_of(sequence)? {
             Some((_, chain)) => {
                 let later = chain.epochs.iter().map(|step| step.validators.clone());
                 [chain.genesis.genesis.validators()]
                     .into_iter()
                     .chain(later)
-                    .find(|it| it.epoch == epoch)
+                    .find(|validators| validators.epoch == epoch)
             }
-            None => self.validators(genesis, epoch)?,
+            None => self.chain.validators(genesis, epoch)?,
         };
         erasure_orders(&record, &validators.ok_or_else(|| missing("epoch"))?, &MlDsa87)
     }

@@ -1,13 +1,23 @@
 //! The errors of a store, each with its remedy.
 
-use super::FORMAT;
+use crate::schema::FORMAT;
 use cretoai_types::{Hash, Sequence};
 use std::path::{Path, PathBuf};
+
+/// `None` for what is in a damaged segment, which must not keep a node from starting.
+pub(crate) fn unless_segment<T>(
+    read: Result<Option<T>, StorageError>,
+) -> Result<Option<T>, StorageError> {
+    match read {
+        Err(StorageError::Segment { .. }) => Ok(None),
+        read => read,
+    }
+}
 
 /// An error of a store.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
-    /// The folder cannot be looked through.
+    /// The directory cannot be looked through.
     #[error("the store at {path}: {source}")]
     Folder {
         /// The database.
@@ -100,7 +110,7 @@ pub enum StorageError {
     /// The database has column families that this release does not know.
     #[error(
         "a newer release or another program wrote the database at {path} ({source}): run that \
-         release, or correct storage.path"
+         release, or correct storage.db.path"
     )]
     Foreign {
         /// The database.
@@ -146,6 +156,7 @@ impl StorageError {
         if is_refused && source.as_ref().contains("Column families not opened") {
             return Self::Foreign { path, source };
         }
+
         let missing_family = is_refused && source.as_ref().contains("olumn famil");
         // A missing file and an unreadable part of the disk are lost data, too.
         let lost = source.kind() == rocksdb::ErrorKind::IOError
@@ -179,7 +190,7 @@ impl StorageError {
 
 /// Whether the database is in use. RocksDB has no error kind for this, only the name of the lock
 /// file in its message.
-pub(super) fn is_locked(error: &rocksdb::Error) -> bool {
+pub(crate) fn is_locked(error: &rocksdb::Error) -> bool {
     error.as_ref().contains("LOCK")
 }
 

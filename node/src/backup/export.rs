@@ -135,9 +135,9 @@ impl Archive {
     /// from before the last start are removed.
     #[must_use]
     pub fn new(storage: Arc<Storage>, metrics: Arc<Metrics>, reserve: u64) -> Self {
-        let mut name = storage.path().file_name().unwrap_or_default().to_owned();
+        let mut name = storage.database().path().file_name().unwrap_or_default().to_owned();
         name.push(".frozen");
-        let folder = storage.path().with_file_name(name);
+        let folder = storage.database().path().with_file_name(name);
         match std::fs::remove_dir_all(&folder) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 tracing::warn!(
@@ -193,10 +193,10 @@ impl Archive {
     pub fn open(&self, reader: Hash) -> Result<(), ArchiveRefused> {
         self.close();
         let folder = |source| ArchiveRefused::Folder { folder: self.folder.clone(), source };
-        let free = self.storage.free_bytes().map_err(folder)?;
+        let free = self.storage.database().free_bytes().map_err(folder)?;
         let least = if free < self.reserve { free / 2 } else { self.reserve };
-        let (storage, copy, hold) = if self.storage.is_compact()? {
-            (Arc::clone(&self.storage), None, Some(self.storage.hold_retention()))
+        let (storage, copy, hold) = if self.storage.chain().is_compact()? {
+            (Arc::clone(&self.storage), None, Some(self.storage.pruner().hold_retention()))
         } else {
             std::fs::create_dir_all(&self.folder).map_err(folder)?;
             let copy = CopyDirectory(self.folder.join(unix_ms().to_string()));
@@ -205,14 +205,14 @@ impl Archive {
             (Arc::new(storage), Some(copy), None)
         };
         // Before the lineage, so that it is not newer than the archive's end.
-        let snapshot = storage.newest_snapshot()?;
-        let lineage = storage.lineage()?;
+        let snapshot = storage.chain().newest_snapshot()?;
+        let lineage = storage.chain().lineage()?;
         let up_to = last_record(&lineage);
         let info = ArchiveInfo {
-            blocks: storage.is_compact()?,
-            first: storage.first()?.0,
+            blocks: storage.chain().is_compact()?,
+            first: storage.chain().first()?.0,
             end: up_to.0,
-            requires_archived: self.storage.requires_archived(),
+            requires_archived: self.storage.archive_guard().requires_archived(),
         };
         let (read, tail) = (AtomicU64::new(0), OnceLock::new());
         let frozen = Frozen { storage, copy, _hold: hold, lineage, snapshot, info, tail, read };
@@ -233,7 +233,7 @@ impl Archive {
     /// Closes the archive if it was not read for long, or if the copy takes too much of the disk: it
     /// keeps tables that the database has replaced. Returns whether it is still open. Blocks.
     pub fn expire(&self) -> bool {
-        let free = self.storage.free_bytes().unwrap_or(u64::MAX);
+        let free = self.storage.database().free_bytes().unwrap_or(u64::MAX);
         let is_over = |opened: &mut Opened| {
             if free < opened.least {
                 tracing::warn!("not enough disk space for an archive snapshot");
@@ -339,7 +339,7 @@ fn read_frames(
     let mut bytes = 0;
     for sequence in (from.0..=frozen.info.end).map(Sequence) {
         let mut is_wanted = true;
-        let read = frozen.storage.frames(sequence, |frame| {
+        let read = frozen.storage.exporter().frames(sequence, |frame| {
             let frame = frame.to_bytes();
             bytes += frame.len();
             is_wanted = response.write(&frame, frame.len());
@@ -351,7 +351,8 @@ fn read_frames(
             Ok(false) => return Err(format!("record {sequence} is not in this store")),
             Err(error) => {
                 // The copy has the database's own files, and the database notes what it finds.
-                if frozen.copy.is_some() && matches!(database.frames(sequence, |_| true), Ok(true))
+                if frozen.copy.is_some()
+                    && matches!(database.exporter().frames(sequence, |_| true), Ok(true))
                 {
                     tracing::warn!(
                         %sequence,
@@ -392,7 +393,7 @@ mod tests {
         let admins = AdminPolicy::one(admin.public_key().clone());
         let genesis = Genesis::new("test", admins, vec![], 1_000);
         let signed = SignedGenesis { genesis, signatures: vec![] };
-        archive.storage.put_genesis(&signed, Hash([1; 32])).unwrap();
+        archive.storage.signer().put_genesis(&signed, Hash([1; 32])).unwrap();
         archive.open(Hash([2; 32])).unwrap();
         archive
     }

@@ -170,7 +170,8 @@ impl Session {
         if sequence != first {
             return Err(ArchiveError::Gap { expected: first, found: sequence }.into());
         }
-        let before = written(storage.start_restore_at(&self.lineage, first, previous, time_ms));
+        let before =
+            written(storage.restore().start_restore_at(&self.lineage, first, previous, time_ms));
         self.replay = self.replay.after(before.sequence, before.chain_hash, 0);
         Ok(self)
     }
@@ -259,13 +260,13 @@ impl Restore {
         let mut replay = Replay::begin(lineage, wanted, Arc::new(MlDsa87))?;
         let chain_hash = replay.chain_hash();
         let mut progress = Progress { sequence: Sequence(0), chain_hash, payloads: 0, time_ms: 0 };
-        if let Some((held, so_far)) = self.storage.restored()? {
+        if let Some((held, so_far)) = self.storage.chain().restored()? {
             match held.chain_id() {
                 Some(held) if held != wanted => {
                     return Err(RestoreError::OtherChain { held, wanted });
                 }
                 // A late start that no record followed was never confirmed.
-                _ if self.storage.pruned() == Some(so_far.sequence.next()) => {}
+                _ if self.storage.chain().pruned() == Some(so_far.sequence.next()) => {}
                 _ if so_far.sequence > replay.end().0 => {
                     let (held, wanted) = (so_far.sequence, replay.end().0);
                     return Err(RestoreError::Beyond { held, wanted });
@@ -274,7 +275,7 @@ impl Restore {
             }
             replay = replay.after(progress.sequence, progress.chain_hash, progress.payloads);
         }
-        written(self.storage.begin_restore(lineage, &progress));
+        written(self.storage.restore().begin_restore(lineage, &progress));
         let session = taking.insert(Session {
             chain_id: wanted,
             lineage: lineage.clone(),
@@ -297,7 +298,7 @@ impl Restore {
             if !(1..=end.0.max(1)).contains(&plan.first) {
                 return Err(RestoreError::Start { first: plan.first, end });
             }
-            let first = self.storage.pruned().unwrap_or(Sequence(1));
+            let first = self.storage.chain().pruned().unwrap_or(Sequence(1));
             let last = session.replay.sequence();
             let is_empty = last == Sequence(0);
             // A retry may compute a slightly different late start, so any that connects will do.
@@ -306,7 +307,7 @@ impl Restore {
                 return Err(RestoreError::OtherStart { first, last, wanted: plan.first });
             }
             let needed = plan.payloads.saturating_mul(INDEX_BYTES).saturating_add(plan.bytes);
-            let free = self.storage.free_bytes().unwrap_or(u64::MAX);
+            let free = self.storage.database().free_bytes().unwrap_or(u64::MAX);
             let available = free.saturating_sub(self.reserve);
             if needed > available {
                 let (needed, available) = (needed.div_ceil(1 << 20), available >> 20);
@@ -333,7 +334,7 @@ impl Restore {
         headers: &[cretoai_verify::anchor::RecordHeader],
     ) -> Result<Option<Account>, RestoreError> {
         self.in_session(|session| {
-            self.storage.import_epoch_ends(&session.lineage, headers)?;
+            self.storage.chain().import_epoch_ends(&session.lineage, headers)?;
             Ok(session)
         })
     }
@@ -359,7 +360,7 @@ impl Restore {
                     None if matches!(frame, Frame::Unsigned(_)) => {
                         return Err(RestoreError::NotSealed);
                     }
-                    None => self.storage.import(&mut import, replay.take(frame)?)?,
+                    None => self.storage.restore().import(&mut import, replay.take(frame)?)?,
                 }
             }
             self.commit(session, import)
@@ -388,7 +389,7 @@ impl Restore {
 
     /// A write that finds no space ends the process, and nobody would know why.
     fn check_space(&self) -> Result<(), RestoreError> {
-        match self.storage.free_bytes() {
+        match self.storage.database().free_bytes() {
             Ok(free) if free < self.reserve => {
                 Err(RestoreError::NoRoom { free: free >> 20, reserve: self.reserve >> 20 })
             }
@@ -417,7 +418,7 @@ impl Restore {
         match &mut session.segments {
             Some(segments) => segments.commit(&self.storage, replay)?,
             None => {
-                written(self.storage.finish_import(import, replay.payloads()));
+                written(self.storage.restore().finish_import(import, replay.payloads()));
             }
         }
         Ok(session)
@@ -428,7 +429,7 @@ impl Restore {
     /// # Errors
     /// When the store cannot be read.
     pub fn account(&self) -> Result<Option<Account>, RestoreError> {
-        let Some((lineage, progress)) = self.storage.restored()? else { return Ok(None) };
+        let Some((lineage, progress)) = self.storage.chain().restored()? else { return Ok(None) };
         Ok(lineage.chain_id().map(|chain_id| Account::of(chain_id, &lineage, progress)))
     }
 }

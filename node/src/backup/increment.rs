@@ -56,14 +56,14 @@ impl Archiver {
     pub fn set_reader(&self, reader: Option<Hash>) {
         *lock(&self.reader) = reader;
         if reader.is_none() {
-            self.storage.set_watermark(WatermarkSource::Archiver as u8, None);
+            self.storage.archive_guard().set_watermark(WatermarkSource::Archiver as u8, None);
         }
     }
 
     /// Notes that the chain has a bucket, which an erasure order must then reach too. A failure
     /// must not stop the backup of a damaged or full node. Blocks.
     pub fn note_backup(&self) {
-        if let Err(error) = self.storage.set_flag(Flag::NeverBackedUp, false) {
+        if let Err(error) = self.storage.database().set_flag(Flag::NeverBackedUp, false) {
             tracing::warn!(%error, "cannot record that this chain has backups");
         }
     }
@@ -74,8 +74,8 @@ impl Archiver {
     /// # Errors
     /// When the store cannot be read.
     pub fn backed_up(&self) -> Result<Option<u64>, StorageError> {
-        let has_bucket = !self.storage.flag(Flag::NeverBackedUp)?;
-        Ok(self.storage.archived()?.map(|last| last.0).or(has_bucket.then_some(0)))
+        let has_bucket = !self.storage.database().flag(Flag::NeverBackedUp)?;
+        Ok(self.storage.archive_guard().archived()?.map(|last| last.0).or(has_bucket.then_some(0)))
     }
 
     /// Replaces or withdraws a watermark. Blocks.
@@ -90,11 +90,11 @@ impl Archiver {
         if watermark.is_some() {
             self.note_backup();
         }
-        self.storage.set_watermark(source as u8, watermark);
+        self.storage.archive_guard().set_watermark(source as u8, watermark);
         Ok(PruningStatus {
-            required: self.storage.requires_archived(),
-            archived: self.storage.archived()?.map(|sequence| sequence.0),
-            blocked: self.storage.is_pruning_blocked(),
+            required: self.storage.archive_guard().requires_archived(),
+            archived: self.storage.archive_guard().archived()?.map(|sequence| sequence.0),
+            blocked: self.storage.archive_guard().is_pruning_blocked(),
             ..PruningStatus::default()
         })
     }
@@ -112,8 +112,10 @@ impl Archiver {
     ) -> Result<PruningStatus, StorageError> {
         let _archive = lock(&self.archive);
         let Some(archive) = archive else { return self.set_watermark(source, watermark) };
-        let (remembered, is_required) =
-            (self.storage.archive_ids()?, self.storage.requires_archived());
+        let (remembered, is_required) = (
+            self.storage.archive_guard().archive_ids()?,
+            self.storage.archive_guard().requires_archived(),
+        );
         let awaited_archives = archive.awaited(&remembered);
         if !awaited_archives.is_empty() {
             let status = self.set_watermark(source, None)?;
@@ -124,7 +126,7 @@ impl Archiver {
             });
         }
         if is_required && remembered != archive.ids {
-            self.storage.set_archive_ids(&archive.ids)?;
+            self.storage.archive_guard().set_archive_ids(&archive.ids)?;
         }
         self.set_watermark(source, watermark)
     }
@@ -146,7 +148,7 @@ impl Archiver {
     /// # Errors
     /// When the store cannot be read.
     pub fn lineage(&self) -> Result<Lineage, StorageError> {
-        self.storage.lineage()
+        self.storage.chain().lineage()
     }
 
     /// The newest snapshot, if there is one. Blocks.
@@ -154,7 +156,7 @@ impl Archiver {
     /// # Errors
     /// When the store cannot be read.
     pub fn snapshot(&self) -> Result<Option<Snapshot>, StorageError> {
-        self.storage.newest_snapshot()
+        self.storage.chain().newest_snapshot()
     }
 
     /// The certified records after `after`, and the ends of the epochs from `epoch` on. Blocks.
@@ -167,16 +169,16 @@ impl Archiver {
         after: Sequence,
         epoch: Epoch,
     ) -> Result<Increment, IncrementError> {
-        let _hold = self.storage.hold_retention();
-        let (first, from) = (self.storage.first()?, Sequence(after.0.saturating_add(1)));
+        let _hold = self.storage.pruner().hold_retention();
+        let (first, from) = (self.storage.chain().first()?, Sequence(after.0.saturating_add(1)));
         if from < first {
             return Err(IncrementError::Pruned(first));
         }
-        let checkpoint = self.storage.stable()?;
+        let checkpoint = self.storage.chain().stable()?;
         let state = checkpoint.as_ref().map(|checkpoint| &checkpoint.state);
         let mut epochs = Vec::new();
         if let Some(state) = state.filter(|state| epoch < state.epoch) {
-            epochs = self.storage.epoch_ends(genesis, epoch, usize::MAX)?;
+            epochs = self.storage.chain().epoch_ends(genesis, epoch, usize::MAX)?;
             epochs.retain(|end| end.certificate.state.epoch < state.epoch);
         }
         let last = state.map_or(genesis.opening(), |state| state.sequence);

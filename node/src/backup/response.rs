@@ -102,11 +102,11 @@ pub(super) fn write_blocks(
     mut write: impl FnMut(&Block, usize) -> bool,
 ) -> Result<(), StorageError> {
     let (mut total, mut result) = (0, Ok(()));
-    storage.blocks(*records.start(), *records.end(), Signatures::None, |block| {
+    storage.exporter().blocks(*records.start(), *records.end(), Signatures::None, |block| {
         let block = match block.certified_by(end) {
             Ok(block) => block,
             Err(error) => {
-                result = Err(storage.encoding_failed(error));
+                result = Err(storage.exporter().encoding_failed(error));
                 return false;
             }
         };

@@ -18,8 +18,8 @@ use std::{
 
 /// Returns the records after the checkpoint `end`, as far as they can be read and fit a response.
 pub(super) fn read(storage: &Storage, genesis: &Genesis, end: Sequence) -> anyhow::Result<Tail> {
-    let state = storage.state(genesis)?;
-    let validators = storage.validators(genesis, state.epoch)?.context("no validators")?;
+    let state = storage.chain().state(genesis)?;
+    let validators = storage.chain().validators(genesis, state.epoch)?.context("no validators")?;
     let (chain_id, executed) = (genesis.chain_id(), state.sequence);
     let mut tail = Tail { version: Version, chain_id, executed, validators, records: Vec::new() };
     let mut bytes = borsh::object_length(&tail)?;
@@ -41,12 +41,12 @@ pub(super) fn read(storage: &Storage, genesis: &Genesis, end: Sequence) -> anyho
 fn read_record(storage: &Storage, sequence: Sequence) -> Result<Option<TailRecord>, StorageError> {
     let Some(stored) = storage.record_at(sequence)? else { return Ok(None) };
     let mut vertices = Vec::new();
-    storage.frames(sequence, |frame| {
+    storage.exporter().frames(sequence, |frame| {
         vertices
             .extend(frame.into_vertex().map(|(vertex, outcomes)| (vertex.unsigned(), outcomes)));
         true
     })?;
-    let certificate = match storage.proof(sequence)? {
+    let certificate = match storage.proofs().proof(sequence)? {
         Some(Proof::Commit(certificate)) => Some(certificate),
         _ => None,
     };
@@ -78,7 +78,7 @@ impl PendingTails {
 
     /// Lists the tails, oldest first.
     pub(crate) fn list(&self) -> Result<Vec<PendingTail>, StorageError> {
-        let tails = self.storage.pending_tails()?.into_iter();
+        let tails = self.storage.erasure().pending_tails()?.into_iter();
         Ok(tails.map(|(first, (last, _))| PendingTail { first, last }).collect())
     }
 
@@ -89,17 +89,17 @@ impl PendingTails {
     }
 
     fn path(&self, first: u64) -> PathBuf {
-        self.storage.path().with_added_extension(format!("{first}.tail"))
+        self.storage.database().path().with_added_extension(format!("{first}.tail"))
     }
 
     /// Returns the certificates of an ancestor, up to the checkpoint at which it was restored.
     pub(crate) fn ancestor(&self, chain_id: Hash) -> Result<Option<ChainProof>, StorageError> {
-        let ancestors = if self.storage.genesis()?.is_some() {
-            let mut chains = self.storage.lineage()?.0;
+        let ancestors = if self.storage.chain().genesis()?.is_some() {
+            let mut chains = self.storage.chain().lineage()?.0;
             chains.pop();
             chains
         } else {
-            self.storage.restored()?.map(|(lineage, _)| lineage.0).unwrap_or_default()
+            self.storage.chain().restored()?.map(|(lineage, _)| lineage.0).unwrap_or_default()
         };
         Ok(ancestors.into_iter().find(|chain| chain.genesis.genesis.chain_id() == chain_id))
     }
@@ -112,10 +112,10 @@ impl PendingTails {
         orders: Vec<RecordedOrder>,
         tail: &[u8],
     ) -> anyhow::Result<()> {
-        let mut tails = self.storage.pending_tails()?;
+        let mut tails = self.storage.erasure().pending_tails()?;
         if tails.insert(first, (last, orders)).is_none_or(|(known, _)| known <= last) {
             files::replace(&self.path(first), tail)?;
-            self.storage.set_pending_tails(&tails)?;
+            self.storage.erasure().set_pending_tails(&tails)?;
         }
         Ok(self.refresh()?)
     }
@@ -126,9 +126,9 @@ impl PendingTails {
     }
 
     pub(crate) fn remove(&self, first: u64) -> anyhow::Result<()> {
-        let mut tails = self.storage.pending_tails()?;
+        let mut tails = self.storage.erasure().pending_tails()?;
         tails.remove(&first);
-        self.storage.set_pending_tails(&tails)?;
+        self.storage.erasure().set_pending_tails(&tails)?;
         self.refresh()?;
         Ok(fs::remove_file(self.path(first))?)
     }

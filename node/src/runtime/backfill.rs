@@ -30,7 +30,9 @@ impl Fetcher {
         loop {
             let is_stalled = progressed.elapsed() >= STALL_TIMEOUT;
             let result = self.advance(genesis, &mut pending, is_stalled).await;
-            self.storage.set_backfill_stalled(result.is_err() && (is_stalled || !self.has_space()));
+            self.storage
+                .archive_guard()
+                .set_backfill_stalled(result.is_err() && (is_stalled || !self.has_space()));
             if let Err(error) = result {
                 tracing::warn!(%error, ?backoff, "cannot copy older records; retrying");
                 sleep(backoff).await;
@@ -52,7 +54,7 @@ impl Fetcher {
         }
         match pending {
             Some(backfill) if backfill.is_done() => {
-                tracing::info!(first = self.storage.first()?.0, "backfill ended");
+                tracing::info!(first = self.storage.chain().first()?.0, "backfill ended");
                 *pending = None;
             }
             Some(backfill) if backfill.request().is_some() => {
@@ -62,7 +64,7 @@ impl Fetcher {
                 backfill.step(&self.storage, &[])?;
                 sleep(LOCAL_STEP_PAUSE).await;
             }
-            None if self.storage.backfill_status().is_some() => {
+            None if self.storage.backfill().backfill_status().is_some() => {
                 self.wait_for_catch_up(genesis).await?;
                 tracing::info!("copying the records before the snapshot from the other validators");
                 *pending = Backfill::resume(&self.storage, genesis)?;
@@ -74,8 +76,8 @@ impl Fetcher {
 
     async fn wait_for_catch_up(&self, genesis: &Genesis) -> anyhow::Result<()> {
         let began = Instant::now();
-        while let Some(base) = self.storage.base()?
-            && !base.can_judge(self.storage.state(genesis)?.time_ms, 0)
+        while let Some(base) = self.storage.chain().base()?
+            && !base.can_judge(self.storage.chain().state(genesis)?.time_ms, 0)
             && began.elapsed() < CATCH_UP_TIMEOUT
         {
             sleep(POLL).await;
@@ -85,7 +87,7 @@ impl Fetcher {
 
     /// Twice the reserve stays free, so that old records never make the node reject new payloads.
     fn has_space(&self) -> bool {
-        self.storage.free_bytes().is_ok_and(|free| free / 2 >= self.reserve)
+        self.storage.database().free_bytes().is_ok_and(|free| free / 2 >= self.reserve)
     }
 
     /// Asks the peers in random order, Byzantine ones last, until one brings progress.
@@ -95,7 +97,8 @@ impl Fetcher {
         backfill: &mut Backfill,
         is_stalled: bool,
     ) -> anyhow::Result<()> {
-        let (state, mut peers) = (self.storage.state(genesis)?, self.transport.history_peers());
+        let (state, mut peers) =
+            (self.storage.chain().state(genesis)?, self.transport.history_peers());
         if !peers.is_empty() && peers.iter().all(|peer| peer.address.is_none()) {
             // The node's status reports that it is not connected.
             sleep(POLL).await;
@@ -119,13 +122,19 @@ impl Fetcher {
             ensure!(!error.is::<NoSpace>(), error);
             round.add(&peer.name, is_byzantine(peer.id), &error);
         }
-        ensure!(self.storage.state(genesis)?.epoch == state.epoch, "the validators have changed");
+        ensure!(
+            self.storage.chain().state(genesis)?.epoch == state.epoch,
+            "the validators have changed"
+        );
         if round.allows_gaps() {
             backfill.allow_gaps();
         }
         let gives_up = round.awaited.is_empty() || (backfill.is_optional() && round.has_refusal);
         ensure!(gives_up, "waiting for {}", round.awaited.join(", "));
-        tracing::warn!(first = self.storage.first()?.0, "no validator has the older history");
+        tracing::warn!(
+            first = self.storage.chain().first()?.0,
+            "no validator has the older history"
+        );
         Ok(backfill.skip_missing(&self.storage)?)
     }
 
@@ -133,10 +142,10 @@ impl Fetcher {
         let began = Instant::now();
         while let Some(request) = backfill.request().filter(|_| began.elapsed() < PEER_TIME) {
             ensure!(!backfill.is_copying() || self.has_space(), NoSpace);
-            let first = self.storage.pruned();
+            let first = self.storage.chain().pruned();
             self.exchange(peer, &request, 0, |it| backfill.step(&self.storage, it)).await?;
-            if self.storage.pruned() != first {
-                self.storage.set_backfill_stalled(false);
+            if self.storage.chain().pruned() != first {
+                self.storage.archive_guard().set_backfill_stalled(false);
             }
         }
         Ok(())

@@ -4,7 +4,7 @@
 //! The file has blocks and no length, so copies of the directory do not grow by it.
 
 use crate::config::Config;
-use cretoai_store::Storage;
+use cretoai_store::Database;
 use std::{
     fs::{self, File},
     io,
@@ -42,7 +42,7 @@ impl Ballast {
     /// Deletes the file if less than the floor is free. The node calls this before it opens the
     /// database.
     pub(super) fn release_if_needed(&self) -> io::Result<()> {
-        self.release(Storage::free_bytes_at(&self.directory)?)
+        self.release(Database::free_bytes_at(&self.directory)?)
     }
 
     fn release(&self, free: u64) -> io::Result<()> {

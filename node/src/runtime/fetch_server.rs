@@ -8,7 +8,7 @@
 use super::{fair_queue::Fair, outbox::Outbox, reconfig::Orders, safety::or_stop};
 use crate::{
     guest::is_guest,
-    storage::{History, Storage, StorageError},
+    storage::{PeerServer, Storage, StorageError},
     sync::lock,
 };
 use cretoai_archive::Block;
@@ -179,7 +179,7 @@ pub(super) fn spawn(
                 requests
                     .charge(from, outbox.send_block(from, &block).max(block.decompressed_len()));
             };
-            if let Err(error) = answer(&storage, &message, say, send_block) {
+            if let Err(error) = answer(storage.peer_server(), &message, say, send_block) {
                 tracing::debug!(%error, "cannot serve a peer's fetch request");
             }
         }
@@ -190,37 +190,37 @@ pub(super) fn spawn(
 /// Says the answers to a request. A vertex of a lane leaves before the next one is read, because a
 /// busy machine may need longer for all of them than the peer waits for the first.
 fn answer(
-    storage: &History,
+    server: &PeerServer,
     request: &Message,
     mut say: impl FnMut(Message),
     send_block: impl FnMut(Block),
 ) -> Result<(), StorageError> {
     match request {
         Message::FetchRecords { epoch, from } => {
-            storage.raise(*epoch)?.into_iter().for_each(&mut say);
-            storage.records(*epoch, *from)?.into_iter().for_each(say);
+            server.raise(*epoch)?.into_iter().for_each(&mut say);
+            server.records(*epoch, *from)?.into_iter().for_each(say);
         }
         Message::FetchRanges { epoch, from } => {
-            storage.ranges(*epoch, *from)?.into_iter().for_each(say);
+            server.ranges(*epoch, *from)?.into_iter().for_each(say);
         }
         Message::FetchVertices { from, skip, to, bytes } => {
-            let (blocks, vertices) = storage.blocks_and_vertices(*from, *skip, *to, *bytes);
+            let (blocks, vertices) = server.blocks_and_vertices(*from, *skip, *to, *bytes);
             blocks.into_iter().for_each(send_block);
             vertices.into_iter().for_each(say);
         }
         Message::FetchLane { author, above, up_to } => {
-            for vertex in storage.lane(*author, *above, *up_to)? {
+            for vertex in server.lane(*author, *above, *up_to)? {
                 say(vertex?);
             }
         }
         Message::FetchBranch { author, tip, above } => {
-            storage.branch(*author, *tip, *above)?.into_iter().for_each(say);
+            server.branch(*author, *tip, *above)?.into_iter().for_each(say);
         }
         Message::FetchSnapshot { epoch, above } => {
-            storage.way_to_snapshot(*epoch, *above)?.into_iter().for_each(say);
+            server.way_to_snapshot(*epoch, *above)?.into_iter().for_each(say);
         }
         Message::FetchOutcomes { from } => {
-            storage.packed_outcomes(*from)?.into_iter().for_each(say);
+            server.packed_outcomes(*from)?.into_iter().for_each(say);
         }
         _ => {}
     }
@@ -300,10 +300,11 @@ mod tests {
             Write::Vertex(Arc::new(vertex))
         };
         let writes = (0..3).map(seal).collect();
-        storage.write(&Turn { writes, ..Turn::default() }).unwrap();
+        storage.log().write(&Turn { writes, ..Turn::default() }).unwrap();
         let request = Message::FetchLane { author, above: Height(0), up_to: tip.height };
         let mut read = vec![];
-        answer(&storage, &request, |_| read.push(metrics.vertices_read.get()), drop).unwrap();
+        answer(storage.peer_server(), &request, |_| read.push(metrics.vertices_read.get()), drop)
+            .unwrap();
         assert_eq!(read, [1, 2, 3]);
     }
 }

@@ -50,7 +50,7 @@ impl Store {
     /// A volume with the records of another chain takes a genesis that continues exactly them.
     fn check_origin(&self, signed: &SignedGenesis) -> Result<(), GenesisRefused> {
         let storage = |error: StorageError| GenesisRefused::Storage(error.to_string());
-        let Some((lineage, progress)) = self.storage.restored().map_err(storage)? else {
+        let Some((lineage, progress)) = self.storage.chain().restored().map_err(storage)? else {
             return Ok(());
         };
         let restored = (lineage.chain_id(), progress.sequence, progress.chain_hash);
@@ -96,7 +96,7 @@ impl GenesisStore for Store {
                 self.restore.close();
                 // The restore may have written its last records after the first check.
                 self.check_origin(&genesis)?;
-                written(self.storage.put_genesis(&genesis, self.key));
+                written(self.storage.signer().put_genesis(&genesis, self.key));
                 *lock(&self.genesis) = Some(genesis);
                 // A restore may have been opened during the write.
                 self.restore.close();
@@ -156,7 +156,7 @@ mod tests {
         thread::sleep(Duration::from_millis(100));
         let (sequence, chain_hash) = (Sequence(5), Hash([5; 32]));
         let progress = Progress { sequence, chain_hash, payloads: 0, time_ms: 0 };
-        store.storage.begin_restore(&Lineage(vec![]), &progress).unwrap();
+        store.storage.restore().begin_restore(&Lineage(vec![]), &progress).unwrap();
         drop(hangs);
         let refused = GenesisRefused::OtherOrigin { restored: Hash::default(), sequence };
         assert_eq!(accepted.join().unwrap(), Err(refused));

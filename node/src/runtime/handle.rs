@@ -113,7 +113,7 @@ pub trait NodeHandle: Send + Sync + 'static {
         Ok(None)
     }
 
-    /// As [`crate::storage::History::older_genesis`].
+    /// As [`crate::storage::Chain::older_genesis`].
     ///
     /// # Errors
     /// [`Unreadable`].

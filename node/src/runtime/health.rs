@@ -277,7 +277,7 @@ impl Watch {
             (Arc::clone(&storage), running.clone(), metrics.segments.errors.clone());
         watch.spawn("creto-seal", move || {
             let sealing = config.borrow().sealing();
-            match sealed.seal(&sealing) {
+            match sealed.sealer().seal(&sealing) {
                 Ok(true) => SEAL_AGAIN,
                 Ok(false) => SEAL_EVERY,
                 Err(error) => {
@@ -288,7 +288,8 @@ impl Watch {
             }
         })?;
         let pruned = Arc::clone(&storage);
-        let mut clock = RetentionClock::load(&storage, unix_ms()).map_err(io::Error::other)?;
+        let mut clock =
+            RetentionClock::load(storage.database(), unix_ms()).map_err(io::Error::other)?;
         let (mut ticked, paused) = (Instant::now(), metrics.retention_pause.clone());
         watch.spawn("creto-prune", move || {
             let config = running.borrow().storage.clone();
@@ -296,7 +297,7 @@ impl Watch {
             let (wall_ms, mut pause, mut trusted_ms) = (unix_ms(), Duration::ZERO, None);
             if retention.age_ms.is_some() {
                 let elapsed = std::mem::replace(&mut ticked, Instant::now()).elapsed();
-                match clock.tick(&pruned, wall_ms, elapsed) {
+                match clock.tick(pruned.database(), wall_ms, elapsed) {
                     Ok(rest) => (pause, trusted_ms) = (rest, clock.trusted_ms()),
                     Err(error) => {
                         tracing::error!(%error, "failed to store the retention clock");
@@ -307,6 +308,7 @@ impl Watch {
             paused.set(pause.as_secs_f64());
             retention.age_ms.take_if(|_| trusted_ms.is_none());
             let more = pruned
+                .pruner()
                 .prune_guarded(retention, trusted_ms.unwrap_or(wall_ms), config.require_archived)
                 .unwrap_or_else(|error| {
                     tracing::error!(%error, "failed to prune old records");
@@ -318,7 +320,7 @@ impl Watch {
         let mut released = Released::default();
         watch.spawn("creto-disk", move || {
             let number = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
-            match storage.free_bytes() {
+            match storage.database().free_bytes() {
                 Ok(free) => {
                     vitals.free(free);
                     ballast.restore(free);
@@ -326,27 +328,31 @@ impl Watch {
                 }
                 Err(error) => tracing::debug!(%error, "cannot read the free disk space"),
             }
-            let remaining = storage.backfill_status().map_or(0, |it| it.remaining_records.max(1));
+            let remaining =
+                storage.backfill().backfill_status().map_or(0, |it| it.remaining_records.max(1));
             metrics.backfill_remaining.set(number(remaining));
-            metrics.pruning_blocked.set(storage.is_pruning_blocked().into());
-            vitals.read_only(storage.is_read_only());
-            if let Some(what) = storage.damage() {
+            metrics.pruning_blocked.set(storage.archive_guard().is_pruning_blocked().into());
+            vitals.read_only(storage.database().is_read_only());
+            if let Some(what) = storage.database().damage() {
                 vitals.damaged(&what);
             }
-            match storage.first() {
+            match storage.chain().first() {
                 Ok(first) => metrics.first_sequence.set(number(first.0)),
                 Err(error) => tracing::debug!(%error, "the first record is unknown"),
             }
-            if let Err(error) = storage.release_vertices(&mut released) {
+            if let Err(error) = storage.tail().release_vertices(&mut released) {
                 tracing::debug!(%error, "failed to evict old vertices from the page cache");
             }
-            let sizes = storage.sizes();
+            let sizes = storage.reclaimer().sizes();
             metrics.rocksdb_size_bytes.set(number(sizes.tables));
             metrics.segments.count.set(number(sizes.segments));
             metrics.segments.bytes.set(number(sizes.segment_bytes));
-            metrics.segments.damaged.set(number(storage.damaged_segments().len() as u64));
-            metrics.segments.sealed_sequence.set(number(storage.sealed().0));
-            metrics.segments.backlog.set(number(storage.seal_backlog()));
+            metrics
+                .segments
+                .damaged
+                .set(number(storage.segments().damaged_segments().len() as u64));
+            metrics.segments.sealed_sequence.set(number(storage.segments().sealed().0));
+            metrics.segments.backlog.set(number(storage.sealer().seal_backlog()));
             metrics.rocksdb_pending_compaction_bytes.set(number(sizes.pending_compaction));
             metrics.rocksdb_running_compactions.set(number(sizes.running_compactions));
             DISK_EVERY

@@ -107,7 +107,11 @@ impl Fetcher {
         free: u64,
         step: impl FnOnce(&[u8]) -> anyhow::Result<T>,
     ) -> anyhow::Result<T> {
-        ensure!(self.storage.free_bytes()? >= free, "less than {} MiB are free", free >> 20);
+        ensure!(
+            self.storage.database().free_bytes()? >= free,
+            "less than {} MiB are free",
+            free >> 20
+        );
         let response = self.transport.fetch_history(peer, request).await?;
         step(&response)
     }
@@ -123,7 +127,7 @@ impl Fetcher {
                 Err(error) => tracing::debug!(%error, "cannot check the trusted checkpoint"),
             }
             tokio::time::sleep(POLL).await;
-            let damaged = self.storage.damaged_segments();
+            let damaged = self.storage.segments().damaged_segments();
             retries.retain(|last, _| damaged.iter().any(|segment| segment.last == *last));
             for segment in damaged {
                 let (first, last) = (segment.first.0, segment.last.0);
@@ -192,7 +196,7 @@ impl Fetcher {
             healing.allow_gaps(&self.storage);
         }
         // The new file replaces the old one, so it may briefly use a part of the reserve.
-        let available = self.storage.free_bytes()?;
+        let available = self.storage.database().free_bytes()?;
         let free = self.reserve.min(available) / 2;
         if attempt.salvages {
             ensure!(available - free >= segment.bytes, "the disk has no room for a copy");

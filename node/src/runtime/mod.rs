@@ -100,11 +100,11 @@ impl Runtime for NodeRuntime {
         Ballast::new(config).release_if_needed().context("releasing the ballast file")?;
         let storage = Storage::open(path, config.storage_options(), Arc::clone(&metrics))?;
         // A backup can ask for this before the first pruning.
-        storage.set_require_archived(config.storage.require_archived);
+        storage.archive_guard().set_require_archived(config.storage.require_archived);
         identity.renew_if_spent(&storage)?;
         let key = identity.key.public_key().fingerprint();
-        storage.check_owner(key)?;
-        let genesis = storage.genesis()?;
+        storage.signer().check_owner(key)?;
+        let genesis = storage.chain().genesis()?;
         let reserve = config.storage.reserve_mb << 20;
         Ok(Arc::new(Store::new(storage, genesis, key, metrics, reserve)))
     }
@@ -119,18 +119,10 @@ impl Runtime for NodeRuntime {
         let config = &running.borrow().clone();
         let genesis = genesis.genesis;
         let storage = store.storage();
-        // This is dropped when a node that is told to stop gives up its start.
-        let starting = Arc::new(());
         let recovered = tokio::task::spawn_blocking({
-            let starting = Arc::downgrade(&starting);
             let (storage, genesis, key) =
                 (Arc::clone(&storage), genesis.clone(), key.public_key().clone());
-            move || -> anyhow::Result<_> {
-                let goes_on = || starting.strong_count() > 0;
-                storage.file_older(&genesis, goes_on)?;
-                anyhow::ensure!(goes_on(), "the node was stopped during startup");
-                Ok(storage.log().recover(&genesis, &key)?)
-            }
+            move || storage.log().recover(&genesis, &key)
         })
         .await??;
         let validators = Arc::clone(&recovered.validators);
@@ -158,7 +150,7 @@ impl Runtime for NodeRuntime {
                 "the trusted checkpoint is in a damaged segment, and is checked once that is healed"
             );
         }
-        for counted in storage.evidence(0, usize::MAX)?.0 {
+        for counted in storage.evidence().page(0, usize::MAX)?.0 {
             metrics.evidence(counted.offence.accused, counted.offence.kind.label());
         }
 
@@ -189,7 +181,7 @@ impl Runtime for NodeRuntime {
         let ends = {
             let (storage, genesis) = (Arc::clone(&storage), genesis.clone());
             move |first, bytes| {
-                storage.epoch_ends(&genesis, first, bytes).unwrap_or_else(|error| {
+                storage.chain().epoch_ends(&genesis, first, bytes).unwrap_or_else(|error| {
                     tracing::debug!(
                         %error,
                         "cannot serve a peer's request for epoch-change certificates"
@@ -208,7 +200,7 @@ impl Runtime for NodeRuntime {
         transport.follow_epochs(key, known)?;
         let history = Arc::clone(&storage);
         let respond = move |request: &[u8]| {
-            let serve = || history.serve_history(request);
+            let serve = || history.peer_server().serve_history(request);
             let served = run_nicer("creto-serve-old", Backfill::NICE, serve);
             served.unwrap_or_else(|_| serve()).unwrap_or_else(|error| {
                 tracing::debug!(%error, "cannot serve a peer's history request");
@@ -264,13 +256,13 @@ impl Runtime for NodeRuntime {
             },
             recovered,
         );
-        engine.catch_up_before_signing(storage.lost_records()?.unwrap_or_default());
+        engine.catch_up_before_signing(storage.orphans().lost_records()?.unwrap_or_default());
         if engine.executed() == genesis.opening() {
-            storage.set_flag(
+            storage.database().set_flag(
                 Flag::InitialSync,
                 engine.role() == cretoai_consensus::engine::Role::Learner,
             )?;
-            storage.set_flag(Flag::NeverBackedUp, genesis.origin.is_none())?;
+            storage.database().set_flag(Flag::NeverBackedUp, genesis.origin.is_none())?;
         }
         let recent = storage.recent_chain_hashes(engine.executed(), status::RECENT)?;
         let watch = Watch::start(

@@ -47,8 +47,8 @@ impl Orders {
 
     /// The newest state with its validators, from the store.
     pub(super) fn newest(&self) -> Result<(ChainState, Validators), Unreadable> {
-        let state = self.storage.state(&self.genesis)?;
-        let validators = self.storage.validators(&self.genesis, state.epoch)?;
+        let state = self.storage.chain().state(&self.genesis)?;
+        let validators = self.storage.chain().validators(&self.genesis, state.epoch)?;
         let validators = validators.ok_or(Unreadable::NoValidators(state.epoch))?;
         Ok((state, validators))
     }
@@ -56,7 +56,7 @@ impl Orders {
     /// The epoch, and the newest place in the chain that READY may name.
     pub(super) fn knows(&self) -> Result<(Epoch, Ready), Unreadable> {
         let (state, _) = self.newest()?;
-        let base = self.storage.base()?;
+        let base = self.storage.chain().base()?;
         if base.is_some_and(|base| !base.can_judge(state.time_ms, unix_ms())) {
             return Err(Unreadable::JudgesLater);
         }

@@ -38,8 +38,10 @@ impl ScrubThread {
             let sleep = |time| stopped.recv_timeout(time) == Err(RecvTimeoutError::Timeout);
             let pace = |bytes| sleep(Duration::from_secs_f64(bytes as f64 / rate));
             loop {
-                let has_more =
-                    storage.scrub(unix_ms(), interval_ms, pace).unwrap_or_else(|error| {
+                let has_more = storage
+                    .scrubber()
+                    .scrub(unix_ms(), interval_ms, pace)
+                    .unwrap_or_else(|error| {
                         tracing::warn!(%error, "the scrub failed; retrying");
                         false
                     });

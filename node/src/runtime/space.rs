@@ -26,7 +26,7 @@ impl SpaceMonitor {
         if now >= self.next_sample {
             self.next_sample = now + SAMPLE_INTERVAL;
             // The disk thread logs the error, and the last sample stays in force.
-            storage.free_bytes().into_iter().for_each(|free| vitals.free(free));
+            storage.database().free_bytes().into_iter().for_each(|free| vitals.free(free));
         }
     }
 
@@ -38,7 +38,7 @@ impl SpaceMonitor {
             return;
         }
         self.next_vertex = now.at + EMPTY_INTERVAL;
-        let needs_decisions = match storage.pruning_wait() {
+        let needs_decisions = match storage.pruner().pruning_wait() {
             Some(PruningWait::NoSnapshot(_) | PruningWait::ChainTime(_)) => true,
             Some(PruningWait::PartialBatch(last)) => last > engine.executed(),
             _ => false,

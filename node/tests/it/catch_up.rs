@@ -56,7 +56,7 @@ async fn old_volume_replays_compacted_epochs_of_both_protocols_and_is_stale() {
     for node in 0..3 {
         succeeds(command().args(["db", "compact", "--config"]).arg(home(node).join("node.toml")));
         let storage = open(&home(node).join("db"));
-        let response = storage.lane(NodeId(3), Height(1), Height(9)).unwrap();
+        let response = storage.peer_server().lane(NodeId(3), Height(1), Height(9)).unwrap();
         assert_eq!(response.map(Result::unwrap).collect::<Vec<_>>(), [Message::COMPACTED]);
     }
     fs::remove_dir_all(home(3)).unwrap();

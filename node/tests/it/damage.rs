@@ -24,22 +24,22 @@ async fn damage_that_a_backup_comes_upon_is_damage_of_the_node() {
     let (mut cluster, _) = decided(60);
     cluster.run_until("a checkpoint of all", |cluster| {
         let Validator { engine, storage, .. } = &cluster.validators[3];
-        let stable = storage.stable().unwrap();
+        let stable = storage.chain().stable().unwrap();
         stable.is_some_and(|stable| stable.state.sequence == engine.executed())
     });
     let signed = SignedGenesis::sign(cluster.genesis.clone(), &[&admin()]);
     let last = cluster.validators.pop().unwrap();
-    last.storage.put_genesis(&signed, key_of(&[4; 32]).fingerprint()).unwrap();
+    last.storage.signer().put_genesis(&signed, key_of(&[4; 32]).fingerprint()).unwrap();
     drop(last);
     let folder = cluster.folder.path().join("3");
     assert!(flip(&folder, &[BODIES]) > 0);
     let storage = Arc::new(open(&folder));
     let archive = Archive::new(Arc::clone(&storage), Arc::new(Metrics::new().unwrap()), 0);
     archive.open(Hash([1; 32])).unwrap();
-    assert_eq!(storage.damage(), None);
+    assert_eq!(storage.database().damage(), None);
     let mut pieces = archive.records(Sequence(1), Encoding::Frames).unwrap();
     while let Some(Ok(_)) = pieces.recv().await {}
-    assert!(storage.damage().is_some());
+    assert!(storage.database().damage().is_some());
 }
 
 fn db_command(home: &Path, arguments: &[&str]) -> Command {

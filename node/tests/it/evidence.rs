@@ -10,8 +10,10 @@ use cretoai_types::{Evidence, Hash, Height, NodeId, OffenceKind, SignedGenesis};
 fn evidence_that_counted_is_kept_by_every_store() {
     let mut cluster = Cluster::new(4);
     convict_fourth(&mut cluster);
-    let found: Vec<_> =
-        cluster.validators[..3].iter().map(|v| v.storage.evidence(0, 9).unwrap().0).collect();
+    let found: Vec<_> = cluster.validators[..3]
+        .iter()
+        .map(|v| v.storage.evidence().page(0, 9).unwrap().0)
+        .collect();
     assert!(found.iter().all(|one| *one == found[0]));
     let counted = &found[0][0];
     assert_eq!(
@@ -19,7 +21,7 @@ fn evidence_that_counted_is_kept_by_every_store() {
         (NodeId(3), OffenceKind::Fork(Height(1)))
     );
     assert!(matches!(counted.evidence, Evidence::Fork(..)));
-    assert_eq!(cluster.validators[0].storage.evidence(1, 9).unwrap(), (vec![], 1));
+    assert_eq!(cluster.validators[0].storage.evidence().page(1, 9).unwrap(), (vec![], 1));
 
     // The file verifies without anything else, and fails when a word in it is changed.
     let members = cluster.genesis.members();

@@ -201,7 +201,7 @@ async fn a_node_whose_key_was_replaced_starts_with_its_genesis_file() {
     let answer: serde_json::Value = serde_json::from_str(&finalised(to, b"old").await).unwrap();
     drop(node);
     let stale = Turn { writes: vec![Write::Stale], sync: true, ..Turn::default() };
-    open(&folder.join("node-0/db")).write(&stale).unwrap();
+    open(&folder.join("node-0/db")).log().write(&stale).unwrap();
     let _node = run(&folder, 0);
     // The chain has lost its only validator.
     let path = format!("GET /v1/payloads/{}?stale=true", answer["id"].as_str().unwrap());

@@ -46,7 +46,7 @@ fn inherited_by(
     let signed = SignedGenesis::sign(genesis, &[&admin()]);
     for (n, validator) in validators.into_iter().enumerate().take(volumes) {
         let owner = keys[n].public_key().fingerprint();
-        validator.storage.put_genesis(&signed, owner).unwrap();
+        validator.storage.signer().put_genesis(&signed, owner).unwrap();
         drop(validator);
         std::fs::rename(folder.path().join(n.to_string()), home(n).join("db")).unwrap();
     }

@@ -8,7 +8,6 @@ use crate::{
 use cretoai_client::{Credentials, Server};
 use cretoai_control::client::ControlClient;
 use cretoai_node::storage::Decided;
-use cretoai_store_harness::forget;
 use cretoai_types::{Epoch, Hash, Outcome, OutcomeLeaf, Sequence, Topic};
 use http_body_util::BodyExt;
 use serde_json::Value;
@@ -616,8 +615,7 @@ async fn a_real_node_streams_what_it_decides_and_ends_its_streams_when_it_stops(
     assert!(last["from"].as_u64().unwrap() >= expected, "{last}");
     assert_eq!(process.ended().await.code(), Some(0));
 
-    // A store of an earlier release has no index of topics. The node makes it before it serves.
-    forget(&volume.path().join("node-0/db"));
+    // The index of topics survives a restart.
     let process = start(volume.path(), own, &admin(), 0);
     process.ready().await;
     let listed = http(own.clients, "GET /v1/records?topic=even%20ones", b"").await.1;

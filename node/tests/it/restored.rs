@@ -21,10 +21,10 @@ pub(crate) fn joined_later(volume: &Path) -> (Vec<SecretKey>, SignedGenesis) {
         if n == 3 {
             old.restore(storage);
         }
-        storage.put_genesis(&signed, keys[n].public_key().fingerprint()).unwrap();
+        storage.signer().put_genesis(&signed, keys[n].public_key().fingerprint()).unwrap();
     });
     let is_covered = |validator: &Validator| {
-        let stable = validator.storage.stable().unwrap();
+        let stable = validator.storage.chain().stable().unwrap();
         stable.is_some_and(|stable| stable.state.sequence == validator.engine.executed())
     };
     decide(&mut cluster, (0..20).map(|n| until(40, n)));

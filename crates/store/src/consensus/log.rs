@@ -1,49 +1,21 @@
 //! Turns the engine's writes into write batches.
 
-use super::votes::{CHECKPOINT, MARK, NEW_VIEW, PREPARED, STALE, STATE, SUCCESSOR, VIEW_CHANGE};
+use super::ConsensusLog;
 use crate::{
-    ConsensusLog, Finalized, Storage, StorageError, index::Indexer, places_of, sync::lock,
+    error::StorageError,
+    schema::{
+        keys::{CHECKPOINT, MARK, NEW_VIEW, PREPARED, STALE, STATE, SUCCESSOR, VIEW_CHANGE},
+        rows::{Finalized, places_of},
+    },
+    write::indexer::Indexer,
 };
-use cretoai_consensus::engine::{Execution, Recovered, Turn, Write};
-use cretoai_types::{Genesis, PublicKey};
+use cretoai_consensus::engine::{Execution, Turn, Write};
 use rocksdb::WriteBatch;
 
 /// The first capacity of a turn's batch. A batch is copied each time that it outgrows its capacity.
 const BATCH_CAPACITY: usize = 128 << 10;
 
-impl Storage {
-    /// The consensus log.
-    #[must_use]
-    pub const fn log(&self) -> ConsensusLog<'_> {
-        ConsensusLog { store: self }
-    }
-
-    /// Shorthand for [`ConsensusLog::write`].
-    ///
-    /// # Errors
-    /// As there.
-    pub fn write(&self, turn: &Turn) -> Result<(), StorageError> {
-        self.log().write(turn)
-    }
-
-    /// Shorthand for [`ConsensusLog::copy`].
-    ///
-    /// # Errors
-    /// As there.
-    pub fn copy(&self, turn: &Turn) -> Result<(), StorageError> {
-        self.log().copy(turn)
-    }
-
-    /// Shorthand for [`ConsensusLog::recover`].
-    ///
-    /// # Errors
-    /// As there.
-    pub fn recover(&self, genesis: &Genesis, key: &PublicKey) -> Result<Recovered, StorageError> {
-        self.log().recover(genesis, key)
-    }
-}
-
-impl ConsensusLog<'_> {
+impl ConsensusLog {
     /// Writes a turn of the engine in one batch, durably if the turn asks for it.
     ///
     /// # Errors
@@ -54,17 +26,18 @@ impl ConsensusLog<'_> {
         if !joins {
             return self.write_turn(turn);
         }
-        let pruning = lock(&self.store.pruning);
+
+        let pruning = self.chain.lock_pruning();
         // A snapshot deletes vertices, so all rows before and after it keep their order.
         self.write_waiting()?;
-        self.store.commit(self.batch(turn)?, turn.sync)?;
-        self.store.publish_join()?;
-        self.store.free_segments(&pruning)?;
-        self.store.free_vertex_files(&pruning)
+        self.db.commit(self.batch(turn)?, turn.sync)?;
+        self.backfill.publish_join()?;
+        self.reclaimer.free_segments(&pruning)?;
+        self.reclaimer.free_vertex_files(&pruning)
     }
 
-    /// Writes a turn of a node that copies old records and signs nothing. Without the log, each byte
-    /// goes to the disk once. A crash takes back the newest of these turns, which others have.
+    /// Writes a turn of a node that copies old records and signs nothing. Without the log, each
+    /// byte goes to the disk once. A crash takes back the newest of these turns, which others have.
     ///
     /// # Errors
     /// As [`Self::write`].
@@ -74,26 +47,26 @@ impl ConsensusLog<'_> {
         }
         self.write_waiting()?;
         let batch = self.batch(turn)?;
-        *lock(&self.store.unlogged) = true;
-        self.store.commit_alike(batch)
+        *self.db.lock_writes() = true;
+        self.db.commit_unsynced(batch)
     }
 
     /// An empty batch for a turn. Its leading sync marker outlives the loss of the batch's end.
-    pub(crate) fn turn_batch(&self) -> WriteBatch {
+    pub(super) fn turn_batch(&self) -> WriteBatch {
         let mut batch = WriteBatch::with_capacity_bytes(BATCH_CAPACITY);
-        self.store.sync_marker.append_to(&mut batch);
+        self.db.sync_marker.append_to(&mut batch);
         batch
     }
 
     /// The rows of a turn, with its vertices in them.
-    pub(crate) fn batch(&self, turn: &Turn) -> Result<WriteBatch, StorageError> {
+    pub(super) fn batch(&self, turn: &Turn) -> Result<WriteBatch, StorageError> {
         let mut batch = self.turn_batch();
         self.put_writes(&mut batch, turn, turn.writes.iter())?;
         Ok(batch)
     }
 
     /// Adds the rows of some writes of a turn to a batch.
-    pub(crate) fn put_writes<'t>(
+    pub(super) fn put_writes<'t>(
         &self,
         batch: &mut WriteBatch,
         turn: &Turn,
@@ -105,37 +78,41 @@ impl ConsensusLog<'_> {
             Write::Execution(execution) => Some(&execution.record.proposal),
             _ => None,
         });
+
         if let Some(last) = last {
-            self.store.forget_expired(batch, last.time_ms)?;
+            self.recent.forget_expired(batch, last.time_ms)?;
         }
+
         for write in writes {
             match write {
-                Write::Vertex(vertex) => self.store.put_vertex(batch, vertex)?,
+                Write::Vertex(vertex) => self.tail.put_vertex(batch, vertex)?,
                 Write::Vote { vote, proposed } => self.put_vote(batch, vote, proposed.as_ref())?,
-                Write::Prepared(prepared) => self.store.put_signed(batch, PREPARED, prepared)?,
+                Write::Prepared(prepared) => {
+                    self.db.put_consensus_row(batch, PREPARED, prepared)?
+                }
                 Write::ViewChange(change) => {
-                    self.store.put_signed(batch, VIEW_CHANGE, change.as_ref())?
+                    self.db.put_consensus_row(batch, VIEW_CHANGE, change.as_ref())?
                 }
                 Write::NewView(new_view) => {
-                    self.store.put_signed(batch, NEW_VIEW, new_view.as_ref())?
+                    self.db.put_consensus_row(batch, NEW_VIEW, new_view.as_ref())?
                 }
                 Write::Checkpoint(checkpoint) => {
-                    self.store.put_signed(batch, CHECKPOINT, checkpoint)?
+                    self.db.put_consensus_row(batch, CHECKPOINT, checkpoint)?
                 }
-                Write::Mark(mark) => self.store.put_signed(batch, MARK, mark)?,
-                Write::Stale => self.store.put_signed(batch, STALE, &())?,
+                Write::Mark(mark) => self.db.put_consensus_row(batch, MARK, mark)?,
+                Write::Stale => self.db.put_consensus_row(batch, STALE, &())?,
                 Write::Stable(certificate) => {
                     self.put_stable(batch, certificate)?;
                     self.erase_votes(batch, turn, certificate.state.sequence)?;
                 }
                 Write::Proof(sequence, proof) => self.put_late_proof(batch, *sequence, proof)?,
-                Write::RangeProof(proof) => self.store.put_kept(batch, proof)?,
+                Write::RangeProof(proof) => self.proofs.put_kept(batch, proof)?,
                 Write::Execution(execution) => {
                     self.put_execution(batch, &mut indexer, turn, execution)?;
                     if last.is_some_and(|last| last.sequence == execution.record.proposal.sequence)
                     {
-                        self.store.put_signed(batch, STATE, &execution.state)?;
-                        self.store.put_filed(batch, execution.record.proposal.sequence)?;
+                        self.db.put_consensus_row(batch, STATE, &execution.state)?;
+                        self.topics.put_filed(batch, execution.record.proposal.sequence)?;
                     }
                 }
                 Write::Epoch { certificate, validators, state } => {
@@ -150,7 +127,7 @@ impl ConsensusLog<'_> {
 
     /// Writes a decision. All decisions of a batch share `indexer`, because outcomes must not
     /// depend on the number of decisions in one turn.
-    pub(crate) fn put_execution(
+    fn put_execution(
         &self,
         batch: &mut WriteBatch,
         indexer: &mut Indexer,
@@ -164,12 +141,14 @@ impl ConsensusLog<'_> {
             places: places_of(execution.vertices.iter().map(|(vertex, _)| vertex.as_ref())),
             outcomes: execution.vertices.iter().map(|(_, outcomes)| outcomes.clone()).collect(),
         };
+
         let vertices = execution.vertices.iter().map(|(vertex, _)| vertex.as_ref());
-        self.store.put_finalized(batch, indexer, &finalized, vertices)?;
+        self.records.put_finalized(batch, indexer, &finalized, vertices)?;
         if let Some(successor) = &execution.successor {
-            self.store.put_signed(batch, SUCCESSOR, successor.as_ref())?;
+            self.db.put_consensus_row(batch, SUCCESSOR, successor.as_ref())?;
         }
-        self.put_evidence(batch, execution)?;
+
+        self.evidence.put_evidence(batch, execution)?;
         self.note_state(execution)?;
         self.put_proof(batch, turn, execution)
     }

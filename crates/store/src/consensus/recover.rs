@@ -1,42 +1,24 @@
 //! The state that the engine gets back when a node starts.
 
+use super::ConsensusLog;
 use crate::{
-    CONSENSUS, ConsensusLog, History, METADATA, Storage, StorageError, VertexMetadata,
-    consensus::votes::{
-        COMMIT, NEW_VIEW, PREPARE, PREPARED, PROPOSED, STALE, STATE, SUCCESSOR, VIEW_CHANGE,
+    error::{StorageError, unless_segment},
+    schema::{
+        CONSENSUS, METADATA,
+        keys::{
+            COMMIT, NEW_VIEW, PREPARE, PREPARED, PROPOSED, STALE, STATE, SUCCESSOR, VIEW_CHANGE,
+        },
     },
-    tail::lanes::place,
+    tail::{keys::place, lanes::VertexMetadata},
 };
 use cretoai_consensus::engine::{Certified, Limits, Recovered};
 use cretoai_types::{
-    ChainState, CheckedVertex, Domain, Epoch, Genesis, Hash, Height, NodeId, Opening, PublicKey,
-    Sequence, Tip, Validators, Vertex, Vote,
+    ChainState, CheckedVertex, Domain, Epoch, Genesis, Height, NodeId, Opening, PublicKey,
+    Sequence, Tip, Vertex, Vote,
 };
 use std::sync::Arc;
 
-/// `None` for what is in a damaged segment, which must not keep a node from starting.
-fn unless_segment<T>(read: Result<Option<T>, StorageError>) -> Result<Option<T>, StorageError> {
-    match read {
-        Err(StorageError::Segment { .. }) => Ok(None),
-        read => read,
-    }
-}
-
-impl History {
-    /// The validators of an epoch that must be here.
-    pub(crate) fn validators_of(
-        &self,
-        genesis: &Genesis,
-        epoch: Epoch,
-    ) -> Result<Arc<Validators>, StorageError> {
-        let validators = self.validators(genesis, epoch)?;
-        validators
-            .map(Arc::new)
-            .ok_or_else(|| self.damaged(format!("the validators of epoch {epoch} are missing")))
-    }
-}
-
-impl ConsensusLog<'_> {
+impl ConsensusLog {
     /// Reads the state after the newest decision, and the newest signatures of the node with this
     /// key.
     ///
@@ -45,49 +27,54 @@ impl ConsensusLog<'_> {
     pub fn recover(&self, genesis: &Genesis, key: &PublicKey) -> Result<Recovered, StorageError> {
         let mut recovered = Recovered::at_genesis(genesis);
         let chain_id = genesis.chain_id();
-        if let Some(state) = self.store.get::<ChainState>(CONSENSUS, STATE)? {
-            recovered.validators = self.store.validators_of(genesis, state.epoch)?;
+        if let Some(state) = self.db.get::<ChainState>(CONSENSUS, STATE)? {
+            recovered.validators = self.chain.validators_of(genesis, state.epoch)?;
             if let Some(before) = state.epoch.0.checked_sub(1).map(Epoch) {
-                recovered.previous = Some(self.store.validators_of(genesis, before)?);
-                let certificate = self.store.epoch_certificate(before)?;
+                recovered.previous = Some(self.chain.validators_of(genesis, before)?);
+                let certificate = self.chain.epoch_certificate(before)?;
                 let certificate = certificate.ok_or_else(|| {
-                    self.store.damaged(format!("the end of epoch {before} is missing"))
+                    self.db.damaged(format!("the end of epoch {before} is missing"))
                 })?;
                 let end = &certificate.state;
                 recovered.opening = Opening { sequence: end.sequence, chain_hash: end.chain_hash };
                 recovered.opened_by = Some(Arc::new(certificate));
             }
+
             if state.successor.is_some() {
-                recovered.successor = self.store.get(CONSENSUS, SUCCESSOR)?.map(Arc::new);
+                recovered.successor = self.db.get(CONSENSUS, SUCCESSOR)?.map(Arc::new);
             }
-            let first = recovered.opening.sequence.max(self.store.before_first()?);
+
+            let first = recovered.opening.sequence.max(self.chain.before_first()?);
             recovered.certified = self.certified(first, state.sequence)?;
             recovered.state = state;
         }
-        recovered.recent = self.recent(recovered.state.time_ms)?;
+
+        recovered.recent = self.recent.recent(recovered.state.time_ms)?;
         let domain = Domain { chain_id, epoch: recovered.validators.epoch };
         let lanes: Vec<(NodeId, Tip)> =
             recovered.validators.ids().zip(recovered.state.tips.iter().copied()).collect();
         let own = recovered.validators.by_key(key).map(|member| member.id);
+
         for (author, tip) in lanes {
             self.recover_lane(&domain, author, tip, &mut recovered.undecided)?;
             if Some(author) == own {
                 recovered.left_behind = self.left_behind(&domain, author, tip)?;
             }
         }
-        recovered.view_change = self.store.get(CONSENSUS, VIEW_CHANGE)?.map(Arc::new);
-        recovered.new_view = self.store.get(CONSENSUS, NEW_VIEW)?.map(Arc::new);
-        recovered.prepared = self.store.get(CONSENSUS, PREPARED)?;
-        recovered.proposal = self.store.get(CONSENSUS, PROPOSED)?;
+
+        recovered.view_change = self.db.get(CONSENSUS, VIEW_CHANGE)?.map(Arc::new);
+        recovered.new_view = self.db.get(CONSENSUS, NEW_VIEW)?.map(Arc::new);
+        recovered.prepared = self.db.get(CONSENSUS, PREPARED)?;
+        recovered.proposal = self.db.get(CONSENSUS, PROPOSED)?;
         let votes: [Option<Vote>; 2] =
-            [self.store.get(CONSENSUS, PREPARE)?, self.store.get(CONSENSUS, COMMIT)?];
+            [self.db.get(CONSENSUS, PREPARE)?, self.db.get(CONSENSUS, COMMIT)?];
         recovered.votes = votes.into_iter().flatten().collect();
-        recovered.joined_ms = self.store.base()?.and_then(|base| base.joined_ms);
-        recovered.has_records = self.store.first()? <= recovered.state.sequence;
-        recovered.mark = self.store.mark()?.unwrap_or_default();
-        recovered.stale = self.store.get::<()>(CONSENSUS, STALE)?.is_some();
-        recovered.checkpoint = self.store.own_checkpoint()?;
-        recovered.stable = self.store.stable()?.map(Arc::new);
+        recovered.joined_ms = self.chain.base()?.and_then(|base| base.joined_ms);
+        recovered.has_records = self.chain.first()? <= recovered.state.sequence;
+        recovered.mark = self.signer.mark()?.unwrap_or_default();
+        recovered.stale = self.db.get::<()>(CONSENSUS, STALE)?.is_some();
+        recovered.checkpoint = self.signer.own_checkpoint()?;
+        recovered.stable = self.chain.stable()?.map(Arc::new);
         Ok(recovered)
     }
 
@@ -98,11 +85,13 @@ impl ConsensusLog<'_> {
         executed: Sequence,
     ) -> Result<Option<Certified>, StorageError> {
         for sequence in (opening.next().0..=executed.0).rev().map(Sequence) {
-            if let Some(proof) = self.store.proof(sequence)? {
+            if let Some(proof) = self.proofs.proof(sequence)? {
                 let chain_hash =
-                    match self.store.stable()?.filter(|it| it.state.sequence == sequence) {
-                        Some(stable) if self.store.is_sealed(sequence) => stable.state.chain_hash,
-                        _ => self.store.required_record(sequence)?.chain_hash,
+                    match self.chain.stable()?.filter(|stable| stable.state.sequence == sequence) {
+                        Some(stable) if self.segments.is_sealed(sequence) => {
+                            stable.state.chain_hash
+                        }
+                        _ => self.history.required_record(sequence)?.chain_hash,
                     };
                 return Ok(Some(Certified { sequence, chain_hash, proof }));
             }
@@ -125,21 +114,24 @@ impl ConsensusLog<'_> {
                 into.push(Arc::new(CheckedVertex::trusted(vertex, domain)));
             }
         };
-        if let Some(tip) = unless_segment(self.store.vertex(author, decided))? {
+
+        if let Some(tip) = unless_segment(self.history.vertex(author, decided))? {
             recall(tip);
         }
+
         let mut height = decided.height.next();
         loop {
-            let slot = self.store.tail_slots(author, height, height)?;
+            let slot = self.tail.tail_slots(author, height, height)?;
             if slot.is_empty() {
                 return Ok(());
             }
+
             for tip in slot {
                 let missing =
-                    || self.store.damaged(format!("vertex {} is indexed but missing", tip.id));
+                    || self.db.damaged(format!("vertex {} is indexed but missing", tip.id));
                 // An unsigned vertex counts only together with the record that orders it.
                 if let Some(vertex) =
-                    self.store.tail_vertex(author, tip)?.ok_or_else(missing)?.into_signed()
+                    self.tail.tail_vertex(author, tip)?.ok_or_else(missing)?.into_signed()
                 {
                     recall(vertex);
                 }
@@ -160,16 +152,17 @@ impl ConsensusLog<'_> {
         let mut height =
             Height(decided.height.0.saturating_sub(Limits::default().lane as u64)).next();
         loop {
-            let slot = self.store.tail_slots(author, height, height)?;
+            let slot = self.tail.tail_slots(author, height, height)?;
             if slot.is_empty() && height > decided.height {
                 return Ok(left);
             }
+
             for tip in slot {
                 // Most of them are decided, and their payloads need not be read.
-                if self.store.get::<VertexMetadata>(METADATA, &place(author, tip))?.is_some() {
+                if self.db.get::<VertexMetadata>(METADATA, &place(author, tip))?.is_some() {
                     continue;
                 }
-                let vertex = self.store.vertex(author, tip)?;
+                let vertex = self.history.vertex(author, tip)?;
                 if let Some(vertex) = vertex.filter(|vertex| vertex.header.epoch < domain.epoch) {
                     let domain = Domain { epoch: vertex.header.epoch, ..*domain };
                     left.push(Arc::new(CheckedVertex::trusted(vertex, &domain)));
@@ -177,28 +170,5 @@ impl ConsensusLog<'_> {
             }
             height = height.next();
         }
-    }
-}
-
-impl Storage {
-    /// Chain hashes of the newest `count` decisions, oldest first. They begin after a damaged
-    /// segment.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
-    pub fn recent_chain_hashes(
-        &self,
-        executed: Sequence,
-        count: u64,
-    ) -> Result<Vec<(Sequence, Hash)>, StorageError> {
-        let first = executed.0.saturating_sub(count).max(self.before_first()?.0) + 1;
-        let mut hashes = Vec::new();
-        for sequence in (first..=executed.0).map(Sequence) {
-            match unless_segment(self.required_record(sequence).map(Some))? {
-                Some(record) => hashes.push((sequence, record.chain_hash)),
-                None => hashes.clear(),
-            }
-        }
-        Ok(hashes)
     }
 }

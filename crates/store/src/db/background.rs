@@ -29,7 +29,10 @@ pub(crate) fn start() {
             env.set_background_threads(DATABASES);
             Ok(())
         };
-        if let Ok(Ok(Err(error))) = thread::Builder::new().spawn(start).map(|it| it.join()) {
+
+        if let Ok(Ok(Err(error))) =
+            thread::Builder::new().spawn(start).map(|starter| starter.join())
+        {
             tracing::warn!(
                 %error,
                 "cannot lower the priority of flushes and compactions; they may delay decisions"
@@ -62,7 +65,7 @@ pub fn run_nicer<T: Send>(name: &str, nice: i32, work: impl FnOnce() -> T + Send
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use super::start;
+    use super::*;
     use rustix::process::{Pid, getpriority_process};
     use std::fs;
 
@@ -72,12 +75,13 @@ mod tests {
             let own = getpriority_process(None).unwrap();
             start();
             let nice_of = |name: &str| {
-                let threads = fs::read_dir("/proc/self/task").unwrap().map(|it| it.unwrap());
-                let comm = |it: &fs::DirEntry| fs::read_to_string(it.path().join("comm"));
-                let named = threads.filter(|it| comm(it).is_ok_and(|comm| comm.trim() == name));
-                let ids = named.map(|it| it.file_name().to_string_lossy().parse().unwrap());
+                let threads = fs::read_dir("/proc/self/task").unwrap().map(|task| task.unwrap());
+                let comm = |task: &fs::DirEntry| fs::read_to_string(task.path().join("comm"));
+                let named = threads.filter(|task| comm(task).is_ok_and(|comm| comm.trim() == name));
+                let ids = named.map(|task| task.file_name().to_string_lossy().parse().unwrap());
                 ids.map(|id| getpriority_process(Pid::from_raw(id)).unwrap()).collect::<Vec<_>>()
             };
+
             assert_eq!(nice_of("rocksdb:high"), [(own + 5).min(19); 2]);
             assert_eq!(nice_of("rocksdb:low"), [(own + 15).min(19); 2]);
             assert_eq!(getpriority_process(None).unwrap(), own);

@@ -1,13 +1,16 @@
 //! The options of RocksDB and of its column families, each with its reason.
 
+use super::Database;
 use crate::{
-    CONSENSUS, Extent, FAMILIES, INDEX_HEIGHT, METADATA, PAYLOADS, RECENT, Storage, StorageError,
-    VERTICES, ids::catalog::IdCatalog,
+    error::StorageError,
+    schema::{
+        CONSENSUS, EXTENT_SIZE, FAMILIES, INDEX_HEIGHT, METADATA, PAYLOADS, RECENT, VERTICES,
+    },
 };
 use cretoai_types::NodeId;
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamilyDescriptor, DB, DBCompressionType,
-    DBRecoveryMode, LruCacheOptions, Options,
+    DBRecoveryMode, LruCacheOptions, Options, compaction_filter_factory::CompactionFilterFactory,
 };
 use std::path::Path;
 
@@ -38,11 +41,13 @@ pub(crate) fn db_options(options: StorageOptions) -> Options {
     // The MANIFEST names the closed logs with their synced lengths. Without these logs there is no
     // start. The newest log is not among them.
     db_options.set_track_and_verify_wals_in_manifest(true);
+
     // `power_loss` has truncated any torn tail, so an invalid record stops the start. RocksDB's
     // default would silently drop everything after it.
     db_options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
     db_options.set_db_write_buffer_size(options.write_buffer_bytes);
     db_options.set_max_total_wal_size(options.write_buffer_bytes as u64);
+
     // A start reads the whole MANIFEST, which grows with each flush. RocksDB's default rewrites it
     // at 1 GiB. It never does so below six times its compacted size.
     db_options.set_max_manifest_file_size(options.write_buffer_bytes / 64);
@@ -50,9 +55,11 @@ pub(crate) fn db_options(options: StorageOptions) -> Options {
     db_options.set_max_background_jobs(2);
     db_options.set_keep_log_file_num(4);
     db_options.set_max_log_file_size(16 << 20);
+
     // Write a table to the disk bit by bit while it is made. Written all at once at its end, it
     // would delay the fsyncs of votes.
     db_options.set_bytes_per_sync(1 << 20);
+
     // All column families are flushed together, so that a prefix of the batches survives.
     db_options.set_atomic_flush(true);
     db_options
@@ -81,10 +88,12 @@ pub(crate) fn family_options(cache: &Cache, name: &str) -> Options {
         table.set_partition_filters(true);
         table.set_pin_top_level_index_and_filter(true);
     }
+
     // Without them the store is only slower.
     let mut family = with_hints(name).unwrap_or_default();
     // With RocksDB's default of 2, all writes stop if a flush is still under way at the next one.
     family.set_max_write_buffer_number(3);
+
     // A memtable counts against the write buffer in whole arena blocks. With the default of 1 MiB,
     // one row in each family would overflow the smallest buffer and force a flush.
     family.set_arena_block_size(64 << 10);
@@ -94,6 +103,7 @@ pub(crate) fn family_options(cache: &Cache, name: &str) -> Options {
         PAYLOADS | CONSENSUS | RECENT => DBCompressionType::None,
         _ => DBCompressionType::Lz4,
     });
+
     if name == PAYLOADS {
         // Nearly all rows end up there, and a third of each is zeros.
         family.set_bottommost_compression_type(DBCompressionType::Lz4);
@@ -102,6 +112,7 @@ pub(crate) fn family_options(cache: &Cache, name: &str) -> Options {
         // next level. RocksDB's default is 256 MiB.
         family.set_max_bytes_for_level_base(16 << 20);
     }
+
     if matches!(name, PAYLOADS | RECENT) {
         // No client reads ranges of them, so they may have more young tables than the default of 4.
         // Ids are random, so merging a few tables writes the whole family again. Writes slow down
@@ -129,7 +140,7 @@ pub(crate) fn cache(bytes: usize) -> Cache {
 fn vertices_options(cache: &Cache) -> Options {
     let mut family = family_options(cache, VERTICES);
     family.set_enable_blob_files(true);
-    family.set_min_blob_size(Extent::SIZE as u64 + 1);
+    family.set_min_blob_size(EXTENT_SIZE as u64 + 1);
     family.set_blob_compression_type(DBCompressionType::Lz4);
     family.set_blob_cache(cache);
     family
@@ -157,22 +168,22 @@ pub(crate) fn families_with(cache: &Cache, has_recent: bool) -> Vec<ColumnFamily
 pub(crate) fn with_id_filter(
     mut families: Vec<ColumnFamilyDescriptor>,
     cache: &Cache,
-    ids: &IdCatalog,
+    filter: impl CompactionFilterFactory + 'static,
 ) -> Vec<ColumnFamilyDescriptor> {
     if let Some(family) = families.iter_mut().find(|family| family.name() == PAYLOADS) {
         let mut options = family_options(cache, PAYLOADS);
-        options.set_compaction_filter_factory(ids.clone());
+        options.set_compaction_filter_factory(filter);
         *family = ColumnFamilyDescriptor::new(PAYLOADS, options);
     }
     families
 }
 
-impl Storage {
+impl Database {
     /// Has LZ4 look at every eighth byte of a vertex only. It then passes over random payloads in
     /// less than half the time, and texts take 3 % more space.
     pub(crate) fn compress_quickly(&self) -> Result<(), StorageError> {
         let options = [("blob_compression_opts", "{level=-8}")];
-        self.db.set_options_cf(&self.family(VERTICES)?, &options).map_err(|e| self.failed(e))
+        self.rocks.set_options_cf(&self.family(VERTICES)?, &options).map_err(|e| self.failed(e))
     }
 
     /// Keeps the memory table of `payloads` small. Ids are random, so a new row misses the
@@ -180,7 +191,7 @@ impl Storage {
     pub(crate) fn flush_places_early(&self, options: StorageOptions) -> Result<(), StorageError> {
         let bytes = (options.write_buffer_bytes / 6).clamp(4 << 20, 64 << 20).to_string();
         let options = [("write_buffer_size", bytes.as_str())];
-        self.db.set_options_cf(&self.family(PAYLOADS)?, &options).map_err(|e| self.failed(e))
+        self.rocks.set_options_cf(&self.family(PAYLOADS)?, &options).map_err(|e| self.failed(e))
     }
 }
 
@@ -189,7 +200,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
-    use crate::metrics::StoreMetrics;
+    use crate::{metrics::StoreMetrics, storage::Storage};
     use rocksdb::WriteBatch;
     use std::{fs, sync::Arc};
 
@@ -204,21 +215,24 @@ mod tests {
                 Arc::new(StoreMetrics::unregistered().unwrap()),
             )
         };
+
         let current = || fs::read_to_string(directory.path().join("CURRENT")).unwrap();
         let storage = open().unwrap();
-        let (first, mut flushes) = (current(), 0_u32);
+        let first = current();
+        let mut flushes = 0_u32;
         while current() == first {
             flushes += 1;
             assert!(flushes < 500, "the MANIFEST only grows");
             let mut batch = WriteBatch::default();
-            storage.put(&mut batch, CONSENSUS, b"count", &flushes.to_le_bytes()).unwrap();
-            storage.commit(batch, false).unwrap();
-            storage.flush().unwrap();
+            storage.db.put(&mut batch, CONSENSUS, b"count", &flushes.to_le_bytes()).unwrap();
+            storage.db.commit(batch, false).unwrap();
+            storage.db.flush().unwrap();
         }
+
         drop(storage);
         let manifest = directory.path().join(current().trim_end());
         fs::write(&manifest, [fs::read(&manifest).unwrap(), vec![7; 100]].concat()).unwrap();
-        assert_eq!(open().unwrap().get(CONSENSUS, b"count").unwrap(), Some(flushes));
+        assert_eq!(open().unwrap().db.get(CONSENSUS, b"count").unwrap(), Some(flushes));
     }
 
     #[test]

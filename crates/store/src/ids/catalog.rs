@@ -1,9 +1,13 @@
 //! The list of id files, in memory and in the database. It changes only under the pruning lock.
 
-use super::file::{EXTENSION, IdFileInfo, PAGE};
+use super::{
+    IdIndex,
+    file::{EXTENSION, IdFileInfo, PAGE},
+};
 use crate::{
-    FORMAT, History, METADATA, Storage, StorageError,
+    error::StorageError,
     recovery::files::{is_lost, remove},
+    schema::{FORMAT, METADATA},
     sync::lock,
 };
 use cretoai_types::{Sequence, decode, encode};
@@ -19,34 +23,34 @@ use std::{
 pub(crate) const ID_CATALOG: u8 = 253;
 
 /// A registered range of records.
-pub(super) struct IdFile {
-    pub(super) info: IdFileInfo,
+pub(crate) struct IdFile {
+    pub(crate) info: IdFileInfo,
     /// Read by the first lookup.
-    pub(super) fences: OnceLock<Vec<u64>>,
+    pub(crate) fences: OnceLock<Vec<u64>>,
     /// Why the range is a gap.
-    pub(super) damage: OnceLock<String>,
+    pub(crate) damage: OnceLock<String>,
 }
 
 impl IdFile {
-    pub(super) fn new(info: IdFileInfo) -> Arc<Self> {
+    pub(crate) fn new(info: IdFileInfo) -> Arc<Self> {
         Arc::new(Self { info, fences: OnceLock::new(), damage: OnceLock::new() })
     }
 
     /// A range without a file. After a restart, the missing file makes it a gap again.
-    pub(super) fn gap(first: Sequence, last: Sequence) -> Arc<Self> {
+    pub(crate) fn gap(first: Sequence, last: Sequence) -> Arc<Self> {
         let damage = "the file is missing".to_owned().into();
         Arc::new(Self { info: IdFileInfo::new(first, last), fences: OnceLock::new(), damage })
     }
 
-    pub(super) fn is_gap(&self) -> bool {
+    pub(crate) fn is_gap(&self) -> bool {
         self.damage.get().is_some()
     }
 }
 
 /// The id files at one moment, oldest first.
-pub(super) type IdFiles = Arc<[Arc<IdFile>]>;
+pub(crate) type IdFiles = Arc<[Arc<IdFile>]>;
 
-pub(super) fn containing(files: &IdFiles, sequence: Sequence) -> Option<&Arc<IdFile>> {
+pub(crate) fn containing(files: &IdFiles, sequence: Sequence) -> Option<&Arc<IdFile>> {
     let file = files.get(files.partition_point(|file| file.info.last < sequence))?;
     (file.info.first <= sequence).then_some(file)
 }
@@ -56,11 +60,11 @@ pub(super) fn containing(files: &IdFiles, sequence: Sequence) -> Option<&Arc<IdF
 pub(crate) struct IdCatalog(Arc<Mutex<IdFiles>>);
 
 impl IdCatalog {
-    pub(super) fn files(&self) -> IdFiles {
+    pub(crate) fn files(&self) -> IdFiles {
         Arc::clone(&lock(&self.0))
     }
 
-    pub(super) fn has(&self, file: &IdFile) -> bool {
+    pub(crate) fn has(&self, file: &IdFile) -> bool {
         containing(&self.files(), file.info.last).is_some_and(|now| now.info == file.info)
     }
 
@@ -86,7 +90,7 @@ fn key(file: &IdFile) -> Vec<u8> {
     [[ID_CATALOG].as_slice(), &file.info.last.0.to_be_bytes()].concat()
 }
 
-impl History {
+impl IdIndex {
     /// Opens an id file and reads it. No descriptor is kept, so their number needs no limit.
     pub(super) fn read_id_file<T>(
         &self,
@@ -96,7 +100,7 @@ impl History {
         if let Some(what) = file.damage.get() {
             return Err(self.id_gap(file, what.clone()));
         }
-        let opened = File::open(self.segment_path(&file.info.name()));
+        let opened = File::open(self.segments.segment_path(&file.info.name()));
         opened.and_then(read).map_err(|error| self.id_file_failed(file, error))
     }
 
@@ -104,9 +108,9 @@ impl History {
     pub(super) fn id_file_failed(&self, file: &IdFile, error: io::Error) -> StorageError {
         if !is_lost(&error) && !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidData)
         {
-            return self.in_folder(error);
+            return self.db.io_failed(error);
         }
-        if file.damage.set(error.to_string()).is_ok() && self.ids.has(file) {
+        if file.damage.set(error.to_string()).is_ok() && self.catalog.has(file) {
             tracing::warn!(file = file.info.name(), %error, "an id file must be rebuilt");
         }
         self.id_gap(file, error.to_string())
@@ -114,7 +118,12 @@ impl History {
 
     fn id_gap(&self, file: &IdFile, what: String) -> StorageError {
         let IdFileInfo { first, last, .. } = file.info;
-        StorageError::IdGap { path: self.segment_path(&file.info.name()), first, last, what }
+        StorageError::IdGap {
+            path: self.segments.segment_path(&file.info.name()),
+            first,
+            last,
+            what,
+        }
     }
 
     /// Reads every byte of the id files that end in `first..=last`. Returns their errors.
@@ -132,36 +141,38 @@ impl History {
                 Ok(())
             })
         };
-        let files = self.ids.files();
+
+        let files = self.catalog.files();
         let chosen = files.iter().filter(|file| (first..=last).contains(&file.info.last));
         chosen.filter_map(|file| check(file).err()).collect()
     }
-}
 
-impl Storage {
     /// Reads the catalog. Opens no file.
-    pub(crate) fn load_id_catalog(&self) -> Result<(), StorageError> {
+    pub(crate) fn load_catalog(&self) -> Result<(), StorageError> {
         let mut options = ReadOptions::default();
         options.set_iterate_range(vec![ID_CATALOG]..vec![ID_CATALOG + 1]);
-        let rows = self.db.iterator_cf_opt(&self.family(METADATA)?, options, IteratorMode::Start);
+        let rows =
+            self.db.rocks.iterator_cf_opt(&self.db.family(METADATA)?, options, IteratorMode::Start);
         let files = rows.map(|row| {
-            let (_, value) = row.map_err(|e| self.failed(e))?;
-            decode(&value).map(IdFile::new).map_err(|e| self.unreadable(&e))
+            let (_, value) = row.map_err(|e| self.db.failed(e))?;
+            decode(&value).map(IdFile::new).map_err(|e| self.db.unreadable(&e))
         });
-        *lock(&self.ids.0) = files.collect::<Result<_, _>>()?;
+
+        *lock(&self.catalog.0) = files.collect::<Result<_, _>>()?;
         Ok(())
     }
 
     /// Deletes the unregistered files that a crash left, and turns missing ones into gaps.
     pub(crate) fn open_id_files(&self) -> Result<(), StorageError> {
-        let registered = self.ids.names();
-        for name in self.segment_names()? {
+        let registered = self.catalog.names();
+        for name in self.segments.segment_names()? {
             if name.ends_with(EXTENSION) && !registered.contains(&name) {
-                remove(&self.segment_path(&name)).map_err(|e| self.in_folder(e))?;
+                remove(&self.segments.segment_path(&name)).map_err(|e| self.db.io_failed(e))?;
             }
         }
-        for file in self.ids.files().iter() {
-            if let Err(error) = fs::metadata(self.segment_path(&file.info.name())) {
+
+        for file in self.catalog.files().iter() {
+            if let Err(error) = fs::metadata(self.segments.segment_path(&file.info.name())) {
                 self.id_file_failed(file, error);
             }
             // The last run may have stopped before it swept these rows.
@@ -177,20 +188,23 @@ impl Storage {
         new: &[Arc<IdFile>],
         _pruning: &MutexGuard<'_, ()>,
     ) -> Result<(), StorageError> {
-        self.raise_format(FORMAT)?;
-        let (mut batch, family) = (WriteBatch::default(), self.family(METADATA)?);
+        self.db.raise_format(FORMAT)?;
+        let mut batch = WriteBatch::default();
+        let family = self.db.family(METADATA)?;
         old.iter().for_each(|file| batch.delete_cf(&family, key(file)));
         new.iter().for_each(|file| batch.put_cf(&family, key(file), encode(&file.info)));
+
         // Compactions drop rows as soon as the list in memory covers them, and bypass the WAL.
-        self.commit_catalog(batch)?;
-        let mut files = self.ids.files().to_vec();
+        self.db.commit_catalog(batch)?;
+        let mut files = self.catalog.files().to_vec();
         files.retain(|file| old.iter().all(|old| old.info != file.info));
         files.extend_from_slice(new);
         files.sort_by_key(|file| file.info.last);
-        *lock(&self.ids.0) = files.into();
+        *lock(&self.catalog.0) = files.into();
+
         for name in old.iter().map(|file| file.info.name()) {
             if new.iter().all(|file| file.info.name() != name) {
-                remove(&self.segment_path(&name)).map_err(|e| self.in_folder(e))?;
+                remove(&self.segments.segment_path(&name)).map_err(|e| self.db.io_failed(e))?;
             }
         }
         Ok(())
@@ -202,7 +216,7 @@ impl Storage {
         base: Sequence,
         pruning: &MutexGuard<'_, ()>,
     ) -> Result<(), StorageError> {
-        let files = self.ids.files();
+        let files = self.catalog.files();
         match &files[..files.partition_point(|file| file.info.last <= base)] {
             [] => Ok(()),
             pruned => self.replace_id_files(pruned, &[], pruning),

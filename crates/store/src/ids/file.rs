@@ -13,33 +13,33 @@ use std::{
     os::unix::fs::FileExt,
 };
 
-pub(super) const EXTENSION: &str = ".ids";
-pub(super) const PAGE: usize = 4_096;
+pub(crate) const EXTENSION: &str = ".ids";
+pub(crate) const PAGE: usize = 4_096;
 const CHECKSUM: usize = 4;
 const COUNT: usize = 2;
 const MAX_ENTRY: usize = 6 + 10 + 5;
 
 /// The first 40 bits of an id. Among a billion payloads, one lookup in a thousand has a false hit.
-pub(super) const fn short_hash(id: &Hash) -> u64 {
+pub(crate) const fn short_hash(id: &Hash) -> u64 {
     let [a, b, c, d, e, ..] = id.0;
     u64::from_be_bytes([0, 0, 0, a, b, c, d, e])
 }
 
 /// An executed payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct Entry {
-    pub(super) hash: u64,
-    pub(super) sequence: Sequence,
+pub(crate) struct Entry {
+    pub(crate) hash: u64,
+    pub(crate) sequence: Sequence,
     /// Its position among all payloads of the record.
-    pub(super) index: u32,
+    pub(crate) index: u32,
 }
 
 /// The catalog row of an id file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub(super) struct IdFileInfo {
-    pub(super) first: Sequence,
-    pub(super) last: Sequence,
-    pub(super) entries: u64,
+pub(crate) struct IdFileInfo {
+    pub(crate) first: Sequence,
+    pub(crate) last: Sequence,
+    pub(crate) entries: u64,
     pages: u64,
     /// Random, so that no other file with the same name passes the checksums.
     salt: u64,
@@ -51,20 +51,20 @@ fn invalid(reason: &str) -> io::Error {
 
 impl IdFileInfo {
     /// Describes a file that is not written yet.
-    pub(super) fn new(first: Sequence, last: Sequence) -> Self {
+    pub(crate) fn new(first: Sequence, last: Sequence) -> Self {
         Self { first, last, entries: 0, pages: 0, salt: rand::random() }
     }
 
-    pub(super) fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         format!("{:012}-{:012}{EXTENSION}", self.first.0, self.last.0)
     }
 
-    pub(super) const fn bytes(&self) -> u64 {
+    pub(crate) const fn bytes(&self) -> u64 {
         self.pages * (PAGE as u64 + 8) + CHECKSUM as u64
     }
 
     /// An estimate of the bytes that the records before `sequence` take.
-    pub(super) fn bytes_before(&self, sequence: Sequence) -> u64 {
+    pub(crate) fn bytes_before(&self, sequence: Sequence) -> u64 {
         let records = self.last.next().0 - self.first.0;
         self.bytes().saturating_mul(sequence.0.saturating_sub(self.first.0).min(records)) / records
     }
@@ -87,7 +87,7 @@ impl IdFileInfo {
     }
 
     /// Reads the last hash of each page.
-    pub(super) fn fences(&self, file: &File) -> io::Result<Vec<u64>> {
+    pub(crate) fn fences(&self, file: &File) -> io::Result<Vec<u64>> {
         let bytes = self.read(file, self.pages, self.pages as usize * 8)?;
         Ok(bytes.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect())
     }
@@ -97,10 +97,12 @@ impl IdFileInfo {
         let bytes = self.read(file, page, PAGE - CHECKSUM)?;
         let parse = || {
             let (count, mut rest) = bytes.split_first_chunk::<COUNT>()?;
-            let (mut entries, mut hash) = (Vec::new(), 0_u64);
+            let mut entries = Vec::new();
+            let mut hash = 0_u64;
             for _ in 0..u16::from_le_bytes(*count) {
                 hash = hash.checked_add(varint::take(&mut rest)?)?;
-                let (offset, index) = (varint::take(&mut rest)?, varint::take(&mut rest)?);
+                let offset = varint::take(&mut rest)?;
+                let index = varint::take(&mut rest)?;
                 if hash > highest {
                     break;
                 } else if hash >= lowest {
@@ -114,7 +116,7 @@ impl IdFileInfo {
     }
 
     /// Reads the entries with a hash. They may span pages.
-    pub(super) fn find(&self, file: &File, fences: &[u64], hash: u64) -> io::Result<Vec<Entry>> {
+    pub(crate) fn find(&self, file: &File, fences: &[u64], hash: u64) -> io::Result<Vec<Entry>> {
         let first = fences.partition_point(|last| *last < hash);
         let end = fences.len().min(fences.partition_point(|last| *last <= hash) + 1);
         let pages = (first..end).map(|page| self.page(file, page as u64, hash, hash));
@@ -122,14 +124,14 @@ impl IdFileInfo {
     }
 
     /// Reads all entries in order, and checks that [`Self::find`] leads to them.
-    pub(super) fn scan(self, file: File) -> io::Result<Scanner> {
+    pub(crate) fn scan(self, file: File) -> io::Result<Scanner> {
         let fences = self.fences(&file)?;
         Ok(Scanner { info: self, file, fences, next_page: 0, entries: Vec::new().into_iter() })
     }
 }
 
 /// A sequential reader of an id file.
-pub(super) struct Scanner {
+pub(crate) struct Scanner {
     info: IdFileInfo,
     file: File,
     fences: Vec<u64>,
@@ -139,17 +141,18 @@ pub(super) struct Scanner {
 
 impl Scanner {
     /// Moves to the next page. Returns false at the end.
-    pub(super) fn next_page(&mut self) -> io::Result<bool> {
+    pub(crate) fn next_page(&mut self) -> io::Result<bool> {
         let Some(fence) = self.fences.get(self.next_page) else { return Ok(false) };
         let entries = self.info.page(&self.file, self.next_page as u64, 0, u64::MAX)?;
         if entries.last().is_none_or(|last| last.hash != *fence) {
             return Err(invalid("a page does not end with its listed hash"));
         }
-        (self.entries, self.next_page) = (entries.into_iter(), self.next_page + 1);
+        self.entries = entries.into_iter();
+        self.next_page += 1;
         Ok(true)
     }
 
-    pub(super) fn next_entry(&mut self) -> io::Result<Option<Entry>> {
+    pub(crate) fn next_entry(&mut self) -> io::Result<Option<Entry>> {
         if self.entries.len() == 0 {
             self.next_page()?;
         }
@@ -158,7 +161,7 @@ impl Scanner {
 }
 
 /// Writes sorted entries as an id file.
-pub(super) struct Writer<W> {
+pub(crate) struct Writer<W> {
     output: W,
     info: IdFileInfo,
     fences: Vec<u8>,
@@ -169,22 +172,25 @@ pub(super) struct Writer<W> {
 }
 
 impl<W: Write> Writer<W> {
-    pub(super) fn new(output: W, first: Sequence, last: Sequence) -> Self {
+    pub(crate) fn new(output: W, first: Sequence, last: Sequence) -> Self {
         let info = IdFileInfo::new(first, last);
         Self { output, info, fences: Vec::new(), page: vec![0; COUNT], count: 0, hash: 0 }
     }
 
-    pub(super) fn push(&mut self, entry: Entry) -> io::Result<()> {
+    pub(crate) fn push(&mut self, entry: Entry) -> io::Result<()> {
         if entry.hash < self.hash || !(self.info.first..=self.info.last).contains(&entry.sequence) {
             return Err(invalid("an entry is out of order or out of range"));
         }
+
         if self.page.len() + MAX_ENTRY + CHECKSUM > PAGE {
             self.end_page()?;
         }
+
         varint::put(&mut self.page, entry.hash - if self.count == 0 { 0 } else { self.hash });
         varint::put(&mut self.page, entry.sequence.0 - self.info.first.0);
         varint::put(&mut self.page, entry.index.into());
-        (self.hash, self.count) = (entry.hash, self.count + 1);
+        self.hash = entry.hash;
+        self.count += 1;
         self.info.entries += 1;
         Ok(())
     }
@@ -200,7 +206,7 @@ impl<W: Write> Writer<W> {
         Ok(())
     }
 
-    pub(super) fn finish(mut self) -> io::Result<(W, IdFileInfo)> {
+    pub(crate) fn finish(mut self) -> io::Result<(W, IdFileInfo)> {
         if self.count > 0 {
             self.end_page()?;
         }
@@ -224,6 +230,7 @@ mod tests {
             let sequence = Sequence(7 + u64::from(n / 500));
             Entry { hash: rng.random_range(0..hashes), sequence, index: n % 500 }
         };
+
         let mut entries: Vec<_> = (0..count).map(entry).collect();
         entries.sort_unstable();
         let mut writer = Writer::new(tempfile::tempfile().unwrap(), Sequence(7), Sequence(999));
@@ -266,6 +273,7 @@ mod tests {
             assert!(scan(info, &file).is_err(), "byte {at}");
             file.write_all_at(&[bytes[at]], at as u64).unwrap();
         }
+
         assert!(scan(info, &written(1_000, 1 << 40).1).is_err());
         file.write_all_at(&bytes[PAGE..2 * PAGE], 0).unwrap();
         assert!(info.find(&file, &info.fences(&file).unwrap(), entries[0].hash).is_err());

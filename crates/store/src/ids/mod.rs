@@ -17,9 +17,109 @@
 //!   segments.
 //! - A turn of the engine reads no id file, so a gap never stops consensus.
 
-mod build;
+pub(crate) mod build;
 pub(crate) mod catalog;
-mod file;
-mod lookup;
+pub(crate) mod file;
 pub(crate) mod replayed;
-pub(crate) mod sweep;
+mod sweep;
+
+use crate::{
+    chain::Chain,
+    db::Database,
+    error::StorageError,
+    schema::{PAYLOADS, rows::Location},
+    sealed::Segments,
+};
+use catalog::{IdCatalog, IdFile, containing};
+use cretoai_types::{Hash, Outcome, Payload, Sequence};
+use file::{Entry, short_hash};
+use std::sync::{Arc, Mutex};
+use sweep::IdSweep;
+
+/// The index from a payload id to its location: the rows in `payloads`, and the id files.
+pub struct IdIndex {
+    db: Arc<Database>,
+    chain: Arc<Chain>,
+    segments: Arc<Segments>,
+    pub(crate) catalog: IdCatalog,
+    id_sweep: Mutex<IdSweep>,
+}
+
+impl IdIndex {
+    pub(crate) fn new(
+        db: &Arc<Database>,
+        chain: &Arc<Chain>,
+        segments: &Arc<Segments>,
+        catalog: IdCatalog,
+    ) -> Self {
+        Self {
+            db: Arc::clone(db),
+            chain: Arc::clone(chain),
+            segments: Arc::clone(segments),
+            catalog,
+            id_sweep: Mutex::default(),
+        }
+    }
+
+    /// The row of a payload in a retained record. Reads no id file and no segment.
+    pub(crate) fn location_row(&self, id: &Hash) -> Result<Option<Location>, StorageError> {
+        let Some(location) = self.db.get::<Location>(PAYLOADS, &id.0)? else { return Ok(None) };
+        let base = self.chain.base()?.map_or(Sequence(0), |base| base.sequence);
+        Ok(Some(location).filter(|location| location.sequence > base))
+    }
+
+    /// The column family of the rows.
+    pub(crate) fn rows(&self) -> Result<Arc<rocksdb::BoundColumnFamily<'_>>, StorageError> {
+        self.db.family(PAYLOADS)
+    }
+
+    /// Whether a payload may have executed in a record that is not retained.
+    pub(crate) fn may_have_executed_before_base(
+        &self,
+        payload: &Payload,
+    ) -> Result<bool, StorageError> {
+        Ok(self.chain.base()?.is_some_and(|base| base.may_have_executed(payload)))
+    }
+
+    /// The number of files that a lookup of an unknown id reads.
+    #[must_use]
+    pub fn id_file_count(&self) -> usize {
+        self.catalog.files().len()
+    }
+
+    pub(crate) fn hits(&self, file: &IdFile, id: &Hash) -> Result<Vec<Entry>, StorageError> {
+        self.read_id_file(file, |opened| {
+            let fences = match file.fences.get() {
+                Some(fences) => fences,
+                None => {
+                    let fences = file.info.fences(&opened)?;
+                    file.fences.get_or_init(|| fences)
+                }
+            };
+            file.info.find(&opened, fences, short_hash(id))
+        })
+    }
+
+    /// Whether the index lists an executed payload at its position. A gap passes, because
+    /// [`Self::check_id_files`] reports it once for all its payloads.
+    pub(crate) fn is_indexed(
+        &self,
+        id: &Hash,
+        sequence: Sequence,
+        index: u32,
+    ) -> Result<bool, StorageError> {
+        let row = self.location_row(id)?;
+        let files = self.catalog.files();
+        let is_in_row = row.is_some_and(|row| (row.sequence, row.index) == (sequence, index));
+        let Some(file) = containing(&files, sequence) else { return Ok(is_in_row) };
+
+        if !is_in_row && row.is_some_and(|row| row.outcome == Outcome::Executed) {
+            return Ok(false);
+        }
+
+        match self.hits(file, id) {
+            Err(StorageError::IdGap { .. }) => Ok(true),
+            hits => Ok(hits?.contains(&Entry { hash: short_hash(id), sequence, index })),
+        }
+    }
+}

@@ -5,9 +5,10 @@
 //! too many wait, the id file is built from the segment.
 
 use super::file::{Entry, short_hash};
-use crate::{Storage, sync::lock};
+use crate::sync::lock;
 use cretoai_archive::Taken;
 use cretoai_types::{Outcome, Sequence};
+use std::sync::Mutex;
 
 /// Indexing is not deferred once this many ids wait, and no further ones are kept.
 const MAX_ENTRIES: usize = 1 << 19;
@@ -27,10 +28,15 @@ impl ReplayedIds {
     /// Adds the payloads of the next frame.
     pub(crate) fn add(&mut self, taken: &Taken) {
         let (sequence, first, ids, outcomes) = match (&taken.vertex, &taken.unsigned) {
-            (Some(it), _) => (it.sequence, it.first, it.vertex.payload_ids(), &it.outcomes),
-            (_, Some(it)) => (it.sequence, it.first, &it.payload_ids[..], &it.outcomes),
+            (Some(signed), _) => {
+                (signed.sequence, signed.first, signed.vertex.payload_ids(), &signed.outcomes)
+            }
+            (_, Some(unsigned)) => {
+                (unsigned.sequence, unsigned.first, &unsigned.payload_ids[..], &unsigned.outcomes)
+            }
             (None, None) => return,
         };
+
         for (index, (id, outcome)) in (first..).zip(ids.iter().zip(outcomes)) {
             if *outcome == Outcome::Executed || planted!(ReplayListsAllOutcomes) {
                 self.entries.push(Entry { hash: short_hash(id), sequence, index });
@@ -39,10 +45,14 @@ impl ReplayedIds {
     }
 }
 
-impl Storage {
+/// The ids that wait for their id file.
+#[derive(Default)]
+pub(crate) struct ReplayCache(Mutex<Option<ReplayedIds>>);
+
+impl ReplayCache {
     /// Keeps the ids of a segment that was just registered, if they continue those that wait.
-    pub(crate) fn keep_replayed_ids(&self, mut new: ReplayedIds) {
-        match &mut *lock(&self.replayed_ids) {
+    pub(crate) fn keep(&self, mut new: ReplayedIds) {
+        match &mut *lock(&self.0) {
             Some(kept) if kept.last.next() == new.first && kept.entries.len() < MAX_ENTRIES => {
                 kept.last = new.last;
                 kept.entries.append(&mut new.entries);
@@ -52,25 +62,23 @@ impl Storage {
         }
     }
 
-    pub(crate) fn has_many_replayed_ids(&self) -> bool {
-        lock(&self.replayed_ids).as_ref().is_some_and(|kept| kept.entries.len() >= MAX_ENTRIES)
+    pub(crate) fn is_full(&self) -> bool {
+        lock(&self.0).as_ref().is_some_and(|kept| kept.entries.len() >= MAX_ENTRIES)
     }
 
     /// Removes the ids of the records from `first` on, at most up to `last`, if they are here.
     /// Returns them with the last record that they cover. The ids of earlier records are dropped.
-    pub(super) fn take_replayed_ids(
-        &self,
-        first: Sequence,
-        last: Sequence,
-    ) -> Option<(Vec<Entry>, Sequence)> {
-        let mut slot = lock(&self.replayed_ids);
+    pub(super) fn take(&self, first: Sequence, last: Sequence) -> Option<(Vec<Entry>, Sequence)> {
+        let mut slot = lock(&self.0);
         let mut kept =
             slot.take_if(|kept| kept.first <= first).filter(|kept| first <= kept.last)?;
         let last = last.min(kept.last);
-        let later = kept.entries.split_off(kept.entries.partition_point(|it| it.sequence <= last));
+        let later =
+            kept.entries.split_off(kept.entries.partition_point(|entry| entry.sequence <= last));
         if last < kept.last {
             *slot = Some(ReplayedIds { first: last.next(), last: kept.last, entries: later });
         }
+
         kept.entries.retain(|entry| entry.sequence >= first);
         Some((kept.entries, last))
     }

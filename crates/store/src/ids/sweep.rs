@@ -1,8 +1,15 @@
 //! Drops the rows that id files have made redundant. A compaction filter does that, because
 //! deleting a random key costs as much as writing it.
 
-use super::catalog::{IdCatalog, IdFiles, containing};
-use crate::{Location, PAYLOADS, Storage, StorageError, sync::lock};
+use super::{
+    IdIndex,
+    catalog::{IdCatalog, IdFiles, containing},
+};
+use crate::{
+    error::StorageError,
+    schema::{PAYLOADS, rows::Location},
+    sync::lock,
+};
 use cretoai_types::{Outcome, decode};
 use rocksdb::{
     BottommostLevelCompaction, CompactOptions,
@@ -61,11 +68,13 @@ pub(crate) struct IdSweep {
     finished: Option<Instant>,
 }
 
-impl Storage {
+impl IdIndex {
     fn id_rows(&self) -> Result<u64, StorageError> {
-        let rows =
-            self.db.property_int_value_cf(&self.family(PAYLOADS)?, "rocksdb.estimate-num-keys");
-        Ok(rows.map_err(|e| self.failed(e))?.unwrap_or_default())
+        let rows = self
+            .db
+            .rocks
+            .property_int_value_cf(&self.db.family(PAYLOADS)?, "rocksdb.estimate-num-keys");
+        Ok(rows.map_err(|e| self.db.failed(e))?.unwrap_or_default())
     }
 
     /// Compacts the next range of ids. A sweep begins once half of the rows may be redundant.
@@ -85,19 +94,21 @@ impl Storage {
             };
         let running = sweep.running.or(is_due.then_some((0, sweep.redundant_rows)));
         let Some((from, swept_rows)) = running else { return Ok(false) };
+
         let surviving = rows.saturating_sub(sweep.redundant_rows);
         drop(sweep);
         // A step may rewrite all tables, and a full disk would stop the engine.
         let needed = surviving.saturating_mul(ROW_BYTES).saturating_add(reserve / 2);
-        if self.free_bytes().map_err(|e| self.in_folder(e))? < needed {
+        if self.db.free_bytes().map_err(|e| self.db.io_failed(e))? < needed {
             return Ok(false);
         }
+
         let width = ((1 << 16) - u64::from(from)).div_ceil(rows / STEP_ROWS + 1);
         let to = u16::try_from(u64::from(from) + width).ok();
         let mut options = CompactOptions::default();
         options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
         let [start, end] = [Some(from), to].map(|prefix| prefix.map(u16::to_be_bytes));
-        self.db.compact_range_cf_opt(&self.family(PAYLOADS)?, start, end, &options);
+        self.db.rocks.compact_range_cf_opt(&self.db.family(PAYLOADS)?, start, end, &options);
         let mut sweep = lock(&self.id_sweep);
         sweep.running = to.map(|next| (next, swept_rows));
         if to.is_none() {
@@ -111,7 +122,7 @@ impl Storage {
     /// rows and their tombstones, and a third of the tables above the last level, which are not
     /// compressed yet.
     fn id_row_garbage(&self) -> Result<u64, StorageError> {
-        let mut tables = self.db.live_files().map_err(|e| self.failed(e))?;
+        let mut tables = self.db.rocks.live_files().map_err(|e| self.db.failed(e))?;
         tables.retain(|table| table.column_family_name == PAYLOADS);
         let rows = tables.iter().map(|table| 2 * table.num_deletions).sum::<u64>();
         let rows = rows.saturating_add(lock(&self.id_sweep).redundant_rows);
@@ -120,15 +131,18 @@ impl Storage {
             .iter()
             .filter(|table| table.level < last_level && !planted!(LimitSkipsCompression));
         let padding = uncompressed.map(|table| table.size as u64 / 3).sum::<u64>();
-        Ok(rows.saturating_mul(ROW_BYTES).saturating_add(padding).min(self.family_bytes(PAYLOADS)?))
+        Ok(rows
+            .saturating_mul(ROW_BYTES)
+            .saturating_add(padding)
+            .min(self.db.family_bytes(PAYLOADS)?))
     }
 
     /// Compacts all rows of ids, if an eighth of them may be garbage. Ids are random, so that
     /// rewrites every table. Returns an upper bound of the garbage that is left. The caller holds
     /// the sealing lock.
-    pub(crate) fn compact_id_rows(&self) -> Result<u64, StorageError> {
-        let is_due = self.id_row_garbage()? > self.family_bytes(PAYLOADS)? / 8;
-        if is_due && self.compact_family(PAYLOADS)? {
+    pub(crate) fn compact_id_rows(&self, reserve: u64) -> Result<u64, StorageError> {
+        let is_due = self.id_row_garbage()? > self.db.family_bytes(PAYLOADS)? / 8;
+        if is_due && self.db.compact_family(PAYLOADS, reserve)? {
             *lock(&self.id_sweep) =
                 IdSweep { finished: Some(Instant::now()), ..IdSweep::default() };
         }

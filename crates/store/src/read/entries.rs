@@ -1,11 +1,11 @@
 //! The executed payloads of a record that have a topic, with their data.
 
-use crate::{History, StorageError};
+use super::History;
+use crate::error::StorageError;
 use cretoai_entry::{EntryView, ExecutedPayload};
 use cretoai_ledger::{RecordData, RecordSource, rebuilding};
 use cretoai_search::ScanPayload;
 use cretoai_types::{Hash, Sequence};
-use std::sync::atomic::Ordering;
 
 impl History {
     /// Calls `each` with the entries of a record, in order. With `wanted`, which is
@@ -21,8 +21,8 @@ impl History {
         wanted: Option<&[u32]>,
         each: &mut dyn FnMut(EntryView),
     ) -> Result<Option<Hash>, StorageError> {
-        self.executed(chain_id, sequence, wanted, &mut |it| {
-            it.view().into_iter().for_each(&mut *each)
+        self.executed(chain_id, sequence, wanted, &mut |payload| {
+            payload.view().into_iter().for_each(&mut *each)
         })
     }
 
@@ -53,7 +53,7 @@ impl History {
     ) -> Result<Option<Hash>, StorageError> {
         let Some(record) = self.source(chain_id).record(sequence)? else { return Ok(None) };
         // The bound is read after the record, whose write raised it first.
-        if sequence.0 <= self.last_with_topic.load(Ordering::Acquire) {
+        if sequence <= self.topics.last_with_topic() {
             cretoai_ledger::executed_as_stored(&record, wanted, each)?;
         }
         Ok(Some(record.head().chain_hash))

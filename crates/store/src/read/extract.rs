@@ -1,8 +1,9 @@
 //! The pages of an extract. A page depends only on its records, so all nodes cut it alike.
 
-use crate::{History, StorageError};
+use super::History;
+use crate::error::StorageError;
 use cretoai_erasure::Masks;
-use cretoai_types::{Hash, SignedGenesis};
+use cretoai_types::Hash;
 use cretoai_verify::extract::{Cursor, Page, Scope};
 
 impl History {
@@ -18,14 +19,5 @@ impl History {
         at: Cursor,
     ) -> Result<Option<Page>, StorageError> {
         cretoai_ledger::extract_page(&self.source(chain_id), masks, scope, at)
-    }
-
-    /// The genesis of an older chain whose records are here.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
-    pub fn older_genesis(&self, chain_id: Hash) -> Result<Option<SignedGenesis>, StorageError> {
-        let chain = self.past()?.iter().find(|(id, _)| *id == chain_id);
-        Ok(chain.map(|(_, chain)| chain.genesis.clone()))
     }
 }

@@ -1,6 +1,13 @@
 //! The store as a [`RecordSource`], over its tail and its segments.
 
-use crate::{FINALIZED, Finalized, History, StorageError, StoredRecord};
+use super::History;
+use crate::{
+    error::StorageError,
+    schema::{
+        FINALIZED,
+        rows::{Finalized, StoredRecord},
+    },
+};
 use cretoai_archive::ChainProof;
 use cretoai_entry::Cursor;
 use cretoai_ledger::{Head, Payloads, RecordData, RecordSource, Selection, VertexRef};
@@ -53,11 +60,11 @@ impl<'a> RecordSource for Source<'a> {
     fn record(&self, sequence: Sequence) -> Result<Option<OpenRecord<'a>>, StorageError> {
         let history = self.history;
         // A seal registers its segment before it deletes the rows, so the tail is tried first.
-        let tier = match history.get(FINALIZED, &sequence.0.to_be_bytes())? {
+        let tier = match history.db.get(FINALIZED, &sequence.0.to_be_bytes())? {
             Some(finalized) => Some(Tier::Tail(finalized)),
-            None => history.sealed_record(sequence)?.map(Tier::Sealed),
+            None => history.segments.sealed_record(sequence)?.map(Tier::Sealed),
         };
-        let chain_id = history.past_of(sequence)?.map_or(self.chain_id, |(id, _)| *id);
+        let chain_id = history.chain.past_of(sequence)?.map_or(self.chain_id, |(id, _)| *id);
         Ok(tier.map(|tier| OpenRecord { history, chain_id, tier }))
     }
 
@@ -67,7 +74,7 @@ impl<'a> RecordSource for Source<'a> {
     }
 
     fn proof(&self, sequence: Sequence, epoch: Epoch) -> Result<Option<Proof>, StorageError> {
-        let proof = self.history.nearest_proof(sequence)?;
+        let proof = self.history.proofs.nearest_proof(sequence)?;
         let far = Sequence(sequence.0.saturating_add(MAX_FOLLOWING as u64)).next();
         if proof.is_none() && self.history.record_at(far)?.is_some_and(|far| far.epoch == epoch) {
             return Err(self.missing(sequence, format!("the proof of sequence {sequence}")));
@@ -76,11 +83,17 @@ impl<'a> RecordSource for Source<'a> {
     }
 
     fn ancestor(&self, chain_id: Hash) -> Result<Option<&ChainProof>, StorageError> {
-        Ok(self.history.past()?.iter().find(|(id, _)| *id == chain_id).map(|(_, chain)| chain))
+        Ok(self
+            .history
+            .chain
+            .past()?
+            .iter()
+            .find(|(id, _)| *id == chain_id)
+            .map(|(_, chain)| chain))
     }
 
     fn missing(&self, sequence: Sequence, what: String) -> StorageError {
-        self.history.missing(sequence, what)
+        self.history.chain.missing(sequence, what)
     }
 }
 
@@ -95,17 +108,19 @@ impl OpenRecord<'_> {
         selection: Selection<'_>,
         mut visit: impl FnMut(VertexRef<'_, StorageError>) -> Result<ControlFlow<()>, StorageError>,
     ) -> Result<(), StorageError> {
-        let (damaged, mut end) = (|error: &DecodeError| self.history.unreadable(error), 0);
+        let damaged = |error: &DecodeError| self.history.db.unreadable(error);
+        let mut end = 0;
         for ((author, tip), outcomes) in finalized.places().zip(&finalized.outcomes) {
             let first_index = end;
             end += outcomes.len() as u32;
             if !selection.includes((author, tip.height), &(first_index..end)) {
                 continue;
             }
+
             let bytes = self.history.encoded_vertex(self.sequence(), author, tip)?;
             let vertex = EncodedVertex::parse(&bytes).map_err(|error| damaged(&error))?;
-            let (header, payloads) =
-                (&vertex.header, Payloads::Encoded(&vertex.payloads, &damaged));
+            let header = &vertex.header;
+            let payloads = Payloads::Encoded(&vertex.payloads, &damaged);
             if visit(VertexRef { header, first_index, payloads, outcomes })?.is_break() {
                 break;
             }
@@ -118,11 +133,15 @@ impl OpenRecord<'_> {
         selection: Selection<'_>,
         mut visit: impl FnMut(VertexRef<'_, StorageError>) -> Result<ControlFlow<()>, StorageError>,
     ) -> Result<(), StorageError> {
-        let (continues, mut result) = (Cell::new(true), Ok(()));
+        let continues = Cell::new(true);
+        let mut result = Ok(());
         let is_wanted = |indexes| continues.get() && selection.overlaps(&indexes);
-        let is_held =
-            self.history.visit_sealed(self.sequence(), is_wanted, |first_index, stored| {
-                let (header, outcomes) = (&stored.header, &stored.outcomes[..]);
+        let is_held = self.history.segments.visit_sealed(
+            self.sequence(),
+            is_wanted,
+            |first_index, stored| {
+                let header = &stored.header;
+                let outcomes = &stored.outcomes[..];
                 let indexes = first_index..first_index + outcomes.len() as u32;
                 if selection.includes((header.author, header.height), &indexes) {
                     let payloads = Payloads::Stored(&stored.payloads);
@@ -130,7 +149,8 @@ impl OpenRecord<'_> {
                     continues.set(matches!(flow, Ok(ControlFlow::Continue(()))));
                     result = flow.map(drop);
                 }
-            })?;
+            },
+        )?;
         if is_held { result } else { Err(StorageError::Deleted(self.sequence())) }
     }
 }
@@ -149,7 +169,7 @@ impl RecordData for OpenRecord<'_> {
         if let Tier::Tail(finalized) = &self.tier {
             return Ok(finalized.outcomes.iter().map(Vec::len).sum::<usize>() as u32);
         }
-        let count = self.history.sealed_payload_count(self.sequence())?;
+        let count = self.history.segments.sealed_payload_count(self.sequence())?;
         count.ok_or(StorageError::Deleted(self.sequence()))
     }
 

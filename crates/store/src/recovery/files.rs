@@ -1,12 +1,11 @@
-//! Checks the files of a database, before RocksDB opens them and right after.
+//! Checks the files of a database before RocksDB opens them. `db::check` does the rest right after.
 //!
 //! Invariant: nothing is created over the remains of a database. If the file CURRENT is missing,
 //! RocksDB would make a new database. Nor does a node begin on a database that lacks a file:
 //! RocksDB opens most of them only when they are read. `power_loss` checks the MANIFEST and the
 //! WAL.
 
-use crate::{Storage, StorageError, VERTICES};
-use rocksdb::LiveFile;
+use crate::error::StorageError;
 use rustix::fs::{FlockOperation, fcntl_lock};
 use std::{
     collections::BTreeMap,
@@ -15,7 +14,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The content of a folder.
+/// The content of a directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Found {
     Nothing,
@@ -42,10 +41,10 @@ pub(crate) const VERTEX_FILE: &str = ".vertices";
 /// The subdirectory of the segments.
 pub(crate) const SEGMENTS: &str = "segments";
 
-/// The files with this ending in a folder, by their numbers.
-pub fn numbered(folder: &Path, ending: &str) -> io::Result<BTreeMap<u64, PathBuf>> {
+/// The files with this ending in a directory, by their numbers.
+pub fn numbered(directory: &Path, ending: &str) -> io::Result<BTreeMap<u64, PathBuf>> {
     let mut files = BTreeMap::new();
-    for entry in fs::read_dir(folder)? {
+    for entry in fs::read_dir(directory)? {
         let path = entry?.path();
         let name = path.file_name().and_then(|name| name.to_str()?.strip_suffix(ending));
         files.extend(name.and_then(|name| name.parse().ok()).map(|number| (number, path)));
@@ -90,12 +89,13 @@ pub(crate) fn names(path: &Path) -> io::Result<Vec<String>> {
 
 /// Inspects a directory without changing it.
 pub(crate) fn look(path: &Path) -> Result<Found, StorageError> {
-    let folder = |source| StorageError::Folder { path: path.to_owned(), source };
+    let io_failed = |source| StorageError::Folder { path: path.to_owned(), source };
     let damaged = |what| StorageError::Damaged { path: path.to_owned(), what };
     let files = match names(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Found::Nothing),
-        files => files.map_err(folder)?,
+        files => files.map_err(io_failed)?,
     };
+
     let endings = [".sst", ".log", VERTEX_FILE, SEGMENTS];
     let data = files.iter().find(|file| endings.iter().any(|ending| file.ends_with(ending)));
     // An interrupted first start leaves CURRENT or its first MANIFEST, and has stored nothing yet.
@@ -105,12 +105,14 @@ pub(crate) fn look(path: &Path) -> Result<Found, StorageError> {
             Some(file) => Err(damaged(format!("{file} exists, but CURRENT is missing"))),
         };
     }
-    let named = fs::read(path.join("CURRENT")).map_err(folder)?;
+
+    let named = fs::read(path.join("CURRENT")).map_err(io_failed)?;
     let named = named.strip_suffix(b"\n").unwrap_or_default();
     let manifest = String::from_utf8_lossy(named).into_owned();
     if manifest == "MANIFEST-000001" && data.is_none() && !files.contains(&manifest) {
         return Ok(Found::Nothing);
     }
+
     if !manifest.starts_with("MANIFEST-") {
         return Err(damaged("CURRENT names no MANIFEST".to_owned()));
     }
@@ -119,58 +121,19 @@ pub(crate) fn look(path: &Path) -> Result<Found, StorageError> {
 
 /// Holds RocksDB's lock of a database, so that no node begins to work on it. `lock` is its file.
 pub(crate) fn hold(path: &Path, lock: io::Result<File>) -> Result<Option<File>, StorageError> {
-    let folder = |source| StorageError::Folder { path: path.to_owned(), source };
+    let io_failed = |source| StorageError::Folder { path: path.to_owned(), source };
     match lock {
         Ok(file) => match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => Ok(Some(file)),
             Err(rustix::io::Errno::AGAIN | rustix::io::Errno::ACCESS) => {
                 Err(StorageError::InUse { path: path.to_owned() })
             }
-            Err(error) => Err(folder(error.into())),
+            Err(error) => Err(io_failed(error.into())),
         },
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         // No node can work there, and the data may have to be saved from a disk that fails.
         Err(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => Ok(None),
-        Err(error) => Err(folder(error)),
-    }
-}
-
-impl Storage {
-    /// Checks that no file of tables or vertices is missing or has another length than before.
-    pub(crate) fn check_files(&self) -> Result<(), StorageError> {
-        let tables = || self.db.live_files().map_err(|e| self.failed(e));
-        let is_whole = |table: &LiveFile| {
-            let path = self.path().join(table.name.trim_start_matches('/'));
-            fs::metadata(path).is_ok_and(|file| file.len() == table.size as u64)
-        };
-        let suspects: Vec<String> = tables()?
-            .into_iter()
-            .filter(|table| !is_whole(table))
-            .map(|table| table.name)
-            .collect();
-        if !suspects.is_empty() {
-            // A compaction may have replaced a table since it was listed.
-            let lost = tables()?.into_iter().find(|table| suspects.contains(&table.name));
-            if let Some(LiveFile { name, size, .. }) = lost {
-                return Err(self.damaged(format!("{name} is missing or not {size} bytes long")));
-            }
-        }
-        // RocksDB does not name the files of vertices, only their number and total length.
-        let family = self.family(VERTICES)?;
-        let number = |property: &str| {
-            self.db.property_int_value_cf(&family, property).ok().flatten().unwrap_or_default()
-        };
-        let noted = || (number("rocksdb.num-blob-files"), number("rocksdb.live-blob-file-size"));
-        let before = noted();
-        let found = numbered(self.path(), BLOB).map_err(|e| self.in_folder(e))?;
-        let (files, bytes) = (found.len() as u64, length_of(&found));
-        if (files < before.0 || bytes < before.1) && noted() == before {
-            return Err(self.damaged(format!(
-                "its .blob files have {bytes} bytes in {files} files, and were {} bytes in {}",
-                before.1, before.0
-            )));
-        }
-        self.check_vertex_files()
+        Err(error) => Err(io_failed(error)),
     }
 }
 

@@ -9,7 +9,6 @@ use crc::{CRC_32_ISCSI, Crc, Table};
 const BLOCK: usize = 32 * 1024;
 /// Checksum (4 bytes), length (2) and type (1).
 const HEADER: usize = 7;
-
 const FULL: u8 = 1;
 const FIRST: u8 = 2;
 const MIDDLE: u8 = 3;
@@ -28,7 +27,8 @@ pub(crate) struct Record {
 
 /// The intact records of a log, in order.
 pub(crate) fn records(log: &[u8]) -> impl Iterator<Item = Record> {
-    let (mut at, mut in_prefix) = (0, true);
+    let mut at = 0;
+    let mut in_prefix = true;
     std::iter::from_fn(move || {
         let mut partial: Option<Vec<u8>> = None;
         while at < log.len() {
@@ -37,19 +37,25 @@ pub(crate) fn records(log: &[u8]) -> impl Iterator<Item = Record> {
                 at += room;
                 continue;
             }
+
             let Some((kind, data)) = fragment(log.get(at..log.len().min(at + room))?) else {
-                (at, in_prefix, partial) = (at + 1, false, None);
+                at += 1;
+                in_prefix = false;
+                partial = None;
                 continue;
             };
+
             at += HEADER + data.len();
             let begins = matches!(kind, FULL | FIRST);
             in_prefix &= begins == partial.is_none();
             if begins {
                 partial = Some(Vec::new());
             }
+
             if let Some(partial) = &mut partial {
                 partial.extend_from_slice(data);
             }
+
             if let Some(data) = partial.take_if(|_| matches!(kind, FULL | LAST)) {
                 return Some(Record { data, end: at, in_prefix });
             }

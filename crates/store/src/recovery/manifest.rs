@@ -2,7 +2,7 @@
 //!
 //! The tags are those of `db/version_edit.h` in RocksDB.
 
-use crate::{FAMILIES, recovery::log_format};
+use crate::{recovery::log_format, schema::FAMILIES};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The state after the last complete edit, or atomic group of edits, in the valid prefix.
@@ -46,12 +46,14 @@ struct Edit {
 impl Manifest {
     /// Returns `None` if an intact edit has an unknown encoding.
     pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
-        let (mut manifest, mut group) = (Self::default(), Vec::<Edit>::new());
+        let mut manifest = Self::default();
+        let mut group = Vec::<Edit>::new();
         for record in log_format::records(bytes).take_while(|record| record.in_prefix) {
             let edit = Edit::decode(Input(&record.data))?;
             if manifest.is_repeated(&edit) {
                 break;
             }
+
             let is_last = edit.remaining == 0;
             group.push(edit);
             if is_last {
@@ -83,9 +85,11 @@ impl Manifest {
         self.first_next_file = self.first_next_file.or(edit.next_file);
         self.has_snapshot |= edit.adds_family && edit.next_file.is_none();
         self.synced_wals.extend(edit.synced_wals);
+
         for table in &edit.deleted {
             self.tables.remove(table);
         }
+
         self.tables.extend(edit.added);
         if edit.drops_family {
             self.families.remove(&edit.family);
@@ -119,13 +123,16 @@ impl Manifest {
         let Some(next_file) = self.first_next_file.filter(|_| recovered) else {
             return Err("its initial records are incomplete".to_owned());
         };
+
         if let Some(table) = self.tables.difference(tables).next() {
             return Err(format!("the records before it need {table:06}.sst, which is missing"));
         }
+
         // Column families are created before the first write.
         if !self.has_all_families() && wals.values().any(|length| *length > 0) {
             return Err("the records before it lack a column family".to_owned());
         }
+
         let first = self.first_wal();
         // A flush names the next WAL exactly. A start names a number below the WAL that it creates.
         let has_started = self.recovered_wal > 0 || !self.has_snapshot;
@@ -240,7 +247,9 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
-    use crate::{PAYLOADS, Storage, StorageOptions, metrics::StoreMetrics};
+    use crate::{
+        db::options::StorageOptions, metrics::StoreMetrics, schema::PAYLOADS, storage::Storage,
+    };
     use std::{fs, sync::Arc};
 
     #[test]
@@ -249,16 +258,19 @@ mod tests {
         let options = StorageOptions { cache_bytes: 8 << 20, write_buffer_bytes: 8 << 20 };
         let metrics = Arc::new(StoreMetrics::unregistered().unwrap());
         let storage = Storage::open(directory.path(), options, metrics).unwrap();
+
         for key in [b"a", b"b"] {
-            storage.db.put_cf(&storage.family(PAYLOADS).unwrap(), key, key).unwrap();
-            storage.flush().unwrap();
+            storage.db.rocks.put_cf(&storage.db.family(PAYLOADS).unwrap(), key, key).unwrap();
+            storage.db.flush().unwrap();
         }
+
         drop(storage);
         let current = fs::read_to_string(directory.path().join("CURRENT")).unwrap();
         let bytes = fs::read(directory.path().join(current.trim())).unwrap();
         let intact = Manifest::read(&bytes).unwrap();
         assert_eq!(intact.valid, bytes.len());
-        let (mut start, mut copies) = (0, 0);
+        let mut start = 0;
+        let mut copies = 0;
         for record in log_format::records(&bytes) {
             let edit = Edit::decode(Input(&record.data)).unwrap();
             if edit.last_sequence.is_some_and(|sequence| sequence < intact.last_sequence) {

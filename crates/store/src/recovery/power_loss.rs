@@ -8,11 +8,13 @@
 //!
 //! Invariant: no file changes unless the whole database is recoverable.
 
+use super::{
+    files::{hold, numbered},
+    manifest::Manifest,
+};
 use crate::{
-    LOCK_PATIENCE, StorageError,
-    recovery::files::{self, hold, numbered},
-    recovery::manifest::Manifest,
-    recovery::wal,
+    error::StorageError,
+    recovery::{files, wal},
 };
 use cretoai_control::clock::unix_ms;
 use std::{
@@ -24,6 +26,9 @@ use std::{
     path::Path,
     time::{Duration, Instant},
 };
+
+/// How long a start waits for another process to release the database.
+pub(crate) const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The prefix of the files that keep discarded bytes, and how many of them are retained.
 const SAVED: &str = "torn-";
@@ -68,12 +73,13 @@ pub(crate) fn recover(path: &Path) -> Result<(), StorageError> {
     let began = Instant::now();
     let _lock = loop {
         match hold(path, OpenOptions::new().read(true).write(true).open(path.join("LOCK"))) {
-            Err(StorageError::InUse { .. }) if began.elapsed() < LOCK_PATIENCE => {
+            Err(StorageError::InUse { .. }) if began.elapsed() < LOCK_TIMEOUT => {
                 std::thread::sleep(Duration::from_millis(100));
             }
             lock => break lock?,
         }
     };
+
     let plan = Recovery::plan(path)?;
     match plan.corrupt_wal {
         Some(what) => Err(StorageError::Damaged { path: path.to_owned(), what }),
@@ -93,17 +99,20 @@ impl Recovery {
             plan.orphaned_current = path.join("CURRENT").exists();
             return Ok(plan);
         };
+
         let missing = format!("{current}, which CURRENT names, is missing");
         if !path.join(&current).try_exists().map_err(failed)? {
             let previous = previous_manifest(path, &current).map_err(failed)?;
             plan.fallback = Some(previous.ok_or_else(|| damaged(missing.clone()))?);
         }
+
         let name = plan.fallback.clone().unwrap_or(current);
         let bytes = fs::read(path.join(&name)).map_err(failed)?;
         let Some(manifest) = Manifest::read(&bytes) else {
             // A newer RocksDB wrote it. The one in this release decides whether it can be opened.
             return Ok(Self::default());
         };
+
         plan.has_all_families = manifest.has_all_families();
         let wals = numbered(path, ".log").map_err(failed)?;
         let lengths = wals.iter().map(|(number, wal)| Ok((*number, fs::metadata(wal)?.len())));
@@ -127,6 +136,7 @@ impl Recovery {
         let tail_of = |(number, valid): (&u64, &u64)| {
             TornTail::of(format!("{number:06}.log"), *valid, *lengths.get(number)?)
         };
+
         plan.tails = scan.valid.iter().rev().filter_map(tail_of).collect();
         let mut closed = manifest.synced_wals.range(manifest.first_wal()..);
         let short = closed.find(|(number, synced)| scan.valid.get(number) < Some(synced));
@@ -139,9 +149,11 @@ impl Recovery {
             }
             _ => None,
         };
+
         if corrupt_wal.is_some() {
             return Ok(Self { corrupt_wal, ..Self::default() });
         }
+
         plan.tails.extend(tail);
         Ok(plan)
     }
@@ -170,6 +182,7 @@ impl Recovery {
                 "truncated a torn write left by a crash or power loss"
             );
         }
+
         if let Some(manifest) = &self.fallback {
             let temporary = path.join("CURRENT.new");
             let mut current = File::create(&temporary)?;
@@ -179,9 +192,11 @@ impl Recovery {
             sync_directory()?;
             tracing::warn!(manifest, "the last start was interrupted; using the previous MANIFEST");
         }
+
         if self.orphaned_current {
             fs::remove_file(path.join("CURRENT"))?;
         }
+
         let saved = files::names(path)?.into_iter().rev().filter(|name| name.starts_with(SAVED));
         saved.skip(MAX_SAVED).try_for_each(|name| fs::remove_file(path.join(name)))
     }
@@ -192,7 +207,8 @@ impl Recovery {
         fs::create_dir(view)?;
         let path = path.canonicalize()?;
         for name in files::names(&path)? {
-            let (from, to) = (path.join(&name), view.join(&name));
+            let from = path.join(&name);
+            let to = view.join(&name);
             if let Some(tail) = self.tails.iter().find(|tail| tail.file == name) {
                 io::copy(&mut File::open(from)?.take(tail.offset), &mut File::create(to)?)?;
             } else if let Some(manifest) = self.fallback.as_ref().filter(|_| name == "CURRENT") {

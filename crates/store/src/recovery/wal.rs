@@ -9,7 +9,8 @@
 //! Release 0.1 wrote no markers. There the proof is a batch with a signature, which is always
 //! synced before the next batch is written.
 
-use crate::{consensus::votes::MARK, recovery::log_format, recovery::manifest::Manifest};
+use super::manifest::Manifest;
+use crate::{recovery::log_format, schema::keys::MARK};
 use rocksdb::WriteBatch;
 use std::{
     collections::BTreeMap,
@@ -71,8 +72,8 @@ struct Batch {
 impl Batch {
     fn decode(data: &[u8]) -> Option<Self> {
         let (sequence, rest) = data.split_first_chunk()?;
-        let (sequence, count) =
-            (u64::from_le_bytes(*sequence), u32::from_le_bytes(*rest.first_chunk()?));
+        let sequence = u64::from_le_bytes(*sequence);
+        let count = u32::from_le_bytes(*rest.first_chunk()?);
         Some(Self { sequence, next: sequence.checked_add(count.into())? })
     }
 }
@@ -102,43 +103,57 @@ pub(crate) fn scan(
     manifest: &Manifest,
     manifest_is_cut: bool,
 ) -> io::Result<Scan> {
-    let (tag, flushed) = (tag(directory), manifest.last_sequence.saturating_add(1));
+    let tag = tag(directory);
+    let flushed = manifest.last_sequence.saturating_add(1);
     let mut valid = BTreeMap::new();
+
     // The sequence number that continues the prefix. Any may begin it, unless something is lost.
     let mut expected = manifest_is_cut.then_some(flushed);
-    let (mut has_prefix, mut broken) = (false, false);
+    let mut has_prefix = false;
+    let mut broken = false;
+
     // The newest marker behind the prefix; the first signature there; whether a batch follows that.
-    let (mut synced, mut signed, mut signed_is_synced) = (None, None, false);
+    let mut synced = None;
+    let mut signed = None;
+    let mut signed_is_synced = false;
+
     // Whether the prefix has a batch of a deleted WAL, from a reused block. Replaying it would put
     // old votes over newer ones.
     let mut has_stale = false;
     for (number, path) in wals.range(manifest.first_wal()..) {
-        let (log, mut length) = (fs::read(path)?, 0);
+        let log = fs::read(path)?;
+        let mut length = 0;
         for record in log_format::records(&log) {
             let Some(batch) = Batch::decode(&record.data) else {
                 broken = true;
                 continue;
             };
+
             // Writes that bypass the WAL leave a gap, and are flushed before the next batch.
             let follows = expected.is_none_or(|expected| {
                 batch.sequence == expected
                     || (batch.sequence <= flushed && (!has_prefix || batch.sequence > expected))
             });
+
             broken |= !(record.in_prefix && follows);
             if !broken {
-                (expected, has_prefix, length) = (Some(batch.next), true, record.end);
+                expected = Some(batch.next);
+                has_prefix = true;
+                length = record.end;
                 has_stale |= batch.next < flushed && !manifest.synced_wals.contains_key(number);
             } else if batch.sequence >= expected.unwrap_or(flushed) {
                 signed_is_synced |= signed.is_some_and(|signed| batch.sequence > signed);
                 signed = signed.or_else(|| has_signature(&record.data).then_some(batch.sequence));
             }
         }
+
         broken |= length < log.len();
         synced = synced.max(markers(log.get(length..).unwrap_or_default(), tag).max());
         // RocksDB never switches away from an empty WAL, so a later one must continue the tables.
         expected.get_or_insert(flushed);
         valid.insert(*number, length as u64);
     }
+
     let first_lost = expected.unwrap_or(flushed);
     let lost_synced =
         broken && (has_stale || synced.map_or(signed_is_synced, |synced| synced >= first_lost));

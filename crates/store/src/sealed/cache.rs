@@ -37,7 +37,7 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
 
 #[cfg(test)]
 mod tests {
-    use super::Cache;
+    use super::*;
 
     #[test]
     fn full_cache_evicts_least_recently_used_entries() {

@@ -1,24 +1,13 @@
 //! The in-memory list of segments, and the caches of their open files and decoded blocks.
 
-use super::{cache::Cache, settings::Sealing};
-use crate::sync::lock;
-use cretoai_archive::{Decoded, Segment, SegmentInfo};
+use cretoai_archive::{Segment, SegmentInfo};
 use cretoai_types::{Hash, Height, NodeId, Sequence};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs::File,
     ops::{Deref, RangeInclusive},
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicBool, AtomicU64},
-    },
+    sync::{Arc, Mutex},
 };
-
-/// The most segment files that stay open.
-const OPEN_FILES: usize = 128;
-/// The bounds of the cache of decoded blocks, in bytes.
-const MIN_CACHE: usize = 4 << 20;
-const MAX_CACHE: usize = 64 << 20;
 
 /// The segments of a store. They do not overlap, but tail rows may lie between them.
 #[derive(Default)]
@@ -29,7 +18,7 @@ pub(crate) struct Catalog {
     /// The last sequences of the segments that a read found damaged.
     pub(crate) damaged: BTreeSet<Sequence>,
     pub(crate) bytes: u64,
-    pub(super) records: u64,
+    pub(crate) records: u64,
 }
 
 const fn records_in(info: &SegmentInfo) -> u64 {
@@ -94,7 +83,7 @@ impl Catalog {
 /// An open segment file. It stays readable after a merge or retention has deleted it.
 pub struct OpenSegment {
     pub(super) segment: Segment<File>,
-    pub(super) entry: Arc<SegmentInfo>,
+    pub(crate) entry: Arc<SegmentInfo>,
     /// Identifies its blocks in the cache.
     pub(super) id: u64,
     /// The records that begin in the block that was used last, and its number. Sequential reads
@@ -107,49 +96,5 @@ impl Deref for OpenSegment {
 
     fn deref(&self) -> &Segment<File> {
         &self.segment
-    }
-}
-
-/// The state of a store's sealed history.
-pub(crate) struct Segments {
-    pub(crate) catalog: Mutex<Catalog>,
-    pub(super) open: Mutex<Cache<Sequence, Arc<OpenSegment>>>,
-    pub(super) blocks: Mutex<Cache<(u64, u32), Arc<Decoded>>>,
-    /// The next id of an open segment or a temporary file.
-    pub(super) next_id: AtomicU64,
-    /// Held through each step of sealing.
-    pub(crate) sealing: Mutex<()>,
-    pub(super) backlog: AtomicU64,
-    /// The settings at the last step of sealing.
-    pub(crate) settings: Mutex<Sealing>,
-    /// Whether old history was sealed since its space was last reclaimed.
-    pub(super) is_converting: AtomicBool,
-    /// Whether the start kept an unregistered file.
-    pub(super) has_orphans: AtomicBool,
-    /// Whether a stable checkpoint of protocol 3 was seen. A protocol is never lowered.
-    pub(crate) is_protocol_3: AtomicBool,
-}
-
-impl Default for Segments {
-    fn default() -> Self {
-        Self {
-            catalog: Mutex::default(),
-            open: Mutex::new(Cache::new(OPEN_FILES)),
-            blocks: Mutex::new(Cache::new(MIN_CACHE)),
-            next_id: AtomicU64::default(),
-            sealing: Mutex::default(),
-            backlog: AtomicU64::default(),
-            settings: Mutex::default(),
-            is_converting: AtomicBool::default(),
-            has_orphans: AtomicBool::default(),
-            is_protocol_3: AtomicBool::default(),
-        }
-    }
-}
-
-impl Segments {
-    /// Sizes the cache of decoded blocks after RocksDB's block cache.
-    pub(crate) fn size_cache(&self, block_cache: usize) {
-        lock(&self.blocks).capacity = (block_cache / 4).clamp(MIN_CACHE, MAX_CACHE);
     }
 }

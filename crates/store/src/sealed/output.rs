@@ -1,7 +1,7 @@
 //! A file that reaches the disk while it is written, as with RocksDB's `bytes_per_sync`.
 //!
-//! Synced only at its end, a segment would fill the disk's queue, and the fsyncs of votes would wait
-//! behind it. All validators seal at about the same time, so the chain would pause.
+//! Synced only at its end, a segment would fill the disk's queue, and the fsyncs of votes would
+//! wait behind it. All validators seal at about the same time, so the chain would pause.
 
 use crate::db::page_cache;
 use std::{

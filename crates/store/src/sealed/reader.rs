@@ -1,13 +1,18 @@
 //! Reads of sealed records. Each returns `None` for what is in the tail or pruned.
 
 use super::{
+    Segments,
     catalog::{Catalog, OpenSegment},
-    files::name,
+    names::name,
 };
-use crate::sync::lock;
-use crate::{Finalized, History, StorageError, StoredRecord, recovery::files::is_lost};
+use crate::{
+    error::{StorageError, undamaged},
+    recovery::files::is_lost,
+    schema::rows::{Finalized, StoredRecord},
+    sync::lock,
+};
 use cretoai_archive::{Block, Decoded, Segment, SegmentError, SegmentInfo, StoredVertex};
-use cretoai_types::{CheckpointCertificate, Height, NodeId, Sequence, Tip};
+use cretoai_types::{CheckpointCertificate, Height, NodeId, Sequence, Tip, VALIDITY_WINDOW_MS};
 use std::{
     fs::File,
     io::ErrorKind,
@@ -27,17 +32,51 @@ pub(crate) fn has_same_records(one: &SegmentInfo, other: &SegmentInfo) -> bool {
     (one.first, one.last, one.chain_hash) == (other.first, other.last, other.chain_hash)
 }
 
-impl History {
+impl Segments {
+    /// Whether a payload with this validity can have executed in some sealed records. The catalog
+    /// has the times of their segments, so no file is read.
+    pub(crate) fn may_execute_in(
+        &self,
+        valid_until_ms: u64,
+        first: Sequence,
+        last: Sequence,
+    ) -> bool {
+        let catalog = lock(&self.catalog);
+        let earliest_ms = catalog.containing(first).map_or(0, |info| info.first_time_ms);
+        let latest_ms = catalog.containing(last).map_or(u64::MAX, |info| info.last_time_ms);
+        let window = earliest_ms..=latest_ms.saturating_add(VALIDITY_WINDOW_MS);
+        (window.contains(&valid_until_ms) || planted!(GapFailsEveryLookup))
+            && !planted!(GapHidesPayloads)
+    }
+
+    /// An upper bound of the bytes that pruned records still take in segments.
+    pub(crate) fn untrimmed_bytes(&self) -> Result<u64, StorageError> {
+        let Some(first) = self.chain.pruned() else { return Ok(0) };
+        let (whole, partial) = {
+            let catalog = lock(&self.catalog);
+            let pruned = catalog.since(Sequence(0)).take_while(|info| info.last < first);
+            let partial = catalog.containing(first).filter(|info| info.first < first).cloned();
+            (pruned.map(|info| info.bytes).sum::<u64>(), partial)
+        };
+
+        let Some(info) = partial else { return Ok(whole) };
+        let read = || {
+            let before = self.segment(first)?.map(|segment| segment.bytes_before(first));
+            before.transpose().map_err(|error| self.segment_failed(&info, error))
+        };
+        Ok(whole + undamaged(read())?.unwrap_or(info.bytes))
+    }
+
     /// All segments, in order. The first may begin with pruned records.
     #[must_use]
-    pub fn segments(&self) -> Vec<SegmentInfo> {
-        lock(&self.segments.catalog).since(Sequence(0)).map(|it| SegmentInfo::clone(it)).collect()
+    pub fn list(&self) -> Vec<SegmentInfo> {
+        lock(&self.catalog).since(Sequence(0)).map(|info| SegmentInfo::clone(info)).collect()
     }
 
     /// The segments that were found damaged or missing, and not replaced since.
     #[must_use]
     pub fn damaged_segments(&self) -> Vec<SegmentInfo> {
-        let catalog = lock(&self.segments.catalog);
+        let catalog = lock(&self.catalog);
         let damaged = catalog.damaged.iter().filter_map(|last| catalog.containing(*last));
         damaged.map(|info| SegmentInfo::clone(info)).collect()
     }
@@ -45,20 +84,16 @@ impl History {
     /// The newest sealed record, or 0.
     #[must_use]
     pub fn sealed(&self) -> Sequence {
-        lock(&self.segments.catalog).newest().map_or(Sequence(0), |info| info.last)
+        lock(&self.catalog).newest().map_or(Sequence(0), |info| info.last)
     }
 
     pub(crate) fn is_sealed(&self, sequence: Sequence) -> bool {
-        lock(&self.segments.catalog).containing(sequence).is_some()
+        lock(&self.catalog).containing(sequence).is_some()
     }
 
     /// Whether no merge, trim, healing or retention has replaced or deleted a segment.
     pub(crate) fn is_registered(&self, info: &SegmentInfo) -> bool {
-        lock(&self.segments.catalog).containing(info.last).is_some_and(|it| **it == *info)
-    }
-
-    fn is_pruned(&self, sequence: Sequence) -> bool {
-        self.pruned().is_some_and(|first| sequence < first)
+        lock(&self.catalog).containing(info.last).is_some_and(|current| **current == *info)
     }
 
     /// The segment that contains a record.
@@ -66,7 +101,7 @@ impl History {
     /// # Errors
     /// When its file is missing or cannot be opened.
     pub fn segment(&self, sequence: Sequence) -> Result<Option<Arc<OpenSegment>>, StorageError> {
-        if self.is_pruned(sequence) {
+        if self.chain.is_pruned(sequence) {
             return Ok(None);
         }
         self.open_segment(|catalog| catalog.containing(sequence))
@@ -76,12 +111,13 @@ impl History {
         &self,
         find: impl Fn(&Catalog) -> Option<&Arc<SegmentInfo>>,
     ) -> Result<Option<Arc<OpenSegment>>, StorageError> {
-        let current = || find(&lock(&self.segments.catalog)).cloned();
+        let current = || find(&lock(&self.catalog)).cloned();
         while let Some(entry) = current() {
-            let cached = lock(&self.segments.open).get(&entry.last);
+            let cached = lock(&self.open).get(&entry.last);
             if let Some(open) = cached.filter(|open| Arc::ptr_eq(&open.entry, &entry)) {
                 return Ok(Some(open));
             }
+
             let file = match File::open(self.segment_path(&name(&entry))) {
                 Ok(file) => file,
                 // A merge or retention removed it after the lookup.
@@ -89,15 +125,17 @@ impl History {
                 Err(error) if error.kind() == ErrorKind::NotFound || is_lost(&error) => {
                     return Err(self.segment_damaged(&entry, error.to_string()));
                 }
-                Err(error) => return Err(self.in_folder(error)),
+                Err(error) => return Err(self.db.io_failed(error)),
             };
+
             let segment = Segment::open(file).map_err(|e| self.segment_failed(&entry, e))?;
             if !has_same_records(segment.info(), &entry) {
                 return Err(self.segment_damaged(&entry, "it contains other records".to_owned()));
             }
-            let id = self.segments.next_id.fetch_add(1, Ordering::Relaxed);
+
+            let id = self.next_id.fetch_add(1, Ordering::Relaxed);
             let open = Arc::new(OpenSegment { segment, entry, id, hint: Mutex::default() });
-            lock(&self.segments.open).insert(open.entry.last, Arc::clone(&open), 1);
+            lock(&self.open).insert(open.entry.last, Arc::clone(&open), 1);
             return Ok(Some(open));
         }
         Ok(None)
@@ -106,19 +144,21 @@ impl History {
     /// Maps the error of a read of a segment, and reports damage to [`Self::damaged_segments`].
     pub fn segment_failed(&self, info: &SegmentInfo, error: SegmentError) -> StorageError {
         match error {
-            SegmentError::Io(source) if !is_lost(&source) => self.in_folder(source),
+            SegmentError::Io(source) if !is_lost(&source) => self.db.io_failed(source),
             error => self.segment_damaged(info, error.to_string()),
         }
     }
 
-    pub(super) fn segment_damaged(&self, info: &SegmentInfo, what: String) -> StorageError {
+    pub(crate) fn segment_damaged(&self, info: &SegmentInfo, what: String) -> StorageError {
         let is_new = {
-            let mut catalog = lock(&self.segments.catalog);
-            let current = catalog.containing(info.last).map(|it| (it.first, it.last));
+            let mut catalog = lock(&self.catalog);
+            let current =
+                catalog.containing(info.last).map(|current| (current.first, current.last));
             current == Some((info.first, info.last)) && catalog.damaged.insert(info.last)
         };
+
         // The next read opens the file again, in case an intact copy has taken its place.
-        lock(&self.segments.open).remove(&info.last);
+        lock(&self.open).remove(&info.last);
         let path = self.segment_path(&name(info));
         let error = StorageError::Segment { path, first: info.first, last: info.last, what };
         if is_new {
@@ -138,11 +178,11 @@ impl History {
         decode: impl FnOnce() -> Result<Decoded, SegmentError>,
     ) -> Result<Arc<Decoded>, StorageError> {
         let key = (segment.id, number);
-        if let Some(block) = lock(&self.segments.blocks).get(&key) {
+        if let Some(block) = lock(&self.blocks).get(&key) {
             return Ok(block);
         }
         let block = Arc::new(decode().map_err(|e| self.segment_failed(&segment.entry, e))?);
-        lock(&self.segments.blocks).insert(key, Arc::clone(&block), block.weight());
+        lock(&self.blocks).insert(key, Arc::clone(&block), block.weight());
         Ok(block)
     }
 
@@ -191,7 +231,8 @@ impl History {
         let Some(start) = self.start_of(sequence)? else { return Ok(None) };
         let StoredRecord { epoch, record, chain_hash } = self.record_in(&start, sequence)?;
         let Start { segment, mut number, mut block } = start;
-        let (mut places, mut outcomes) = (Vec::new(), Vec::new());
+        let mut places = Vec::new();
+        let mut outcomes = Vec::new();
         loop {
             for stored in block.vertices_of(sequence) {
                 places.push((stored.header.author, stored.header.height));
@@ -213,6 +254,7 @@ impl History {
         let Some(Start { segment, mut number, block }) = self.start_of(sequence)? else {
             return Ok(None);
         };
+
         let vertices = block.vertices_of(sequence).iter();
         let mut count: u32 = vertices.map(|stored| stored.outcomes.len() as u32).sum();
         let mut is_last = block.info.last > sequence || block.info.ends_record();
@@ -220,14 +262,15 @@ impl History {
             number += 1;
             let info = segment.block_info(number);
             let info = info.map_err(|error| self.segment_failed(&segment.entry, error))?;
-            (count, is_last) = (count.saturating_add(info.payloads as u32), info.ends_record());
+            count = count.saturating_add(info.payloads as u32);
+            is_last = info.ends_record();
         }
         Ok(Some(count))
     }
 
-    /// Visits the vertices of a record whose range of payload indexes is wanted, each with its first
-    /// index. Of a record's later blocks, only those with such a vertex are decompressed. Returns
-    /// whether the record is sealed.
+    /// Visits the vertices of a record whose range of payload indexes is wanted, each with its
+    /// first index. Of a record's later blocks, only those with such a vertex are decompressed.
+    /// Returns whether the record is sealed.
     pub(crate) fn visit_sealed(
         &self,
         sequence: Sequence,
@@ -237,18 +280,21 @@ impl History {
         let Some(Start { segment, mut number, block }) = self.start_of(sequence)? else {
             return Ok(false);
         };
+
         let mut visit_block = |mut index: u32, block: &Decoded| {
             for stored in block.vertices_of(sequence) {
                 let end = index + stored.outcomes.len() as u32;
                 if is_wanted(index..end) {
-                    self.metrics.vertices_read.inc();
+                    self.db.metrics.vertices_read.inc();
                     visit(index, stored);
                 }
                 index = end;
             }
             index
         };
-        let (mut index, mut is_last) = (visit_block(0, &block), block.info.ends_record());
+
+        let mut index = visit_block(0, &block);
+        let mut is_last = block.info.ends_record();
         while !is_last && is_wanted(index..u32::MAX) {
             number += 1;
             let info =
@@ -257,7 +303,8 @@ impl History {
             if is_wanted(index..end) {
                 visit_block(index, &*self.decoded(&segment, number)?);
             }
-            (index, is_last) = (end, info.ends_record());
+            index = end;
+            is_last = info.ends_record();
         }
         Ok(true)
     }
@@ -271,8 +318,8 @@ impl History {
     ) -> Result<Option<T>, StorageError> {
         let Some(segment) = self.segment(sequence)? else { return Ok(None) };
         let (_, block) = self.found(&segment, segment.find_vertex(sequence, position))?;
-        let found = block.vertices_of(sequence).iter().find(|it| it.position == position);
-        self.metrics.vertices_read.inc();
+        let found = block.vertices_of(sequence).iter().find(|stored| stored.position == position);
+        self.db.metrics.vertices_read.inc();
         found.map(read).ok_or_else(|| self.incomplete(&segment)).map(Some)
     }
 
@@ -289,7 +336,7 @@ impl History {
         let number = number.ok_or_else(|| self.incomplete(&segment))?;
         let block = segment.block(number).map_err(failed)?;
         let decoded = self.cached_or(&segment, number, || block.decode())?;
-        Ok((!self.is_pruned(decoded.info.first)).then_some((block, decoded)))
+        Ok((!self.chain.is_pruned(decoded.info.first)).then_some((block, decoded)))
     }
 
     /// Reads a vertex that a record names.
@@ -303,11 +350,13 @@ impl History {
         let Some(Start { segment, mut block, .. }) = self.start_of(sequence)? else {
             return Ok(None);
         };
+
         let is_wanted = |stored: &&StoredVertex| stored.id == tip.id;
         if !block.vertices_of(sequence).iter().any(|stored| is_wanted(&stored)) {
             let number = segment.find_lane(block.info.domain.chain_id, author, tip.height);
             (_, block) = self.found(&segment, number)?;
         }
+
         let found = block.vertices_of(sequence).iter().find(is_wanted);
         found.map(read).ok_or_else(|| self.incomplete(&segment)).map(Some)
     }
@@ -319,7 +368,8 @@ impl History {
         height: Height,
         read: impl FnOnce(&StoredVertex) -> T,
     ) -> Result<Option<T>, StorageError> {
-        let retained = |it: &StoredVertex| (!self.is_pruned(it.sequence)).then(|| read(it));
+        let retained =
+            |stored: &StoredVertex| (!self.chain.is_pruned(stored.sequence)).then(|| read(stored));
         Ok(self.sealed_slot_with_pruned(author, height, retained)?.flatten())
     }
 
@@ -330,11 +380,11 @@ impl History {
         height: Height,
         read: impl FnOnce(&StoredVertex) -> T,
     ) -> Result<Option<T>, StorageError> {
-        let Some(chain_id) = self.chain_id()? else { return Ok(None) };
+        let Some(chain_id) = self.chain.chain_id()? else { return Ok(None) };
         let segment = self.open_segment(|catalog| catalog.with_height(chain_id, author, height))?;
         let Some(segment) = segment else { return Ok(None) };
         let (_, block) = self.found(&segment, segment.find_lane(chain_id, author, height))?;
-        let slot = |it: &StoredVertex| (it.header.author, it.header.height);
+        let slot = |stored: &StoredVertex| (stored.header.author, stored.header.height);
         let found = block.vertices.iter().find(|stored| slot(stored) == (author, height));
         let found = found.ok_or_else(|| self.incomplete(&segment))?;
         Ok(Some(read(found)))
@@ -346,19 +396,22 @@ impl History {
     /// # Errors
     /// When the segment that covers the time cannot be read.
     pub fn time_bounds(&self, time_ms: u64) -> Result<RangeInclusive<Sequence>, StorageError> {
-        let first_kept = self.pruned().unwrap_or_default();
-        let (mut low, mut next) = (first_kept, None);
-        for info in lock(&self.segments.catalog).since(first_kept) {
+        let first_kept = self.chain.pruned().unwrap_or_default();
+        let mut low = first_kept;
+        let mut next = None;
+        for info in lock(&self.catalog).since(first_kept) {
             if info.last_time_ms >= time_ms {
                 next = Some(Arc::clone(info));
                 break;
             }
             low = info.last.next();
         }
+
         let Some(next) = next else { return Ok(low..=Sequence(u64::MAX)) };
         if next.first_time_ms >= time_ms {
             return Ok(low..=next.first.max(low));
         }
+
         let Some(segment) = self.segment(next.last)? else { return Ok(low..=Sequence(u64::MAX)) };
         let failed = |error| self.segment_failed(&segment.entry, error);
         let number = segment.find_time(time_ms).map_err(failed)?;

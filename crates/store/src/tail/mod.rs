@@ -1,5 +1,47 @@
 //! The vertices and payloads of the newest records, as a turn writes them.
 
-pub(super) mod lanes;
-pub(super) mod recent;
-pub(super) mod vertex_files;
+pub(crate) mod keys;
+pub(crate) mod lanes;
+pub(crate) mod page_cache;
+pub(crate) mod recent;
+pub(crate) mod vertex_files;
+
+use crate::{
+    db::Database,
+    error::StorageError,
+    schema::{FINALIZED, rows::Finalized},
+};
+use cretoai_types::{Sequence, decode_first};
+use std::sync::Arc;
+use vertex_files::VertexFiles;
+
+/// The vertices and records that are not sealed yet, in rows and in vertex files.
+pub struct Tail {
+    db: Arc<Database>,
+    pub(crate) vertex_files: VertexFiles,
+}
+
+impl Tail {
+    pub(crate) fn new(db: &Arc<Database>, vertex_files: VertexFiles) -> Self {
+        Self { db: Arc::clone(db), vertex_files }
+    }
+
+    /// The same for a record in the tail.
+    pub(crate) fn tail_decision(
+        &self,
+        sequence: Sequence,
+    ) -> Result<Option<Finalized<()>>, StorageError> {
+        let found =
+            self.db.rocks.get_pinned_cf(&self.db.family(FINALIZED)?, sequence.0.to_be_bytes());
+        let found = found.map_err(|e| self.db.failed(e))?;
+        found.map(|row| decode_first(&mut &*row).map_err(|e| self.db.unreadable(&e))).transpose()
+    }
+
+    /// The first record at or after `from` that is a row.
+    pub(crate) fn next_row(&self, from: Sequence) -> Result<Option<Sequence>, StorageError> {
+        let mut rows = self.db.rocks.raw_iterator_cf(&self.db.family(FINALIZED)?);
+        rows.seek(from.0.to_be_bytes());
+        rows.status().map_err(|e| self.db.failed(e))?;
+        Ok(rows.key().and_then(<[u8]>::last_chunk).map(|key| Sequence(u64::from_be_bytes(*key))))
+    }
+}

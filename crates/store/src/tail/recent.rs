@@ -7,20 +7,41 @@
 //! The rule: the rows of a second go once the chain's time has passed it. What is left is exactly
 //! what the engine remembers.
 
-use crate::{ConsensusLog, Finalized, RECENT, Storage, StorageError, family_options};
+use crate::{
+    db::Database,
+    error::StorageError,
+    schema::{RECENT, rows::Finalized},
+};
 use cretoai_consensus::engine::Remembered;
 use cretoai_types::{CheckedVertex, Hash, NodeId, Outcome, Sequence, decode, encode};
-use rocksdb::{Cache, Direction, IteratorMode, WriteBatch};
-use std::{collections::BTreeMap, sync::atomic::Ordering};
+use rocksdb::{Direction, IteratorMode, WriteBatch};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
 
 /// Author, id and `valid_until` in Unix milliseconds.
 type Executed = (NodeId, Hash, u64);
 
-impl ConsensusLog<'_> {
+/// The executed payloads that the engine must remember in order to detect duplicates.
+pub(crate) struct RecentPayloads {
+    db: Arc<Database>,
+    /// The second of the chain's time before which `recent` has no rows.
+    forgotten: AtomicU64,
+}
+
+impl RecentPayloads {
+    pub(crate) fn new(db: &Arc<Database>) -> Self {
+        Self { db: Arc::clone(db), forgotten: AtomicU64::default() }
+    }
+
     /// Forgets all of them: a node that begins at a snapshot learns what executed since.
     pub(crate) fn forget_recent(&self, batch: &mut WriteBatch) -> Result<(), StorageError> {
         let all = (0_u64.to_be_bytes(), u64::MAX.to_be_bytes());
-        batch.delete_range_cf(&self.store.family(RECENT)?, all.0, all.1);
+        batch.delete_range_cf(&self.db.family(RECENT)?, all.0, all.1);
         Ok(())
     }
 
@@ -29,12 +50,12 @@ impl ConsensusLog<'_> {
         let mut recent = Vec::new();
         let first = (time_ms / 1_000).to_be_bytes();
         let from = IteratorMode::From(&first, Direction::Forward);
-        for row in self.store.db.iterator_cf(&self.store.family(RECENT)?, from) {
-            let (key, value) = row.map_err(|e| self.store.failed(e))?;
+        for row in self.db.rocks.iterator_cf(&self.db.family(RECENT)?, from) {
+            let (key, value) = row.map_err(|e| self.db.failed(e))?;
             let sequence = key.last_chunk().copied().map(u64::from_be_bytes).map(Sequence);
             let sequence =
-                sequence.ok_or_else(|| self.store.damaged("a key in recent is too short"))?;
-            let executed: Vec<Executed> = decode(&value).map_err(|e| self.store.unreadable(&e))?;
+                sequence.ok_or_else(|| self.db.damaged("a key in recent is too short"))?;
+            let executed: Vec<Executed> = decode(&value).map_err(|e| self.db.unreadable(&e))?;
             recent.extend(executed.into_iter().map(|(author, id, valid_until_ms)| Remembered {
                 author,
                 id,
@@ -44,9 +65,7 @@ impl ConsensusLog<'_> {
         }
         Ok(recent)
     }
-}
 
-impl Storage {
     /// Notes the payloads that a decision executed, and forgets those that its time makes invalid.
     pub(crate) fn put_recent<'v>(
         &self,
@@ -65,10 +84,11 @@ impl Storage {
                 }
             }
         }
+
         for (second, executed) in seconds.split_off(&self.forget_expired(batch, proposal.time_ms)?)
         {
             let key = [second.to_be_bytes(), proposal.sequence.0.to_be_bytes()].concat();
-            self.put(batch, RECENT, &key, &encode(&executed))?;
+            self.db.put(batch, RECENT, &key, &encode(&executed))?;
         }
         Ok(())
     }
@@ -82,19 +102,9 @@ impl Storage {
         let now = time_ms / 1_000;
         let before = self.forgotten.fetch_max(now, Ordering::Relaxed);
         if before < now {
-            let family = self.family(RECENT)?;
+            let family = self.db.family(RECENT)?;
             batch.delete_range_cf(&family, before.to_be_bytes(), now.to_be_bytes());
         }
         Ok(now.max(before))
-    }
-
-    /// Creates the family in a store that lacks it and has no genesis. Such a store may hold the
-    /// beginning of a restore.
-    pub(crate) fn create_recent(&self, cache: &Cache) -> Result<(), StorageError> {
-        if self.genesis()?.is_none() && self.db.cf_handle(RECENT).is_none() {
-            let options = family_options(cache, RECENT);
-            self.db.create_cf(RECENT, &options).map_err(|error| self.failed(error))?;
-        }
-        Ok(())
     }
 }

@@ -13,15 +13,17 @@
 //! waited, as a power loss may, and no vote of this node names them. Readers see a vertex
 //! only after its turn, because this node's own must be durable before anybody gets it.
 
-use crate::sync::lock;
+use super::{
+    Tail,
+    keys::{Place, place, slot_of},
+};
 use crate::{
-    ConsensusLog, History, METADATA, Storage, StorageError, VERTICES, WITH_VERTEX_FILES,
-    error::undamaged,
+    error::{StorageError, undamaged},
     recovery::files::{VERTEX_FILE, is_lost, length_of, link, numbered},
-    tail::lanes::{Place, place, slot_of},
+    schema::{EXTENT_SIZE, METADATA, VERTICES, WITH_VERTEX_FILES},
+    sync::lock,
 };
 use borsh::{BorshDeserialize, BorshSerialize};
-use cretoai_consensus::engine::{Turn, Write};
 use cretoai_types::{CheckedVertex, Height, NodeId, Sequence, Tip, decode, encode};
 use lz4::block::{self, CompressionMode};
 use rocksdb::{Direction, IteratorMode, ReadOptions, WriteBatch};
@@ -33,7 +35,7 @@ use std::{
     os::unix::fs::FileExt,
     path::Path,
     sync::{
-        Arc, Mutex, MutexGuard,
+        Arc, Mutex,
         atomic::{AtomicU64, Ordering},
     },
     time::{Duration, Instant},
@@ -43,13 +45,6 @@ use std::{
 /// taken for a slot that a client names.
 const FILE_KEY: &[u8] = &[u8::MAX];
 
-/// The smallest body for which a vertex is worth one more fsync, in bytes.
-const LARGE: usize = 8 << 10;
-/// The same for the vertices that this node seals in one turn. Their clients wait for that fsync,
-/// and no other vertex shares it.
-const LARGE_OF_OWN: usize = 64 << 10;
-/// The most bytes of vertices whose rows wait.
-const MOST_WAITING: usize = 8 << 20;
 /// The bytes of a vertex that tell whether it can be compressed.
 const SAMPLE: usize = 2 << 10;
 /// LZ4 trades size for speed here, because it runs on the engine's thread.
@@ -68,23 +63,20 @@ pub(crate) struct Extent {
 }
 
 impl Extent {
-    /// The length of its encoding. The header of a vertex alone is longer.
-    pub(crate) const SIZE: usize = 25;
-
     pub(crate) const fn length(self) -> u32 {
         self.length
     }
 
     /// The extent in a row of `vertices`, unless the row is the vertex itself.
     pub(crate) fn of(row: &[u8]) -> Option<Self> {
-        (row.len() == Self::SIZE).then(|| decode(row).ok()).flatten()
+        (row.len() == EXTENT_SIZE).then(|| decode(row).ok()).flatten()
     }
 }
 
 /// The durable part of a file.
 #[derive(Clone, Debug, Default, BorshSerialize, BorshDeserialize)]
-struct Contents {
-    bytes: u64,
+pub(crate) struct Contents {
+    pub(crate) bytes: u64,
     /// The newest record when its last vertex came.
     sequence: Sequence,
     /// The lowest and the highest height of each lane.
@@ -92,16 +84,16 @@ struct Contents {
 }
 
 /// Vertices that have no rows yet.
-type Waiting = BTreeMap<Place, (Arc<CheckedVertex>, Extent)>;
+pub(crate) type Waiting = BTreeMap<Place, (Arc<CheckedVertex>, Extent)>;
 
 /// The files of one store.
 pub(crate) struct VertexFiles {
     /// Held through each turn.
-    newest: Mutex<Newest>,
+    pub(crate) newest: Mutex<Newest>,
     /// The number of that file. All files below it have their last rows.
     number: AtomicU64,
     /// Those of earlier turns, and so none of this node's own.
-    waiting: Mutex<Waiting>,
+    pub(crate) waiting: Mutex<Waiting>,
     /// The length of all files together.
     bytes: AtomicU64,
     /// The length at which a file is full.
@@ -111,29 +103,29 @@ pub(crate) struct VertexFiles {
 /// The file that takes the next vertex. Each start begins a new one, so nothing is ever written
 /// over what a crash left.
 #[derive(Default)]
-struct Newest {
+pub(crate) struct Newest {
     /// Nothing before its first vertex.
     file: Option<File>,
-    contents: Contents,
+    pub(crate) contents: Contents,
     /// The newest record when its first vertex came.
     first: Sequence,
     /// The bytes of the vertices that wait, before compression.
-    waiting: usize,
+    pub(crate) waiting: usize,
     /// Whether a row names it.
     is_named: bool,
 }
 
 impl VertexFiles {
-    /// The files in a folder. If it cannot be listed, RocksDB has not opened it either.
-    pub(crate) fn of(folder: &Path) -> Self {
-        let files = numbered(folder, VERTEX_FILE).unwrap_or_default();
+    /// The files in a directory. If it cannot be listed, RocksDB has not opened it either.
+    pub(crate) fn of(directory: &Path, full: u64) -> Self {
+        let files = numbered(directory, VERTEX_FILE).unwrap_or_default();
         let number = files.last_key_value().map_or(1, |(last, _)| last.saturating_add(1));
         Self {
             newest: Mutex::default(),
             number: AtomicU64::new(number),
             waiting: Mutex::default(),
             bytes: AtomicU64::new(length_of(&files)),
-            full: u64::MAX,
+            full,
         }
     }
 
@@ -146,7 +138,7 @@ impl VertexFiles {
     }
 
     /// Ends the newest file, all of whose rows are written.
-    fn close(&self, newest: &mut Newest) {
+    pub(crate) fn close(&self, newest: &mut Newest) {
         *newest = Newest::default();
         self.number.fetch_add(1, Ordering::Release);
     }
@@ -168,36 +160,6 @@ impl VertexFiles {
     }
 }
 
-/// The vertices that a turn writes.
-fn vertices(turn: &Turn) -> impl Iterator<Item = &Arc<CheckedVertex>> + Clone {
-    turn.writes.iter().filter_map(|write| match write {
-        Write::Vertex(vertex) => Some(vertex),
-        _ => None,
-    })
-}
-
-/// This node's lane, if the turn's vertices of that lane go into their rows. The fsync of the turn
-/// then needs none of a file.
-fn lane_in_rows(turn: &Turn) -> Option<NodeId> {
-    turn.only_lane.filter(|own| {
-        let of_lane = vertices(turn).filter(|vertex| vertex.header().author == *own);
-        of_lane.map(|vertex| vertex.body_bytes()).sum::<usize>() < LARGE_OF_OWN
-    })
-}
-
-/// Whether a turn is written after the rows that wait. An execution need not be, unless it orders
-/// one of their vertices, and so its clients wait for no fsync.
-fn needs(turn: &Turn, waiting: &Waiting) -> bool {
-    let waits = |it: &CheckedVertex| waiting.contains_key(&place(it.header().author, it.tip()));
-    let is_alone = lane_in_rows(turn).is_some();
-    let needs = |write: &Write| match write {
-        Write::Vertex(_) => false,
-        Write::Execution(execution) => execution.vertices.iter().any(|(vertex, _)| waits(vertex)),
-        _ => !is_alone,
-    };
-    (turn.sync && !is_alone) || turn.writes.iter().any(needs)
-}
-
 fn name(number: u64) -> String {
     format!("{number:06}{VERTEX_FILE}")
 }
@@ -217,13 +179,13 @@ fn compressed(vertex: &[u8]) -> Option<Vec<u8>> {
     compressed.ok().filter(|compressed| compressed.len() < vertex.len())
 }
 
-impl History {
+impl Tail {
     /// The encoding of the vertex in an extent. Nothing if its file is gone.
-    pub(crate) fn read_extent(&self, extent: Extent) -> Result<Option<Vec<u8>>, StorageError> {
+    pub(super) fn read_extent(&self, extent: Extent) -> Result<Option<Vec<u8>>, StorageError> {
         let Extent { number, offset, .. } = extent;
-        let damaged = |what| self.damaged(format!("{} at byte {offset}: {what}", name(number)));
+        let damaged = |what| self.db.damaged(format!("{} at byte {offset}: {what}", name(number)));
         let mut bytes = vec![0; extent.length as usize];
-        let read = File::open(self.path.join(name(number)))
+        let read = File::open(self.db.path.join(name(number)))
             .and_then(|file| file.read_exact_at(&mut bytes, offset));
         match read {
             Ok(()) if crc32fast::hash(&bytes) != extent.checksum => {
@@ -235,109 +197,60 @@ impl History {
             Ok(()) => Ok(Some(bytes)),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             Err(error) if is_lost(&error) => Err(damaged(error.to_string())),
-            Err(error) => Err(self.in_folder(error)),
+            Err(error) => Err(self.db.io_failed(error)),
         }
     }
 
     /// The error for an extent without its file.
-    pub(crate) fn lacks_file(&self, extent: Extent) -> StorageError {
-        self.damaged(format!("{} is missing", name(extent.number)))
-    }
-}
-
-impl ConsensusLog<'_> {
-    /// Writes a turn. Its vertices go to the newest file if one of them is large, or if an fsync of
-    /// that file is due anyway.
-    pub(crate) fn write_turn(&self, turn: &Turn) -> Result<(), StorageError> {
-        let mut newest = lock(&self.store.vertex_files.newest);
-        let in_rows = lane_in_rows(turn);
-        let is_for_file = |vertex: &CheckedVertex| Some(vertex.header().author) != in_rows;
-        let vertices = vertices(turn).filter(|vertex| is_for_file(vertex));
-        if newest.waiting == 0 && vertices.clone().all(|vertex| vertex.body_bytes() < LARGE) {
-            return self.store.commit(self.batch(turn)?, turn.sync);
-        }
-        let mut waiting = lock(&self.store.vertex_files.waiting).clone();
-        for vertex in vertices {
-            let row = self.store.row_of(vertex)?;
-            let extent =
-                self.store.append(&mut newest, vertex, row).map_err(|e| self.store.in_folder(e))?;
-            let place = place(vertex.header().author, vertex.tip());
-            waiting.insert(place, (Arc::clone(vertex), extent));
-        }
-        let others =
-            turn.writes.iter().filter(|it| !matches!(it, Write::Vertex(it) if is_for_file(it)));
-        let is_due = newest.waiting >= MOST_WAITING || needs(turn, &waiting);
-        if is_due || others.clone().next().is_some() {
-            let mut batch = self.turn_batch();
-            let mut synced = Duration::ZERO;
-            if is_due {
-                synced =
-                    self.put_waiting(&mut batch, &mut newest, &std::mem::take(&mut waiting))?;
-            }
-            self.put_writes(&mut batch, turn, others)?;
-            self.store.commit_after(synced, batch, turn.sync)?;
-        }
-        *lock(&self.store.vertex_files.waiting) = waiting;
-        if newest.waiting == 0 && newest.contents.bytes >= self.store.vertex_files.full {
-            self.store.vertex_files.close(&mut newest);
-        }
-        Ok(())
+    pub(super) fn lacks_file(&self, extent: Extent) -> StorageError {
+        self.db.damaged(format!("{} is missing", name(extent.number)))
     }
 
-    /// Writes the rows that wait, if any do.
-    pub(crate) fn write_waiting(&self) -> Result<(), StorageError> {
-        if lock(&self.store.vertex_files.waiting).is_empty() {
-            return Ok(());
-        }
-        self.write_turn(&Turn { sync: true, ..Turn::default() })
-    }
-
-    /// Syncs the newest file, and writes the rows that waited for it. Returns the time of the fsync.
-    fn put_waiting(
+    /// Syncs the newest file, and writes the rows that waited for it. Returns the time of the
+    /// fsync.
+    pub(crate) fn put_waiting(
         &self,
         batch: &mut WriteBatch,
         newest: &mut Newest,
         waiting: &Waiting,
     ) -> Result<Duration, StorageError> {
         let began = Instant::now();
-        newest
-            .file
-            .as_ref()
-            .map_or(Ok(()), File::sync_data)
-            .map_err(|e| self.store.in_folder(e))?;
+        newest.file.as_ref().map_or(Ok(()), File::sync_data).map_err(|e| self.db.io_failed(e))?;
         let synced = began.elapsed();
         for (vertex, extent) in waiting.values() {
-            self.store.put_rows(batch, vertex, &encode(extent))?;
+            self.put_rows(batch, vertex, &encode(extent))?;
         }
-        self.store.put(
+
+        self.db.put(
             batch,
             METADATA,
-            &key(self.store.vertex_files.number()),
+            &key(self.vertex_files.number()),
             &encode(&newest.contents),
         )?;
         if !newest.is_named {
-            // Releases without these files would take an extent for a damaged vertex.
-            self.store.raise_format(WITH_VERTEX_FILES)?;
+            // In an older format, an extent would be a damaged vertex.
+            self.db.raise_format(WITH_VERTEX_FILES)?;
         }
-        (newest.waiting, newest.is_named) = (0, true);
+
+        newest.waiting = 0;
+        newest.is_named = true;
         Ok(synced)
     }
-}
 
-impl Storage {
     /// Appends a vertex to the newest file, without an fsync.
-    fn append(
+    pub(crate) fn append(
         &self,
         newest: &mut Newest,
         vertex: &CheckedVertex,
         encoded: Vec<u8>,
+        last_written: Sequence,
     ) -> io::Result<Extent> {
-        newest.contents.sequence = self.last_written();
+        newest.contents.sequence = last_written;
         let file = match &mut newest.file {
             Some(file) => file,
             none => {
-                let file = File::create_new(self.path.join(name(self.vertex_files.number())))?;
-                File::open(&self.path)?.sync_all()?;
+                let file = File::create_new(self.db.path.join(name(self.vertex_files.number())))?;
+                File::open(&self.db.path)?.sync_all()?;
                 newest.first = newest.contents.sequence;
                 none.insert(file)
             }
@@ -353,7 +266,9 @@ impl Storage {
             checksum: crc32fast::hash(bytes),
             is_compressed: compressed.is_some(),
         };
-        let (author, tip) = (vertex.header().author, vertex.tip());
+
+        let author = vertex.header().author;
+        let tip = vertex.tip();
         let lane = newest.contents.lanes.entry(author).or_insert((tip.height, tip.height));
         *lane = (lane.0.min(tip.height), lane.1.max(tip.height));
         newest.contents.bytes += u64::from(extent.length);
@@ -367,10 +282,10 @@ impl Storage {
         &self,
     ) -> Result<impl Iterator<Item = Result<(u64, Contents), StorageError>>, StorageError> {
         let from = IteratorMode::From(FILE_KEY, Direction::Forward);
-        Ok(self.db.iterator_cf(&self.family(METADATA)?, from).map(|row| {
-            let (key, value) = row.map_err(|e| self.failed(e))?;
+        Ok(self.db.rocks.iterator_cf(&self.db.family(METADATA)?, from).map(|row| {
+            let (key, value) = row.map_err(|e| self.db.failed(e))?;
             let number = key.last_chunk().copied().map(u64::from_be_bytes).unwrap_or_default();
-            Ok((number, decode(&value).map_err(|e| self.unreadable(&e))?))
+            Ok((number, decode(&value).map_err(|e| self.db.unreadable(&e))?))
         }))
     }
 
@@ -379,8 +294,10 @@ impl Storage {
         for row in self.contents()? {
             let (number, Contents { bytes, .. }) = row?;
             let name = name(number);
-            if !fs::metadata(self.path.join(&name)).is_ok_and(|file| file.len() >= bytes) {
-                return Err(self.damaged(format!("{name} is missing or not {bytes} bytes long")));
+            if !fs::metadata(self.db.path.join(&name)).is_ok_and(|file| file.len() >= bytes) {
+                return Err(self
+                    .db
+                    .damaged(format!("{name} is missing or not {bytes} bytes long")));
             }
         }
         Ok(())
@@ -389,42 +306,40 @@ impl Storage {
     /// Makes a checked store ready for vertices. Deletes the files that a crash left before their
     /// first row or after their last record.
     pub(crate) fn open_vertex_files(&self) -> Result<(), StorageError> {
-        let mut unnamed = numbered(&self.path, VERTEX_FILE).map_err(|e| self.in_folder(e))?;
+        let mut unnamed = numbered(&self.db.path, VERTEX_FILE).map_err(|e| self.db.io_failed(e))?;
         for row in self.contents()? {
             unnamed.remove(&row?.0);
         }
-        unnamed.into_keys().try_for_each(|number| self.remove_vertex_file(number))?;
-        self.free_vertex_files(&lock(&self.pruning))
+        unnamed.into_keys().try_for_each(|number| self.remove_vertex_file(number))
     }
 
-    /// Deletes the files that are older than all records in the tail. Damage is noted, and keeps its file.
-    pub(crate) fn free_vertex_files(
-        &self,
-        _pruning: &MutexGuard<'_, ()>,
-    ) -> Result<(), StorageError> {
-        let sealed = Some(self.sealed()).filter(|sealed| *sealed > Sequence(0));
-        let Some(base) = self.base()?.map(|base| base.sequence).max(sealed) else { return Ok(()) };
+    /// Deletes the files whose last vertex came at or before the record `base`. The caller holds
+    /// the pruning lock.
+    pub(crate) fn free_vertex_files_up_to(&self, base: Sequence) -> Result<(), StorageError> {
         let mut newest = lock(&self.vertex_files.newest);
         // Deleted payloads would stay on the disk for as long as their file takes new ones.
         if newest.file.is_some() && newest.first < base && newest.waiting == 0 {
             self.vertex_files.close(&mut newest);
         }
+
         let open = self.vertex_files.number();
         drop(newest);
-        let (mut batch, mut empty) = (WriteBatch::default(), Vec::new());
+        let mut batch = WriteBatch::default();
+        let mut empty = Vec::new();
         for row in self.contents()? {
             let Some((number, contents)) = undamaged(row.map(Some))? else { break };
             if number >= open || contents.sequence > base {
                 break;
             }
             if undamaged(self.empty_vertex_file(number, &contents).map(Some))?.is_some() {
-                batch.delete_cf(&self.family(METADATA)?, key(number));
+                batch.delete_cf(&self.db.family(METADATA)?, key(number));
                 empty.push(number);
             }
         }
+
         if !empty.is_empty() {
             // No row that names them comes back after this.
-            self.commit(batch, true)?;
+            self.db.commit(batch, true)?;
         }
         empty.into_iter().try_for_each(|number| self.remove_vertex_file(number))
     }
@@ -436,12 +351,12 @@ impl Storage {
         contents: &Contents,
         mut visit: impl FnMut(&[u8], Extent) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
-        let family = self.family(VERTICES)?;
+        let family = self.db.family(VERTICES)?;
         for (author, (lowest, highest)) in &contents.lanes {
             let mut options = ReadOptions::default();
             options.set_iterate_range(slot_of(*author, *lowest)..slot_of(*author, highest.next()));
-            for row in self.db.iterator_cf_opt(&family, options, IteratorMode::Start) {
-                let (place, row) = row.map_err(|e| self.failed(e))?;
+            for row in self.db.rocks.iterator_cf_opt(&family, options, IteratorMode::Start) {
+                let (place, row) = row.map_err(|e| self.db.failed(e))?;
                 if let Some(extent) = Extent::of(&row).filter(|extent| extent.number == number) {
                     visit(&place, extent)?;
                 }
@@ -451,7 +366,7 @@ impl Storage {
     }
 
     /// The bytes of sealed and pruned vertices in the oldest file. After
-    /// [`Self::free_vertex_files`], no other file has any.
+    /// `Reclaimer::free_vertex_files`, no other file has any.
     pub(crate) fn dead_vertex_bytes(&self) -> Result<u64, StorageError> {
         let Some((number, contents)) = self.contents()?.next().transpose()? else { return Ok(0) };
         let mut dead = contents.bytes;
@@ -466,31 +381,31 @@ impl Storage {
     /// its last vertex came, so they are few. An author could otherwise keep each file here with a
     /// vertex that is decided late or never.
     fn empty_vertex_file(&self, number: u64, contents: &Contents) -> Result<(), StorageError> {
-        let family = self.family(VERTICES)?;
+        let family = self.db.family(VERTICES)?;
         self.visit_extents(number, contents, |place, _| {
             // A turn may delete it at any moment.
-            let unlogged = lock(&self.unlogged);
+            let unlogged = self.db.lock_writes();
             if let Some(vertex) = self.encoded(place)? {
                 let mut batch = WriteBatch::default();
                 batch.put_cf(&family, place, &*vertex);
-                self.write_alike(batch, &unlogged)?;
+                self.db.write_unsynced(batch, &unlogged)?;
             }
             Ok(())
         })
     }
 
-    /// Gives all files a second name in another folder, or a copy on another file system.
-    pub(crate) fn link_vertex_files(&self, folder: &Path) -> io::Result<()> {
-        for (number, path) in numbered(&self.path, VERTEX_FILE)? {
-            link(&path, &folder.join(name(number)))?;
+    /// Gives all files a second name in another directory, or a copy on another file system.
+    pub(crate) fn link_vertex_files(&self, directory: &Path) -> io::Result<()> {
+        for (number, path) in numbered(&self.db.path, VERTEX_FILE)? {
+            link(&path, &directory.join(name(number)))?;
         }
         Ok(())
     }
 
     fn remove_vertex_file(&self, number: u64) -> Result<(), StorageError> {
-        let path = self.path.join(name(number));
+        let path = self.db.path.join(name(number));
         let removed = fs::metadata(&path).and_then(|file| fs::remove_file(path).map(|()| file));
-        let bytes = removed.map_err(|e| self.in_folder(e))?.len();
+        let bytes = removed.map_err(|e| self.db.io_failed(e))?.len();
         let less = |all: u64| Some(all.saturating_sub(bytes));
         self.vertex_files.bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, less).unwrap_or(0);
         Ok(())

@@ -1,6 +1,7 @@
 //! Operations on the store of a stopped node.
 
-pub(super) mod format1;
-pub(super) mod offline;
-pub(super) mod rebuild;
+pub(crate) mod offline;
+pub(crate) mod peers;
+mod rebuild;
 mod rebuild_writer;
+mod rescue;

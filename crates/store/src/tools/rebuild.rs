@@ -6,15 +6,22 @@
 //! response has to be trusted. If the node's signatures cannot be read, there is no new store,
 //! because the key must never sign again.
 
+use super::{
+    offline::Stopped,
+    peers::{Others, Rebuilt},
+    rebuild_writer::{Provenance, RebuildWriter},
+    rescue::Rescue,
+};
 use crate::{
-    CONSENSUS, Finalized, Sealing, Storage, StorageError,
-    consensus::votes::STATE,
-    places_of,
-    tools::{
-        offline::Stopped,
-        rebuild_writer::{Provenance, RebuildWriter},
+    error::StorageError,
+    schema::{
+        CONSENSUS,
+        keys::STATE,
+        rows::{Finalized, places_of},
     },
-    transfer::{rescue::Rescue, rows::FullRecord},
+    sealed::settings::Sealing,
+    storage::Storage,
+    write::import::FullRecord,
 };
 use cretoai_consensus::{
     MAX_RECORDS, Message,
@@ -22,52 +29,14 @@ use cretoai_consensus::{
 };
 use cretoai_control::keys::MlDsa87;
 use cretoai_types::{
-    ChainState, CheckedVertex, Domain, Epoch, Genesis, Hash, Height, NodeId, Outcome, PROTOCOL_2,
-    Payload, Proof, Record, Sequence, Tip, VALIDITY_WINDOW_MS, Validators, Vertex, outcome_leaves,
-    outcomes_root,
+    ChainState, CheckedVertex, Domain, Epoch, Genesis, Hash, Height, NodeId, PROTOCOL_2, Proof,
+    Record, Sequence, Tip, Validators, Vertex,
 };
 use rocksdb::{IteratorMode, WriteBatch};
 use std::{
     collections::{BTreeMap, HashSet},
     sync::Arc,
 };
-
-/// The other validators. They are asked one after the other.
-pub trait Others {
-    /// How many there are.
-    fn count(&self) -> usize;
-
-    /// The answer of one of them to a fetch: nothing if it cannot be reached.
-    fn ask(&mut self, which: usize, request: Message) -> Vec<Message>;
-
-    /// The response of one of them to a request for [`crate::History::serve_history`]. It is
-    /// empty if that peer cannot be reached, or runs release 0.1.
-    fn fetch_history(&mut self, _which: usize, _request: &[u8]) -> Vec<u8> {
-        Vec::new()
-    }
-
-    /// As [`Self::ask`], but skips the frames that `is_response` rejects: those of an earlier
-    /// response may still arrive.
-    fn ask_matching(
-        &mut self,
-        which: usize,
-        request: Message,
-        is_response: &dyn Fn(&Message) -> bool,
-    ) -> Vec<Message> {
-        self.ask(which, request).into_iter().filter(is_response).collect()
-    }
-}
-
-/// The parts of a new store.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Rebuilt {
-    /// All decisions.
-    pub decisions: u64,
-    /// Records that came from others.
-    pub records: u64,
-    /// Vertices that came from others.
-    pub vertices: u64,
-}
 
 /// Bytes of rows that are written at a time.
 const BATCH: usize = 4 << 20;
@@ -99,7 +68,7 @@ struct Missing<'r> {
 
 impl Stopped {
     /// Fills an empty store with the chain from this one and from the other validators. After each
-    /// decision, `told` is called with the number of written decisions and their total.
+    /// decision, `on_progress` is called with the number of written decisions and their total.
     ///
     /// # Errors
     /// When the node's signatures cannot be read, when no validator has a missing part, or when the
@@ -109,23 +78,25 @@ impl Stopped {
         genesis: &Genesis,
         into: &Storage,
         others: &mut impl Others,
-        mut told: impl FnMut(u64, u64),
+        mut on_progress: impl FnMut(u64, u64),
     ) -> Result<Rebuilt, StorageError> {
         self.copy_signed(into)?;
-        let state = self.state(genesis)?;
+        let state = self.chain.state(genesis)?;
         let chain_id = genesis.chain_id();
         let mut rebuilt = Rebuilt::default();
-        let (before, mut previous, mut cut) = self.beginning(genesis)?;
+        let (before, mut previous, mut cut) = self.chain.beginning(genesis)?;
         let mut rescue = Rescue::default();
         let mut writer = RebuildWriter::new(self, into, state.time_ms);
+
         // A record from this store, or else through the importer.
         let mut read = |sequence, previous, others: &mut _, rebuilt: &mut Rebuilt| {
             rescue
                 .take(sequence)
                 .map_or_else(|| self.full_record(chain_id, sequence, previous), Ok)
                 .or_else(|error| {
-                    // Rows of this chain usually lack single vertices, which are cheaper to request.
-                    let is_importable = sequence <= before || self.is_sealed(sequence);
+                    // Rows of this chain usually lack single vertices, which are cheaper to
+                    // request.
+                    let is_importable = sequence <= before || self.segments.is_sealed(sequence);
                     if is_importable && !rescue.has_tried(sequence) {
                         let next_known = || self.next_known(sequence, &state);
                         rescue.fetch([self, into], sequence, next_known, others, rebuilt);
@@ -133,38 +104,43 @@ impl Stopped {
                     rescue.take(sequence).ok_or(error)
                 })
         };
-        for sequence in (self.first()?.0..=before.0).map(Sequence) {
+
+        for sequence in (self.chain.first()?.0..=before.0).map(Sequence) {
             let record = read(sequence, None, others, &mut rebuilt).map_err(|error| {
                 let error = error.brief();
-                self.damaged(format!("no validator has the restored record {sequence}: {error}"))
+                self.db.damaged(format!("no validator has the restored record {sequence}: {error}"))
             })?;
-            let domain = self.domain_of(chain_id, sequence, record.finalized.epoch)?;
+            let domain = self.chain.domain_of(chain_id, sequence, record.finalized.epoch)?;
             writer.add(domain, record, Provenance::Restored)?;
             rebuilt.decisions += 1;
-            told(sequence.0, state.sequence.0);
+            on_progress(sequence.0, state.sequence.0);
         }
-        let (mut fetched, mut epoch) = (BTreeMap::new(), Epoch(0));
-        let is_protocol_2 = self.validators_of(genesis, state.epoch)?.protocol >= PROTOCOL_2;
+
+        let mut fetched = BTreeMap::new();
+        let mut epoch = Epoch(0);
+        let is_protocol_2 = self.chain.validators_of(genesis, state.epoch)?.protocol >= PROTOCOL_2;
         let mut fetching = Fetching { helper: 0, is_protocol_2, ahead: BTreeMap::new() };
         for sequence in (before.next().0..=state.sequence.0).map(Sequence) {
             epoch = self.epoch_of(epoch, sequence)?;
             let domain = Domain { chain_id, epoch };
-            let validators = self.validators_of(genesis, epoch)?;
+            let validators = self.chain.validators_of(genesis, epoch)?;
             let whole = read(sequence, Some(previous), others, &mut rebuilt).ok();
-            let lacks_checkpoint = whole.is_none() && self.sealed_checkpoint_at(sequence).is_err();
+            let lacks_checkpoint =
+                whole.is_none() && self.segments.sealed_checkpoint_at(sequence).is_err();
             let provenance = if whole.is_some() { Provenance::Whole } else { Provenance::Pieced };
             let record = match whole {
                 Some(whole) => whole,
-                // Completes the readable parts with consensus messages, which any release serves.
+                // Completes the readable parts with consensus messages.
                 None => {
                     // The outcomes may have to be derived from the records before this one.
                     writer.finish_segment()?;
-                    let held = self.finalized(sequence).ok().flatten();
+                    let held = self.history.finalized(sequence).ok().flatten();
                     let held = held.filter(|held| follows(held, sequence, previous, &domain));
                     if held.is_none() && !fetched.contains_key(&sequence) {
                         let to = self.next_known(sequence, &state);
                         fetched = self.fetch_records(others, &domain, (sequence, previous), to)?;
                     }
+
                     let (record, places, outcomes) = match held {
                         Some(held) => (held.record, held.places, held.outcomes),
                         None => {
@@ -185,38 +161,43 @@ impl Stopped {
                         before: cut,
                         domain,
                     };
+
                     let vertices =
                         self.vertices_of(&missing, others, &mut fetching, &mut rebuilt)?;
-                    let outcomes = into.outcomes_of(&record, &vertices, outcomes)?;
+                    let outcomes = into.history.outcomes_of(&record, &vertices, outcomes)?;
                     let chain_hash = record.chain_hash(&domain);
                     let places = places_of(&vertices);
                     let finalized = Finalized { epoch, record, chain_hash, places, outcomes };
-                    let certificate = self.sealed_checkpoint_at(sequence).ok().flatten();
+                    let certificate = self.segments.sealed_checkpoint_at(sequence).ok().flatten();
                     FullRecord { finalized, vertices, certificate }
                 }
             };
+
             previous = record.finalized.chain_hash;
             cut = record.finalized.record.proposal.cut.clone();
             writer.add(domain, record, provenance)?;
             if lacks_checkpoint {
                 self.fetch_checkpoint(others, (chain_id, &validators), sequence, into)?;
             }
+
             rebuilt.decisions += 1;
-            told(sequence.0, state.sequence.0);
+            on_progress(sequence.0, state.sequence.0);
         }
+
         writer.finish_segment()?;
         // Its temporary file takes space.
         drop(rescue);
         if previous != state.chain_hash {
-            return Err(self.damaged("the chain that can be read does not lead to its state"));
+            return Err(self.db.damaged("the chain that can be read does not lead to its state"));
         }
+
         self.copy_undecided(genesis, &state, into)?;
         // One sync for everything before it.
         let mut last = WriteBatch::default();
-        into.put_signed(&mut last, STATE, &state)?;
-        into.commit(last, true)?;
-        if self.sealed() > Sequence(0) {
-            into.compact(&Sealing::default(), |_, _| {})?;
+        into.db.put_consensus_row(&mut last, STATE, &state)?;
+        into.db.commit(last, true)?;
+        if self.segments.sealed() > Sequence(0) {
+            into.sealer.compact(&Sealing::default(), |_, _| {})?;
         }
         Ok(rebuilt)
     }
@@ -227,8 +208,12 @@ impl Stopped {
         sequence: Sequence,
         previous: Option<Hash>,
     ) -> Result<FullRecord, StorageError> {
-        let (finalized, vertices) = self.sound_decision(chain_id, sequence, previous)?;
-        Ok(FullRecord { finalized, vertices, certificate: self.sealed_checkpoint_at(sequence)? })
+        let (finalized, vertices) = self.history.sound_decision(chain_id, sequence, previous)?;
+        Ok(FullRecord {
+            finalized,
+            vertices,
+            certificate: self.segments.sealed_checkpoint_at(sequence)?,
+        })
     }
 
     /// Replaces the lost certificate of a checkpoint interval. If no peer has it, the next
@@ -244,20 +229,24 @@ impl Stopped {
         if !sequence.0.is_multiple_of(interval) {
             return Ok(());
         }
+
         for which in 0..others.count() {
             let responses = others.ask(which, Message::FetchRanges { epoch, from: sequence });
             let proofs = responses.into_iter().filter_map(|response| match response {
                 Message::Records { proof, .. } => Some(proof),
-                Message::Ranges { ranges, .. } => ranges.into_iter().next().map(|it| it.proof),
+                Message::Ranges { ranges, .. } => {
+                    ranges.into_iter().next().map(|range| range.proof)
+                }
                 _ => None,
             });
+
             for proof in proofs.filter(|proof| proof.sequence() == sequence) {
                 if let Proof::Checkpoint(certificate) = &proof
                     && certificate.verify(chain_id, validators, &MlDsa87).is_ok()
                 {
                     let mut batch = WriteBatch::default();
-                    into.put_kept(&mut batch, &proof)?;
-                    return into.commit(batch, false);
+                    into.proofs.put_kept(&mut batch, &proof)?;
+                    return into.db.commit(batch, false);
                 }
             }
         }
@@ -268,20 +257,20 @@ impl Stopped {
     fn copy_signed(&self, into: &Storage) -> Result<(), StorageError> {
         self.check_signed()?;
         let mut batch = WriteBatch::default();
-        for row in self.db.iterator_cf(&self.family(CONSENSUS)?, IteratorMode::Start) {
+        for row in self.db.rocks.iterator_cf(&self.db.family(CONSENSUS)?, IteratorMode::Start) {
             let (key, value) = row.map_err(|source| {
-                self.damaged(format!("the signatures of this node cannot be read ({source})"))
+                self.db.damaged(format!("the signatures of this node cannot be read ({source})"))
             })?;
-            into.put(&mut batch, CONSENSUS, &key, &value)?;
+            into.db.put(&mut batch, CONSENSUS, &key, &value)?;
             if batch.size_in_bytes() > BATCH {
-                into.commit(std::mem::take(&mut batch), false)?;
+                into.db.commit(std::mem::take(&mut batch), false)?;
             }
         }
-        into.commit(batch, false)
+        into.db.commit(batch, false)
     }
 
     fn nobody_has(&self, what: &str, sequence: Sequence) -> StorageError {
-        self.damaged(format!(
+        self.db.damaged(format!(
             "no other validator that responds has the {what} of sequence {sequence}; start all of \
              them, or, if they have pruned that record, start this node: with the same retention \
              it prunes the record, too"
@@ -291,7 +280,8 @@ impl Stopped {
     /// The epoch that decided a sequence: `epoch` or a later one. A chain may have thousands, and
     /// this is asked for each record.
     fn epoch_of(&self, mut epoch: Epoch, sequence: Sequence) -> Result<Epoch, StorageError> {
-        while self.epoch_certificate(epoch)?.is_some_and(|end| end.state.sequence < sequence) {
+        while self.chain.epoch_certificate(epoch)?.is_some_and(|end| end.state.sequence < sequence)
+        {
             epoch = epoch.next();
         }
         Ok(epoch)
@@ -300,12 +290,18 @@ impl Stopped {
     /// The first sequence after `from` with a known chain hash, and that hash.
     fn next_known(&self, from: Sequence, state: &ChainState) -> (Sequence, Hash) {
         // The first record of a restored chain does not name the hash before it.
-        let past = self.past_of(from).ok().flatten().and_then(|(_, it)| it.checkpoint.as_ref());
-        let end = past.map_or((state.sequence, state.chain_hash), |it| {
-            (it.state.sequence, it.state.chain_hash)
+        let past = self
+            .chain
+            .past_of(from)
+            .ok()
+            .flatten()
+            .and_then(|(_, chain)| chain.checkpoint.as_ref());
+        let end = past.map_or((state.sequence, state.chain_hash), |end| {
+            (end.state.sequence, end.state.chain_hash)
         });
+
         for sequence in (from.0 + 1..=end.0.0).map(Sequence) {
-            if let Ok(Some(next)) = self.finalized(sequence) {
+            if let Ok(Some(next)) = self.history.finalized(sequence) {
                 return (Sequence(sequence.0 - 1), next.record.proposal.prev);
             }
         }
@@ -325,16 +321,19 @@ impl Stopped {
         let all = 0..others.count();
         for asked in all.clone().map(|which| which..which + 1).chain([all]) {
             let mut records = BTreeMap::new();
-            let (mut next, mut hash) = (from, previous);
-            let (mut which, mut in_vain) = (asked.start, 0);
+            let mut next = from;
+            let mut hash = previous;
+            let mut which = asked.start;
+            let mut in_vain = 0;
             while next <= to && in_vain < asked.len() {
                 let epoch = self.epoch_of(domain.epoch, next)?;
                 let domain = Domain { epoch, ..*domain };
-                let answer = others.ask(which, Message::FetchRecords { epoch, from: next });
-                let found = answer.into_iter().find_map(|answer| match answer {
+                let response = others.ask(which, Message::FetchRecords { epoch, from: next });
+                let found = response.into_iter().find_map(|response| match response {
                     Message::Records { records, .. } => Some(records),
                     _ => None,
                 });
+
                 let before = next;
                 for record in found.unwrap_or_default() {
                     let proposal = &record.proposal;
@@ -345,6 +344,7 @@ impl Stopped {
                     records.insert(next, record);
                     next = next.next();
                 }
+
                 if next == before {
                     in_vain += 1;
                     which = if which + 1 < asked.end { which + 1 } else { asked.start };
@@ -352,6 +352,7 @@ impl Stopped {
                     in_vain = 0;
                 }
             }
+
             if next > to && hash == last {
                 return Ok(records);
             }
@@ -373,28 +374,33 @@ impl Stopped {
         let sequence = record.proposal.sequence;
         for ((author, height), id) in missing.places.iter().zip(&record.vertices) {
             let tip = Tip { height: *height, id: *id };
-            let stored = self.compact_of(sequence, *author, tip);
-            if let Ok(vertex) = stored.and_then(|it| self.sound_vertex(domain, it, tip)) {
+            let stored = self.history.compact_of(sequence, *author, tip);
+            if let Ok(vertex) =
+                stored.and_then(|vertex| self.history.sound_vertex(domain, vertex, tip))
+            {
                 found.insert(tip.id, vertex);
             }
         }
+
         // Without its places, a record's vertices may still be found in their lanes.
         let lanes = missing.validators.ids().zip(&record.proposal.cut);
         let wanted: HashSet<Hash> = record.vertices.iter().copied().collect();
         for (author, tip) in lanes.filter(|_| missing.places.is_empty()) {
             // A decision takes a lane no further.
             let below = tip.height.0.saturating_sub(MAX_ADVANCE);
+
             for height in (below + 1..=tip.height.0).map(Height) {
-                let slot = self.tail_slots(author, height, height).unwrap_or_default();
+                let slot = self.tail.tail_slots(author, height, height).unwrap_or_default();
                 for tip in slot.into_iter().filter(|tip| wanted.contains(&tip.id)) {
-                    if let Ok(Some(vertex)) = self.tail_vertex(author, tip)
-                        && let Ok(vertex) = self.sound_vertex(domain, vertex, tip)
+                    if let Ok(Some(vertex)) = self.tail.tail_vertex(author, tip)
+                        && let Ok(vertex) = self.history.sound_vertex(domain, vertex, tip)
                     {
                         found.insert(tip.id, vertex);
                     }
                 }
             }
         }
+
         let stored = found.len();
         missing.take(&mut fetching.ahead, &mut found);
         for which in (fetching.helper..others.count()).chain(0..fetching.helper) {
@@ -408,6 +414,7 @@ impl Stopped {
                 fetching.helper = which;
             }
         }
+
         rebuilt.vertices += (found.len() - stored) as u64;
         let in_order = record.vertices.iter().map(|id| found.remove(id));
         let vertices: Option<Vec<CheckedVertex>> = in_order.collect();
@@ -422,21 +429,22 @@ impl Stopped {
         state: &ChainState,
         into: &Storage,
     ) -> Result<(), StorageError> {
-        let Some(validators) = self.validators(genesis, state.epoch)? else { return Ok(()) };
+        let Some(validators) = self.chain.validators(genesis, state.epoch)? else { return Ok(()) };
         let reach = Limits::default().lane as u64;
         for (author, tip) in validators.ids().zip(&state.tips) {
             let heights = tip.height.0.saturating_sub(reach)..=tip.height.0 + reach;
+
             for height in heights.map(Height) {
-                for tip in self.tail_slots(author, height, height).unwrap_or_default() {
-                    let Ok(Some(vertex)) = self.vertex(author, tip) else { continue };
-                    if into.compact_vertex(author, tip)?.is_some() {
+                for tip in self.tail.tail_slots(author, height, height).unwrap_or_default() {
+                    let Ok(Some(vertex)) = self.history.vertex(author, tip) else { continue };
+                    if into.history.compact_vertex(author, tip)?.is_some() {
                         continue;
                     }
                     let domain =
                         Domain { chain_id: genesis.chain_id(), epoch: vertex.header.epoch };
                     let mut batch = WriteBatch::default();
-                    into.put_vertex(&mut batch, &CheckedVertex::trusted(vertex, &domain))?;
-                    into.commit(batch, false)?;
+                    into.tail.put_vertex(&mut batch, &CheckedVertex::trusted(vertex, &domain))?;
+                    into.db.commit(batch, false)?;
                 }
             }
         }
@@ -469,8 +477,8 @@ impl Missing<'_> {
             while wanted.height > above && self.lacks(found) {
                 let request = Message::FetchBranch { author, tip: wanted, above };
                 let mut went = false;
-                for answer in others.ask(which, request) {
-                    let Message::Fetched(vertex) = answer else { continue };
+                for response in others.ask(which, request) {
+                    let Message::Fetched(vertex) = response else { continue };
                     let Some(vertex) = self.check(vertex, wanted) else { break };
                     let below = Height(wanted.height.0 - 1);
                     wanted = Tip { height: below, id: vertex.header().parent };
@@ -479,6 +487,7 @@ impl Missing<'_> {
                         found.entry(vertex.id()).or_insert(vertex);
                     }
                 }
+
                 if !went {
                     break;
                 }
@@ -505,11 +514,13 @@ impl Missing<'_> {
                 matches!(frame, Message::Vertices(vertices)
                     if vertices.iter().any(|vertex| vertex.header.id(&self.domain) == *wanted))
             };
+
             let frames = others.ask_matching(which, request, &has_wanted).into_iter();
             let vertices = frames.flat_map(|frame| match frame {
                 Message::Vertices(vertices) => vertices,
                 _ => Vec::new(),
             });
+
             let key = |id| self.validators.member(id).map(|member| &member.key);
             let checked = vertices.filter_map(|vertex| {
                 let is_signed = vertex.signature.is_some();
@@ -520,6 +531,7 @@ impl Missing<'_> {
                     Some(CheckedVertex::trusted(vertex.into_vertex(), &self.domain))
                 }
             });
+
             *ahead = checked.map(|vertex| (vertex.id(), vertex)).collect();
             if !self.take(ahead, found) {
                 break;
@@ -550,67 +562,5 @@ impl Missing<'_> {
 
     fn lacks(&self, found: &BTreeMap<Hash, CheckedVertex>) -> bool {
         found.len() < self.record.vertices.len()
-    }
-}
-
-impl Storage {
-    /// The outcomes of a record's payloads. They were kept, or follow from the chain before the
-    /// record, which is in this store. The record's root decides which is right.
-    fn outcomes_of(
-        &self,
-        record: &Record,
-        vertices: &[CheckedVertex],
-        kept: Vec<Vec<Outcome>>,
-    ) -> Result<Vec<Vec<Outcome>>, StorageError> {
-        let holds = |outcomes: &[Vec<Outcome>]| {
-            let leaves = outcome_leaves(vertices.iter().zip(outcomes.iter().map(Vec::as_slice)));
-            outcomes.len() == vertices.len() && outcomes_root(&leaves) == record.outcomes
-        };
-        if holds(&kept) {
-            return Ok(kept);
-        }
-        let mut here = BTreeMap::new();
-        let mut outcomes = Vec::with_capacity(vertices.len());
-        for vertex in vertices {
-            let mut of_vertex = vec![];
-            for (id, payload) in vertex.payloads() {
-                let outcome = self.judge(record, id, payload, &here)?;
-                if outcome == Outcome::Executed {
-                    here.insert(id, record.proposal.sequence);
-                }
-                of_vertex.push(outcome);
-            }
-            outcomes.push(of_vertex);
-        }
-        if holds(&outcomes) {
-            return Ok(outcomes);
-        }
-        Err(self.damaged(format!(
-            "the outcomes of sequence {} are lost, and do not follow from the remaining data",
-            record.proposal.sequence
-        )))
-    }
-
-    /// The outcome of a payload, unless its lane had used up its share.
-    fn judge(
-        &self,
-        record: &Record,
-        id: Hash,
-        payload: &Payload,
-        here: &BTreeMap<Hash, Sequence>,
-    ) -> Result<Outcome, StorageError> {
-        let time_ms = record.proposal.time_ms;
-        if time_ms > payload.valid_until_ms {
-            return Ok(Outcome::Expired);
-        }
-        let before = self.location(&id)?.filter(|place| place.outcome == Outcome::Executed);
-        let executed_at = here.get(&id).copied().or_else(|| before.map(|place| place.sequence));
-        Ok(match executed_at {
-            Some(executed_at) => Outcome::Duplicate { executed_at },
-            None if payload.valid_until_ms > time_ms.saturating_add(VALIDITY_WINDOW_MS) => {
-                Outcome::Early
-            }
-            None => Outcome::Executed,
-        })
     }
 }

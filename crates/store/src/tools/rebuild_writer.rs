@@ -5,11 +5,13 @@
 //! Nothing is written to the WAL either, because an interrupted repair starts again.
 
 use crate::{
-    Sealing, Storage, StorageError,
-    index::Indexer,
-    sealed::files::NewSegment,
-    sync::lock,
-    transfer::rows::{FullRecord, Import},
+    error::StorageError,
+    sealed::{files::NewSegment, settings::Sealing},
+    storage::Storage,
+    write::{
+        import::{FullRecord, Import},
+        indexer::Indexer,
+    },
 };
 use cretoai_archive::{BlockVersion, Frame};
 use cretoai_types::{Domain, Proof, REMEMBERED_MS, Sequence};
@@ -44,7 +46,7 @@ pub(super) struct RebuildWriter<'s> {
 
 impl<'s> RebuildWriter<'s> {
     pub(super) fn new(old: &'s Storage, new: &'s Storage, newest_ms: u64) -> Self {
-        let max_row_bytes = MIN_ROW_BYTES.max(old.sizes().live / 4);
+        let max_row_bytes = MIN_ROW_BYTES.max(old.reclaimer.sizes().live / 4);
         Self { old, new, newest_ms, segment: None, is_in_rows: false, row_bytes: 0, max_row_bytes }
     }
 
@@ -56,11 +58,12 @@ impl<'s> RebuildWriter<'s> {
         provenance: Provenance,
     ) -> Result<(), StorageError> {
         let sequence = record.finalized.record.proposal.sequence;
-        let end = lock(&self.old.segments.catalog).containing(sequence).map(|info| info.last);
+        let end = self.old.segments.catalog().containing(sequence).map(|info| info.last);
         // Rows before a segment can be sealed only if a certificate ends them.
         let is_sealed = end.is_some()
             && provenance != Provenance::Pieced
-            && (!self.is_in_rows || self.new.checkpoint_at(Sequence(sequence.0 - 1))?.is_some())
+            && (!self.is_in_rows
+                || self.new.proofs.checkpoint_at(Sequence(sequence.0 - 1))?.is_some())
             && !planted!(RepairExpandsSegments);
         self.is_in_rows = !is_sealed;
         if is_sealed {
@@ -73,9 +76,9 @@ impl<'s> RebuildWriter<'s> {
     }
 
     fn commit(&self, batch: WriteBatch) -> Result<(), StorageError> {
-        let mut unlogged = lock(&self.new.unlogged);
+        let mut unlogged = self.new.db.lock_writes();
         *unlogged = true;
-        self.new.write_alike(batch, &unlogged)
+        self.new.db.write_unsynced(batch, &unlogged)
     }
 
     fn add_as_rows(
@@ -83,25 +86,32 @@ impl<'s> RebuildWriter<'s> {
         record: &FullRecord,
         provenance: Provenance,
     ) -> Result<(), StorageError> {
-        let (new, mut import) = (self.new, Import::default());
+        let new = self.new;
+        let mut import = Import::default();
         if provenance == Provenance::Restored {
-            import.add(new, record)?;
+            import.add(&new.records, record)?;
         } else {
-            let (FullRecord { finalized, vertices, certificate }, batch) =
-                (record, &mut import.batch);
-            vertices.iter().try_for_each(|vertex| new.put_vertex(batch, vertex))?;
-            new.put_finalized(batch, &mut Indexer::default(), finalized, vertices.iter())?;
-            new.put_filed(batch, finalized.record.proposal.sequence)?;
+            let FullRecord { finalized, vertices, certificate } = record;
+            let batch = &mut import.batch;
+            vertices.iter().try_for_each(|vertex| new.tail.put_vertex(batch, vertex))?;
+            new.records.put_finalized(
+                batch,
+                &mut Indexer::default(),
+                finalized,
+                vertices.iter(),
+            )?;
+            new.topics.put_filed(batch, finalized.record.proposal.sequence)?;
             if let Some(certificate) = certificate {
-                new.put_kept(batch, &Proof::Checkpoint(certificate.clone()))?;
+                new.proofs.put_kept(batch, &Proof::Checkpoint(certificate.clone()))?;
             }
         }
+
         self.row_bytes += import.batch.size_in_bytes() as u64;
         self.commit(import.batch)?;
-        if self.row_bytes >= self.max_row_bytes && self.old.sealed() > Sequence(0) {
+        if self.row_bytes >= self.max_row_bytes && self.old.segments.sealed() > Sequence(0) {
             self.row_bytes = 0;
-            while new.seal(&Sealing { records: 1, ..Sealing::default() })? {}
-            new.reclaim_sealed(true)?;
+            while new.sealer.seal(&Sealing { records: 1, ..Sealing::default() })? {}
+            new.reclaimer.reclaim_sealed(true)?;
         }
         Ok(())
     }
@@ -113,25 +123,30 @@ impl<'s> RebuildWriter<'s> {
         provenance: Provenance,
     ) -> Result<(), StorageError> {
         let new = self.new;
-        let mut segment = self.segment.take().map_or_else(|| new.create_segment(), Ok)?;
+        let mut segment =
+            self.segment.take().map_or_else(|| new.segment_writer.create_segment(), Ok)?;
         let mut indexer = match segment.version {
             BlockVersion::V1 => Indexer::default(),
             BlockVersion::V2 => Indexer::without_executed(),
         };
-        let (mut batch, proposal) = (WriteBatch::default(), &finalized.record.proposal);
+
+        let mut batch = WriteBatch::default();
+        let proposal = &finalized.record.proposal;
         let sequence = proposal.sequence;
         for ((position, vertex), outcomes) in (0..).zip(&vertices).zip(&finalized.outcomes) {
-            new.put_topics(&mut batch, sequence, &vertex.vertex().payloads)?;
-            indexer.add(new, (sequence, position), vertex.payloads(), outcomes)?;
+            new.topics.put_topics(&mut batch, sequence, &vertex.vertex().payloads)?;
+            indexer.add(&new.ids, (sequence, position), vertex.payloads(), outcomes)?;
         }
-        indexer.flush(new, &mut batch)?;
+
+        indexer.flush(&new.ids, &mut batch)?;
         if provenance != Provenance::Restored {
-            new.put_filed(&mut batch, sequence)?;
+            new.topics.put_filed(&mut batch, sequence)?;
             let is_recent = proposal.time_ms.saturating_add(REMEMBERED_MS) >= self.newest_ms;
             if is_recent && !planted!(RepairForgetsRecent) {
-                new.put_recent(&mut batch, &finalized, vertices.iter())?;
+                new.recent.put_recent(&mut batch, &finalized, vertices.iter())?;
             }
         }
+
         self.commit(batch)?;
         let vertices = vertices.iter().zip(finalized.outcomes);
         let frames = [Frame::Record(finalized.record)]
@@ -140,9 +155,14 @@ impl<'s> RebuildWriter<'s> {
                 vertices.map(|(vertex, outcomes)| Frame::of_vertex(vertex.to_compact(), outcomes)),
             )
             .chain(certificate.map(|certificate| Frame::Checkpoint(Box::new(certificate))));
+
         for frame in frames {
-            segment.writer.push(domain, frame).map_err(|error| new.segment_write_failed(error))?;
+            segment
+                .writer
+                .push(domain, frame)
+                .map_err(|error| new.segment_writer.segment_write_failed(error))?;
         }
+
         self.segment = Some(segment);
         Ok(())
     }
@@ -150,13 +170,19 @@ impl<'s> RebuildWriter<'s> {
     /// Registers and indexes the open segment, if there is one. Only then can its records be read.
     pub(super) fn finish_segment(&mut self) -> Result<(), StorageError> {
         let Some(segment) = self.segment.take() else { return Ok(()) };
-        let (new, has_id_file) = (self.new, segment.version == BlockVersion::V2);
-        let staged = new.stage_segment(segment, |_| Ok(()))?;
-        new.install_segment(staged, WriteBatch::default(), &lock(&new.pruning))?;
-        while new.index_sealed(&Sealing::default(), false)? {}
-        if has_id_file && new.unindexed()?.is_some() {
+        let new = self.new;
+        let has_id_file = segment.version == BlockVersion::V2;
+        let staged = new.segment_writer.stage_segment(segment, |_| Ok(()))?;
+        new.segment_writer.install_segment(
+            staged,
+            WriteBatch::default(),
+            &new.chain.lock_pruning(),
+        )?;
+
+        while new.id_builder.index_sealed(&Sealing::default(), false)? {}
+        if has_id_file && new.id_builder.unindexed()?.is_some() {
             let what = "the disk has no room for its id file".to_owned();
-            return Err(StorageError::Seal { path: new.path.clone(), what });
+            return Err(StorageError::Seal { path: new.db.path.clone(), what });
         }
         Ok(())
     }

@@ -1,10 +1,7 @@
 //! Replaces a damaged segment with its own intact blocks and records from peers.
 
-use super::{
-    range::{PeerLacksRecords, RangeFetch, is_unavailable},
-    salvage::Salvage,
-};
-use crate::{Storage, sync::lock};
+use super::range::{PeerLacksRecords, RangeFetch, is_unavailable};
+use crate::{sealed::salvage::Salvage, storage::Storage};
 use cretoai_archive::SegmentInfo;
 use cretoai_types::Sequence;
 use rocksdb::WriteBatch;
@@ -24,7 +21,7 @@ impl Healing {
     /// # Errors
     /// When the store's certificates cannot be read.
     pub fn new(storage: &Storage, damaged: &SegmentInfo) -> anyhow::Result<Self> {
-        let first = damaged.first.max(storage.first()?);
+        let first = damaged.first.max(storage.chain.first()?);
         let fetch = RangeFetch::of_store(storage, first, (damaged.last, damaged.chain_hash))?;
         Ok(Self { damaged: damaged.clone(), first, fetch })
     }
@@ -35,7 +32,7 @@ impl Healing {
     /// # Errors
     /// When the file holds another history, or the store fails.
     pub fn salvage(&mut self, storage: &Storage) -> anyhow::Result<bool> {
-        self.fetch.combine(Salvage::scan(storage, &self.damaged));
+        self.fetch.combine(Salvage::scan(&storage.segments, &self.damaged));
         self.advance(storage)
     }
 
@@ -50,7 +47,7 @@ impl Healing {
     /// are still readable. This is the last resort, because a peer could withhold its own.
     pub fn allow_gaps(&mut self, storage: &Storage) {
         self.fetch.allows_gaps = true;
-        let Ok(Some(segment)) = storage.segment(self.damaged.last) else { return };
+        let Ok(Some(segment)) = storage.segments.segment(self.damaged.last) else { return };
         let blocks = (0..segment.info().blocks).filter_map(|number| segment.block(number).ok());
         self.fetch
             .importer
@@ -58,7 +55,7 @@ impl Healing {
             .extend(blocks.filter_map(|block| block.certificate().ok()?));
     }
 
-    /// The next request for the peer's [`crate::History::serve_history`].
+    /// The next request for the peer's [`crate::PeerServer::serve_history`].
     #[must_use]
     pub fn request(&self) -> Vec<u8> {
         self.fetch.request()
@@ -70,7 +67,7 @@ impl Healing {
     /// # Errors
     /// When the peer lacks the records, its response is invalid, or the store fails.
     pub fn step(&mut self, storage: &Storage, response: &[u8]) -> anyhow::Result<bool> {
-        self.fetch.take_response(storage, response)?;
+        self.fetch.take_response(&storage.segment_writer, response)?;
         if self.fetch.first > self.first {
             return Err(PeerLacksRecords.into());
         }
@@ -78,12 +75,12 @@ impl Healing {
     }
 
     fn advance(&mut self, storage: &Storage) -> anyhow::Result<bool> {
-        self.fetch.take_local(storage)?;
+        self.fetch.take_local(&storage.segment_writer)?;
         let Some(segment) = self.fetch.finish() else { return Ok(false) };
-        let staged = storage.stage_segment(segment, |_| Ok(()))?;
-        let pruning = lock(&storage.pruning);
-        if storage.is_registered(&self.damaged) {
-            storage.install_segment(staged, WriteBatch::default(), &pruning)?;
+        let staged = storage.segment_writer.stage_segment(segment, |_| Ok(()))?;
+        let pruning = storage.chain.lock_pruning();
+        if storage.segments.is_registered(&self.damaged) {
+            storage.segment_writer.install_segment(staged, WriteBatch::default(), &pruning)?;
         }
         Ok(true)
     }

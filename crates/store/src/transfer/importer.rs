@@ -14,7 +14,10 @@
 //! Repair completes the unsealed tail with the engine's fetch messages instead. Blocks end at a
 //! peer's stable checkpoint, and cannot combine peers that each lack another vertex of a record.
 
-use crate::{Storage, StorageError, sealed::files::NewSegment};
+use crate::{
+    error::StorageError,
+    sealed::files::{NewSegment, SegmentWriter},
+};
 use cretoai_archive::{Block, Frame, Replay, SegmentError, Taken};
 use cretoai_types::{CheckpointCertificate, CompactVertex, Item, Sequence};
 
@@ -31,26 +34,26 @@ pub enum ImportError {
 
 /// Replays blocks or frames into a temporary segment. After an error it must be dropped.
 #[derive(Default)]
-pub(super) struct Importer {
+pub(crate) struct Importer {
     /// Verified certificates, for records that come without theirs.
-    pub(super) certificates: Vec<CheckpointCertificate>,
+    pub(crate) certificates: Vec<CheckpointCertificate>,
     /// Whether the vertex frames lose their signatures.
-    pub(super) strips_signatures: bool,
-    pub(super) segment: Option<NewSegment>,
+    pub(crate) strips_signatures: bool,
+    pub(crate) segment: Option<NewSegment>,
     /// The newest record whose certificate was written.
-    pub(super) certified: Option<Sequence>,
+    pub(crate) certified: Option<Sequence>,
     /// The vertices taken of the incomplete record, and of all records.
-    pub(super) open_vertices: u32,
-    pub(super) vertices: u64,
+    pub(crate) open_vertices: u32,
+    pub(crate) vertices: u64,
     /// Whether a vertex lacks its signature, or has an item that protocol 1 cannot decode.
-    pub(super) needs_protocol_2: bool,
+    pub(crate) needs_protocol_2: bool,
 }
 
 impl Importer {
     /// Verifies the next block and copies it.
-    pub(super) fn add_block(
+    pub(crate) fn add_block(
         &mut self,
-        storage: &Storage,
+        writer: &SegmentWriter,
         replay: &mut Replay,
         block: Block,
     ) -> Result<(), ImportError> {
@@ -59,27 +62,30 @@ impl Importer {
             .take_block(&block)
             .map_err(ImportError::Refused)?
             .iter()
-            .for_each(|it| self.note(it));
+            .for_each(|taken| self.note(taken));
+
         // A restore has no genesis yet, and has planned its space by the size of the backup.
-        let is_restore = storage.chain_id()?.is_none();
-        self.write(storage, |segment| {
+        let is_restore = writer.is_restoring()?;
+        self.write(writer, |segment| {
             let block = if is_restore { block } else { block.transcode(segment.version)? };
             segment.writer.append(&block)
         })
     }
 
     /// Verifies the next frame and writes it.
-    pub(super) fn add_frame(
+    pub(crate) fn add_frame(
         &mut self,
-        storage: &Storage,
+        writer: &SegmentWriter,
         replay: &mut Replay,
         frame: Frame,
     ) -> Result<(), ImportError> {
-        let taken = replay.take(frame.clone()).map_err(|it| ImportError::Refused(it.into()))?;
+        let taken =
+            replay.take(frame.clone()).map_err(|error| ImportError::Refused(error.into()))?;
         // A known certificate was written with its record, and may also come as a frame.
         let is_written = taken.checkpoint.is_some()
             && (self.segment.is_none() || self.certified == Some(replay.sequence()));
         let Some(domain) = replay.domain().filter(|_| !is_written) else { return Ok(()) };
+
         self.note(&taken);
         let frame = match frame {
             Frame::Vertex(signed) if self.strips_signatures => {
@@ -87,11 +93,18 @@ impl Importer {
             }
             other => other,
         };
-        self.write(storage, |segment| segment.writer.push(domain, frame))?;
+
+        self.write(writer, |segment| segment.writer.push(domain, frame))?;
         let known = taken.finished.and_then(|finished| {
-            self.certificates.iter().find(|it| it.state.chain_hash == finished.chain_hash).cloned()
+            self.certificates
+                .iter()
+                .find(|known| known.state.chain_hash == finished.chain_hash)
+                .cloned()
         });
-        known.map_or(Ok(()), |it| self.add_frame(storage, replay, Frame::Checkpoint(Box::new(it))))
+
+        known.map_or(Ok(()), |known| {
+            self.add_frame(writer, replay, Frame::Checkpoint(Box::new(known)))
+        })
     }
 
     fn note(&mut self, taken: &Taken) {
@@ -99,22 +112,26 @@ impl Importer {
         self.vertices += u64::from(is_vertex);
         self.open_vertices =
             if taken.finished.is_some() { 0 } else { self.open_vertices + u32::from(is_vertex) };
-        self.certified = taken.checkpoint.as_ref().map(|it| it.state.sequence).or(self.certified);
-        let mut items = taken.vertex.iter().flat_map(|it| &it.vertex.vertex().items);
+        self.certified = taken
+            .checkpoint
+            .as_ref()
+            .map(|certificate| certificate.state.sequence)
+            .or(self.certified);
+        let mut items = taken.vertex.iter().flat_map(|signed| &signed.vertex.vertex().items);
         self.needs_protocol_2 |= taken.unsigned.is_some() || items.any(Item::needs_protocol_2);
     }
 
     fn write(
         &mut self,
-        storage: &Storage,
+        writer: &SegmentWriter,
         write: impl FnOnce(&mut NewSegment) -> Result<(), SegmentError>,
     ) -> Result<(), ImportError> {
         let segment = match &mut self.segment {
             Some(segment) => segment,
-            empty => empty.insert(storage.create_segment()?),
+            empty => empty.insert(writer.create_segment()?),
         };
         write(segment).map_err(|error| match error {
-            SegmentError::Io(_) => storage.segment_write_failed(error).into(),
+            SegmentError::Io(_) => writer.segment_write_failed(error).into(),
             error => ImportError::Refused(error),
         })
     }

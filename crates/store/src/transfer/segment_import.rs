@@ -3,12 +3,14 @@
 //! Invariant: a segment is installed, together with the restore's progress, only when a certificate
 //! covers its last record. An interrupted restore continues after the last installed segment.
 
-use super::{
-    importer::{ImportError, Importer},
-    range::era_ends,
-    restore::{PROGRESS, Progress},
+use super::importer::{ImportError, Importer};
+use crate::{
+    chain::lineage::{Progress, era_ends},
+    error::StorageError,
+    schema::{CONSENSUS, keys::PROGRESS},
+    storage::Storage,
+    write::indexer::Indexer,
 };
-use crate::{CONSENSUS, Storage, StorageError, index::Indexer, sync::lock};
 use cretoai_archive::{Block, Frame, Lineage, Replay};
 use cretoai_types::encode;
 use rocksdb::WriteBatch;
@@ -45,7 +47,7 @@ impl SegmentImport {
         block: Block,
     ) -> Result<(), ImportError> {
         self.payloads_before.get_or_insert(replay.payloads());
-        self.importer.add_block(storage, replay, block)?;
+        self.importer.add_block(&storage.segment_writer, replay, block)?;
         Ok(self.commit_if_full(storage, replay)?)
     }
 
@@ -60,7 +62,7 @@ impl SegmentImport {
         frame: Frame,
     ) -> Result<(), ImportError> {
         self.payloads_before.get_or_insert(replay.payloads());
-        self.importer.add_frame(storage, replay, frame)?;
+        self.importer.add_frame(&storage.segment_writer, replay, frame)?;
         Ok(self.commit_if_full(storage, replay)?)
     }
 
@@ -72,27 +74,35 @@ impl SegmentImport {
         let is_certified =
             replay.is_between_records() && self.importer.certified == Some(replay.sequence());
         let Some(segment) = self.importer.segment.take_if(|_| is_certified) else { return Ok(()) };
+
         self.payloads_before = None;
-        let (mut indexer, mut batch) = (Indexer::default(), WriteBatch::default());
-        let staged = storage
-            .stage_segment(segment, |block| indexer.add_block(storage, &mut batch, block))?;
+        let mut indexer = Indexer::default();
+        let mut batch = WriteBatch::default();
+        let staged = storage.segment_writer.stage_segment(segment, |block| {
+            indexer.add_block(&storage.records, &mut batch, block)
+        })?;
+
         let progress = Progress {
             sequence: staged.info.last,
             chain_hash: staged.info.chain_hash,
             payloads: replay.payloads(),
             time_ms: staged.info.last_time_ms,
         };
-        storage.put_filed(&mut batch, progress.sequence)?;
-        storage.put(&mut batch, CONSENSUS, PROGRESS, &encode(&progress))?;
-        storage.install_segment(staged, batch, &lock(&storage.pruning))
+
+        storage.topics.put_filed(&mut batch, progress.sequence)?;
+        storage.db.put(&mut batch, CONSENSUS, PROGRESS, &encode(&progress))?;
+        storage.segment_writer.install_segment(staged, batch, &storage.chain.lock_pruning())
     }
 
     fn commit_if_full(&mut self, storage: &Storage, replay: &Replay) -> Result<(), StorageError> {
-        let is_full =
-            self.importer.segment.as_ref().is_some_and(|it| it.writer.bytes() >= SEGMENT_BYTES)
-                || self
-                    .payloads_before
-                    .is_some_and(|it| replay.payloads() - it >= SEGMENT_PAYLOADS);
+        let is_full = self
+            .importer
+            .segment
+            .as_ref()
+            .is_some_and(|segment| segment.writer.bytes() >= SEGMENT_BYTES)
+            || self
+                .payloads_before
+                .is_some_and(|before| replay.payloads() - before >= SEGMENT_PAYLOADS);
         if is_full { self.commit(storage, replay) } else { Ok(()) }
     }
 }

@@ -18,13 +18,14 @@ fn stores(old: &Archived, directory: &Path) -> (Genesis, Storage, Storage) {
     let [restored, joined] = ["restored", "joined"].map(|name| open(&directory.join(name)));
     old.restore(&restored);
     for storage in [&restored, &joined] {
-        storage.put_genesis(&signed, Hash([1; 32])).unwrap();
+        storage.signer().put_genesis(&signed, Hash([1; 32])).unwrap();
     }
     (genesis, restored, joined)
 }
 
 pub(crate) fn step(backfill: &mut Backfill, from: &Storage, into: &Storage) {
-    let response = backfill.request().map(|request| from.serve_history(&request).unwrap());
+    let response =
+        backfill.request().map(|request| from.peer_server().serve_history(&request).unwrap());
     backfill.step(into, &response.unwrap_or_default()).unwrap();
 }
 
@@ -55,21 +56,27 @@ fn interrupted_backfill_ends_with_the_rows_of_a_restored_store() {
     let mut backfill = Backfill::resume(&joined, &genesis).unwrap().unwrap();
     for steps in 0.. {
         step(&mut backfill, &restored, &joined);
-        assert_eq!(joined.verify(&genesis, |_, _| {}).unwrap().faults, Vec::<String>::new());
-        assert_eq!(joined.pruned().unwrap_or(Sequence(1)), joined.first().unwrap());
+        assert_eq!(
+            joined.verifier().verify(&genesis, |_, _| {}).unwrap().faults,
+            Vec::<String>::new()
+        );
+        assert_eq!(joined.chain().pruned().unwrap_or(Sequence(1)), joined.chain().first().unwrap());
         if backfill.is_done() {
             assert!(steps > 4, "{steps}");
             break;
         }
         if steps == 0 || steps == 2 {
-            assert!(joined.pruned().is_some());
+            assert!(joined.chain().pruned().is_some());
             drop(joined);
             joined = open(&directory.path().join("joined"));
             backfill = Backfill::resume(&joined, &genesis).unwrap().unwrap();
         }
     }
-    assert_eq!((joined.first().unwrap(), joined.base().unwrap()), (Sequence(1), None));
-    assert_eq!(joined.restored().unwrap(), restored.restored().unwrap());
+    assert_eq!(
+        (joined.chain().first().unwrap(), joined.chain().base().unwrap()),
+        (Sequence(1), None)
+    );
+    assert_eq!(joined.chain().restored().unwrap(), restored.chain().restored().unwrap());
     assert!(Backfill::resume(&joined, &genesis).unwrap().is_none());
     let old_genesis = &old.lineage.0[0].genesis.genesis;
     for id in payloads.iter().map(|payload| payload.id(old.chain_id)) {
@@ -87,12 +94,12 @@ fn forged_or_incomplete_responses_store_nothing() {
     let other = encode(&Some(encode(&archived(3).lineage)));
     for lineage in [Vec::new(), vec![1, 2, 3], encode(&None::<Vec<u8>>), other] {
         assert!(backfill.step(&joined, &lineage).is_err());
-        assert_eq!(joined.restored().unwrap(), None);
+        assert_eq!(joined.chain().restored().unwrap(), None);
         backfill.reset();
     }
     step(&mut backfill, &restored, &joined);
 
-    let page = restored.serve_history(&backfill.request().unwrap()).unwrap();
+    let page = restored.peer_server().serve_history(&backfill.request().unwrap()).unwrap();
     let forgeries: [fn(&mut Frame) -> bool; 6] = [
         // This store is at protocol 1, so it must not get a vertex without a signature.
         |frame| {
@@ -130,8 +137,8 @@ fn forged_or_incomplete_responses_store_nothing() {
     // A peer that withholds the checkpoints cannot prevent receipts.
     let withheld = forged(&page, |frame| !matches!(frame, Frame::Checkpoint(_)));
     backfill.step(&joined, &withheld).unwrap();
-    assert!(!joined.is_compact().unwrap());
-    assert_eq!(joined.first().unwrap(), Sequence(1));
+    assert!(!joined.chain().is_compact().unwrap());
+    assert_eq!(joined.chain().first().unwrap(), Sequence(1));
     let receipt = joined.receipt(&genesis, &valid_until(40, 0).id(old.chain_id)).unwrap();
     assert!(matches!(receipt, Receipted::Ready(_)));
 }
@@ -146,22 +153,26 @@ fn backfill_under_protocol_2_writes_segments_down_to_the_peers_first_record() {
         let (restored, joined) = (store("restored"), store("joined"));
         old.restore_sealed(&restored, Sequence(first));
         for storage in [&restored, &joined] {
-            storage.put_genesis(&signed, Hash([1; 32])).unwrap();
+            storage.signer().put_genesis(&signed, Hash([1; 32])).unwrap();
         }
         let mut backfill = Backfill::resume(&joined, &genesis).unwrap().unwrap();
         while !backfill.is_done() {
-            let response = backfill.request().map(|it| restored.serve_history(&it).unwrap());
+            let response =
+                backfill.request().map(|it| restored.peer_server().serve_history(&it).unwrap());
             if let Err(error) = backfill.step(&joined, &response.unwrap_or_default()) {
                 assert!(first > 1 && error.is::<PeerLacksRecords>(), "{error}");
                 backfill.skip_missing(&joined).unwrap();
             }
         }
         assert!(Backfill::resume(&joined, &genesis).unwrap().is_none());
-        assert!(joined.segments().len() > 1);
-        assert_eq!(joined.missing_records(), (first > 1).then_some(first - 1));
+        assert!(joined.segments().list().len() > 1);
+        assert_eq!(joined.backfill().missing_records(), (first > 1).then_some(first - 1));
         for storage in [&restored, &joined] {
-            assert_eq!(storage.first().unwrap(), Sequence(first));
-            assert_eq!(storage.verify(&genesis, |_, _| {}).unwrap().faults, Vec::<String>::new());
+            assert_eq!(storage.chain().first().unwrap(), Sequence(first));
+            assert_eq!(
+                storage.verifier().verify(&genesis, |_, _| {}).unwrap().faults,
+                Vec::<String>::new()
+            );
             for n in 0..200 {
                 let id = valid_until(40, n).id(old.chain_id);
                 assert_eq!(storage.location(&id).unwrap().is_some(), u64::from(n) + 1 >= first);
@@ -181,13 +192,13 @@ fn snapshot_under_protocol_1_ends_the_backfill() {
     let (genesis, restored, joined) = stores(&old, directory.path());
     let mut backfill = Backfill::resume(&joined, &genesis).unwrap().unwrap();
     step(&mut backfill, &restored, &joined);
-    let mut state = joined.state(&genesis).unwrap();
+    let mut state = joined.chain().state(&genesis).unwrap();
     state.sequence = Sequence(1_024);
     let certificate = genesis.origin.clone().unwrap().checkpoint;
     let snapshot = Write::Snapshot(cretoai_types::Snapshot { certificate, state }.into());
-    joined.write(&Turn { writes: vec![snapshot], sync: true, ..Turn::default() }).unwrap();
+    joined.log().write(&Turn { writes: vec![snapshot], sync: true, ..Turn::default() }).unwrap();
     step(&mut backfill, &restored, &joined);
     assert!(backfill.is_done() && Backfill::resume(&joined, &genesis).unwrap().is_none());
-    assert_eq!(joined.first().unwrap(), Sequence(1_025));
+    assert_eq!(joined.chain().first().unwrap(), Sequence(1_025));
     assert_eq!(joined.finalized(genesis.opening()).unwrap(), None);
 }

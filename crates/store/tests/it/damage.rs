@@ -30,17 +30,24 @@ impl Others for Stores<'_> {
     /// A node gives no answer if it cannot read it.
     fn ask(&mut self, which: usize, request: Message) -> Vec<Message> {
         match request {
-            Message::FetchRecords { epoch, from } => {
-                self.0[which].records(epoch, from).unwrap_or_default().into_iter().collect()
-            }
+            Message::FetchRecords { epoch, from } => self.0[which]
+                .peer_server()
+                .records(epoch, from)
+                .unwrap_or_default()
+                .into_iter()
+                .collect(),
             Message::FetchBranch { author, tip, above } => {
-                self.0[which].branch(author, tip, above).unwrap_or_default()
+                self.0[which].peer_server().branch(author, tip, above).unwrap_or_default()
             }
-            Message::FetchRanges { epoch, from } => {
-                self.0[which].ranges(epoch, from).unwrap_or_default().into_iter().collect()
-            }
+            Message::FetchRanges { epoch, from } => self.0[which]
+                .peer_server()
+                .ranges(epoch, from)
+                .unwrap_or_default()
+                .into_iter()
+                .collect(),
             Message::FetchVertices { from, skip, to, bytes } => {
-                let (blocks, rest) = self.0[which].blocks_and_vertices(from, skip, to, bytes);
+                let (blocks, rest) =
+                    self.0[which].peer_server().blocks_and_vertices(from, skip, to, bytes);
                 let blocks = blocks.iter().map(|block| {
                     assert!(cretoai_store::fits_frame(block));
                     let vertices =
@@ -77,7 +84,7 @@ fn a_store_is_made_anew_from_the_records_of_several_epochs() {
     let stopped = Storage::open_stopped(&cluster.folder.path().join("3"), OPTIONS).unwrap();
     let new = open(&cluster.folder.path().join("new"));
     stopped.rebuild(&cluster.genesis, &new, &mut Stores(vec![]), |_, _| {}).unwrap();
-    let verified = new.verify(&cluster.genesis, |_, _| {}).unwrap();
+    let verified = new.verifier().verify(&cluster.genesis, |_, _| {}).unwrap();
     assert!(verified.faults.is_empty(), "{:?}", verified.faults);
     for id in [first, second] {
         assert!(new.location(&id).unwrap().is_some());
@@ -114,10 +121,10 @@ fn a_damaged_store_is_made_whole_from_the_others_and_remembers_what_it_signed() 
         let rebuilt = damaged.rebuild(&cluster.genesis, &new, &mut others, |_, _| {}).unwrap();
         println!("{families:?}: {rebuilt:?}");
         assert!(rebuilt.records + rebuilt.vertices > 0);
-        let verified = new.verify(&cluster.genesis, |_, _| {}).unwrap();
+        let verified = new.verifier().verify(&cluster.genesis, |_, _| {}).unwrap();
         assert!(verified.faults.is_empty(), "{families:?}: {:?}", verified.faults);
         let key = key_of(&[4; 32]);
-        let after = new.recover(&cluster.genesis, &key).unwrap();
+        let after = new.log().recover(&cluster.genesis, &key).unwrap();
         assert_eq!(
             (after.state, after.mark, after.votes),
             (before.state, before.mark, before.votes)
@@ -163,7 +170,7 @@ fn four_stores_that_are_damaged_in_different_places_heal_each_other() {
         let new = open(&made);
         let rebuilt = damaged.rebuild(&cluster.genesis, &new, &mut stores, |_, _| {}).unwrap();
         assert!(rebuilt.records + rebuilt.vertices > 0, "{node}: {rebuilt:?}");
-        let verified = new.verify(&cluster.genesis, |_, _| {}).unwrap();
+        let verified = new.verifier().verify(&cluster.genesis, |_, _| {}).unwrap();
         assert!(verified.faults.is_empty(), "{node}: {:?}", verified.faults);
         drop((new, damaged));
         fs::remove_dir_all(folder(node)).unwrap();

@@ -124,7 +124,7 @@ fn a_store_of_another_format_is_refused_by_its_number() {
     let signed = SignedGenesis::sign(genesis, &[&admin()]);
     {
         let storage = open(folder.path());
-        storage.put_genesis(&signed, key_of(&[1; 32]).fingerprint()).unwrap();
+        storage.signer().put_genesis(&signed, key_of(&[1; 32]).fingerprint()).unwrap();
     }
     drop(open(folder.path()));
     for (format, found) in [(Some(2_u32), 2), (Some(8), 8), (None, 1)] {
@@ -177,9 +177,21 @@ fn a_node_that_was_down_catches_up_from_the_stores_of_the_others() {
         assert!(records.iter().all(|record| *record == records[0]), "sequence {sequence}");
     }
     // The node itself can serve the learnt records, up to certificates that it kept.
-    assert!(cluster.validators[3].storage.records(Epoch(0), Sequence(1)).unwrap().is_some());
+    assert!(
+        cluster.validators[3]
+            .storage
+            .peer_server()
+            .records(Epoch(0), Sequence(1))
+            .unwrap()
+            .is_some()
+    );
     assert_eq!(
-        cluster.validators[3].storage.lane(NodeId(0), Height(0), Height(3)).unwrap().count(),
+        cluster.validators[3]
+            .storage
+            .peer_server()
+            .lane(NodeId(0), Height(0), Height(3))
+            .unwrap()
+            .count(),
         3
     );
 }
@@ -240,7 +252,7 @@ fn an_epoch_ends_on_disk_and_a_laggard_is_told_so() {
         cluster.step();
     }
     let storage = &cluster.validators[0].storage;
-    let end = storage.epoch_certificate(Epoch(0)).unwrap().unwrap().state.sequence;
+    let end = storage.chain().epoch_certificate(Epoch(0)).unwrap().unwrap().state.sequence;
     let recovered = cluster.recover(0);
     assert_eq!(
         (recovered.validators.epoch, recovered.validators.parameters),
@@ -252,7 +264,7 @@ fn an_epoch_ends_on_disk_and_a_laggard_is_told_so() {
     assert!(recovered.certified.is_some_and(|certified| certified.sequence > end));
     assert_eq!(storage.finalized(end).unwrap().unwrap().epoch, Epoch(0));
     assert_eq!(storage.finalized(end.next()).unwrap().unwrap().epoch, Epoch(1));
-    match storage.records(Epoch(0), Sequence(1)).unwrap().unwrap() {
+    match storage.peer_server().records(Epoch(0), Sequence(1)).unwrap().unwrap() {
         Message::Records { epoch, records, proof } => {
             assert_eq!(
                 (epoch, records.last().unwrap().proposal.sequence, proof.sequence()),
@@ -261,11 +273,11 @@ fn an_epoch_ends_on_disk_and_a_laggard_is_told_so() {
         }
         other => panic!("{other:?}"),
     }
-    match storage.records(Epoch(0), end.next()).unwrap().unwrap() {
+    match storage.peer_server().records(Epoch(0), end.next()).unwrap().unwrap() {
         Message::Stable(certificate) => assert_eq!(certificate.state.sequence, end),
         other => panic!("{other:?}"),
     }
-    assert_eq!(storage.records(Epoch(2), end.next()).unwrap(), None);
+    assert_eq!(storage.peer_server().records(Epoch(2), end.next()).unwrap(), None);
     // The node that is behind learns all of it from the stores, and restarts in the new epoch like
     // the others.
     cluster.validators[3].down = false;

@@ -13,7 +13,12 @@ use std::sync::Arc;
 
 fn masks(storage: &Storage, genesis: &Genesis) -> Arc<Masks> {
     storage
-        .masks(genesis, storage.first().unwrap(), storage.state(genesis).unwrap().sequence)
+        .erasure()
+        .masks(
+            genesis,
+            storage.chain().first().unwrap(),
+            storage.chain().state(genesis).unwrap().sequence,
+        )
         .unwrap()
 }
 
@@ -83,7 +88,7 @@ fn only_valid_orders_count_also_after_sealing_a_restart_a_restore_and_a_backfill
     assert_eq!(masks(&restored, &genesis), expected);
     let mut backfill = Backfill::resume(&joined, &genesis).unwrap().unwrap();
     while !backfill.is_done() {
-        let first = joined.first().unwrap().0;
+        let first = joined.chain().first().unwrap().0;
         let held = expected.orders().iter().rfind(|order| order.sequence >= first);
         assert_eq!(masks(&joined, &genesis).orders().last(), held);
         step(&mut backfill, &restored, &joined);

@@ -29,7 +29,7 @@ fn pages_across_a_restore_concatenate_to_a_valid_extract() {
     let (receipt, storage) = (receipt(&cluster).unwrap(), &cluster.validators[0].storage);
 
     let scope = Scope { topic: last.topic.clone().unwrap(), since_ms: 0, until_ms: None };
-    let older = storage.older_genesis(old.chain_id).unwrap().unwrap().genesis;
+    let older = storage.chain().older_genesis(old.chain_id).unwrap().unwrap().genesis;
     let mut file = Vec::new();
     write_header(&mut file, &scope, &receipt, &[&older]).unwrap();
     let mut next = Some(Cursor { sequence: Sequence(1), frames: 0, last: receipt.sequence });

@@ -13,7 +13,7 @@ fn old_chain(first: u32, more: u32) -> Cluster {
 }
 
 fn base(cluster: &Cluster, i: usize) -> Option<Sequence> {
-    cluster.validators[i].storage.base().unwrap().map(|base| base.sequence)
+    cluster.validators[i].storage.chain().base().unwrap().map(|base| base.sequence)
 }
 
 #[test]
@@ -48,13 +48,13 @@ fn a_node_begins_at_a_snapshot_and_goes_on_as_a_validator() {
     assert!(matches!(receipt, Receipted::Ready(_)), "{receipt:?}");
     // And of the rest it says that it does not.
     let first = begins.next();
-    assert_eq!((storage.first().unwrap(), storage.pruned()), (first, Some(first)));
-    assert_eq!(cluster.validators[0].storage.pruned(), None);
+    assert_eq!((storage.chain().first().unwrap(), storage.chain().pruned()), (first, Some(first)));
+    assert_eq!(cluster.validators[0].storage.chain().pruned(), None);
     assert_eq!(storage.location(&until(40, 1).id(chain_id)).unwrap(), None);
     assert_eq!(storage.ordered(NodeId(0), Height(1)).unwrap(), Some(begins));
     assert_eq!(storage.ordered_vertex(chain_id, NodeId(0), Height(1)).unwrap(), None);
     assert_eq!(storage.ordered(NodeId(0), Height(1_000_000)).unwrap(), None);
-    let answer = storage.records(Epoch(0), Sequence(1)).unwrap();
+    let answer = storage.peer_server().records(Epoch(0), Sequence(1)).unwrap();
     assert_eq!(answer, Some(Message::Begins { first }));
     // A restart gives all of it back, and it votes: with another one down it is needed.
     cluster.restart(3);
@@ -87,7 +87,7 @@ fn the_lane_of_a_validator_that_left_is_pruned_with_its_records() {
 
     let (begins, storage) = (base(&cluster, 3), &cluster.validators[3].storage);
     assert!(begins.is_some());
-    let end = storage.epoch_certificate(Epoch(0)).unwrap().unwrap().state.tips[4].height;
+    let end = storage.chain().epoch_certificate(Epoch(0)).unwrap().unwrap().state.tips[4].height;
     for height in [Height(1), end] {
         assert_eq!(storage.ordered(left, height).unwrap(), begins, "{height:?}");
     }
@@ -102,13 +102,14 @@ fn retention_deletes_old_records_and_leaves_what_a_joining_node_needs() {
     let oldest = until(40, 0).id(chain_id);
     let all = Retention { age_ms: Some(86_400_000), bytes: Some(1 << 40) };
     let storage = &cluster.validators[0].storage;
-    assert!(!storage.prune(all).unwrap());
-    assert!(storage.proof(Sequence(64)).unwrap().is_some());
+    assert!(!storage.pruner().prune(all).unwrap());
+    assert!(storage.proofs().proof(Sequence(64)).unwrap().is_some());
     let found = storage.location(&oldest).unwrap().unwrap();
     let minute = Retention { age_ms: Some(60_000), bytes: None };
     for i in [0, 2] {
         let storage = &cluster.validators[i].storage;
-        let prune = || std::iter::from_fn(|| storage.prune(minute).unwrap().then_some(())).count();
+        let prune =
+            || std::iter::from_fn(|| storage.pruner().prune(minute).unwrap().then_some(())).count();
         let batches = std::thread::scope(|scope| {
             let pruning = scope.spawn(prune);
             // Whoever asks meanwhile is told that the first vertex was ordered.
@@ -120,33 +121,37 @@ fn retention_deletes_old_records_and_leaves_what_a_joining_node_needs() {
         assert_eq!(batches, 2, "of 256 records each, as far as a snapshot covers them");
     }
     assert_eq!(base(&cluster, 0), Some(Sequence(512)));
-    assert_eq!(cluster.validators[0].storage.pruned(), Some(Sequence(513)));
+    assert_eq!(cluster.validators[0].storage.chain().pruned(), Some(Sequence(513)));
     // A limit of the size takes no more than is needed. A start writes everything into tables.
     cluster.restart(1);
     let storage = &cluster.validators[1].storage;
-    storage.wait_for_compactions().unwrap();
-    let bytes = storage.sizes().tables / 4 * 3;
+    storage.database().wait_for_compactions().unwrap();
+    let bytes = storage.reclaimer().sizes().tables / 4 * 3;
     let smaller = Retention { age_ms: None, bytes: Some(bytes) };
-    assert!(storage.prune(smaller).unwrap() && !storage.prune(smaller).unwrap());
-    assert!(storage.sizes().tables <= bytes);
+    assert!(storage.pruner().prune(smaller).unwrap() && !storage.pruner().prune(smaller).unwrap());
+    assert!(storage.reclaimer().sizes().tables <= bytes);
     assert_eq!(base(&cluster, 1), Some(Sequence(256)));
     let storage = &cluster.validators[0].storage;
     assert_eq!(storage.finalized(Sequence(512)).unwrap(), None);
     assert!(storage.finalized(Sequence(513)).unwrap().is_some());
     for sequence in [64, 512] {
-        assert_eq!(storage.proof(Sequence(sequence)).unwrap(), None, "a certificate stayed");
+        assert_eq!(
+            storage.proofs().proof(Sequence(sequence)).unwrap(),
+            None,
+            "a certificate stayed"
+        );
     }
     assert_eq!(storage.location(&oldest).unwrap(), None);
     // A reader that found the payload before it was deleted takes nothing for damage.
     let told = storage.payload(&found).unwrap_err();
-    assert!(!told.is_damage() && storage.damage().is_none(), "{told}");
-    assert!(storage.first_of(&topic(), Sequence(1)).unwrap() > Some(Sequence(512)));
-    assert!(storage.lane(NodeId(0), Height(0), Height(9)).unwrap().next().is_none());
+    assert!(!told.is_damage() && storage.database().damage().is_none(), "{told}");
+    assert!(storage.topics().first_of(&topic(), Sequence(1)).unwrap() > Some(Sequence(512)));
+    assert!(storage.peer_server().lane(NodeId(0), Height(0), Height(9)).unwrap().next().is_none());
     let kept = storage.receipt(&cluster.genesis, &newest(70).id(chain_id)).unwrap();
     assert!(matches!(kept, Receipted::Ready(_)), "{kept:?}");
     // It starts again on what is left, and a new node joins though nobody has the beginning.
     cluster.restart(0);
-    assert_eq!(cluster.validators[0].storage.pruned(), Some(Sequence(513)));
+    assert_eq!(cluster.validators[0].storage.chain().pruned(), Some(Sequence(513)));
     let target = cluster.validators[0].engine.executed();
     cluster.validators[3].down = false;
     cluster.run_until("the fourth is there", |c| c.all_at_least(target));
@@ -163,9 +168,9 @@ fn retention_needs_the_local_clock_but_no_checkpoint_on_the_interval() {
     let cluster = grown(cluster, 200, 70);
     let (storage, age_ms) = (&cluster.validators[0].storage, 60_000);
     let retention = Retention { age_ms: Some(age_ms), ..Retention::default() };
-    assert!(!storage.prune_at(retention, WALL + age_ms).unwrap());
-    assert!(storage.prune_at(retention, WALL + 2 * age_ms).unwrap());
-    assert_eq!(storage.pruned(), Some(Sequence(257)));
+    assert!(!storage.pruner().prune_at(retention, WALL + age_ms).unwrap());
+    assert!(storage.pruner().prune_at(retention, WALL + 2 * age_ms).unwrap());
+    assert_eq!(storage.chain().pruned(), Some(Sequence(257)));
 }
 
 #[test]
@@ -179,12 +184,18 @@ fn header_that_ends_an_epoch_outlives_its_record() {
     cluster.validators[4].down = true;
     let cluster = grown(cluster, 200, 70);
     let (genesis, storage) = (cluster.genesis.clone(), &cluster.validators[0].storage);
-    let end = storage.epoch_certificate(Epoch(0)).unwrap().unwrap().state;
+    let end = storage.chain().epoch_certificate(Epoch(0)).unwrap().unwrap().state;
     let header_in = |storage: &Storage| storage.epoch_end_record(genesis.chain_id(), &end).unwrap();
     let header = header_in(storage).unwrap();
     for validator in &cluster.validators[..3] {
-        assert!(validator.storage.prune(Retention { age_ms: Some(60_000), bytes: None }).unwrap());
-        assert!(validator.storage.pruned() > Some(end.sequence));
+        assert!(
+            validator
+                .storage
+                .pruner()
+                .prune(Retention { age_ms: Some(60_000), bytes: None })
+                .unwrap()
+        );
+        assert!(validator.storage.chain().pruned() > Some(end.sequence));
         assert_eq!(header_in(&validator.storage).as_ref(), Some(&header));
     }
 }

@@ -23,13 +23,13 @@ fn closed() -> Closed {
     });
     let first = cluster.validators.remove(0);
     let signed = SignedGenesis::sign(cluster.genesis.clone(), &[&admin()]);
-    first.storage.put_genesis(&signed, key_of(&[1; 32]).fingerprint()).unwrap();
+    first.storage.signer().put_genesis(&signed, key_of(&[1; 32]).fingerprint()).unwrap();
     let path = cluster.folder.path().join("0");
     Closed { cluster, path }
 }
 
 fn recent(storage: &Storage, genesis: &Genesis) -> Vec<Remembered> {
-    let mut recent = storage.recover(genesis, &key_of(&[1; 32])).unwrap().recent;
+    let mut recent = storage.log().recover(genesis, &key_of(&[1; 32])).unwrap().recent;
     recent.sort_by_key(|remembered| remembered.id);
     recent
 }

@@ -17,8 +17,8 @@ fn a_chain_that_was_restored_twice_knows_both_chains_before_it() {
     let (first, second) = (Hash([4; 32]), Hash([5; 32]));
     let past = ChainProof { genesis: continuing(first, 1), epochs: Vec::new(), checkpoint: None };
     let nothing = Progress { sequence: Sequence(0), chain_hash: first, payloads: 0, time_ms: 0 };
-    storage.begin_restore(&Lineage(vec![past]), &nothing).unwrap();
-    let origins = storage.origins(&continuing(second, 2).genesis).unwrap();
+    storage.restore().begin_restore(&Lineage(vec![past]), &nothing).unwrap();
+    let origins = storage.chain().origins(&continuing(second, 2).genesis).unwrap();
     let chains: Vec<Hash> = origins.iter().map(|origin| origin.chain_id).collect();
     assert_eq!(chains, [first, second]);
 }
@@ -30,7 +30,8 @@ fn a_node_that_begins_at_a_snapshot_keeps_nothing_of_an_earlier_chain() {
     cluster.validators[3].down = false;
     cluster.run_until("the fourth is there", |c| c.all_at_least(target));
     let storage = &cluster.validators[3].storage;
-    let (first, newest) = (storage.pruned().unwrap(), cluster.validators[3].engine.executed());
+    let (first, newest) =
+        (storage.chain().pruned().unwrap(), cluster.validators[3].engine.executed());
     assert!(first > cluster.genesis.opening(), "{first}");
     let decided = (first.0..=newest.0)
         .map(|sequence| storage.finalized(Sequence(sequence)).unwrap().unwrap().places.len());
@@ -54,18 +55,18 @@ fn the_records_of_an_earlier_chain_go_like_all_others_and_leave_no_row() {
     let storage = &cluster.validators[0].storage;
     let minute = Retention { age_ms: Some(60_000), bytes: None };
     // An open archive pauses retention.
-    let hold = storage.hold_retention();
-    assert!(!storage.prune(minute).unwrap());
-    assert_eq!(storage.first().unwrap(), Sequence(1));
+    let hold = storage.pruner().hold_retention();
+    assert!(!storage.pruner().prune(minute).unwrap());
+    assert_eq!(storage.chain().first().unwrap(), Sequence(1));
     drop(hold);
     // The second batch has the end of one chain and the beginning of the other.
     for first in [257, 513] {
-        assert!(storage.prune(minute).unwrap());
-        assert_eq!(storage.first().unwrap(), Sequence(first));
-        let verified = storage.verify(&genesis, |_, _| {}).unwrap();
+        assert!(storage.pruner().prune(minute).unwrap());
+        assert_eq!(storage.chain().first().unwrap(), Sequence(first));
+        let verified = storage.verifier().verify(&genesis, |_, _| {}).unwrap();
         assert_eq!((verified.faults, verified.decisions), (vec![], newest.0 + 1 - first));
     }
-    assert!(!storage.prune(minute).unwrap());
+    assert!(!storage.pruner().prune(minute).unwrap());
     let kept = (513..=newest.0).map(|sequence| {
         let finalized = storage.finalized(Sequence(sequence)).unwrap().unwrap();
         (finalized.places.len(), finalized.outcomes.iter().flatten().count())
@@ -75,10 +76,11 @@ fn the_records_of_an_earlier_chain_go_like_all_others_and_leave_no_row() {
     // A limit of the size takes no more than is needed. A start writes everything into tables.
     cluster.restart(1);
     let storage = &cluster.validators[1].storage;
-    storage.wait_for_compactions().unwrap();
-    let smaller = Retention { age_ms: None, bytes: Some(storage.sizes().tables / 8 * 7) };
-    assert!(storage.prune(smaller).unwrap() && !storage.prune(smaller).unwrap());
-    assert_eq!(storage.first().unwrap(), Sequence(257));
+    storage.database().wait_for_compactions().unwrap();
+    let smaller =
+        Retention { age_ms: None, bytes: Some(storage.reclaimer().sizes().tables / 8 * 7) };
+    assert!(storage.pruner().prune(smaller).unwrap() && !storage.pruner().prune(smaller).unwrap());
+    assert_eq!(storage.chain().first().unwrap(), Sequence(257));
 
     drop(cluster.validators);
     let db = raw(&cluster.folder.path().join("0"));

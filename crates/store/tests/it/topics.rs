@@ -3,25 +3,17 @@
 
 use cretoai_store::Storage;
 use cretoai_store_harness::{Cluster, Nobody, decide, forget, open, options, payload, raw};
-use cretoai_types::{Genesis, Payload, Sequence, Topic};
-use std::path::Path;
+use cretoai_types::{Payload, Sequence, Topic};
 
 /// The sequences that a store finds by their topic.
 fn found(storage: &Storage) -> Vec<Sequence> {
     let topic = Topic::new("orders").unwrap();
-    let next = |from: Sequence| storage.first_of(&topic, from).unwrap();
+    let next = |from: Sequence| storage.topics().first_of(&topic, from).unwrap();
     std::iter::successors(next(Sequence(0)), |last| next(last.next())).collect()
 }
 
-/// The store of a node that has started on it.
-fn started(path: &Path, genesis: &Genesis) -> Storage {
-    let storage = open(path);
-    storage.file_older(genesis, || true).unwrap();
-    storage
-}
-
 #[test]
-fn a_store_finds_records_by_topic_even_those_of_an_earlier_release() {
+fn a_store_finds_records_by_topic_and_a_repair_rebuilds_the_index() {
     let mut cluster = Cluster::new(4);
     // Topics that begin alike are not mixed up.
     let topics = ["orders", "order", "orders/eu", "orders"].map(|topic| Topic::new(topic).unwrap());
@@ -54,43 +46,16 @@ fn a_store_finds_records_by_topic_even_those_of_an_earlier_release() {
     stopped.rebuild(&genesis, &new, &mut Nobody, |_, _| {}).unwrap();
     assert_eq!(found(&new), expected, "a repair makes the rows");
     drop(stopped);
-    assert_eq!(found(&open(&path)), [], "the opening, before any port is open, does not");
-    {
-        let (storage, mut left) = (open(&path), expected[1].0);
-        let goes_on = || {
-            left -= 1;
-            left > 0
-        };
-        storage.file_older(&genesis, goes_on).unwrap();
-        assert_eq!(found(&storage), expected[..1], "a node that is told to stop does not go on");
-    }
-    assert_eq!(found(&started(&path, &genesis)), expected, "a start makes them");
 
-    // A start was interrupted before this sequence, or somebody went back to an earlier release
-    // there.
-    forget(&path);
+    // The marker says that the records before it have their rows.
     {
         let db = raw(&path);
         let family = db.cf_handle("index_height").unwrap();
         db.put_cf(&family, [255_u8, 0], expected[3].0.to_le_bytes()).unwrap();
     }
-    let next = found(&started(&path, &genesis));
-    assert_eq!(next, expected[3..], "the next start goes on from there");
     let stopped = Storage::open_stopped(&path, options()).unwrap();
     let faults = stopped.verify(&genesis, |_, _| {}).unwrap().faults;
     assert!(faults.iter().any(|fault| fault.contains("topic")), "lost rows are found: {faults:?}");
-    drop(stopped);
-
-    // A damaged record is not listed. The later ones are.
-    forget(&path);
-    {
-        let db = raw(&path);
-        let family = db.cf_handle("finalized").unwrap();
-        db.put_cf(&family, expected[1].0.to_be_bytes(), "damage").unwrap();
-    }
-    let storage = started(&path, &genesis);
-    assert_eq!(found(&storage), [&expected[..1], &expected[2..]].concat());
-    assert!(storage.damage().is_some());
 }
 
 /// Opens a store as the releases before the index of topics do.

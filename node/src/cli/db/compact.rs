@@ -11,8 +11,8 @@ use std::{io, path::Path, sync::Arc};
 
 pub(super) fn run(node: Node) -> anyhow::Result<()> {
     let Node { config, stopped, genesis, .. } = node;
-    let state = stopped.state(&genesis)?;
-    let validators = stopped.validators(&genesis, state.epoch)?;
+    let state = stopped.chain().state(&genesis)?;
+    let validators = stopped.chain().validators(&genesis, state.epoch)?;
     let protocol = validators.context("the validators of the current epoch are missing")?.protocol;
     ensure!(
         protocol >= PROTOCOL_2,
@@ -23,14 +23,16 @@ pub(super) fn run(node: Node) -> anyhow::Result<()> {
     );
     let path = &config.storage.path;
     let wal = || wal_bytes(path).with_context(|| format!("listing {}", path.display()));
-    let before = stopped.sizes().tables + wal()?;
+    let before = stopped.reclaimer().sizes().tables + wal()?;
     drop(stopped);
 
     let compact = || -> anyhow::Result<_> {
         let storage = Storage::open(path, config.storage_options(), Arc::new(Metrics::new()?))?;
         let mut progress = Progress::new("sealed");
-        storage.compact(&config.sealing(), |done, all| progress.tell(done, all, "decisions"))?;
-        Ok((storage.sealed(), storage.sizes()))
+        storage
+            .sealer()
+            .compact(&config.sealing(), |done, all| progress.tell(done, all, "decisions"))?;
+        Ok((storage.segments().sealed(), storage.reclaimer().sizes()))
     };
     let compacted = compact();
     // Also after a failure, the node must be able to open the files that were written.

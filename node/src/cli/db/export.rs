@@ -83,20 +83,20 @@ pub(super) trait Source {
 
 impl Source for Node {
     fn may_lack_orders(&self) -> anyhow::Result<bool> {
-        Ok(self.stopped.flag(Flag::InitialSync)?)
+        Ok(self.stopped.database().flag(Flag::InitialSync)?)
     }
 
     fn masks(&self) -> anyhow::Result<Masks> {
-        self.stopped.read_masks(&self.genesis).context("reading the erasure orders")
+        self.stopped.erasure().read_masks(&self.genesis).context("reading the erasure orders")
     }
 
     fn sequences(&self) -> anyhow::Result<(u64, u64)> {
-        Ok((self.stopped.first()?.0, self.stopped.state(&self.genesis)?.sequence.0))
+        Ok((self.stopped.chain().first()?.0, self.stopped.chain().state(&self.genesis)?.sequence.0))
     }
 
     fn decision(&self, sequence: Sequence) -> anyhow::Result<Decision> {
         let (finalized, vertices) =
-            self.stopped.check_decision(self.genesis.chain_id(), sequence, None)?;
+            self.stopped.verifier().check_decision(self.genesis.chain_id(), sequence, None)?;
         let payloads = vertices.iter().zip(&finalized.outcomes);
         let payloads = payloads.flat_map(|(vertex, outcomes)| vertex.payloads().zip(outcomes));
         Ok(Decision {

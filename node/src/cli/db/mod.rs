@@ -85,8 +85,9 @@ impl Node {
     fn open(config: Config) -> anyhow::Result<Self> {
         let identity = Identity::read(&config.crypto.key_path)?;
         let stopped = Storage::open_stopped(&config.storage.path, config.storage_options())?;
-        stopped.check_owner(identity.key.public_key().fingerprint())?;
+        stopped.signer().check_owner(identity.key.public_key().fingerprint())?;
         let genesis = stopped
+            .chain()
             .genesis()?
             .with_context(|| format!("{} holds no chain yet", config.storage.path.display()))?;
         Ok(Self { config, identity, stopped, genesis: genesis.genesis })
@@ -176,11 +177,11 @@ fn told(verified: &Verified) -> String {
 
 fn stats(node: &Node) -> anyhow::Result<String> {
     let Node { stopped, genesis, config, .. } = node;
-    let state = stopped.state(genesis)?;
-    let members = stopped.validators(genesis, state.epoch)?.map_or(0, |v| v.members.len());
-    let stable = stopped.stable()?.map_or(0, |stable| stable.state.sequence.0);
-    let sizes = stopped.sizes();
-    let mark = stopped.mark()?.unwrap_or_default();
+    let state = stopped.chain().state(genesis)?;
+    let members = stopped.chain().validators(genesis, state.epoch)?.map_or(0, |v| v.members.len());
+    let stable = stopped.chain().stable()?.map_or(0, |stable| stable.state.sequence.0);
+    let sizes = stopped.reclaimer().sizes();
+    let mark = stopped.signer().mark()?.unwrap_or_default();
     let vote = mark.vote.map_or_else(
         || "no vote".to_owned(),
         |(view, sequence, phase)| format!("{phase:?} for sequence {sequence} in view {view}"),
@@ -197,11 +198,11 @@ fn stats(node: &Node) -> anyhow::Result<String> {
         state.chain_hash,
         mark.height,
         mark.checkpoint,
-        stopped.sealed(),
+        stopped.segments().sealed(),
         sizes.segments,
         size(sizes.segment_bytes),
-        size(stopped.free_bytes()?),
-        family_table(&stopped.family_sizes())
+        size(stopped.database().free_bytes()?),
+        family_table(&stopped.reclaimer().family_sizes())
     ))
 }
 

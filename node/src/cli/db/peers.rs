@@ -46,8 +46,8 @@ pub(super) struct Peers {
 impl Peers {
     /// Waits until one of them is there.
     pub(super) fn reach(node: &Node) -> anyhow::Result<Self> {
-        let state = node.stopped.state(&node.genesis)?;
-        let validators = node.stopped.validators(&node.genesis, state.epoch)?;
+        let state = node.stopped.chain().state(&node.genesis)?;
+        let validators = node.stopped.chain().validators(&node.genesis, state.epoch)?;
         let validators = validators.context("the validators of the newest epoch are missing")?;
         let key = &node.identity.key;
         let (sender, answers) = mpsc::channel();

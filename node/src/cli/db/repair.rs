@@ -53,7 +53,8 @@ fn rebuild(node: &Node, made: &Path, others: &mut Peers) -> anyhow::Result<Rebui
         })
         .with_context(|| format!("{} was not changed", node.config.storage.path.display()))?;
     let mut progress = Progress::new("checked");
-    let verified = new.verify(&node.genesis, |done, all| progress.tell(done, all, "decisions"))?;
+    let verified =
+        new.verifier().verify(&node.genesis, |done, all| progress.tell(done, all, "decisions"))?;
     if let Some(fault) = verified.faults.first() {
         bail!("the rebuilt database is damaged, too, and is not used: {fault}");
     }

@@ -15,10 +15,11 @@ impl Node {
     pub(super) fn is_joining(&self) -> Result<bool, Unreadable> {
         if !self.is_synced.load(Ordering::Acquire) {
             let storage = self.store.storage();
-            if storage.flag(Flag::InitialSync)? && !lock(&self.snapshot).has_caught_up() {
+            if storage.database().flag(Flag::InitialSync)? && !lock(&self.snapshot).has_caught_up()
+            {
                 return Ok(true);
             }
-            storage.set_flag(Flag::InitialSync, false)?;
+            storage.database().set_flag(Flag::InitialSync, false)?;
             self.is_synced.store(true, Ordering::Release);
         }
         Ok(false)
@@ -33,7 +34,7 @@ impl Node {
         }
         let storage = self.store.storage();
         let (newest, first) = (lock(&self.snapshot).sequence, self.first());
-        let masks = storage.masks(&self.genesis, first, newest)?;
+        let masks = storage.erasure().masks(&self.genesis, first, newest)?;
         if let Some(last) = masks.orders().last() {
             self.metrics.last_erasure_order.set((last.recorded_ms / 1_000).cast_signed());
         }

@@ -205,7 +205,7 @@ impl NodeHandle for Node {
     }
 
     fn older_genesis(&self, chain_id: Hash) -> Result<Option<SignedGenesis>, Unreadable> {
-        Ok(self.store.storage().older_genesis(chain_id)?)
+        Ok(self.store.storage().chain().older_genesis(chain_id)?)
     }
 
     fn older_epochs(
@@ -214,7 +214,7 @@ impl NodeHandle for Node {
         from: Epoch,
     ) -> Result<Option<Vec<EpochStep>>, Unreadable> {
         let storage = self.store.storage();
-        let steps = storage.older_epochs(chain_id)?;
+        let steps = storage.chain().older_epochs(chain_id)?;
         Ok(steps.map(|steps| epoch_page(steps.iter(), from, EPOCHS_BYTES)))
     }
 
@@ -284,11 +284,11 @@ impl NodeHandle for Node {
     }
 
     fn time_bounds(&self, time_ms: u64) -> Result<RangeInclusive<Sequence>, Unreadable> {
-        Ok(self.store.storage().time_bounds(time_ms)?)
+        Ok(self.store.storage().segments().time_bounds(time_ms)?)
     }
 
     fn first_of(&self, topic: &Topic, from: Sequence) -> Result<Option<Sequence>, Unreadable> {
-        Ok(self.store.storage().first_of(topic, from)?)
+        Ok(self.store.storage().topics().first_of(topic, from)?)
     }
 
     fn ordered(&self, lane: NodeId, height: Height) -> Result<Option<Sequence>, Unreadable> {
@@ -300,12 +300,12 @@ impl NodeHandle for Node {
     }
 
     fn first(&self) -> Sequence {
-        let has_past = self.store.storage().has_past();
+        let has_past = self.store.storage().chain().has_past();
         self.pruned().unwrap_or(if has_past { Sequence(1) } else { self.genesis.opening().next() })
     }
 
     fn pruned(&self) -> Option<Sequence> {
-        self.store.storage().pruned()
+        self.store.storage().chain().pruned()
     }
 
     fn newest(&self) -> watch::Receiver<Option<Sequence>> {
@@ -314,17 +314,17 @@ impl NodeHandle for Node {
 
     fn evidence(&self, first: usize, count: usize) -> Result<EvidenceList, Unreadable> {
         let storage = self.store.storage();
-        if storage.lacks_evidence()? {
+        if storage.evidence().lacks_evidence()? {
             return Err(Unreadable::OlderEvidence);
         }
-        let (counted, total) = storage.evidence(first, count)?;
+        let (counted, total) = storage.evidence().page(first, count)?;
         let mut items = Vec::with_capacity(counted.len());
         let mut validators: Option<Validators> = None;
         for (number, counted) in (first..).zip(&counted) {
             // The accused was a member then, and the validators of every epoch are kept.
             let epoch = counted.offence.epoch;
             if validators.as_ref().is_none_or(|validators| validators.epoch != epoch) {
-                validators = storage.validators(&self.genesis, epoch)?;
+                validators = storage.chain().validators(&self.genesis, epoch)?;
             }
             let member = validators
                 .as_ref()
@@ -362,11 +362,11 @@ impl NodeHandle for Node {
     }
 
     fn origins(&self) -> Result<Vec<Origin>, Unreadable> {
-        Ok(self.store.storage().origins(&self.genesis)?)
+        Ok(self.store.storage().chain().origins(&self.genesis)?)
     }
 
     fn epoch_ends(&self, first: Epoch, bytes: usize) -> Result<Vec<EpochStep>, Unreadable> {
-        Ok(self.store.storage().epoch_ends(&self.genesis, first, bytes)?)
+        Ok(self.store.storage().chain().epoch_ends(&self.genesis, first, bytes)?)
     }
 
     fn admit_learners(&self, keys: Vec<PublicKey>) {
@@ -398,9 +398,9 @@ impl NodeHandle for Node {
         let chain_protocol = Some(lock(&self.snapshot).validators.protocol);
         let available_bytes = self.vitals.available();
         let storage = lock(&self.volume).map(|it| StorageStatus { available_bytes, ..it });
-        let backfill = self.store.storage().backfill_status();
-        let missing_records = self.store.storage().missing_records();
-        let pruning_wait = self.store.storage().pruning_wait().map(Into::into);
+        let backfill = self.store.storage().backfill().backfill_status();
+        let missing_records = self.store.storage().backfill().missing_records();
+        let pruning_wait = self.store.storage().pruner().pruning_wait().map(Into::into);
         let status = self.status();
         NodeReport { status, chain_protocol, storage, backfill, missing_records, pruning_wait }
     }

@@ -46,16 +46,16 @@ impl Node {
         let (storage, status) = (self.store.storage(), self.status());
         let protocol = lock(&self.snapshot).validators.protocol;
         let mut config = self.running.borrow().clone();
-        if storage.is_pruning_blocked() {
+        if storage.archive_guard().is_pruning_blocked() {
             // The limits do not end the growth then.
             config.storage.retention = Default::default();
         }
         let will_prune = config.storage.retention.age_ms.is_some() && self.pruned().is_none();
         let oldest = will_prune.then(|| storage.decision(self.first()).ok().flatten()).flatten();
         // In steady operation the backlog stays near one batch.
-        let remaining_records = storage.seal_backlog();
+        let remaining_records = storage.sealer().seal_backlog();
         let is_converting = remaining_records / CONVERSION_BATCHES > config.storage.seal_records;
-        let sealed_records = storage.sealed().next().0.saturating_sub(status.first);
+        let sealed_records = storage.segments().sealed().next().0.saturating_sub(status.first);
         Ok(Reading {
             config,
             caught_up: status.ready || status.storage_low,
@@ -63,7 +63,7 @@ impl Node {
             first: status.first,
             sequence: status.sequence,
             oldest_age_ms: oldest.map(|it| unix_ms().saturating_sub(it.record.proposal.time_ms)),
-            free_bytes: storage.free_bytes()?,
+            free_bytes: storage.database().free_bytes()?,
             conversion: is_converting.then_some(Conversion { sealed_records, remaining_records }),
         })
     }

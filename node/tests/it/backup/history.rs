@@ -50,7 +50,7 @@ fn restored_volumes(directory: &Path) -> (Genesis, SignedGenesis) {
     let mut cluster = Cluster::on(signed.genesis.clone(), seeds, |storage| {
         old.restore(storage);
         let owner = keys[next.replace(next.get() + 1)].public_key().fingerprint();
-        storage.put_genesis(&signed, owner).unwrap();
+        storage.signer().put_genesis(&signed, owner).unwrap();
     });
     cluster.validators[3].down = true;
     let file = |seconds, data| Payload { data, topic: "files".parse().ok(), ..large(seconds, 0) };

@@ -77,7 +77,7 @@ fn stages(genesis: &Genesis) -> Vec<TempDir> {
         }
         cluster.at += Duration::from_secs(pause);
         if pause == 0 {
-            cluster.validators[0].storage.compact(&Sealing::default(), |_, _| {}).unwrap();
+            cluster.validators[0].storage.sealer().compact(&Sealing::default(), |_, _| {}).unwrap();
             cluster.restart_after(0, |path| stages.push(copy(path)));
         }
     }
@@ -113,9 +113,9 @@ impl Node {
     /// Prunes what is allowed, and returns the last sequence that is gone.
     fn prune(&self) -> u64 {
         let storage = self.storage();
-        while storage.prune_guarded(LIMIT, u64::MAX, true).unwrap() {}
-        let pruned = storage.first().unwrap().0 - 1;
-        assert_eq!(storage.is_pruning_blocked(), pruned < 512);
+        while storage.pruner().prune_guarded(LIMIT, u64::MAX, true).unwrap() {}
+        let pruned = storage.chain().first().unwrap().0 - 1;
+        assert_eq!(storage.archive_guard().is_pruning_blocked(), pruned < 512);
         pruned
     }
 }
@@ -134,7 +134,7 @@ impl LiveSource for Node {
     }
 
     async fn increment(&self, after: u64, epoch: u64) -> Result<Bytes, ControlError> {
-        let first = self.storage().first().unwrap();
+        let first = self.storage().chain().first().unwrap();
         if after + 1 < first.0 {
             return Err(ControlError::Refused {
                 address: ([127, 0, 0, 1], 9000).into(),

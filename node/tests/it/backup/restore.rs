@@ -186,7 +186,7 @@ async fn a_new_chain_goes_on_from_the_backup_of_an_old_one() {
     let repaired = open(&folder.join("repaired"));
     stopped.rebuild(genesis, &repaired, &mut Nobody, |_, _| {}).unwrap();
     for storage in [&*stopped, &repaired] {
-        let verified = storage.verify(genesis, |_, _| {}).unwrap();
+        let verified = storage.verifier().verify(genesis, |_, _| {}).unwrap();
         assert_eq!((verified.faults, verified.payloads), (vec![], both.payloads));
     }
 }

@@ -20,8 +20,9 @@ fn misdated() -> Chain {
     let genesis = Genesis { parameters, ..genesis(&seeds, began) };
     let (id, key) = (genesis.chain_id(), secret.public_key().clone());
     let signed = SignedGenesis::sign(genesis.clone(), &[&admin()]);
-    let mut cluster =
-        Cluster::on(genesis, seeds, |it| it.put_genesis(&signed, key.fingerprint()).unwrap());
+    let mut cluster = Cluster::on(genesis, seeds, |storage| {
+        storage.signer().put_genesis(&signed, key.fingerprint()).unwrap()
+    });
     for n in 1..=8 {
         cluster.at += Duration::from_hours(if n == 5 { 24 } else { 0 });
         let valid_until_ms = began + cluster.at.as_millis() as u64 + 30_000;

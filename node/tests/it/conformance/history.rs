@@ -83,7 +83,7 @@ impl History {
         let mut cluster = Cluster::on(genesis.clone(), seeds, |storage| {
             old.restore(storage);
             let owner = keys[next.replace(next.get() + 1)].public_key().fingerprint();
-            storage.put_genesis(&signed, owner).unwrap();
+            storage.signer().put_genesis(&signed, owner).unwrap();
         });
         order(&mut cluster, &traffic.entries(4));
         raise(&mut cluster);
@@ -113,7 +113,8 @@ impl History {
         order(&mut cluster, &traffic.entries(1));
         settle(&mut cluster);
 
-        let epochs = cluster.validators[0].storage.lineage().unwrap().0.pop().unwrap().epochs;
+        let epochs =
+            cluster.validators[0].storage.chain().lineage().unwrap().0.pop().unwrap().epochs;
         drop(cluster.validators);
         std::fs::rename(cluster.folder.path().join("0"), home(0).join("db")).unwrap();
         Self {

@@ -84,9 +84,12 @@ async fn tail_segments_and_bucket_serve_one_history_in_the_released_pages() {
     }
 
     let storage = open(&database);
-    assert_eq!(storage.sealed(), Sequence(0));
-    storage.compact(&Sealing::default(), |_, _| {}).unwrap();
-    assert_eq!(storage.sealed(), storage.newest().unwrap().unwrap().record.proposal.sequence);
+    assert_eq!(storage.segments().sealed(), Sequence(0));
+    storage.sealer().compact(&Sealing::default(), |_, _| {}).unwrap();
+    assert_eq!(
+        storage.segments().sealed(),
+        storage.newest().unwrap().unwrap().record.proposal.sequence
+    );
     drop(storage);
     let (process, server) = start_node(directory.path(), &nodes).await;
     for (query, pages) in read_all(server, &history).await {
@@ -102,7 +105,7 @@ async fn tail_segments_and_bucket_serve_one_history_in_the_released_pages() {
     }
 
     let storage = open(&database);
-    assert!(storage.prune(Retention { age_ms: Some(1), bytes: None }).unwrap());
+    assert!(storage.pruner().prune(Retention { age_ms: Some(1), bytes: None }).unwrap());
     drop(storage);
     let (_process, server) = start_node(directory.path(), &nodes).await;
     let mut pruned = Walk { server, history: &history, results: Results::new() };

@@ -142,19 +142,19 @@ fn record_and_recover(recording: &Path) {
         if n == 16 || n == 30 {
             raise_to(&mut cluster, if n == 16 { 2 } else { 3 });
         }
-        cluster.validators[n % 4].storage.seal(&SEALING).unwrap();
+        cluster.validators[n % 4].storage.sealer().seal(&SEALING).unwrap();
     }
     let [compacted, healed] = [0, 1].map(|n| &cluster.validators[n].storage);
-    compacted.compact(&SEALING, |_, _| {}).unwrap();
-    let unmerged = compacted.segments().len();
-    compacted.compact(&Sealing::default(), |_, _| {}).unwrap();
-    assert!(compacted.segments().len() < unmerged && compacted.id_file_count() == 1);
+    compacted.sealer().compact(&SEALING, |_, _| {}).unwrap();
+    let unmerged = compacted.segments().list().len();
+    compacted.sealer().compact(&Sealing::default(), |_, _| {}).unwrap();
+    assert!(compacted.segments().list().len() < unmerged && compacted.ids().id_file_count() == 1);
     // Healing renames a file over one that the catalog names.
-    for segment in healed.segments() {
+    for segment in healed.segments().list() {
         let mut healing = Healing::new(healed, &segment).unwrap();
         let mut is_done = false;
         while !is_done {
-            let response = compacted.serve_history(&healing.request()).unwrap();
+            let response = compacted.peer_server().serve_history(&healing.request()).unwrap();
             is_done = healing.step(healed, &response).unwrap();
         }
     }
@@ -211,7 +211,7 @@ fn recover(directory: TempDir, recording: &Path, before: &[Published], run: &Clu
         let path = directory.path().join(node.to_string());
         let stopped = Storage::open_stopped(&path, OPTIONS).unwrap();
         assert_eq!(stopped.verify(&genesis, |_, _| {}).unwrap().faults, Vec::<String>::new());
-        torn.push((stopped.torn_tails().len(), stopped.state(&genesis).unwrap()));
+        torn.push((stopped.torn_tails().len(), stopped.chain().state(&genesis).unwrap()));
     }
     let (mut cluster, after) = start(directory, genesis.clone(), recording);
     for (node, (tails, state)) in torn.iter().enumerate() {
@@ -245,9 +245,9 @@ fn recover(directory: TempDir, recording: &Path, before: &[Published], run: &Clu
     });
     // Sealing resumes, and what follows reads the segments, too.
     for validator in &cluster.validators {
-        validator.storage.seal(&SEALING).unwrap();
-        while validator.storage.scrub(0, 1, |_| true).unwrap() {}
-        assert!(validator.storage.damaged_segments().is_empty());
+        validator.storage.sealer().seal(&SEALING).unwrap();
+        while validator.storage.scrubber().scrub(0, 1, |_| true).unwrap() {}
+        assert!(validator.storage.segments().damaged_segments().is_empty());
     }
     for (id, sequence) in before.iter().flat_map(|turn| &turn.executed) {
         for validator in &cluster.validators {

@@ -27,7 +27,8 @@ fn fetch(
 ) -> (usize, Vec<CompactVertex>) {
     let decoder = FrameDecoder::default();
     decoder.expect_response(PEER, &REQUEST);
-    let (blocks, rest) = storage.blocks_and_vertices(Sequence(from), skip, Sequence(to), bytes);
+    let (blocks, rest) =
+        storage.peer_server().blocks_and_vertices(Sequence(from), skip, Sequence(to), bytes);
     let decoded = blocks.iter().map(|it| decoder.decode(PEER, it.as_bytes()).unwrap().unwrap());
     (blocks.len(), unsigned(decoded.chain(rest)))
 }
@@ -38,13 +39,18 @@ fn response_from_any_vertex_has_the_requested_size_and_no_gap() {
     seal_all(&cluster.validators[0].storage, &EACH_INTERVAL);
     grow(&mut cluster, 24..28);
     let storage = &cluster.validators[0].storage;
-    let (sealed, last) = (storage.sealed().0, cluster.validators[0].engine.executed().0);
+    let (sealed, last) = (storage.segments().sealed().0, cluster.validators[0].engine.executed().0);
     assert!(20 <= sealed && sealed < last);
     for from in 1..=last {
         let count = storage.decision(Sequence(from)).unwrap().unwrap().record.vertices.len();
         for skip in 0..count as u32 {
             for bytes in [1, 150_000, MAX_FETCHED_BYTES as u32] {
-                let plain = storage.certified_vertices(Sequence(from), skip, Sequence(last), bytes);
+                let plain = storage.peer_server().certified_vertices(
+                    Sequence(from),
+                    skip,
+                    Sequence(last),
+                    bytes,
+                );
                 let wanted = unsigned(plain);
                 let (blocks, vertices) = fetch(storage, from, skip, last, bytes);
                 assert_eq!(blocks > 0, from <= sealed, "record {from}");
@@ -66,7 +72,12 @@ fn blocks_are_decoded_only_from_the_asked_peer_and_up_to_a_limit() {
     let cluster = raised_chain();
     let storage = &cluster.validators[0].storage;
     seal_all(storage, &EACH_INTERVAL);
-    let (blocks, _) = storage.blocks_and_vertices(Sequence(1), 0, storage.sealed(), u32::MAX);
+    let (blocks, _) = storage.peer_server().blocks_and_vertices(
+        Sequence(1),
+        0,
+        storage.segments().sealed(),
+        u32::MAX,
+    );
     let block = blocks.iter().max_by_key(|block| block.decompressed_len()).unwrap();
     let (frame, decoder) = (block.as_bytes(), FrameDecoder::default());
     decoder.expect_response(PEER, &Message::Recall);

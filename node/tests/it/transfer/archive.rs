@@ -263,7 +263,10 @@ async fn restore_from_blocks_checks_its_size_starts_late_and_resumes() {
     assert_eq!((replay.finish(), replay.payloads()), (Ok(()), RECORDS - 39 + 1));
     target.process = None;
     let storage = open(&target.volume.path().join("node-0/db"));
-    assert_eq!(storage.verify(&genesis, |_, _| {}).unwrap().faults, Vec::<String>::new());
+    assert_eq!(
+        storage.verifier().verify(&genesis, |_, _| {}).unwrap().faults,
+        Vec::<String>::new()
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -288,7 +291,13 @@ async fn protocol_1_serves_signed_frames_that_restore_without_segments() {
         volumes.until_served(target.own, first).await;
         target.process = None;
         let storage = open(&target.volume.path().join("node-0/db"));
-        assert_eq!((storage.is_compact().unwrap(), storage.first().unwrap().0), (sealed, first));
-        assert_eq!(storage.verify(&genesis, |_, _| {}).unwrap().faults, Vec::<String>::new());
+        assert_eq!(
+            (storage.chain().is_compact().unwrap(), storage.chain().first().unwrap().0),
+            (sealed, first)
+        );
+        assert_eq!(
+            storage.verifier().verify(&genesis, |_, _| {}).unwrap().faults,
+            Vec::<String>::new()
+        );
     }
 }

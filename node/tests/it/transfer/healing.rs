@@ -36,7 +36,7 @@ fn scrub(storage: &Storage, now_ms: u64) -> usize {
         read += bytes;
         true
     };
-    while storage.scrub(now_ms, DAY_MS, &mut count).unwrap() {}
+    while storage.scrubber().scrub(now_ms, DAY_MS, &mut count).unwrap() {}
     read
 }
 
@@ -67,7 +67,7 @@ async fn damaged_and_missing_segments_are_replaced_from_peers() {
     }
     drop(running);
     for n in 0..3 {
-        let verified = volumes.store(n).verify(&volumes.genesis, |_, _| {}).unwrap();
+        let verified = volumes.store(n).verifier().verify(&volumes.genesis, |_, _| {}).unwrap();
         assert_eq!((verified.faults, verified.decisions >= RECORDS), (vec![], true));
     }
 }
@@ -129,13 +129,16 @@ fn scrub_resumes_after_a_restart_and_healing_accepts_only_the_own_history() {
     let segment = volumes.seal(0);
     volumes.seal(1);
     let storage = volumes.store(0);
-    assert!(storage.scrub(0, DAY_MS, |_| false).unwrap(), "an interrupted segment is read again");
-    assert!(storage.scrub(0, DAY_MS, |_| true).unwrap());
+    assert!(
+        storage.scrubber().scrub(0, DAY_MS, |_| false).unwrap(),
+        "an interrupted segment is read again"
+    );
+    assert!(storage.scrubber().scrub(0, DAY_MS, |_| true).unwrap());
     drop(storage);
     let storage = volumes.store(0);
     let (resumed, early, due) = (scrub(&storage, 1), scrub(&storage, 2), scrub(&storage, DAY_MS));
     assert!(resumed < due && early == 0, "{resumed} {early} {due}");
-    assert_eq!(storage.damaged_segments(), []);
+    assert_eq!(storage.segments().damaged_segments(), []);
 
     // Damage stays known across a restart, although no pass is due.
     corrupt(&segment);
@@ -143,11 +146,11 @@ fn scrub_resumes_after_a_restart_and_healing_accepts_only_the_own_history() {
     drop(storage);
     let storage = volumes.store(0);
     scrub(&storage, 2 * DAY_MS + 1);
-    let [damaged] = &storage.damaged_segments()[..] else { panic!() };
+    let [damaged] = &storage.segments().damaged_segments()[..] else { panic!() };
 
     let peer = volumes.store(1);
     let healing = || Healing::new(&storage, damaged).unwrap();
-    let response = peer.serve_history(&healing().request()).unwrap();
+    let response = peer.peer_server().serve_history(&healing().request()).unwrap();
     let forgeries: [fn(&mut Frame) -> bool; 4] = [
         |frame| {
             let Frame::Unsigned(vertex) = frame else { return true };
@@ -168,18 +171,18 @@ fn scrub_resumes_after_a_restart_and_healing_accepts_only_the_own_history() {
     ];
     for (number, forge) in forgeries.into_iter().enumerate() {
         assert!(healing().step(&storage, &forged(&response, forge)).is_err(), "forgery {number}");
-        assert_eq!(storage.damaged_segments().len(), 1);
+        assert_eq!(storage.segments().damaged_segments().len(), 1);
     }
     // The last resort keeps the readable certificates that a peer withholds.
     let withheld = forged(&response, |frame| !matches!(frame, Frame::Checkpoint(_)));
     let mut last_resort = healing();
     last_resort.allow_gaps(&storage);
     assert!(last_resort.step(&storage, &withheld).unwrap());
-    let healed = storage.segment(Sequence(1)).unwrap().unwrap();
+    let healed = storage.segments().segment(Sequence(1)).unwrap().unwrap();
     assert_eq!(healed.certificate_from(Sequence(1)).unwrap().unwrap().state.sequence.0, 128);
     scrub(&storage, 3 * DAY_MS);
-    assert_eq!(storage.damaged_segments(), []);
+    assert_eq!(storage.segments().damaged_segments(), []);
     assert_eq!(storage.finalized(Sequence(1)).unwrap(), peer.finalized(Sequence(1)).unwrap());
     let files = fs::read_dir(segment.parent().unwrap()).unwrap().count();
-    assert_eq!(files, storage.segments().len(), "no temporary file is left");
+    assert_eq!(files, storage.segments().list().len(), "no temporary file is left");
 }

@@ -38,12 +38,21 @@ impl Volumes {
         let payloads: Vec<Payload> = (0..RECORDS as u32).map(payload).collect();
         decide(&mut cluster, payloads.iter().cloned());
         let is_certified = |validator: &Validator| {
-            validator.storage.stable().unwrap().is_some_and(|it| it.state.sequence.0 == RECORDS)
+            validator
+                .storage
+                .chain()
+                .stable()
+                .unwrap()
+                .is_some_and(|it| it.state.sequence.0 == RECORDS)
         };
         cluster.run_until("a checkpoint", |cluster| cluster.validators.iter().all(is_certified));
         let Cluster { validators, folder, .. } = cluster;
         for (n, validator) in validators.into_iter().enumerate() {
-            validator.storage.put_genesis(&signed, keys[n].public_key().fingerprint()).unwrap();
+            validator
+                .storage
+                .signer()
+                .put_genesis(&signed, keys[n].public_key().fingerprint())
+                .unwrap();
             drop(validator);
             std::fs::rename(folder.path().join(n.to_string()), home(n).join("db")).unwrap();
         }
@@ -60,7 +69,7 @@ impl Volumes {
 
     /// Seals all records of a validator, and returns the file of its oldest segment.
     fn seal(&self, n: usize) -> PathBuf {
-        self.store(n).compact(&Sealing::default(), |_, _| {}).unwrap().unwrap();
+        self.store(n).sealer().compact(&Sealing::default(), |_, _| {}).unwrap().unwrap();
         let files = std::fs::read_dir(self.database(n).join("segments")).unwrap();
         let paths = files.map(|entry| entry.unwrap().path());
         paths.filter(|path| path.extension().is_some_and(|it| it == "segment")).min().unwrap()

@@ -2,20 +2,21 @@
 
 use super::{Backfill, THREAD};
 use crate::{
-    Base, Storage, run_nicer,
-    sealed::files::NewSegment,
-    sync::lock,
-    transfer::{
-        range::{CertificateGap, MAX_UNCERTIFIED, RangeFetch, era_ends},
-        restore::chain_hash_before,
-        rows::{Import, decode_into},
+    chain::{
+        base::Base,
+        lineage::{chain_hash_before, era_ends},
     },
+    db::background::run_nicer,
+    sealed::files::NewSegment,
+    storage::Storage,
+    transfer::range::{CertificateGap, MAX_UNCERTIFIED, RangeFetch},
+    write::import::{Import, decode_into},
 };
 use anyhow::{Context, ensure};
 use cretoai_archive::{Block, Decoded, Era, SegmentInfo};
 use cretoai_control::keys::MlDsa87;
 use cretoai_types::{CheckpointCertificate, Genesis, Height, NodeId, Sequence, Tip};
-use std::{collections::BTreeMap, sync::atomic::Ordering, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 /// Ranges start after a multiple of this, where the range below has a certificate.
 const ALIGNMENT: u64 = 64;
@@ -45,14 +46,18 @@ pub(super) struct Descent {
 impl Descent {
     /// Covers either the chain of `genesis` or the older ones, whichever has the base.
     pub(super) fn new(storage: &Storage, genesis: &Genesis, base: Base) -> anyhow::Result<Self> {
-        let (lineage, opening, mut eras) = (storage.lineage()?, genesis.opening(), Vec::new());
+        let lineage = storage.chain.lineage()?;
+        let opening = genesis.opening();
+        let mut eras = Vec::new();
         let (older, own) = lineage.0.split_at(lineage.0.len().saturating_sub(1));
+
         for chain in if base.sequence > opening { own } else { older } {
             eras.extend(chain.eras(&MlDsa87)?);
         }
+
         let mut ends = era_ends(&lineage);
         ends.extend(genesis.origin.as_ref().map(|origin| origin.checkpoint.clone()));
-        ends.extend(storage.join()?.map(|join| join.certificate));
+        ends.extend(storage.backfill.join()?.map(|join| join.certificate));
         let fetch = RangeFetch::new(&[], &[], base.sequence, (base.sequence, base.chain_hash));
         let mut descent = Self { eras, ends, opening, base, span: ALIGNMENT, fetch };
         descent.restart();
@@ -61,7 +66,8 @@ impl Descent {
 
     /// Starts to fetch the highest missing range.
     pub(super) fn restart(&mut self) {
-        let (last, allows_gaps) = (self.base.sequence, self.fetch.allows_gaps);
+        let last = self.base.sequence;
+        let allows_gaps = self.fetch.allows_gaps;
         let lowest = if last > self.opening { self.opening.next() } else { Sequence(1) };
         let first = range_start(last, self.span).max(lowest);
         self.fetch = RangeFetch::new(&self.eras, &self.ends, first, (last, self.base.chain_hash));
@@ -72,35 +78,49 @@ impl Descent {
     pub(super) fn store(&mut self, storage: &Storage, segment: NewSegment) -> anyhow::Result<bool> {
         let proven = match self.fetch.first_certified {
             Some(sequence) => Some(sequence),
-            None => storage.nearest_proof(self.base.sequence.next())?.map(|it| it.sequence()),
+            None => storage
+                .proofs
+                .nearest_proof(self.base.sequence.next())?
+                .map(|proof| proof.sequence()),
         };
+
         let first = self.fetch.first;
-        let is_covered = proven.is_some_and(|it| it.0.saturating_sub(first.0) < MAX_UNCERTIFIED);
+        let is_covered =
+            proven.is_some_and(|proven| proven.0.saturating_sub(first.0) < MAX_UNCERTIFIED);
         ensure!(is_covered || self.fetch.allows_gaps, CertificateGap(first));
+
         // Until the chain is raised, the store stays readable by releases of protocol 1.
-        let is_compact = storage.is_compact()?;
+        let is_compact = storage.chain.is_compact()?;
         ensure!(
             is_compact || !self.fetch.importer.needs_protocol_2,
             "the peer has these records without signatures or with newer evidence, which needs \
              protocol 2"
         );
-        let (mut import, mut rows) = (Import::descending(), BTreeMap::new());
-        let (mut oldest, mut index_batches) = (OldestRecord::default(), Vec::new());
+        let mut import = Import::descending();
+        let mut rows = BTreeMap::new();
+        let mut oldest = OldestRecord::default();
+        let mut index_batches = Vec::new();
         let visit = |block: &Block| {
             if block.info().first == first {
                 oldest.add(&block.decode()?);
             }
+
             if is_compact {
                 if import.batch.len() >= BATCH_ROWS {
                     index_batches.push(std::mem::take(&mut import.batch));
                 }
-                return import.indexer.add_block(storage, &mut import.batch, block);
+                return import.indexer.add_block(&storage.records, &mut import.batch, block);
             }
             decode_into(&mut rows, block)
         };
-        let staged = run_nicer(THREAD, Backfill::NICE, || storage.stage_segment(segment, visit))??;
-        rows.values().try_for_each(|record| import.add(storage, record))?;
-        let (info, mut batch) = (staged.info.clone(), import.batch);
+
+        let staged = run_nicer(THREAD, Backfill::NICE, || {
+            storage.segment_writer.stage_segment(segment, visit)
+        })??;
+        rows.values().try_for_each(|record| import.add(&storage.records, record))?;
+        let info = staged.info.clone();
+
+        let mut batch = import.batch;
         let missing = Sequence(first.0 - 1);
         let base = Base {
             sequence: missing,
@@ -110,23 +130,28 @@ impl Descent {
             tips: self.tips_after(missing, &oldest)?,
             joined_ms: self.base.joined_ms,
         };
-        let pruning = lock(&storage.pruning);
-        if storage.backfill_base()?.as_ref() != Some(&self.base) {
+
+        let pruning = storage.chain.lock_pruning();
+        if storage.backfill.backfill_base()?.as_ref() != Some(&self.base) {
             return Ok(false);
         }
+
         // Readers treat these rows as pruned until the base is lowered, also after a crash.
         for batch in index_batches {
-            storage.commit_alike(batch)?;
+            storage.db.commit_unsynced(batch)?;
             std::thread::sleep(BATCH_PAUSE);
         }
-        storage.put_backfill_base(&mut batch, &base)?;
+
+        storage.backfill.put_backfill_base(&mut batch, &base)?;
         if is_compact {
-            storage.install_segment(staged, batch, &pruning)?;
+            storage.segment_writer.install_segment(staged, batch, &pruning)?;
         } else {
-            storage.commit_alike(batch)?;
+            storage.db.commit_unsynced(batch)?;
         }
-        storage.pruned.store(missing.0, Ordering::Relaxed);
-        (self.base, self.fetch.allows_gaps) = (base, false);
+
+        storage.chain.publish_base(missing);
+        self.base = base;
+        self.fetch.allows_gaps = false;
         self.span = next_span(&info, if is_compact { SEGMENT_BYTES } else { ROW_BYTES });
         self.restart();
         Ok(missing != Sequence(0) && missing != self.opening)
@@ -141,11 +166,13 @@ impl Descent {
         if sequence <= self.opening {
             return Ok(Vec::new());
         }
+
         let era = self.eras.iter().find(|era| era.end >= sequence);
         let ids = era.with_context(|| format!("no epoch has record {sequence}"))?.validators.ids();
         if let Some(end) = self.ends.iter().find(|end| end.state.sequence == sequence) {
             return Ok(ids.zip(end.state.tips.iter().copied()).collect());
         }
+
         Ok(ids
             .zip(&next.cut)
             .map(|(id, tip)| (id, *next.parents.get(&id).unwrap_or(tip)))
@@ -168,7 +195,7 @@ impl OldestRecord {
         if let Some((record, _)) = block.record(sequence) {
             self.cut.clone_from(&record.proposal.cut);
         }
-        for stored in block.vertices.iter().take_while(|it| it.sequence == sequence) {
+        for stored in block.vertices.iter().take_while(|stored| stored.sequence == sequence) {
             let header = &stored.header;
             let height = Height(header.height.0.saturating_sub(1));
             self.parents.entry(header.author).or_insert(Tip { height, id: header.parent });

@@ -1,7 +1,7 @@
 //! The final pass of a backfill. Whether a payload that did not execute gets a location depends on
 //! the records before it, so this pass goes forwards.
 
-use crate::{Storage, StorageError, index::Indexer, sync::lock};
+use crate::{error::StorageError, storage::Storage, write::indexer::Indexer};
 use cretoai_types::{Genesis, Outcome, Sequence};
 use rocksdb::WriteBatch;
 use std::sync::MutexGuard;
@@ -28,21 +28,27 @@ impl Locations {
         genesis: &Genesis,
         _pruning: &MutexGuard<'_, ()>,
     ) -> Result<bool, StorageError> {
-        self.next = self.next.max(storage.first()?);
+        self.next = self.next.max(storage.chain.first()?);
         for sequence in (self.next.0..=self.last.0.min(self.next.0 + STEP)).map(Sequence) {
-            let finalized = storage.record(sequence)?;
+            let finalized = storage.history.record(sequence)?;
             let outcomes = finalized.outcomes.iter().flatten();
             if outcomes.clone().any(|outcome| *outcome != Outcome::Executed) {
-                let (_, vertices) = storage.sound_decision(genesis.chain_id(), sequence, None)?;
-                let (mut batch, mut indexer) = (WriteBatch::default(), Indexer::default());
+                let (_, vertices) =
+                    storage.history.sound_decision(genesis.chain_id(), sequence, None)?;
+
+                let mut batch = WriteBatch::default();
+                let mut indexer = Indexer::default();
                 // A turn must not execute a payload between the read of its row and the write.
-                let unlogged = lock(&storage.unlogged);
+                let unlogged = storage.db.lock_writes();
+
                 for ((at, vertex), outcomes) in (0..).zip(&vertices).zip(&finalized.outcomes) {
-                    indexer.add(storage, (sequence, at), vertex.payloads(), outcomes)?;
+                    indexer.add(&storage.ids, (sequence, at), vertex.payloads(), outcomes)?;
                 }
-                indexer.flush(storage, &mut batch)?;
-                storage.write_alike(batch, &unlogged)?;
+
+                indexer.flush(&storage.ids, &mut batch)?;
+                storage.db.write_unsynced(batch, &unlogged)?;
             }
+
             if sequence <= genesis.opening() {
                 self.restored_payloads += outcomes.count() as u64;
             }

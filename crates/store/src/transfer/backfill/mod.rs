@@ -2,28 +2,35 @@
 //! after a restore.
 //!
 //! The snapshot or the genesis fixes the chain hash at the end of that history. Ranges of records
-//! are copied backwards from there, so each is verified before it is stored, whichever peer sent it.
+//! are copied backwards from there, so each is verified before it is stored, whichever peer sent
+//! it.
 //!
 //! Invariant: a store in the middle of a backfill looks as if retention had pruned the records that
-//! are still missing, so every reader, and any release, handles it.
+//! are still missing, so every reader handles it.
 
 mod descent;
 mod locations;
-mod state;
 
 use super::{
-    range::{PAGE, PeerLacksRecords, Request, page},
-    restore::{LINEAGE, PROGRESS},
+    backfill::{descent::Descent, locations::Locations},
+    range::{PeerLacksRecords, page},
 };
-use crate::{Base, CONSENSUS, Progress, Storage, StorageError, run_nicer, sync::lock};
+use crate::{
+    chain::{base::Base, lineage::Progress},
+    db::background::run_nicer,
+    error::StorageError,
+    schema::{
+        CONSENSUS,
+        keys::{LINEAGE, PROGRESS},
+    },
+    serve::history::{PAGE, Request},
+    storage::Storage,
+};
 use anyhow::{Context, ensure};
 use cretoai_archive::Lineage;
 use cretoai_control::keys::MlDsa87;
 use cretoai_types::{Genesis, Origin, Sequence, decode, encode};
-use descent::Descent;
-use locations::Locations;
 use rocksdb::WriteBatch;
-use std::sync::atomic::Ordering::{Relaxed, Release};
 
 /// The largest lineage or list of evidence that a peer can make this node hold.
 const MAX_PAGED: usize = 64 << 20;
@@ -59,17 +66,19 @@ impl Backfill {
     /// When the store cannot be read.
     pub fn resume(storage: &Storage, genesis: &Genesis) -> anyhow::Result<Option<Self>> {
         let end = {
-            let _pruning = lock(&storage.pruning);
-            let is_new =
-                genesis.origin.is_some() && storage.past()?.is_empty() && storage.base()?.is_none();
-            let is_restored = is_new || storage.backfill_base()?.is_some();
-            let snapshot = storage.join()?.map(|join| join.certificate.state.sequence);
+            let _pruning = storage.chain.lock_pruning();
+            let is_new = genesis.origin.is_some()
+                && storage.chain.past()?.is_empty()
+                && storage.chain.base()?.is_none();
+            let is_restored = is_new || storage.backfill.backfill_base()?.is_some();
+            let snapshot = storage.backfill.join()?.map(|join| join.certificate.state.sequence);
             let end = snapshot.or(is_restored.then(|| genesis.opening()));
-            storage.publish_missing()?;
-            storage.awaits_lineage.store(is_new, Relaxed);
-            storage.backfill_end.store(end.unwrap_or_default().0, Relaxed);
+            storage.backfill.publish_missing()?;
+            storage.backfill.set_awaits_lineage(is_new);
+            storage.backfill.publish_end(end.unwrap_or_default());
             end
         };
+
         let Some(end) = end else { return Ok(None) };
         let mut backfill = Self { genesis: genesis.clone(), end, stage: Stage::Done };
         backfill.stage = backfill.plan(storage)?;
@@ -89,7 +98,7 @@ impl Backfill {
     }
 
     /// Whether the next request is not worth waiting for a silent peer. Other nodes and the bucket
-    /// serve the dates of epochs too, and those that release 0.8 has pruned are on no node.
+    /// serve the dates of epochs too, and some may be on no node any more.
     #[doc(hidden)]
     #[must_use]
     pub const fn is_optional(&self) -> bool {
@@ -102,12 +111,13 @@ impl Backfill {
     /// # Errors
     /// When the store cannot be read.
     pub fn skip_obsolete(&mut self, storage: &Storage) -> Result<bool, StorageError> {
-        if storage.backfill_end.load(Relaxed) != self.end.0 {
+        if storage.backfill.end() != self.end {
             self.stage = Stage::Done;
             return Ok(true);
         }
+
         let is_pruned = matches!(self.stage, Stage::Records(_) | Stage::Lineage(_))
-            && storage.backfill_base()? != storage.base()?;
+            && storage.backfill.backfill_base()? != storage.chain.base()?;
         if is_pruned {
             self.skip_missing(storage)?;
         }
@@ -173,13 +183,14 @@ impl Backfill {
         if self.skip_obsolete(storage)? {
             return Ok(());
         }
+
         let end = self.end;
-        let is_superseded = || storage.backfill_end.load(Relaxed) != end.0;
+        let is_superseded = || storage.backfill.end() != end;
         match &mut self.stage {
             Stage::Records(descent) => {
-                if let Some(segment) =
-                    run_nicer(THREAD, Self::NICE, || descent.fetch.step(storage, response))??
-                    && !descent.store(storage, segment)?
+                if let Some(segment) = run_nicer(THREAD, Self::NICE, || {
+                    descent.fetch.step(&storage.segment_writer, response)
+                })?? && !descent.store(storage, segment)?
                 {
                     self.stage = self.plan(storage)?;
                 }
@@ -192,38 +203,43 @@ impl Backfill {
                 }
             }
             Stage::EpochEnds(pages) => {
-                // Release 0.8 does not know this request.
+                // A peer that cannot serve the request sends nothing.
                 ensure!(!response.is_empty(), PeerLacksRecords);
                 if append_page(pages, response)? {
-                    storage.import_epoch_ends(&storage.lineage()?, &decode::<Vec<_>>(pages)?)?;
+                    storage
+                        .chain
+                        .import_epoch_ends(&storage.chain.lineage()?, &decode::<Vec<_>>(pages)?)?;
                     // Another peer may have the rest.
-                    ensure!(!storage.epoch_end_records()?.contains(&None), PeerLacksRecords);
+                    ensure!(
+                        !storage.history.epoch_end_records()?.contains(&None),
+                        PeerLacksRecords
+                    );
                     self.stage = self.after_epoch_ends(storage)?;
                 }
             }
             Stage::Evidence(pages) => {
-                // Release 0.2 does not know this request.
                 ensure!(!response.is_empty(), PeerLacksRecords);
                 if append_page(pages, response)? {
-                    let join = storage.join()?.context("the snapshot is missing")?;
-                    storage.import_evidence(decode(pages)?, join.evidence)?;
+                    let join = storage.backfill.join()?.context("the snapshot is missing")?;
+                    storage.evidence.import_evidence(decode(pages)?, join.evidence)?;
                     self.stage = self.final_pass(storage)?;
                 }
             }
             Stage::Locations(pass) => {
-                let pruning = lock(&storage.pruning);
+                let pruning = storage.chain.lock_pruning();
                 if !is_superseded() && pass.step(storage, &self.genesis, &pruning)? {
                     let mut batch = WriteBatch::default();
                     if let Some(origin) =
-                        self.genesis.origin.as_ref().filter(|_| storage.has_past())
+                        self.genesis.origin.as_ref().filter(|_| storage.chain.has_past())
                     {
                         let progress = progress(origin, pass.restored_payloads);
-                        storage.put(&mut batch, CONSENSUS, PROGRESS, &encode(&progress))?;
+                        storage.db.put(&mut batch, CONSENSUS, PROGRESS, &encode(&progress))?;
                     }
-                    storage.delete_backfill(&mut batch)?;
-                    storage.commit(batch, true)?;
-                    storage.publish_missing()?;
-                    storage.backfill_end.store(0, Release);
+
+                    storage.backfill.delete_backfill(&mut batch)?;
+                    storage.db.commit(batch, true)?;
+                    storage.backfill.publish_missing()?;
+                    storage.backfill.publish_done();
                     self.stage = Stage::Done;
                 }
             }
@@ -234,9 +250,9 @@ impl Backfill {
 
     /// The stage that the store's base calls for.
     fn plan(&self, storage: &Storage) -> anyhow::Result<Stage> {
-        let lacks_lineage = self.genesis.origin.is_some() && storage.past()?.is_empty();
-        Ok(match storage.backfill_base()? {
-            None if lacks_lineage && storage.base()?.is_none() => Stage::Lineage(Vec::new()),
+        let lacks_lineage = self.genesis.origin.is_some() && storage.chain.past()?.is_empty();
+        Ok(match storage.backfill.backfill_base()? {
+            None if lacks_lineage && storage.chain.base()?.is_none() => Stage::Lineage(Vec::new()),
             Some(base) if lacks_lineage && base.sequence <= self.genesis.opening() => {
                 Stage::Lineage(Vec::new())
             }
@@ -248,14 +264,14 @@ impl Backfill {
     }
 
     fn after_records(&self, storage: &Storage) -> Result<Stage, StorageError> {
-        if storage.epoch_end_records()?.contains(&None) {
+        if storage.history.epoch_end_records()?.contains(&None) {
             return Ok(Stage::EpochEnds(Vec::new()));
         }
         self.after_epoch_ends(storage)
     }
 
     fn after_epoch_ends(&self, storage: &Storage) -> Result<Stage, StorageError> {
-        if storage.lacks_evidence()? {
+        if storage.evidence.lacks_evidence()? {
             return Ok(Stage::Evidence(Vec::new()));
         }
         self.final_pass(storage)
@@ -264,7 +280,7 @@ impl Backfill {
     /// Payloads after a snapshot also lack their rows, if they might have executed before it.
     fn final_pass(&self, storage: &Storage) -> Result<Stage, StorageError> {
         let has_joined = self.end > self.genesis.opening();
-        let last = if has_joined { storage.state(&self.genesis)?.sequence } else { self.end };
+        let last = if has_joined { storage.chain.state(&self.genesis)?.sequence } else { self.end };
         Ok(Stage::Locations(Locations::up_to(last)))
     }
 }
@@ -290,22 +306,25 @@ fn progress(origin: &Origin, payloads: u64) -> Progress {
 /// Stores a lineage that ends where the genesis continues, with all of its records missing.
 fn put_lineage(storage: &Storage, lineage: &Lineage, origin: &Origin) -> anyhow::Result<()> {
     let end @ Progress { sequence, chain_hash, time_ms, .. } = progress(origin, 0);
-    let found = lineage.verify(origin.chain_id, &MlDsa87)?.pop().map(|it| (it.end, it.chain_hash));
+    let found =
+        lineage.verify(origin.chain_id, &MlDsa87)?.pop().map(|era| (era.end, era.chain_hash));
     ensure!(
         found == Some((sequence, chain_hash)),
         "the lineage does not end at the origin of this chain"
     );
-    let _pruning = lock(&storage.pruning);
+    let _pruning = storage.chain.lock_pruning();
+
     let mut batch = WriteBatch::default();
-    storage.put(&mut batch, CONSENSUS, LINEAGE, &encode(lineage))?;
-    storage.put(&mut batch, CONSENSUS, PROGRESS, &encode(&end))?;
-    if storage.base()?.is_none() {
+    storage.db.put(&mut batch, CONSENSUS, LINEAGE, &encode(lineage))?;
+    storage.db.put(&mut batch, CONSENSUS, PROGRESS, &encode(&end))?;
+    if storage.chain.base()?.is_none() {
         let base = Base { sequence, chain_hash, time_ms, tips: Vec::new(), joined_ms: None };
-        storage.put_backfill_base(&mut batch, &base)?;
+        storage.backfill.put_backfill_base(&mut batch, &base)?;
     }
-    storage.commit_alike(batch)?;
-    storage.pruned.fetch_max(sequence.0, Relaxed);
-    storage.awaits_lineage.store(false, Relaxed);
-    storage.adopt_past(lineage);
+
+    storage.db.commit_unsynced(batch)?;
+    storage.chain.publish_base_at_least(sequence);
+    storage.backfill.set_awaits_lineage(false);
+    storage.chain.adopt_past(lineage);
     Ok(())
 }

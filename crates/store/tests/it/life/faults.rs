@@ -34,7 +34,8 @@ fn preallocated(directory: &Path) -> Vec<PathBuf> {
 
 impl Life {
     fn files(&self, extension: &str) -> Vec<PathBuf> {
-        let files = fs::read_dir(self.storage().path().join("segments")).into_iter().flatten();
+        let files =
+            fs::read_dir(self.storage().database().path().join("segments")).into_iter().flatten();
         let mut paths: Vec<_> = files.map(|file| file.unwrap().path()).collect();
         paths.retain(|path| path.extension().is_some_and(|own| own == extension));
         paths.sort();
@@ -63,7 +64,7 @@ impl Life {
     }
 
     fn check_lookups_and_heal(&self) {
-        let (storage, first) = (self.storage(), self.storage().first().unwrap());
+        let (storage, first) = (self.storage(), self.storage().chain().first().unwrap());
         let kept = self.written.iter().filter(|it| it.sequence >= first);
         for written in kept.filter(|it| it.outcome == Outcome::Executed).step_by(37) {
             match storage.location(&written.id) {
@@ -71,14 +72,14 @@ impl Life {
                 found => assert_eq!(found.unwrap().unwrap().sequence, written.sequence),
             }
         }
-        assert!(!storage.verify(&self.cluster.genesis, |_, _| {}).unwrap().needs_repair);
+        assert!(!storage.verifier().verify(&self.cluster.genesis, |_, _| {}).unwrap().needs_repair);
         seal_all(storage, &SEALING);
     }
 
     /// The oldest segment goes with all id files, and comes back later.
     pub(super) fn lose_old_segment(&mut self) {
         self.seal();
-        let (segments, ids) = (self.storage().segments(), self.files("ids"));
+        let (segments, ids) = (self.storage().segments().list(), self.files("ids"));
         let ([lost, _, ..], [_, ..]) = (&segments[..], &ids[..]) else { return };
         let (path, aside) =
             (self.files("segment").remove(0), self.cluster.folder.path().join("aside"));
@@ -88,14 +89,14 @@ impl Life {
         });
         let storage = self.storage();
         seal_all(storage, &SEALING);
-        let verified = storage.verify(&self.cluster.genesis, |_, _| {}).unwrap();
+        let verified = storage.verifier().verify(&self.cluster.genesis, |_, _| {}).unwrap();
         assert!(!verified.faults.is_empty() && !verified.needs_repair, "{verified:?}");
         assert!(storage.location(&UNKNOWN).is_err());
         let last_valid_ms = lost.last_time_ms + VALIDITY_WINDOW_MS;
         assert!(storage.location_valid_until(&UNKNOWN, Some(last_valid_ms)).is_err());
         assert_eq!(storage.location_valid_until(&UNKNOWN, Some(last_valid_ms + 1)).unwrap(), None);
         let executed = self.written.iter().filter(|it| it.outcome == Outcome::Executed);
-        let first = storage.first().unwrap();
+        let first = storage.chain().first().unwrap();
         for written in executed.filter(|it| it.sequence >= first).step_by(37) {
             match storage.location_valid_until(&written.id, Some(written.payload.valid_until_ms)) {
                 Err(_) => assert!(written.sequence <= lost.last),
@@ -126,7 +127,7 @@ impl Life {
             });
             println!("{size} bytes, and {peak} for the repair");
             assert!(peak <= 2 * size, "a store of {size} bytes needs {peak} more");
-            assert_eq!(new.verify(&genesis, |_, _| {}).unwrap().faults, [""; 0]);
+            assert_eq!(new.verifier().verify(&genesis, |_, _| {}).unwrap().faults, [""; 0]);
             drop((old, new));
             fs::remove_dir_all(path).unwrap();
             fs::rename(made, path).unwrap();

@@ -6,8 +6,9 @@ use cretoai_store_harness::{open, settle};
 
 /// The size without the ids of the last minute, which no deletion frees.
 fn size_of(storage: &Storage) -> u64 {
-    let recent = storage.family_sizes().into_iter().find(|family| family.name == "recent");
-    storage.sizes().live - recent.unwrap().bytes
+    let recent =
+        storage.reclaimer().family_sizes().into_iter().find(|family| family.name == "recent");
+    storage.reclaimer().sizes().live - recent.unwrap().bytes
 }
 
 impl Life {
@@ -16,18 +17,18 @@ impl Life {
         let (storage, directory) = (self.storage(), tempfile::tempdir().unwrap());
         // A node tells its store the settings of sealing all the time. These make nothing due.
         let patient = Sealing { records: u64::MAX, age_ms: u64::MAX, ..SEALING };
-        storage.seal(&patient).unwrap();
+        storage.sealer().seal(&patient).unwrap();
         storage.freeze(&directory.path().join("twin")).unwrap();
         let twin = open(&directory.path().join("twin"));
         for _ in 0..batches {
-            twin.prune(Retention { age_ms: Some(0), bytes: None }).unwrap();
+            twin.pruner().prune(Retention { age_ms: Some(0), bytes: None }).unwrap();
         }
-        twin.compact(&SEALING, |_, _| {}).unwrap();
+        twin.sealer().compact(&SEALING, |_, _| {}).unwrap();
         // Two stores never have quite the same tables.
         let limit = size_of(&twin) + 8_000;
 
-        while storage.prune(Retention { age_ms: None, bytes: Some(limit) }).unwrap() {}
-        let (first, needed) = (storage.first().unwrap(), twin.first().unwrap());
+        while storage.pruner().prune(Retention { age_ms: None, bytes: Some(limit) }).unwrap() {}
+        let (first, needed) = (storage.chain().first().unwrap(), twin.chain().first().unwrap());
         assert!(first <= needed, "{limit} bytes hold the records from {needed} on, not {first}");
         let size = size_of(storage);
         assert!(size <= limit + limit / 8, "{size} bytes exceed the limit of {limit}");
@@ -39,9 +40,9 @@ impl Life {
         let time_of =
             |sequence| storage.record_at(sequence).unwrap().unwrap().record.proposal.time_ms;
         let young = self.written.partition_point(|it| it.payload.valid_until_ms < now_ms + 10_000);
-        while storage.prune_at(retention, now_ms).unwrap() {}
-        let first = storage.first().unwrap();
+        while storage.pruner().prune_at(retention, now_ms).unwrap() {}
+        let first = storage.chain().first().unwrap();
         assert!(self.written.get(young).is_none_or(|young| first <= young.sequence));
-        assert_eq!(storage.pruning_wait().is_some(), time_of(first) + 20_000 < now_ms);
+        assert_eq!(storage.pruner().pruning_wait().is_some(), time_of(first) + 20_000 < now_ms);
     }
 }

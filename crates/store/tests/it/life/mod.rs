@@ -203,6 +203,6 @@ fn idle_chain_says_that_pruning_waits_for_a_snapshot() {
     let mut life = Life::new(1, 3);
     run(&mut life, &[Write(270, 1), Compact]);
     let (storage, tiny) = (life.storage(), Retention { age_ms: None, bytes: Some(1) });
-    while storage.prune(tiny).unwrap() {}
-    assert_eq!(storage.pruning_wait(), Some(PruningWait::NoSnapshot(Sequence(256))));
+    while storage.pruner().prune(tiny).unwrap() {}
+    assert_eq!(storage.pruner().pruning_wait(), Some(PruningWait::NoSnapshot(Sequence(256))));
 }

@@ -170,9 +170,9 @@ impl Life {
     pub(super) fn fetch(&mut self, records: u32) {
         for _ in 0..records {
             self.write(1, 1);
-            let proof = self.storage().proof(self.newest().sequence).unwrap().unwrap();
+            let proof = self.storage().proofs().proof(self.newest().sequence).unwrap().unwrap();
             let writes = vec![Write::RangeProof(proof)];
-            self.storage().write(&Turn { writes, ..Turn::default() }).unwrap();
+            self.storage().log().write(&Turn { writes, ..Turn::default() }).unwrap();
         }
     }
 
@@ -196,11 +196,11 @@ impl Life {
     pub(super) fn compact(&mut self) {
         settle(&mut self.cluster);
         let storage = self.storage();
-        let sealed = storage.compact(&SEALING, |_, _| {}).unwrap().unwrap();
+        let sealed = storage.sealer().compact(&SEALING, |_, _| {}).unwrap().unwrap();
         // The checkpoint before the oldest interval may be pruned.
-        let first = storage.first().unwrap().0 + u64::from(CHECKPOINT_INTERVAL);
+        let first = storage.chain().first().unwrap().0 + u64::from(CHECKPOINT_INTERVAL);
         for sequence in (first..=sealed.0).map(Sequence) {
-            let proof = storage.proof(sequence).unwrap();
+            let proof = storage.proofs().proof(sequence).unwrap();
             assert!(!matches!(proof, Some(Proof::Commit(_))), "certificate {sequence} stayed");
         }
     }
@@ -208,7 +208,7 @@ impl Life {
     pub(super) fn raise(&mut self) {
         let (storage, genesis) = (self.storage(), &self.cluster.genesis);
         let epoch = self.cluster.validators[0].engine.epoch();
-        if storage.validators(genesis, epoch).unwrap().unwrap().protocol < 3 {
+        if storage.chain().validators(genesis, epoch).unwrap().unwrap().protocol < 3 {
             raise_to(&mut self.cluster, 3);
             self.write(2, 1);
         }
@@ -216,7 +216,7 @@ impl Life {
 
     /// Compares some payloads, and all large events, with what was written.
     pub(super) fn check(&mut self) {
-        let first = self.storage().first().unwrap();
+        let first = self.storage().chain().first().unwrap();
         let mut samples: Vec<_> = self.written.sample(&mut self.rng, SAMPLES).collect();
         samples.extend(self.written.iter().find(|it| it.sequence >= first));
         samples.extend(self.written.iter().filter(|it| it.outcome != Outcome::Executed));
@@ -235,7 +235,7 @@ impl Life {
             let event = self.reassembled(large.first_part.max(first), &large.entry);
             assert!(event.as_ref() == expected, "the client's event of {}", large.entry.sequence);
         }
-        assert_eq!(storage.damage(), None);
+        assert_eq!(storage.database().damage(), None);
     }
 
     /// The event of an entry, for a client that passes over the payloads from `from` on. The entry
@@ -263,7 +263,7 @@ impl Life {
         assert!(scanned.iter().eq(expected.iter().map(|it| &it.payload)), "record {sequence}");
 
         let epoch = storage.record_at(sequence).unwrap().unwrap().epoch;
-        let range = storage.records(epoch, sequence).unwrap();
+        let range = storage.peer_server().records(epoch, sequence).unwrap();
         assert!(matches!(range, Some(Message::Records { .. })), "the range from {sequence}");
 
         let scope = Scope { topic: topic(), since_ms: 0, until_ms: None };
@@ -302,7 +302,7 @@ impl Life {
         let position = (location.sequence, location.index, location.outcome);
         assert_eq!(position, (*sequence, *index, *outcome));
         assert!(storage.payload(&location).unwrap() == *payload, "record {sequence}");
-        assert_eq!(storage.first_of(&topic(), *sequence).unwrap(), Some(*sequence));
+        assert_eq!(storage.topics().first_of(&topic(), *sequence).unwrap(), Some(*sequence));
         let time_ms = storage.record_at(*sequence).unwrap().unwrap().record.proposal.time_ms;
         let at = cretoai_entry::Cursor { sequence: sequence.0, index: *index };
         let view = EntryView::new(id, at, time_ms, topic().as_str(), &payload.data);

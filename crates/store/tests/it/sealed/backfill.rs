@@ -32,7 +32,7 @@ fn joined(mut cluster: Cluster, records: u32) -> Cluster {
     cluster.run_until("the fourth has caught up", |it| it.all_at_least(target));
     settle(&mut cluster);
     seal_all(&cluster.validators[0].storage, &EACH_INTERVAL);
-    let status = cluster.validators[3].storage.backfill_status().unwrap();
+    let status = cluster.validators[3].storage.backfill().backfill_status().unwrap();
     assert!(status.copied_records == 0 && status.remaining_records > records.into());
     cluster
 }
@@ -42,7 +42,8 @@ fn new_chain() -> Cluster {
 }
 
 fn step(backfill: &mut Backfill, from: &Storage, into: &Storage) {
-    let response = backfill.request().map(|request| from.serve_history(&request).unwrap());
+    let response =
+        backfill.request().map(|request| from.peer_server().serve_history(&request).unwrap());
     backfill.step(into, &response.unwrap_or_default()).unwrap();
 }
 
@@ -55,13 +56,13 @@ fn backfill_with_restarts(cluster: &mut Cluster) {
     {
         // One peer has segments and the other has rows.
         let [peer, own] = [ranges % 2, 3].map(|n| &cluster.validators[n].storage);
-        let before = own.pruned();
-        while !backfill.is_done() && own.pruned() == before {
-            assert!(own.backfill_status().is_some());
+        let before = own.chain().pruned();
+        while !backfill.is_done() && own.chain().pruned() == before {
+            assert!(own.backfill().backfill_status().is_some());
             step(&mut backfill, peer, own);
         }
-        assert_eq!(own.backfill_status().is_none(), backfill.is_done());
-        let base = own.base().unwrap().unwrap();
+        assert_eq!(own.backfill().backfill_status().is_none(), backfill.is_done());
+        let base = own.chain().base().unwrap().unwrap();
         let record =
             peer.record_at(base.sequence).unwrap().filter(|_| base.sequence > genesis.opening());
         let tips: Vec<_> = base.tips.iter().map(|(_, tip)| *tip).collect();
@@ -73,9 +74,9 @@ fn backfill_with_restarts(cluster: &mut Cluster) {
     }
     assert!(ranges > 2 && joined_ms.is_some() && cluster.recover(3).joined_ms == joined_ms);
     let [peer, own] = [0, 3].map(|n| &cluster.validators[n].storage);
-    assert_eq!((own.first().unwrap(), own.pruned()), (Sequence(1), None));
-    assert_eq!(own.missing_records(), None);
-    assert_eq!(own.restored().unwrap(), peer.restored().unwrap());
+    assert_eq!((own.chain().first().unwrap(), own.chain().pruned()), (Sequence(1), None));
+    assert_eq!(own.backfill().missing_records(), None);
+    assert_eq!(own.chain().restored().unwrap(), peer.chain().restored().unwrap());
     for sequence in (1..=cluster.validators[3].engine.executed().0).map(Sequence) {
         assert_eq!(own.finalized(sequence).unwrap(), peer.finalized(sequence).unwrap());
         for leaf in peer.decided(genesis.chain_id(), sequence, None).unwrap().unwrap().outcomes {
@@ -138,18 +139,21 @@ fn forged_records_and_withheld_evidence_are_rejected() {
     let cluster = joined(cluster, 50);
     let [peer, own] = [0, 3].map(|n| &cluster.validators[n].storage);
     let mut backfill = Backfill::resume(own, &cluster.genesis).unwrap().unwrap();
-    let (first, page) = (own.pruned(), peer.serve_history(&backfill.request().unwrap()).unwrap());
+    let (first, page) = (
+        own.chain().pruned(),
+        peer.peer_server().serve_history(&backfill.request().unwrap()).unwrap(),
+    );
     let forgery = forged(&page, |frame| {
         if let Frame::Record(record) = frame {
             record.proposal.time_ms += 1;
         }
         true
     });
-    assert!(backfill.step(own, &forgery).is_err() && own.pruned() == first);
+    assert!(backfill.step(own, &forgery).is_err() && own.chain().pruned() == first);
 
     // The ends of epochs and evidence are copied even if every peer has pruned their records.
     backfill.skip_missing(own).unwrap();
-    let end = peer.epoch_certificate(Epoch(0)).unwrap().unwrap().state;
+    let end = peer.chain().epoch_certificate(Epoch(0)).unwrap().unwrap().state;
     let header = |storage: &Storage| storage.epoch_end_record(cluster.genesis.chain_id(), &end);
     assert!(backfill.step(own, &[]).unwrap_err().is::<PeerLacksRecords>(), "release 0.8");
     assert_eq!(header(own).unwrap(), None);
@@ -157,18 +161,18 @@ fn forged_records_and_withheld_evidence_are_rejected() {
     assert_eq!(header(own).unwrap().unwrap(), header(peer).unwrap().unwrap());
     assert!(backfill.step(own, &[]).unwrap_err().is::<PeerLacksRecords>(), "release 0.2");
     assert!(backfill.step(own, &encode(&Some(encode(&Vec::<u8>::new())))).is_err());
-    assert!(own.lacks_evidence().unwrap());
+    assert!(own.evidence().lacks_evidence().unwrap());
     backfill.reset();
     step(&mut backfill, peer, own);
-    assert!(!own.lacks_evidence().unwrap());
-    assert_eq!(own.evidence(0, 9).unwrap(), peer.evidence(0, 9).unwrap());
+    assert!(!own.evidence().lacks_evidence().unwrap());
+    assert_eq!(own.evidence().page(0, 9).unwrap(), peer.evidence().page(0, 9).unwrap());
 }
 
 fn copy_down_to(first: Sequence, cluster: &Cluster) -> Backfill {
     let [peer, own] = [0, 3].map(|n| &cluster.validators[n].storage);
     let resume = || Backfill::resume(own, &cluster.genesis).unwrap().unwrap();
     // A restart keeps the ranges short.
-    while own.first().unwrap() > first {
+    while own.chain().first().unwrap() > first {
         step(&mut resume(), peer, own);
     }
     resume()
@@ -183,23 +187,27 @@ fn retention_ends_a_backfill_that_is_stalled_or_whose_older_records_are_archived
         (copy_down_to(Sequence(129), &cluster), &cluster.validators[3].engine);
     let (last, chain_hash) = (engine.executed(), engine.chain_hash());
     let archive_from = |first: u64| {
-        own.set_watermark(0, Some(Watermark { first: Sequence(first), last, chain_hash }))
+        own.archive_guard()
+            .set_watermark(0, Some(Watermark { first: Sequence(first), last, chain_hash }))
     };
     archive_from(1);
-    assert_eq!(own.archived().unwrap(), Some(last));
+    assert_eq!(own.archive_guard().archived().unwrap(), Some(last));
     for (first, is_stalled, prunes) in [(100, false, false), (130, true, false), (100, true, true)]
     {
         archive_from(first);
-        own.set_backfill_stalled(is_stalled);
+        own.archive_guard().set_backfill_stalled(is_stalled);
         let retention = Retention { age_ms: Some(60_000), bytes: None };
-        assert_eq!(own.prune_guarded(retention, u64::MAX, true).unwrap(), prunes);
+        assert_eq!(own.pruner().prune_guarded(retention, u64::MAX, true).unwrap(), prunes);
         assert_eq!(backfill.skip_obsolete(own).unwrap(), prunes, "it needs no peer to end");
     }
     while !backfill.is_done() {
         step(&mut backfill, peer, own);
     }
-    assert_eq!((own.first().unwrap(), own.backfill_status()), (Sequence(385), None));
-    assert_eq!(own.missing_records(), None);
+    assert_eq!(
+        (own.chain().first().unwrap(), own.backfill().backfill_status()),
+        (Sequence(385), None)
+    );
+    assert_eq!(own.backfill().missing_records(), None);
     assert!(resume().is_none() && faults(own, &cluster.genesis).is_empty());
 }
 
@@ -212,11 +220,11 @@ fn missing_records_are_reported_across_a_restart_until_retention_passes_them() {
     while !backfill.is_done() {
         step(&mut backfill, peer, own);
     }
-    assert_eq!(own.missing_records(), Some(128));
+    assert_eq!(own.backfill().missing_records(), Some(128));
     cluster.restart(3);
     let own = &cluster.validators[3].storage;
     assert!(Backfill::resume(own, &cluster.genesis).unwrap().is_none());
-    assert_eq!(own.missing_records(), Some(128));
-    assert!(own.prune(Retention { age_ms: Some(60_000), bytes: None }).unwrap());
-    assert_eq!(own.missing_records(), None);
+    assert_eq!(own.backfill().missing_records(), Some(128));
+    assert!(own.pruner().prune(Retention { age_ms: Some(60_000), bytes: None }).unwrap());
+    assert_eq!(own.backfill().missing_records(), None);
 }

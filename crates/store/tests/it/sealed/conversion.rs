@@ -31,7 +31,7 @@ fn served(storage: &Storage) -> Vec<Block> {
         blocks.push(block);
         true
     };
-    storage.blocks(Sequence(1), LAST, Signatures::None, take).unwrap();
+    storage.exporter().blocks(Sequence(1), LAST, Signatures::None, take).unwrap();
     blocks
 }
 
@@ -42,7 +42,7 @@ fn versions(blocks: &[Block]) -> Vec<BlockVersion> {
 #[test]
 fn store_keeps_its_format_until_the_raise_and_then_shrinks_while_it_runs() {
     let mut cluster = chain(2);
-    cluster.validators[3].storage.compact(&EACH_INTERVAL, |_, _| {}).unwrap();
+    cluster.validators[3].storage.sealer().compact(&EACH_INTERVAL, |_, _| {}).unwrap();
     cluster.restart_after(3, |path| assert_eq!((format_of(path), rows(path, "payloads")), (6, 12)));
     let [tail, storage] = [0, 3].map(|n| &cluster.validators[n].storage);
     assert_eq!([tail, storage].map(|store| versions(&served(store))), [[V1; 3]; 2]);
@@ -52,17 +52,17 @@ fn store_keeps_its_format_until_the_raise_and_then_shrinks_while_it_runs() {
     decide(&mut cluster, (20..28).map(entry));
     settle(&mut cluster);
     let storage = &cluster.validators[3].storage;
-    let (before, segments) = (read_all(storage, &cluster.genesis), storage.segments());
-    assert!(storage.seal(&EACH_INTERVAL).unwrap());
+    let (before, segments) = (read_all(storage, &cluster.genesis), storage.segments().list());
+    assert!(storage.sealer().seal(&EACH_INTERVAL).unwrap());
     assert_eq!(versions(&served(storage)), [V2, V1, V1]);
     cluster.restart(3);
     let [tail, storage] = [0, 3].map(|n| &cluster.validators[n].storage);
     seal_all(storage, &EACH_INTERVAL);
     assert_eq!([tail, storage].map(|store| versions(&served(store))), [[V2; 3]; 2]);
-    assert!(segments.iter().zip(storage.segments()).all(|(old, new)| new.bytes < old.bytes));
+    assert!(segments.iter().zip(storage.segments().list()).all(|(old, new)| new.bytes < old.bytes));
     assert_eq!(read_all(storage, &cluster.genesis), before);
     assert_eq!(faults(storage, &cluster.genesis), Vec::<String>::new());
-    let unsealed = storage.seal_backlog() as usize;
+    let unsealed = storage.sealer().seal_backlog() as usize;
     cluster.restart_after(3, |path| {
         assert_eq!((format_of(path), rows(path, "payloads")), (7, unsealed));
     });
@@ -73,8 +73,9 @@ fn peer_cannot_raise_the_format_of_a_store_at_protocol_2() {
     let mut cluster = chain(2);
     let [peer, storage] = [0, 3].map(|n| &cluster.validators[n].storage);
     seal_all(storage, &EACH_INTERVAL);
-    let mut healing = Healing::new(storage, &storage.segments()[0]).unwrap();
-    let page = decode::<Option<Vec<u8>>>(&peer.serve_history(&healing.request()).unwrap());
+    let mut healing = Healing::new(storage, &storage.segments().list()[0]).unwrap();
+    let page =
+        decode::<Option<Vec<u8>>>(&peer.peer_server().serve_history(&healing.request()).unwrap());
     let block = Blocks::new(page.unwrap().unwrap().as_slice()).next().unwrap().unwrap();
     let block = block.transcode(V2).unwrap();
     assert_eq!(block.version(), V2);
@@ -92,7 +93,7 @@ fn restored_chain_sends_no_new_block_until_it_is_raised_itself() {
         let mut replay = Replay::begin(&old.lineage, old.chain_id, Arc::new(MlDsa87)).unwrap();
         let chain_hash = replay.chain_hash();
         let nothing = Progress { sequence: Sequence(0), chain_hash, payloads: 0, time_ms: 0 };
-        storage.begin_restore(&old.lineage, &nothing).unwrap();
+        storage.restore().begin_restore(&old.lineage, &nothing).unwrap();
         let mut import = SegmentImport::new(&old.lineage);
         for block in &blocks {
             import.add_block(storage, &mut replay, block.clone()).unwrap();
@@ -102,7 +103,7 @@ fn restored_chain_sends_no_new_block_until_it_is_raised_itself() {
     });
     cluster.restart_after(3, |path| assert_eq!(format_of(path), 7));
     let sent = |storage: &Storage| {
-        let fetched = storage.blocks_and_vertices(Sequence(1), 0, LAST, 1 << 20).0;
+        let fetched = storage.peer_server().blocks_and_vertices(Sequence(1), 0, LAST, 1 << 20).0;
         [versions(&served(storage)), versions(&fetched)]
     };
     assert_eq!(sent(&cluster.validators[3].storage), [vec![V1; 3], vec![]]);
@@ -112,7 +113,7 @@ fn restored_chain_sends_no_new_block_until_it_is_raised_itself() {
     settle(&mut cluster);
     let storage = &cluster.validators[3].storage;
     let before = read_all(storage, &genesis);
-    storage.compact(&EACH_INTERVAL, |_, _| {}).unwrap();
+    storage.sealer().compact(&EACH_INTERVAL, |_, _| {}).unwrap();
     assert_eq!(sent(storage), [[V2; 3]; 2]);
     assert_eq!(read_all(storage, &genesis), before);
     cluster.restart_after(3, |path| assert_eq!(rows(path, "payloads"), 0));

@@ -14,11 +14,11 @@ fn damaged_or_missing_segment_fails_its_range_only_and_is_repaired_from_compacte
     let mut cluster = raised_chain();
     let (genesis, directory) = (cluster.genesis.clone(), cluster.folder.path().join("3"));
     for peer in &cluster.validators[..3] {
-        peer.storage.compact(&Sealing::default(), |_, _| {}).unwrap();
+        peer.storage.sealer().compact(&Sealing::default(), |_, _| {}).unwrap();
     }
     let storage = &cluster.validators[3].storage;
-    storage.compact(&EACH_INTERVAL, |_, _| {}).unwrap();
-    let (before, segments) = (read_all(storage, &genesis), storage.segments());
+    storage.sealer().compact(&EACH_INTERVAL, |_, _| {}).unwrap();
+    let (before, segments) = (read_all(storage, &genesis), storage.segments().list());
     let paths = files(&directory.join("segments"), "segment");
     let newest = paths.len() - 1;
     flip_in(&paths[1]);
@@ -39,11 +39,11 @@ fn damaged_or_missing_segment_fails_its_range_only_and_is_repaired_from_compacte
     assert!(found[0].contains("the segment of records 5 to 8"));
     let replaced = format!("records {} to {}:", segments[3].first, segments[3].last);
     assert_eq!(found.iter().filter(|fault| fault.contains(&replaced)).count(), 1, "{found:?}");
-    assert_eq!(storage.damaged_segments(), [1, 3, newest].map(|n| segments[n].clone()));
-    assert_eq!(storage.damage(), None, "the node stays ready");
+    assert_eq!(storage.segments().damaged_segments(), [1, 3, newest].map(|n| segments[n].clone()));
+    assert_eq!(storage.database().damage(), None, "the node stays ready");
     // Merging goes around the damage.
-    storage.compact(&Sealing::default(), |_, _| {}).unwrap();
-    assert_eq!(storage.damaged_segments().len(), 3);
+    storage.sealer().compact(&Sealing::default(), |_, _| {}).unwrap();
+    assert_eq!(storage.segments().damaged_segments().len(), 3);
 
     drop(cluster.validators.pop());
     let stopped = Storage::open_stopped(&directory, options()).unwrap();
@@ -52,7 +52,7 @@ fn damaged_or_missing_segment_fails_its_range_only_and_is_repaired_from_compacte
     let rebuilt = stopped.rebuild(&genesis, &new, &mut others, |_, _| {}).unwrap();
     assert!(rebuilt.records > 4 && rebuilt.vertices > 4, "{rebuilt:?}");
     assert_eq!(faults(&new, &genesis), Vec::<String>::new());
-    assert_eq!(new.sealed(), executed);
+    assert_eq!(new.segments().sealed(), executed);
     // Peers may hold certificates of other signers.
     let same = |sequence: u64| {
         let theirs = others.0[0].decided(genesis.chain_id(), Sequence(sequence), None).unwrap();
@@ -60,14 +60,16 @@ fn damaged_or_missing_segment_fails_its_range_only_and_is_repaired_from_compacte
     };
     assert!((1..=executed.0).all(same));
     assert_eq!(read_all(&new, &genesis).len(), before.len());
-    assert!((4..=executed.0).step_by(4).all(|it| new.proof(Sequence(it)).unwrap().is_some()));
+    assert!(
+        (4..=executed.0).step_by(4).all(|it| new.proofs().proof(Sequence(it)).unwrap().is_some())
+    );
 }
 
 #[test]
 fn damaged_catalog_is_rebuilt_from_the_segments_without_peers() {
     let mut cluster = raised_chain();
     let (genesis, directory) = (cluster.genesis.clone(), cluster.folder.path().join("3"));
-    cluster.validators[3].storage.compact(&EACH_INTERVAL, |_, _| {}).unwrap();
+    cluster.validators[3].storage.sealer().compact(&EACH_INTERVAL, |_, _| {}).unwrap();
     let before = read_all(&cluster.validators[3].storage, &genesis);
     drop(cluster.validators.pop());
     for table in parts(&directory, "metadata") {
@@ -100,11 +102,11 @@ fn start_registers_a_merged_file_whose_catalog_row_was_lost() {
     let mut cluster = raised_chain();
     let (genesis, directory) = (cluster.genesis.clone(), cluster.folder.path().join("before"));
     let storage = &cluster.validators[3].storage;
-    storage.compact(&EACH_INTERVAL, |_, _| {}).unwrap();
+    storage.sealer().compact(&EACH_INTERVAL, |_, _| {}).unwrap();
     let before = read_all(storage, &genesis);
     storage.freeze(&directory).unwrap();
-    storage.compact(&Sealing::default(), |_, _| {}).unwrap();
-    let merged = storage.segments();
+    storage.sealer().compact(&Sealing::default(), |_, _| {}).unwrap();
+    let merged = storage.segments().list();
     drop(cluster.validators.pop());
     // The catalog before the merge, with the files after it.
     let segments = directory.join("segments");
@@ -112,7 +114,10 @@ fn start_registers_a_merged_file_whose_catalog_row_was_lost() {
     fs::rename(&segments, &sources).unwrap();
     fs::rename(cluster.folder.path().join("3/segments"), &segments).unwrap();
     let storage = open(&directory);
-    assert_eq!((storage.segments(), storage.damaged_segments()), (merged.clone(), vec![]));
+    assert_eq!(
+        (storage.segments().list(), storage.segments().damaged_segments()),
+        (merged.clone(), vec![])
+    );
     assert_eq!(read_all(&storage, &genesis), before);
     drop(storage);
 
@@ -120,7 +125,7 @@ fn start_registers_a_merged_file_whose_catalog_row_was_lost() {
     fs::remove_dir_all(&segments).unwrap();
     fs::rename(&sources, &segments).unwrap();
     let kept = files(&segments, "segment");
-    assert_eq!(open(&directory).damaged_segments(), merged);
+    assert_eq!(open(&directory).segments().damaged_segments(), merged);
     assert_eq!(files(&segments, "segment"), kept);
 }
 
@@ -128,14 +133,14 @@ fn start_registers_a_merged_file_whose_catalog_row_was_lost() {
 fn merge_that_cannot_be_committed_leaves_the_catalog_unchanged() {
     let cluster = raised_chain();
     let (storage, copy) = (&cluster.validators[3].storage, cluster.folder.path().join("copy"));
-    storage.compact(&EACH_INTERVAL, |_, _| {}).unwrap();
+    storage.sealer().compact(&EACH_INTERVAL, |_, _| {}).unwrap();
     storage.freeze(&copy).unwrap();
     // This database rejects every write.
     let frozen = Storage::open_frozen(&copy, metrics()).unwrap();
-    let error = frozen.compact(&Sealing::default(), |_, _| {}).unwrap_err();
+    let error = frozen.sealer().compact(&Sealing::default(), |_, _| {}).unwrap_err();
     assert!(matches!(error, StorageError::RocksDb { .. }), "{error}");
-    assert_eq!(files(&copy.join("segments"), "segment").len(), storage.segments().len() + 1);
-    assert_eq!(frozen.segments(), storage.segments());
+    assert_eq!(files(&copy.join("segments"), "segment").len(), storage.segments().list().len() + 1);
+    assert_eq!(frozen.segments().list(), storage.segments().list());
 }
 
 #[test]
@@ -143,18 +148,18 @@ fn scrub_clears_the_damage_once_a_file_with_the_same_records_is_in_place() {
     let cluster = raised_chain();
     let [own, other] = [3, 0].map(|n| &cluster.validators[n].storage);
     // Merging in two steps keeps more signatures than sealing at once.
-    own.compact(&EACH_INTERVAL, |_, _| {}).unwrap();
+    own.sealer().compact(&EACH_INTERVAL, |_, _| {}).unwrap();
     let [path, copy] = [own, other].map(|storage| {
-        storage.compact(&Sealing::default(), |_, _| {}).unwrap();
-        files(&storage.path().join("segments"), "segment").remove(0)
+        storage.sealer().compact(&Sealing::default(), |_, _| {}).unwrap();
+        files(&storage.database().path().join("segments"), "segment").remove(0)
     });
-    assert_ne!(own.segments(), other.segments());
+    assert_ne!(own.segments().list(), other.segments().list());
     fs::remove_file(&path).unwrap();
-    while own.scrub(0, 1, |_| true).unwrap() {}
-    assert_eq!(own.damaged_segments(), own.segments());
+    while own.scrubber().scrub(0, 1, |_| true).unwrap() {}
+    assert_eq!(own.segments().damaged_segments(), own.segments().list());
     fs::copy(copy, path).unwrap();
-    while own.scrub(1, 1, |_| true).unwrap() {}
-    assert_eq!(own.damaged_segments(), []);
+    while own.scrubber().scrub(1, 1, |_| true).unwrap() {}
+    assert_eq!(own.segments().damaged_segments(), []);
     assert_eq!(faults(own, &cluster.genesis), Vec::<String>::new());
 }
 
@@ -172,7 +177,7 @@ fn altered_row_is_never_sealed() {
     db.put_cf(&db.cf_handle("finalized").unwrap(), 2_u64.to_be_bytes(), row).unwrap();
     drop(db);
     let storage = open(&directory);
-    assert!(matches!(storage.seal(&EACH_INTERVAL), Err(StorageError::Seal { .. })));
+    assert!(matches!(storage.sealer().seal(&EACH_INTERVAL), Err(StorageError::Seal { .. })));
     assert_eq!(storage.finalized(Sequence(2)).unwrap(), Some(altered));
     assert_eq!(fs::read_dir(directory.join("segments")).unwrap().count(), 0);
 }

@@ -13,7 +13,7 @@ use std::{fs, path::PathBuf, time::Duration};
 const UNKNOWN: Hash = Hash([7; 32]);
 
 pub(super) fn id_files(storage: &Storage) -> Vec<PathBuf> {
-    files(&storage.path().join("segments"), "ids")
+    files(&storage.database().path().join("segments"), "ids")
 }
 
 pub(super) fn alone(checkpoint_interval: u64) -> Cluster {
@@ -59,9 +59,9 @@ fn lookups_equal_those_of_a_store_with_rows_explored() {
                 id_files(storage).choose(&mut rng),
             ) {
                 (0 | 1, _) => {
-                    while storage.scrub(step, 1, |_| true).unwrap() {}
+                    while storage.scrubber().scrub(step, 1, |_| true).unwrap() {}
                     let sealing = [EACH_INTERVAL, Sealing::default()][rng.random_range(0..2)];
-                    storage.compact(&sealing, |_, _| {}).unwrap();
+                    storage.sealer().compact(&sealing, |_, _| {}).unwrap();
                     is_damaged = false;
                 }
                 (2, _) => cluster.restart(3),
@@ -73,7 +73,7 @@ fn lookups_equal_those_of_a_store_with_rows_explored() {
                     }
                     is_damaged = true;
                 }
-                _ => drop(storage.seal(&EACH_INTERVAL).unwrap()),
+                _ => drop(storage.sealer().seal(&EACH_INTERVAL).unwrap()),
             }
             let [model, storage] = [0, 3].map(|n| &cluster.validators[n].storage);
             for id in Payload::ids(&sent, cluster.genesis.chain_id()) {
@@ -88,7 +88,10 @@ fn lookups_equal_those_of_a_store_with_rows_explored() {
             }
         }
         let storage = &cluster.validators[3].storage;
-        assert_eq!((faults(storage, &cluster.genesis), storage.damage()), (vec![], None));
+        assert_eq!(
+            (faults(storage, &cluster.genesis), storage.database().damage()),
+            (vec![], None)
+        );
         cluster.validators.clear();
         let [all, left] = ["0", "3"].map(|n| rows(&cluster.folder.path().join(n), "payloads"));
         assert!(left < all, "{left} of {all} rows are left");
@@ -101,9 +104,9 @@ fn gap_outlasts_restarts_until_each_of_its_segments_is_indexed_again() {
     let ids: Vec<_> = (0..12).map(|n| append(&mut cluster, entry(n))).collect();
     settle(&mut cluster);
     let storage = &cluster.validators[0].storage;
-    storage.compact(&EACH_INTERVAL, |_, _| {}).unwrap();
+    storage.sealer().compact(&EACH_INTERVAL, |_, _| {}).unwrap();
     let [merged] = id_files(storage).try_into().unwrap();
-    let segment = files(&storage.path().join("segments"), "segment").remove(1);
+    let segment = files(&storage.database().path().join("segments"), "segment").remove(1);
     let aside = cluster.folder.path().join("aside");
     flip_in(&merged);
     let found = faults(storage, &cluster.genesis);
@@ -120,7 +123,7 @@ fn gap_outlasts_restarts_until_each_of_its_segments_is_indexed_again() {
             assert!(if rebuilt[n / 4] { found.unwrap().is_some() } else { is_gap(&found) }, "{n}");
         }
         assert!(is_gap(&storage.location(&UNKNOWN)));
-        storage.seal(&EACH_INTERVAL).unwrap();
+        storage.sealer().seal(&EACH_INTERVAL).unwrap();
     }
     fs::rename(&aside, &segment).unwrap();
     cluster.restart(0);
@@ -139,11 +142,11 @@ fn id_file_is_registered_by_a_synced_write() {
     cluster.validators.clear();
     let (path, metrics) = (cluster.folder.path().join("0"), metrics());
     let storage = Storage::open(&path, options(), metrics.clone()).unwrap();
-    assert!(storage.seal_with_pause(&EACH_INTERVAL, drop).unwrap());
+    assert!(storage.sealer().seal_with_pause(&EACH_INTERVAL, drop).unwrap());
     let before = metrics.rocksdb_write.get_sample_count();
     seal_all(&storage, &EACH_INTERVAL);
     assert_eq!(
-        (storage.id_file_count(), metrics.rocksdb_write.get_sample_count()),
+        (storage.ids().id_file_count(), metrics.rocksdb_write.get_sample_count()),
         (1, before + 1)
     );
 }
@@ -158,9 +161,9 @@ fn scrub_frozen_copy_and_repair_cover_id_files() {
         ids.iter().map(|id| storage.location(id).unwrap().unwrap()).collect()
     };
     let (before, path) = (locate(&storage), |name| cluster.folder.path().join(name));
-    storage.compact(&EACH_INTERVAL, |_, _| {}).unwrap();
+    storage.sealer().compact(&EACH_INTERVAL, |_, _| {}).unwrap();
     flip_in(&id_files(&storage)[0]);
-    while storage.scrub(0, 1, |_| true).unwrap() {}
+    while storage.scrubber().scrub(0, 1, |_| true).unwrap() {}
     seal_all(&storage, &EACH_INTERVAL);
     storage.freeze(&path("frozen")).unwrap();
     assert_eq!(locate(&Storage::open_frozen(&path("frozen"), metrics()).unwrap()), before);
@@ -177,7 +180,7 @@ fn scrub_frozen_copy_and_repair_cover_id_files() {
 fn late_retry_is_never_reported_as_expired_even_after_its_execution_is_pruned() {
     let mut cluster = alone(64);
     let ids: Vec<_> = (0..330).map(|n| append(&mut cluster, until(40, n))).collect();
-    cluster.validators[0].storage.compact(&EACH_INTERVAL, |_, _| {}).unwrap();
+    cluster.validators[0].storage.sealer().compact(&EACH_INTERVAL, |_, _| {}).unwrap();
     for (pause, valid, count) in [(35, 80, 70), (70, 150, 2)] {
         cluster.at += Duration::from_secs(pause);
         for n in 0..count {
@@ -192,20 +195,21 @@ fn late_retry_is_never_reported_as_expired_even_after_its_execution_is_pruned() 
     cluster.restart(0);
     let storage = &cluster.validators[0].storage;
     assert!(storage.location(&retried).unwrap_err().is_damage());
-    while storage.prune(Retention { age_ms: Some(1), bytes: None }).unwrap() {}
+    while storage.pruner().prune(Retention { age_ms: Some(1), bytes: None }).unwrap() {}
     for first in ["000000000001-", "000000000257-"] {
         assert!(id_files(storage)[0].to_str().unwrap().contains(first));
         let found = [retried, ids[255], ids[256], expired].map(|id| outcome(storage, id));
         assert_eq!(found, [None, None, Some(Outcome::Executed), Some(Outcome::Expired)]);
         seal_all(storage, &EACH_INTERVAL);
     }
-    assert_eq!((faults(storage, &cluster.genesis), storage.damage()), (vec![], None));
+    assert_eq!((faults(storage, &cluster.genesis), storage.database().damage()), (vec![], None));
 }
 
 /// The rows of `payloads` in tables, by RocksDB's estimate, and the bytes of those tables.
 fn id_rows(storage: &Storage) -> (u64, u64) {
     let id_bytes: u64 = id_files(storage).iter().map(|it| fs::metadata(it).unwrap().len()).sum();
-    let family = storage.family_sizes().into_iter().find(|it| it.name == "payloads").unwrap();
+    let family =
+        storage.reclaimer().family_sizes().into_iter().find(|it| it.name == "payloads").unwrap();
     (family.rows, family.bytes - id_bytes)
 }
 
@@ -216,8 +220,8 @@ fn sweep_waits_for_free_space_and_a_failing_seal_does_not_delay_a_gap() {
     settle(&mut cluster);
     let storage = &cluster.validators[0].storage;
     // The rows are swept after the step that indexes the last segment.
-    while storage.id_file_count() < 2 {
-        assert!(storage.seal(&EACH_INTERVAL).unwrap());
+    while storage.ids().id_file_count() < 2 {
+        assert!(storage.sealer().seal(&EACH_INTERVAL).unwrap());
     }
     let no_space = Sealing { reserve: u64::MAX, ..EACH_INTERVAL };
     seal_all(storage, &no_space);
@@ -232,8 +236,8 @@ fn sweep_waits_for_free_space_and_a_failing_seal_does_not_delay_a_gap() {
     settle(&mut cluster);
     cluster.restart(0);
     let storage = &cluster.validators[0].storage;
-    assert!(storage.seal(&no_space).unwrap(), "an error would make the caller back off");
-    assert!(storage.seal(&no_space).is_err());
+    assert!(storage.sealer().seal(&no_space).unwrap(), "an error would make the caller back off");
+    assert!(storage.sealer().seal(&no_space).is_err());
     assert!(ids.iter().all(|id| storage.location(id).unwrap().is_some()));
 }
 
@@ -246,12 +250,12 @@ fn files_read_among(segments: u32) -> usize {
     }
     settle(&mut cluster);
     let storage = &cluster.validators[0].storage;
-    while storage.seal(&EACH_INTERVAL).unwrap() {
-        most = most.max(storage.id_file_count());
+    while storage.sealer().seal(&EACH_INTERVAL).unwrap() {
+        most = most.max(storage.ids().id_file_count());
     }
-    assert_eq!(id_files(storage).len(), storage.id_file_count());
-    assert_eq!(storage.sealed(), Sequence(segments.into()));
-    let paths = files(&storage.path().join("segments"), "segment");
+    assert_eq!(id_files(storage).len(), storage.ids().id_file_count());
+    assert_eq!(storage.segments().sealed(), Sequence(segments.into()));
+    let paths = files(&storage.database().path().join("segments"), "segment");
     assert_eq!(paths.len(), segments as usize);
     // The lookup needs the id files only.
     paths.iter().for_each(|path| fs::remove_file(path).unwrap());

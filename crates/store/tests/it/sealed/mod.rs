@@ -35,8 +35,8 @@ fn read_record(storage: &Storage, genesis: &Genesis, sequence: Sequence) -> blak
     let (chain_id, topic) = (genesis.chain_id(), Topic::new("orders").unwrap());
     let finalized = storage.finalized(sequence).unwrap().unwrap();
     let decided = storage.decided(chain_id, sequence, None).unwrap().unwrap();
-    assert!(storage.time_bounds(decided.time_ms).unwrap().start() <= &sequence);
-    assert!(storage.time_bounds(decided.time_ms + 1).unwrap().end() > &sequence);
+    assert!(storage.segments().time_bounds(decided.time_ms).unwrap().start() <= &sequence);
+    assert!(storage.segments().time_bounds(decided.time_ms + 1).unwrap().end() > &sequence);
     let mut entries = Vec::new();
     storage.entries(chain_id, sequence, None, &mut |entry| entries.push(entry.id)).unwrap();
     let text = format!(
@@ -44,11 +44,11 @@ fn read_record(storage: &Storage, genesis: &Genesis, sequence: Sequence) -> blak
         storage.decision(sequence).unwrap(),
         storage.record_at(sequence).unwrap(),
         storage.decided(chain_id, sequence, Some(&topic)).unwrap(),
-        storage.first_of(&topic, sequence).unwrap(),
+        storage.topics().first_of(&topic, sequence).unwrap(),
     );
     let mut all = text.into_bytes();
-    all.extend(encode(&storage.records(finalized.epoch, sequence).unwrap()));
-    all.extend(encode(&storage.packed_outcomes(sequence).unwrap()));
+    all.extend(encode(&storage.peer_server().records(finalized.epoch, sequence).unwrap()));
+    all.extend(encode(&storage.peer_server().packed_outcomes(sequence).unwrap()));
     for (author, tip) in finalized.places() {
         all.extend(encode(&storage.compact_of(sequence, author, tip).unwrap().unsigned()));
         if sequence > genesis.opening() {
@@ -70,7 +70,7 @@ fn read_record(storage: &Storage, genesis: &Genesis, sequence: Sequence) -> blak
 
 fn read_all(storage: &Storage, genesis: &Genesis) -> Vec<blake3::Hash> {
     let newest = storage.newest().unwrap().unwrap().record.proposal.sequence;
-    let sequences = (storage.first().unwrap().0..=newest.0).map(Sequence);
+    let sequences = (storage.chain().first().unwrap().0..=newest.0).map(Sequence);
     sequences.map(|sequence| read_record(storage, genesis, sequence)).collect()
 }
 
@@ -95,7 +95,9 @@ fn entry_of_a_record_with_several_blocks_is_read_from_its_vertex_alone() {
     let records = sequences.map(|sequence| (sequence, read(sequence, None)));
     let (sequence, all) = records.max_by_key(|(_, all)| all.len()).unwrap();
     assert!(all.len() > 10, "{} entries fill fewer than three blocks", all.len());
-    assert!(storage.compact(&EACH_INTERVAL, |_, _| {}).unwrap() >= Some(Sequence(sequence)));
+    assert!(
+        storage.sealer().compact(&EACH_INTERVAL, |_, _| {}).unwrap() >= Some(Sequence(sequence))
+    );
     assert_eq!(read(sequence, None), all);
     for entry in &all {
         let before = metrics.vertices_read.get();
@@ -107,7 +109,7 @@ fn entry_of_a_record_with_several_blocks_is_read_from_its_vertex_alone() {
 }
 
 fn faults(storage: &Storage, genesis: &Genesis) -> Vec<String> {
-    storage.verify(genesis, |_, _| {}).unwrap().faults
+    storage.verifier().verify(genesis, |_, _| {}).unwrap().faults
 }
 
 fn files(directory: &Path, extension: &str) -> Vec<PathBuf> {
@@ -141,28 +143,31 @@ fn history_of_protocol_1_stays_until_the_raise_and_then_reads_the_same_from_segm
     let directory = cluster.folder.path().join("3");
     grow(&mut cluster, 0..14);
     seal_all(&cluster.validators[3].storage, &EACH_INTERVAL);
-    assert_eq!(cluster.validators[3].storage.compact(&EACH_INTERVAL, |_, _| {}).unwrap(), None);
+    assert_eq!(
+        cluster.validators[3].storage.sealer().compact(&EACH_INTERVAL, |_, _| {}).unwrap(),
+        None
+    );
     assert!(!directory.join("segments").exists());
 
     raise(&mut cluster);
     grow(&mut cluster, 14..31);
     cluster.restart(3);
     let storage = &cluster.validators[3].storage;
-    storage.wait_for_compactions().unwrap();
-    let (before, size) = (read_all(storage, &genesis), storage.sizes().tables);
+    storage.database().wait_for_compactions().unwrap();
+    let (before, size) = (read_all(storage, &genesis), storage.reclaimer().sizes().tables);
     let restart_state = cluster.recover(3);
     // A conversion resumes after a restart.
-    assert!(storage.seal(&EACH_INTERVAL).unwrap() && storage.seal_backlog() > 0);
+    assert!(storage.sealer().seal(&EACH_INTERVAL).unwrap() && storage.sealer().seal_backlog() > 0);
     cluster.restart(3);
     let storage = &cluster.validators[3].storage;
     seal_all(storage, &EACH_INTERVAL);
-    assert!(storage.segments().len() >= 7 && storage.seal_backlog() < 4);
+    assert!(storage.segments().list().len() >= 7 && storage.sealer().seal_backlog() < 4);
     assert_eq!(read_all(storage, &genesis), before);
-    assert!(storage.sizes().tables < size, "the space of the rows was not returned");
+    assert!(storage.reclaimer().sizes().tables < size, "the space of the rows was not returned");
 
     let executed = cluster.validators[3].engine.executed();
-    assert_eq!(storage.compact(&Sealing::default(), |_, _| {}).unwrap(), Some(executed));
-    assert_eq!((storage.segments().len(), storage.seal_backlog()), (1, 0));
+    assert_eq!(storage.sealer().compact(&Sealing::default(), |_, _| {}).unwrap(), Some(executed));
+    assert_eq!((storage.segments().list().len(), storage.sealer().seal_backlog()), (1, 0));
     assert_eq!(files(&directory.join("segments"), "segment").len(), 1);
     assert_eq!([files(&directory, "blob"), files(&directory, "vertices")].concat().len(), 0);
     cluster.restart(3);
@@ -179,7 +184,7 @@ fn history_of_protocol_1_stays_until_the_raise_and_then_reads_the_same_from_segm
     assert_eq!(recovered.undecided.len(), 4);
     assert_eq!(recovered.undecided, restart_state.undecided);
     assert_eq!(recovered.state, restart_state.state);
-    let ended = storage.epoch_certificate(Epoch(0)).unwrap().unwrap().state.tips;
+    let ended = storage.chain().epoch_certificate(Epoch(0)).unwrap().unwrap().state.tips;
     let tips = [ended, recovered.state.tips].into_iter().flat_map(|tips| (0..).zip(tips));
     let tips: BTreeSet<_> = tips.map(|(author, tip)| (NodeId(author), tip.id)).collect();
     let signed = signed(storage);
@@ -203,7 +208,7 @@ fn readers_see_every_record_while_it_is_sealed_and_merged() {
             let read = || {
                 while !is_done.load(Ordering::Relaxed) {
                     // The record that is sealed next, and one that is merged.
-                    for index in [storage.sealed().0 as usize % before.len(), 1] {
+                    for index in [storage.segments().sealed().0 as usize % before.len(), 1] {
                         let sequence = Sequence(index as u64 + 1);
                         assert_eq!(read_record(storage, genesis, sequence), before[index]);
                     }
@@ -212,7 +217,7 @@ fn readers_see_every_record_while_it_is_sealed_and_merged() {
             scope.spawn(read);
             let seal = || {
                 seal_all(storage, &EACH_INTERVAL);
-                storage.compact(&Sealing::default(), |_, _| {}).unwrap();
+                storage.sealer().compact(&Sealing::default(), |_, _| {}).unwrap();
             };
             let sealed = scope.spawn(seal).join();
             is_done.store(true, Ordering::Relaxed);
@@ -226,12 +231,12 @@ fn thresholds_and_a_full_disk_hold_sealing_back() {
     let cluster = raised_chain();
     let storage = &cluster.validators[0].storage;
     let patient = Sealing { age_ms: u64::MAX, ..Sealing::default() };
-    assert!(!storage.seal(&patient).unwrap() && storage.seal_backlog() >= 24);
-    let no_space = storage.seal(&Sealing { records: 24, reserve: u64::MAX, ..patient });
+    assert!(!storage.sealer().seal(&patient).unwrap() && storage.sealer().seal_backlog() >= 24);
+    let no_space = storage.sealer().seal(&Sealing { records: 24, reserve: u64::MAX, ..patient });
     assert!(no_space.unwrap_err().to_string().contains("0 are available"));
-    assert_eq!((storage.sealed(), storage.damage()), (Sequence(0), None));
-    assert!(storage.seal(&Sealing { records: 24, ..patient }).unwrap());
-    assert!(storage.sealed() >= Sequence(24));
+    assert_eq!((storage.segments().sealed(), storage.database().damage()), (Sequence(0), None));
+    assert!(storage.sealer().seal(&Sealing { records: 24, ..patient }).unwrap());
+    assert!(storage.segments().sealed() >= Sequence(24));
 }
 
 #[test]
@@ -243,14 +248,14 @@ fn seal_that_fails_on_a_full_disk_still_reclaims_sealed_rows() {
     grow(&mut cluster, 24..36);
     cluster.restart(3);
     let storage = &cluster.validators[3].storage;
-    while storage.sealed() < flushed {
-        assert!(storage.seal(&EACH_INTERVAL).unwrap());
+    while storage.segments().sealed() < flushed {
+        assert!(storage.sealer().seal(&EACH_INTERVAL).unwrap());
     }
-    storage.wait_for_compactions().unwrap();
-    let size = storage.sizes().tables;
-    let no_space = storage.seal(&Sealing { reserve: u64::MAX, ..EACH_INTERVAL });
+    storage.database().wait_for_compactions().unwrap();
+    let size = storage.reclaimer().sizes().tables;
+    let no_space = storage.sealer().seal(&Sealing { reserve: u64::MAX, ..EACH_INTERVAL });
     assert!(no_space.unwrap_err().to_string().contains("0 are available"));
-    assert!(storage.sizes().tables < size, "the space of the rows was not returned");
+    assert!(storage.reclaimer().sizes().tables < size, "the space of the rows was not returned");
 }
 
 #[test]
@@ -261,12 +266,13 @@ fn certificates_between_intervals_are_not_sealed() {
         grow(&mut cluster, n..n + 1);
         // A learner gets each record with the stable checkpoint of that moment.
         let storage = &cluster.validators[3].storage;
-        let writes = vec![Write::RangeProof(Proof::Checkpoint(storage.stable().unwrap().unwrap()))];
-        storage.write(&Turn { writes, ..Turn::default() }).unwrap();
+        let writes =
+            vec![Write::RangeProof(Proof::Checkpoint(storage.chain().stable().unwrap().unwrap()))];
+        storage.log().write(&Turn { writes, ..Turn::default() }).unwrap();
     }
     let storage = &cluster.validators[3].storage;
-    storage.compact(&Sealing::default(), |_, _| {}).unwrap();
-    let proven = (1..=7).filter(|it| storage.proof(Sequence(*it)).unwrap().is_some());
+    storage.sealer().compact(&Sealing::default(), |_, _| {}).unwrap();
+    let proven = (1..=7).filter(|it| storage.proofs().proof(Sequence(*it)).unwrap().is_some());
     assert_eq!(proven.collect::<Vec<_>>(), [4, 7]);
     assert_eq!(read_all(storage, &genesis).len(), 7);
 }
@@ -281,7 +287,7 @@ fn slow_chain_is_sealed_by_age() {
     }
     settle(&mut cluster);
     seal_all(&cluster.validators[0].storage, &Sealing::default());
-    assert_eq!(cluster.validators[0].storage.sealed(), Sequence(4));
+    assert_eq!(cluster.validators[0].storage.segments().sealed(), Sequence(4));
 }
 
 #[test]
@@ -297,10 +303,13 @@ fn records_of_a_restored_chain_are_sealed_without_the_new_lanes() {
     let storage = &cluster.validators[3].storage;
     let before = read_all(storage, &genesis);
     // The new lanes have the same heights as the old ones, and are still rows.
-    assert!(storage.seal(&EACH_INTERVAL).unwrap());
-    assert_eq!((storage.sealed(), read_all(storage, &genesis)), (Sequence(10), before.clone()));
-    storage.compact(&Sealing::default(), |_, _| {}).unwrap();
-    assert_eq!((storage.segments().len(), read_all(storage, &genesis)), (1, before));
+    assert!(storage.sealer().seal(&EACH_INTERVAL).unwrap());
+    assert_eq!(
+        (storage.segments().sealed(), read_all(storage, &genesis)),
+        (Sequence(10), before.clone())
+    );
+    storage.sealer().compact(&Sealing::default(), |_, _| {}).unwrap();
+    assert_eq!((storage.segments().list().len(), read_all(storage, &genesis)), (1, before));
     assert_eq!(faults(storage, &genesis), Vec::<String>::new());
     drop(cluster.validators.pop());
     assert_eq!(rows(&cluster.folder.path().join("3"), "vertices"), 0);
@@ -319,15 +328,15 @@ fn unsigned_vertex_has_a_short_row_raises_the_format_and_is_never_returned_as_si
         let compact: CompactVertex = signed.to_compact().unsigned();
         let unsigned = CheckedVertex::trusted(compact.clone().into_vertex(), &domain);
         let writes = vec![Write::Vertex(Arc::new(unsigned))];
-        storage.write(&Turn { writes, sync: true, ..Turn::default() }).unwrap();
+        storage.log().write(&Turn { writes, sync: true, ..Turn::default() }).unwrap();
         assert_eq!(storage.compact_vertex(author, signed.tip()).unwrap(), Some(compact));
         assert_eq!(storage.vertex(author, signed.tip()).unwrap(), None);
     }
-    assert!(storage.recover(&genesis, &key_of(&SEEDS[0])).unwrap().undecided.is_empty());
+    assert!(storage.log().recover(&genesis, &key_of(&SEEDS[0])).unwrap().undecided.is_empty());
     drop(storage);
     let verified = Storage::open_stopped(directory.path(), options()).unwrap();
     let bytes = verified.verify(&genesis, |_, _| {}).unwrap().bytes;
-    let genesis_bytes = verified.genesis().unwrap().unwrap().encode().len() as u64;
+    let genesis_bytes = verified.chain().genesis().unwrap().unwrap().encode().len() as u64;
     assert!(bytes - genesis_bytes < 22_000, "{bytes}");
     drop(verified);
     assert_eq!(format_of(directory.path()), 6);
@@ -349,11 +358,11 @@ fn log_line_per_record_lasts_in_under_550_bytes() {
     decide(&mut cluster, (0..RECORDS).map(&mut line));
     settle(&mut cluster);
     let storage = &cluster.validators[0].storage;
-    storage.compact(&Sealing::default(), |_, _| {}).unwrap();
-    let families = storage.family_sizes().into_iter();
+    storage.sealer().compact(&Sealing::default(), |_, _| {}).unwrap();
+    let families = storage.reclaimer().family_sizes().into_iter();
     let index: u64 = families.filter(|it| it.name == "payloads").map(|it| it.bytes).sum();
     // A segment has one signature for each of the three lanes, however large it is.
-    let segment = storage.sizes().segment_bytes - 3 * 4_627;
+    let segment = storage.reclaimer().sizes().segment_bytes - 3 * 4_627;
     println!("per record: {} + {} bytes", segment / u64::from(RECORDS), index / u64::from(RECORDS));
     assert!(segment + index < 550 * u64::from(RECORDS), "{segment} + {index}");
 }

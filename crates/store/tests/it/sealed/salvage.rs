@@ -13,18 +13,18 @@ use std::{fs, path::PathBuf};
 
 /// Seals everything into one segment, and returns its file.
 fn only_segment(storage: &Storage) -> PathBuf {
-    storage.compact(&Sealing::default(), |_, _| {}).unwrap();
-    let [path] = files(&storage.path().join("segments"), "segment").try_into().unwrap();
+    storage.sealer().compact(&Sealing::default(), |_, _| {}).unwrap();
+    let [path] = files(&storage.database().path().join("segments"), "segment").try_into().unwrap();
     path
 }
 
 /// Heals from the local file and from whichever peer has the next block.
 fn heal(storage: &Storage, peers: &[&Storage]) {
-    let mut healing = Healing::new(storage, &storage.segments()[0]).unwrap();
+    let mut healing = Healing::new(storage, &storage.segments().list()[0]).unwrap();
     let mut is_done = healing.salvage(storage).unwrap();
     while !is_done {
         let mut steps = peers.iter().map(|peer| {
-            let response = peer.serve_history(&healing.request()).unwrap_or_default();
+            let response = peer.peer_server().serve_history(&healing.request()).unwrap_or_default();
             healing.step(storage, &response)
         });
         is_done = steps.find(|it| !it.as_ref().is_err_and(Healing::can_continue)).unwrap().unwrap();
@@ -80,12 +80,13 @@ fn repair_needs_no_peer_for_a_segment_without_its_trailer() {
 #[test]
 fn segments_beyond_a_lost_wal_are_reported_and_kept_until_their_records_are_back() {
     let mut cluster = cluster(&short_intervals(genesis(&SEEDS, WALL), 2));
-    cluster.validators[3].storage.hand_over(key_of(&SEEDS[3]).fingerprint()).unwrap();
+    cluster.validators[3].storage.signer().hand_over(key_of(&SEEDS[3]).fingerprint()).unwrap();
     grow(&mut cluster, 0..4);
     let [directory, old] = ["3", "old"].map(|name| cluster.folder.path().join(name));
     cluster.validators[3].storage.freeze(&old).unwrap();
     grow(&mut cluster, 4..12);
-    let last = cluster.validators[3].storage.compact(&EACH_INTERVAL, |_, _| {}).unwrap().unwrap();
+    let last =
+        cluster.validators[3].storage.sealer().compact(&EACH_INTERVAL, |_, _| {}).unwrap().unwrap();
     let newest = files(&directory.join("segments"), "segment").pop().unwrap();
     fs::copy(&newest, old.join("segments").join(newest.file_name().unwrap())).unwrap();
 
@@ -94,7 +95,7 @@ fn segments_beyond_a_lost_wal_are_reported_and_kept_until_their_records_are_back
         let faults = stopped.verify(&cluster.genesis, |_, _| {}).unwrap().faults;
         assert!(faults[0].contains("a WAL is lost"), "{faults:?}");
         drop(stopped);
-        assert_eq!(open(&old).lost_records().unwrap(), Some(last));
+        assert_eq!(open(&old).orphans().lost_records().unwrap(), Some(last));
     }
     let [kept] = files(&old.join("segments"), "orphan").try_into().unwrap();
     assert_eq!(fs::read(&kept).unwrap(), fs::read(newest).unwrap());
@@ -115,7 +116,7 @@ fn segments_beyond_a_lost_wal_are_reported_and_kept_until_their_records_are_back
 fn damaged_orphan_is_kept_and_heals_the_segment_that_it_replaced() {
     let cluster = raised_chain();
     let (storage, old) = (&cluster.validators[3].storage, cluster.folder.path().join("old"));
-    storage.compact(&EACH_INTERVAL, |_, _| {}).unwrap();
+    storage.sealer().compact(&EACH_INTERVAL, |_, _| {}).unwrap();
     storage.freeze(&old).unwrap();
     fs::remove_file(&files(&old.join("segments"), "segment")[0]).unwrap();
     let merged = only_segment(storage);

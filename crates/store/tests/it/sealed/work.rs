@@ -16,7 +16,7 @@ fn sealing_hashes_each_event_once_and_a_read_hashes_only_its_entry() {
         let storage = &cluster.validators[0].storage;
         take();
         seal_all(storage, &EACH_INTERVAL);
-        let blocks = storage.segments().iter().map(|info| u64::from(info.blocks)).sum();
+        let blocks = storage.segments().list().iter().map(|info| u64::from(info.blocks)).sum();
         assert!(!id_files(storage).is_empty());
         assert_eq!(take(), Work { decompressions: blocks, digests: events.into() });
 
@@ -26,7 +26,7 @@ fn sealing_hashes_each_event_once_and_a_read_hashes_only_its_entry() {
         assert_eq!(take(), Work { decompressions: 1, digests: 1 });
 
         let mut count = 0;
-        for sequence in (1..=storage.sealed().0).map(Sequence) {
+        for sequence in (1..=storage.segments().sealed().0).map(Sequence) {
             storage.executed_as_stored(chain_id, sequence, None, &mut |_| count += 1).unwrap();
         }
         assert_eq!((count, take().digests), (events, 0));

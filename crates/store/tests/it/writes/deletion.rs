@@ -26,7 +26,7 @@ fn a_node_that_begins_at_a_snapshot_finds_no_older_record_by_topic() {
     };
     let decisions = ordering(&mut disk, &payload, &[Outcome::Executed]);
     disk.write(decisions);
-    let first = |disk: &Disk| disk.storage.first_of(&topic, Sequence(1)).unwrap();
+    let first = |disk: &Disk| disk.storage.topics().first_of(&topic, Sequence(1)).unwrap();
     assert_eq!(first(&disk), Some(Sequence(1)));
     disk.begin_here();
     assert_eq!(first(&disk), None);
@@ -93,7 +93,7 @@ fn a_node_that_begins_at_a_snapshot_keeps_no_vertex_of_an_earlier_chain_and_all_
     let earlier = ChainProof { genesis, epochs: vec![], checkpoint: None };
     let nothing =
         Progress { sequence: Sequence(0), chain_hash: Hash::ZERO, payloads: 0, time_ms: 0 };
-    disk.storage.begin_restore(&Lineage(vec![earlier]), &nothing).unwrap();
+    disk.storage.restore().begin_restore(&Lineage(vec![earlier]), &nothing).unwrap();
     let below = |height: u64| Tip { height: Height(height - 1), id: Hash([1; 32]) };
     let seal = |author: u8, height: u64, word: &str| {
         let payload =
@@ -115,9 +115,9 @@ fn a_node_that_begins_at_a_snapshot_keeps_no_vertex_of_an_earlier_chain_and_all_
         let (vertex, outcomes) = (seal(author, height, "old"), vec![Outcome::Executed]);
         let placed = Placed { sequence: Sequence(1), first: 0, vertex, outcomes };
         let taken = Taken { vertex: Some(placed), ..Taken::default() };
-        disk.storage.import(&mut import, taken).unwrap();
+        disk.storage.restore().import(&mut import, taken).unwrap();
     }
-    disk.storage.finish_import(import, 16).unwrap();
+    disk.storage.restore().finish_import(import, 16).unwrap();
     let [stored, written] = [5, 6].map(|height| Arc::new(seal(1, height, "new")));
     disk.write(vec![Write::Vertex(stored)]);
     disk.state.tips[1] = below(5);
@@ -156,7 +156,7 @@ fn the_vertices_of_a_validator_that_left_go_with_its_records() {
             disk.state.time_ms += 100_000;
             disk.execute(true, 0);
             let retention = Retention { age_ms: Some(60_000), bytes: None };
-            assert!(disk.storage.prune(retention).unwrap());
+            assert!(disk.storage.pruner().prune(retention).unwrap());
         }
         let Disk { folder, storage, .. } = disk;
         drop(storage);
@@ -179,7 +179,7 @@ fn old(data: Vec<u8>) -> Disk {
     execution.record.vertices = vec![vertex.id()];
     execution.vertices = vec![(Arc::clone(&vertex), vec![Outcome::Executed])];
     let writes = vec![Write::Vertex(vertex), Write::Execution(Arc::new(execution))];
-    disk.storage.copy(&Turn { writes, ..Turn::default() }).unwrap();
+    disk.storage.log().copy(&Turn { writes, ..Turn::default() }).unwrap();
     let rest = (1..320).map(|_| Write::Execution(disk.execution(true, 0))).collect();
     disk.write(rest);
     disk.write(vec![Write::Stable(disk.checkpoint(None))]);
@@ -195,12 +195,12 @@ fn the_space_of_deleted_records_is_not_freed_after_each_of_them() {
     let data = (0..100_000).map(|_| rand::random()).collect();
     // A start writes everything into tables.
     let Disk { folder: _folder, storage, .. } = old(data).restart().0;
-    let tables = || storage.sizes().tables;
+    let tables = || storage.reclaimer().sizes().tables;
     let before = tables();
     let pruned = |bytes| Retention { age_ms: Some(60_000), bytes: Some(bytes) };
-    assert!(storage.prune(pruned(1 << 40)).unwrap());
+    assert!(storage.pruner().prune(pruned(1 << 40)).unwrap());
     assert!(tables() + 50_000 > before, "it is nothing to a limit of a tebibyte");
-    assert!(!storage.prune(pruned(1 << 20)).unwrap());
+    assert!(!storage.pruner().prune(pruned(1 << 20)).unwrap());
     assert!(tables() + 50_000 < before, "it is much to a limit of a mebibyte");
 }
 
@@ -228,9 +228,9 @@ fn damaged_records_are_deleted_like_all_others() {
     }
     let storage = open(folder.path());
     let retention = Retention { age_ms: Some(60_000), bytes: None };
-    assert!(storage.prune(retention).unwrap());
-    assert_eq!(storage.pruned(), Some(Sequence(258)));
-    assert!(storage.damage().is_some(), "its disk is not sound");
+    assert!(storage.pruner().prune(retention).unwrap());
+    assert_eq!(storage.chain().pruned(), Some(Sequence(258)));
+    assert!(storage.database().damage().is_some(), "its disk is not sound");
     drop(storage);
     assert!(vertices(&raw(folder.path())).is_empty());
 }
@@ -243,10 +243,10 @@ fn a_node_that_begins_at_a_snapshot_notices_that_older_evidence_is_missing() {
             Payload { key: [3; 16], valid_until_ms: 9_000, topic: None, data: b"old".to_vec() };
         let decisions = ordering(&mut disk, &payload, &[Outcome::Executed]);
         disk.write(decisions);
-        assert!(!disk.storage.lacks_evidence().unwrap(), "it has every record");
+        assert!(!disk.storage.evidence().lacks_evidence().unwrap(), "it has every record");
         disk.state.evidence = counted_before;
         disk.begin_here();
-        assert_eq!(disk.storage.lacks_evidence().unwrap(), lacks);
+        assert_eq!(disk.storage.evidence().lacks_evidence().unwrap(), lacks);
     }
 }
 
@@ -260,7 +260,7 @@ fn vertices_that_no_decision_will_name_go_once_a_checkpoint_has_passed_them() {
         data: vec![number; 9],
     };
     let held = |disk: &Disk, author: u32| -> Vec<Hash> {
-        let lane = disk.storage.lane(NodeId(author), Height(0), Height(9)).unwrap();
+        let lane = disk.storage.peer_server().lane(NodeId(author), Height(0), Height(9)).unwrap();
         let ids = lane.map(|message| match message.unwrap() {
             Message::Fetched(vertex) => vertex.header.id(&disk.domain()),
             other => panic!("{other:?}"),

@@ -148,7 +148,7 @@ fn damage_that_a_compaction_comes_upon_is_told_before_a_write_fails() {
     drop(storage);
     flip_in(&parts(folder.path(), "vertices")[0]);
     let (storage, began) = (open(folder.path()), Instant::now());
-    while storage.damage().is_none() {
+    while storage.database().damage().is_none() {
         assert!(began.elapsed() < Duration::from_secs(60), "nobody hears of it");
         thread::sleep(Duration::from_millis(10));
     }

@@ -98,7 +98,7 @@ fn a_receipt_has_the_nearest_proof() {
     // Fast certificates are kept for peers and restarts, and no receipt has one.
     (129..=131)
         .for_each(|number| decide_by(&mut disk, Phase::Prepare, &[payload(number, None)], 1));
-    assert!(matches!(disk.storage.proof(Sequence(131)), Ok(Some(Proof::Commit(_)))));
+    assert!(matches!(disk.storage.proofs().proof(Sequence(131)), Ok(Some(Proof::Commit(_)))));
     check(&disk, &[(129, None), (130, None)]);
     grow(&mut disk, 132..=132);
     check(&disk, &[(129, Some((2, true))), (131, Some((0, true))), (132, None)]);
@@ -109,6 +109,7 @@ fn requested_checkpoint_is_retained_in_place_of_many_missed_ones() {
     let mut disk = Disk::new();
     let genesis = Genesis { protocol: 2, ..disk.genesis.clone() };
     disk.storage
+        .signer()
         .put_genesis(&SignedGenesis { genesis, signatures: vec![] }, Hash([1; 32]))
         .unwrap();
     let stable = [500, 520, 530, 540];
@@ -118,7 +119,8 @@ fn requested_checkpoint_is_retained_in_place_of_many_missed_ones() {
         disk.write(writes);
         disk.write(vec![Write::Stable(disk.checkpoint(None))]);
     }
-    let is_kept = |it| matches!(disk.storage.proof(Sequence(it)), Ok(Some(Proof::Checkpoint(_))));
+    let is_kept =
+        |it| matches!(disk.storage.proofs().proof(Sequence(it)), Ok(Some(Proof::Checkpoint(_))));
     assert_eq!(stable.map(is_kept), [false, true, false, true]);
 }
 

@@ -54,21 +54,21 @@ impl Disk {
         let admins = AdminPolicy::one(key(99).public_key().clone());
         let genesis = Genesis::new("test", admins, (0..4).map(member).collect(), 1_000);
         let signed = SignedGenesis { genesis: genesis.clone(), signatures: vec![] };
-        storage.put_genesis(&signed, Hash([1; 32])).unwrap();
+        storage.signer().put_genesis(&signed, Hash([1; 32])).unwrap();
         let state = ChainState::at_genesis(&genesis);
         let validators = Arc::new(genesis.validators());
         Self { folder, storage, genesis, state, validators }
     }
 
     fn write(&self, writes: Vec<Write>) {
-        self.storage.write(&Turn { writes, sync: true, ..Turn::default() }).unwrap();
+        self.storage.log().write(&Turn { writes, sync: true, ..Turn::default() }).unwrap();
     }
 
     fn restart(self) -> (Self, Recovered) {
         let Self { folder, storage, genesis, state, validators } = self;
         drop(storage);
         let storage = open(folder.path());
-        let recovered = storage.recover(&genesis, key(0).public_key()).unwrap();
+        let recovered = storage.log().recover(&genesis, key(0).public_key()).unwrap();
         (Self { folder, storage, genesis, state, validators }, recovered)
     }
 
@@ -181,7 +181,7 @@ impl Disk {
     /// proof.
     fn serves_everything_up_to(&self, last: u64) {
         for from in 1..=last {
-            match self.storage.records(Epoch(0), Sequence(from)).unwrap() {
+            match self.storage.peer_server().records(Epoch(0), Sequence(from)).unwrap() {
                 Some(message @ Message::Records { .. }) => {
                     assert!(encode(&message).len() <= MAX_FRAME, "from {from}");
                     let Message::Records { epoch, records, proof } = message else {

@@ -121,7 +121,7 @@ fn a_decision_comes_back_with_its_state_and_its_proof() {
 /// Decides a record of a chain's history, which is written without the log.
 fn copy(disk: &mut Disk) {
     let writes = vec![Write::Execution(disk.execution(true, 1))];
-    disk.storage.copy(&Turn { writes, ..Turn::default() }).unwrap();
+    disk.storage.log().copy(&Turn { writes, ..Turn::default() }).unwrap();
 }
 
 /// The sequences in the files of a store that is in use, as a killed process leaves them.
@@ -234,11 +234,12 @@ fn an_epoch_begins_with_nothing_of_the_old_one() {
         [Arc::clone(&old_vertex)],
         "its author has to seal what was in it anew"
     );
-    let of_another = disk.storage.recover(&disk.genesis, key(1).public_key()).unwrap();
+    let of_another = disk.storage.log().recover(&disk.genesis, key(1).public_key()).unwrap();
     assert!(of_another.left_behind.is_empty());
     // The lane is still served.
     assert_eq!(
         disk.storage
+            .peer_server()
             .lane(NodeId(0), cretoai_types::Height(0), cretoai_types::Height(9))
             .unwrap()
             .count(),
@@ -247,24 +248,24 @@ fn an_epoch_begins_with_nothing_of_the_old_one() {
 
     (disk.validators, disk.state) = (next, state);
     disk.execute(true, 1);
-    match disk.storage.records(Epoch(0), Sequence(2)).unwrap().unwrap() {
+    match disk.storage.peer_server().records(Epoch(0), Sequence(2)).unwrap().unwrap() {
         Message::Records { records, proof, .. } => {
             assert_eq!((records.len(), proof.sequence()), (2, Sequence(3)), "never beyond its end")
         }
         other => panic!("{other:?}"),
     }
     assert_eq!(
-        disk.storage.records(Epoch(0), Sequence(4)).unwrap(),
+        disk.storage.peer_server().records(Epoch(0), Sequence(4)).unwrap(),
         Some(Message::Stable(certificate))
     );
-    match disk.storage.records(Epoch(1), Sequence(4)).unwrap().unwrap() {
+    match disk.storage.peer_server().records(Epoch(1), Sequence(4)).unwrap().unwrap() {
         Message::Records { epoch, records, .. } => {
             assert_eq!((epoch, records.len()), (Epoch(1), 1))
         }
         other => panic!("{other:?}"),
     }
     assert_eq!(
-        disk.storage.records(Epoch(1), Sequence(3)).unwrap(),
+        disk.storage.peer_server().records(Epoch(1), Sequence(3)).unwrap(),
         None,
         "sequence 3 is not of epoch 1"
     );

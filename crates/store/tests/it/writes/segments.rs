@@ -41,7 +41,7 @@ impl Disk {
     }
 
     fn write_without_fsync(&self, write: Write) {
-        self.storage.write(&Turn { writes: vec![write], ..Turn::default() }).unwrap();
+        self.storage.log().write(&Turn { writes: vec![write], ..Turn::default() }).unwrap();
     }
 
     /// Orders a vertex that was written, in a turn without an fsync.
@@ -95,7 +95,7 @@ fn a_large_vertex_is_written_once() {
     let disk = disk.restart().0;
     assert_eq!(disk.holders(&data), ["vertices"]);
     assert!(has(&disk.storage, &vertex));
-    assert!(disk.storage.sizes().tables > 20_000);
+    assert!(disk.storage.reclaimer().sizes().tables > 20_000);
 }
 
 #[test]
@@ -118,14 +118,20 @@ fn vertices_whose_rows_wait_are_served_and_a_crash_leaves_no_gap_in_their_lane()
     // No client of another decision waits for their fsync.
     let other = Write::Execution(disk.execution(true, 0));
     disk.write_without_fsync(other);
-    assert_eq!(disk.storage.lane(NodeId(1), Height(0), Height(9)).unwrap().count(), 2);
-    assert_eq!(disk.storage.branch(NodeId(1), small.tip(), Height(0)).unwrap().len(), 2);
+    assert_eq!(
+        disk.storage.peer_server().lane(NodeId(1), Height(0), Height(9)).unwrap().count(),
+        2
+    );
+    assert_eq!(
+        disk.storage.peer_server().branch(NodeId(1), small.tip(), Height(0)).unwrap().len(),
+        2
+    );
 
     let (disk, back) = disk.restart();
     assert_eq!(back.state.sequence, Sequence(1));
     assert!(!has(&disk.storage, &large) && !has(&disk.storage, &small));
     assert!(files(disk.folder.path(), "vertices").is_empty(), "no row names it");
-    assert_eq!(disk.storage.damage(), None);
+    assert_eq!(disk.storage.database().damage(), None);
 }
 
 #[test]
@@ -153,11 +159,11 @@ fn a_vertex_of_the_node_s_own_waits_for_no_file_unless_it_is_very_large() {
         let vertices = [&other, &own].map(|vertex| Write::Vertex(Arc::clone(vertex)));
         let writes = vertices.into_iter().chain([Write::Mark(mark)]).collect();
         let turn = Turn { writes, sync: true, only_lane: Some(NodeId(0)), ..Turn::default() };
-        disk.storage.write(&turn).unwrap();
+        disk.storage.log().write(&turn).unwrap();
         assert_eq!(disk.holders(&data), [holder]);
         assert!(has(&disk.storage, &other));
         let disk = disk.restart().0;
-        assert_eq!(disk.storage.mark().unwrap(), Some(mark));
+        assert_eq!(disk.storage.signer().mark().unwrap(), Some(mark));
         assert_eq!([&own, &other].map(|vertex| has(&disk.storage, vertex)), [true, keeps_other]);
     }
 }
@@ -176,7 +182,7 @@ fn nobody_gets_a_node_s_own_vertex_before_it_is_durable() {
             while !has(&disk.storage, &vertex) {
                 thread::yield_now();
             }
-            assert_eq!(disk.storage.mark().unwrap(), Some(mark));
+            assert_eq!(disk.storage.signer().mark().unwrap(), Some(mark));
         });
     }
 }
@@ -216,7 +222,7 @@ fn the_row_of_a_file_is_taken_for_no_vertex() {
     let mut disk = Disk::new();
     disk.add(1, random(20_000));
     assert_eq!(disk.storage.ordered(NodeId(0xff << 24), Height(1 << 24)).unwrap(), None);
-    assert_eq!(disk.storage.damage(), None);
+    assert_eq!(disk.storage.database().damage(), None);
 }
 
 #[test]
@@ -229,10 +235,10 @@ fn files_go_with_their_records_and_a_frozen_copy_keeps_them() {
     let frozen = folder.path().join("frozen");
     disk.storage.freeze(&frozen).unwrap();
 
-    let before = disk.storage.sizes().tables;
-    assert!(disk.storage.prune(MINUTE).unwrap());
+    let before = disk.storage.reclaimer().sizes().tables;
+    assert!(disk.storage.pruner().prune(MINUTE).unwrap());
     assert!(files(disk.folder.path(), "vertices").is_empty());
-    assert!(disk.storage.sizes().tables + 4_000_000 < before);
+    assert!(disk.storage.reclaimer().sizes().tables + 4_000_000 < before);
     let frozen = Storage::open_frozen(&frozen, metrics()).unwrap();
     assert!(old.iter().all(|vertex| has(&frozen, vertex)));
     let new = disk.add(1, random(20_000));
@@ -272,7 +278,7 @@ fn a_file_with_deleted_payloads_takes_no_new_ones() {
     disk.add(1, random(20_000));
     disk.grow_old();
     let kept = disk.add(1, random(20_000));
-    assert!(disk.storage.prune(MINUTE).unwrap());
+    assert!(disk.storage.pruner().prune(MINUTE).unwrap());
     disk.add(1, random(20_000));
     assert_eq!(files(disk.folder.path(), "vertices").len(), 2);
     assert!(has(&disk.storage, &kept));
@@ -289,7 +295,7 @@ fn a_vertex_that_is_never_decided_keeps_no_other_on_the_disk() {
         if joins {
             disk.begin_here();
         } else {
-            assert!(disk.storage.prune(MINUTE).unwrap());
+            assert!(disk.storage.pruner().prune(MINUTE).unwrap());
         }
         assert!(disk.holders(&data).is_empty(), "{joins}");
         assert_eq!(disk.restart().1.undecided, [undecided]);
@@ -304,7 +310,7 @@ fn a_snapshot_deletes_no_vertex_that_comes_after_it() {
     let earlier = ChainProof { genesis, epochs: vec![], checkpoint: None };
     let nothing =
         Progress { sequence: Sequence(0), chain_hash: Hash::ZERO, payloads: 0, time_ms: 0 };
-    disk.storage.begin_restore(&Lineage(vec![earlier]), &nothing).unwrap();
+    disk.storage.restore().begin_restore(&Lineage(vec![earlier]), &nothing).unwrap();
     let [waits, newcomer] =
         [1, 9].map(|author| disk.vertex(author, Tip::default(), random(20_000)));
     disk.write_without_fsync(Write::Vertex(Arc::clone(&waits)));

@@ -42,9 +42,13 @@ fn a_stable_checkpoint_takes_the_place_of_what_lies_below_it() {
         back.certified.map(|certified| (certified.sequence, certified.proof)),
         Some((Sequence(64), Proof::Checkpoint(stable.as_ref().clone())))
     );
-    assert_eq!(disk.storage.proof(Sequence(63)).unwrap(), None, "its commit certificate is gone");
     assert_eq!(
-        disk.storage.proof(Sequence(64)).unwrap(),
+        disk.storage.proofs().proof(Sequence(63)).unwrap(),
+        None,
+        "its commit certificate is gone"
+    );
+    assert_eq!(
+        disk.storage.proofs().proof(Sequence(64)).unwrap(),
         Some(Proof::Checkpoint(stable.as_ref().clone()))
     );
     disk.serves_everything_up_to(64);
@@ -54,14 +58,14 @@ fn a_stable_checkpoint_takes_the_place_of_what_lies_below_it() {
     let pause = disk.checkpoint(None);
     disk.write(vec![Write::Stable(Arc::clone(&pause))]);
     assert_eq!(
-        disk.storage.proof(Sequence(65)).unwrap(),
+        disk.storage.proofs().proof(Sequence(65)).unwrap(),
         Some(Proof::Checkpoint(pause.as_ref().clone()))
     );
     for _ in 66..=128 {
         disk.execute(true, 1);
     }
     disk.write(vec![Write::Stable(disk.checkpoint(None))]);
-    assert_eq!(disk.storage.proof(Sequence(65)).unwrap(), None);
+    assert_eq!(disk.storage.proofs().proof(Sequence(65)).unwrap(), None);
     disk.serves_everything_up_to(128);
 }
 
@@ -81,7 +85,7 @@ fn every_range_can_be_served_for_ever() {
     disk.execute(false, 3);
     let late = Proof::Commit(disk.certificate(Phase::Commit, Sequence(301), 3));
     disk.write(vec![Write::Proof(Sequence(301), late.clone())]);
-    assert_eq!(disk.storage.proof(Sequence(301)).unwrap(), Some(late));
+    assert_eq!(disk.storage.proofs().proof(Sequence(301)).unwrap(), Some(late));
     // The checkpoints come late: no member signed earlier ones while this node learnt.
     let far = disk.checkpoint(None);
     disk.write(vec![Write::Stable(far)]);
@@ -114,7 +118,8 @@ fn records_that_came_in_a_full_frame_can_be_served_again() {
     let proof = Proof::Commit(disk.certificate(Phase::Commit, Sequence(2), 3));
     let came = Message::Records { epoch: Epoch(0), records: vec![first, small], proof };
     disk.execute(true, (MAX_FRAME - encode(&came).len()) / 32);
-    let answer = disk.storage.records(Epoch(0), Sequence(1)).unwrap().expect("an answer");
+    let answer =
+        disk.storage.peer_server().records(Epoch(0), Sequence(1)).unwrap().expect("an answer");
     assert!((MAX_FRAME - 32..=MAX_FRAME).contains(&encode(&answer).len()));
     disk.serves_everything_up_to(2);
 }
@@ -138,9 +143,9 @@ fn an_answer_has_few_vertices_if_their_items_are_large() {
         writes.push(Write::Vertex(Arc::new(vertex)));
     }
     disk.write(writes);
-    let by_height = disk.storage.lane(NodeId(1), Height(0), tip.height).unwrap();
+    let by_height = disk.storage.peer_server().lane(NodeId(1), Height(0), tip.height).unwrap();
     let by_height: Vec<Message> = by_height.map(Result::unwrap).collect();
-    let by_hash = disk.storage.branch(NodeId(1), tip, Height(0)).unwrap();
+    let by_hash = disk.storage.peer_server().branch(NodeId(1), tip, Height(0)).unwrap();
     for answer in [by_height, by_hash] {
         let bytes: usize = answer.iter().map(|message| encode(message).len()).sum();
         assert!((MOST / 2..MOST + MAX_FRAME).contains(&bytes), "{bytes}");
@@ -156,8 +161,8 @@ fn ranges_with_a_kept_commit_certificate_prefer_the_stable_checkpoint() {
     }
     let stable = disk.checkpoint(None);
     disk.write(vec![Write::Stable(Arc::clone(&stable))]);
-    assert!(matches!(disk.storage.proof(Sequence(5)).unwrap(), Some(Proof::Commit(_))));
-    let response = disk.storage.ranges(Epoch(0), Sequence(1)).unwrap();
+    assert!(matches!(disk.storage.proofs().proof(Sequence(5)).unwrap(), Some(Proof::Commit(_))));
+    let response = disk.storage.peer_server().ranges(Epoch(0), Sequence(1)).unwrap();
     let Some(Message::Records { records, proof, .. }) = response else { panic!("no records") };
     assert_eq!((records.len(), proof), (5, Proof::Checkpoint(stable.as_ref().clone())));
 }

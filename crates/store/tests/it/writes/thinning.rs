@@ -24,7 +24,7 @@ impl Disk {
     /// The records that still have a commit certificate after the background work.
     fn thinned(&self) -> Vec<u64> {
         seal_all(&self.storage, &Sealing::default());
-        let proof = |sequence| self.storage.proof(Sequence(sequence)).unwrap();
+        let proof = |sequence| self.storage.proofs().proof(Sequence(sequence)).unwrap();
         let sequences = 1..=self.state.sequence.0;
         sequences.filter(|sequence| matches!(proof(*sequence), Some(Proof::Commit(_)))).collect()
     }
@@ -67,8 +67,8 @@ fn certificates_from_before_a_start_go_with_their_space() {
     (1..=40).for_each(|interval| disk.follow(64 * interval, 0));
     let disk = disk.restart().0;
     let size = || {
-        disk.storage.wait_for_compactions().unwrap();
-        let mut families = disk.storage.family_sizes().into_iter();
+        disk.storage.database().wait_for_compactions().unwrap();
+        let mut families = disk.storage.reclaimer().family_sizes().into_iter();
         families.find(|family| family.name == "consensus").unwrap().bytes
     };
     let before = size();

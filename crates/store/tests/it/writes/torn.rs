@@ -50,7 +50,7 @@ fn with_unsynced_batches() -> (TempDir, usize) {
     let synced = fs::read(wal(disk.folder.path())).unwrap().len();
     for _ in 0..20 {
         let writes = vec![Write::Execution(disk.execution(true, 50))];
-        disk.storage.write(&Turn { writes, ..Turn::default() }).unwrap();
+        disk.storage.log().write(&Turn { writes, ..Turn::default() }).unwrap();
     }
     (disk.folder, synced)
 }

@@ -1,0 +1,119 @@
+//! Deletes the vertices that no decision will name. See `tail::lanes` for the rule.
+
+use super::ConsensusLog;
+use crate::{
+    error::StorageError,
+    ids::catalog::ID_CATALOG,
+    schema::{CONSENSUS, INDEX_HEIGHT, METADATA, VERTICES},
+    tail::keys::{place, read_place, slot_of},
+};
+use cretoai_consensus::engine::{Turn, Write};
+use cretoai_types::{Height, NodeId, Tip, encode};
+use rocksdb::WriteBatch;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The key of the heights up to which leftovers of each lane were deleted.
+const SWEPT: &[u8] = b"swept";
+
+impl ConsensusLog {
+    /// Deletes the vertices that no decision will ever name. This is called when a checkpoint
+    /// becomes stable, before it replaces the previous one.
+    pub(super) fn delete_leftovers(&self, batch: &mut WriteBatch) -> Result<(), StorageError> {
+        let Some((stable, genesis)) = self.chain.stable()?.zip(self.chain.genesis()?) else {
+            return Ok(());
+        };
+
+        let Some(validators) = self.chain.validators(&genesis.genesis, stable.state.epoch)? else {
+            return Ok(());
+        };
+
+        let tips = stable.state.tips.iter().map(|tip| tip.height);
+        let tips: BTreeMap<NodeId, Height> = validators.ids().zip(tips).collect();
+        let swept: BTreeMap<NodeId, Height> = self.db.get(CONSENSUS, SWEPT)?.unwrap_or_default();
+        if tips == swept {
+            return Ok(());
+        }
+
+        for author in swept.keys().chain(tips.keys().filter(|author| !swept.contains_key(author))) {
+            let from = swept.get(author).copied().unwrap_or_default();
+            // Nothing more is decided in the lane of a validator that left.
+            let up_to = tips.get(author).copied().unwrap_or(Height(u64::MAX));
+            for tip in self.undecided(*author, from, up_to)? {
+                self.tail.delete_rows(batch, &place(*author, tip))?;
+            }
+        }
+        self.db.put(batch, CONSENSUS, SWEPT, &encode(&tips))
+    }
+
+    /// The vertices of a lane above a height and up to another that no sequence decided.
+    fn undecided(
+        &self,
+        author: NodeId,
+        above: Height,
+        up_to: Height,
+    ) -> Result<Vec<Tip>, StorageError> {
+        let rows = |family| self.tail.lane_rows(family, author, above.next(), up_to);
+        let stored = rows(INDEX_HEIGHT)?;
+        let mut decided = rows(METADATA)?;
+        let mut next = decided.next().transpose().map_err(|e| self.db.failed(e))?;
+        let mut found = Vec::new();
+
+        // Both families have the same order.
+        for entry in stored {
+            let (key, _) = entry.map_err(|e| self.db.failed(e))?;
+            let Some(tip) = read_place(author, &key).filter(|tip| tip.height <= up_to) else {
+                break;
+            };
+
+            while next.as_ref().is_some_and(|(decided, _)| *decided < key) {
+                next = decided.next().transpose().map_err(|e| self.db.failed(e))?;
+            }
+
+            if next.as_ref().is_none_or(|(decided, _)| *decided != key) {
+                found.push(tip);
+            }
+        }
+        Ok(found)
+    }
+
+    /// Deletes what stands above these tips of the chains that this one continues, whose lanes
+    /// began anew. The undecided vertices of this chain stay, also those that this turn writes.
+    /// This chain has no vertex here of a validator with the id `next_id` or a higher one.
+    pub(super) fn delete_past(
+        &self,
+        batch: &mut WriteBatch,
+        turn: &Turn,
+        tips: &[(NodeId, Tip)],
+        next_id: NodeId,
+    ) -> Result<(), StorageError> {
+        if self.chain.past()?.is_empty() {
+            return Ok(());
+        }
+
+        let mut delete = |from: &[u8], to: &[u8]| -> Result<(), StorageError> {
+            for family in [VERTICES, METADATA] {
+                batch.delete_range_cf(&self.db.family(family)?, from, to);
+            }
+            Ok(())
+        };
+
+        delete(&slot_of(next_id, Height(0)), &[ID_CATALOG])?;
+        for (author, decided) in tips.iter().filter(|(author, _)| *author < next_id) {
+            let written = turn.writes.iter().filter_map(|write| match write {
+                Write::Vertex(vertex) if vertex.header().author == *author => Some(vertex.tip()),
+                _ => None,
+            });
+
+            let stored = self.undecided(*author, decided.height, Height(u64::MAX))?;
+            let kept = stored.into_iter().chain(written).filter(|tip| tip.height > decided.height);
+            let kept: BTreeSet<_> = kept.map(|tip| place(*author, tip)).collect();
+            let mut from = slot_of(*author, decided.height.next()).to_vec();
+            for place in &kept {
+                delete(&from, place)?;
+                from = [place.as_slice(), &[0]].concat();
+            }
+            delete(&from, &slot_of(NodeId(author.0 + 1), Height(0)))?;
+        }
+        Ok(())
+    }
+}

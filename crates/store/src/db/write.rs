@@ -1,0 +1,117 @@
+//! Commits write batches.
+//!
+//! Invariant: a crash keeps a prefix of the batches. A write that uses the WAL therefore first
+//! flushes the rows of earlier writes that bypassed it.
+
+use super::Database;
+use crate::{
+    error::StorageError,
+    schema::{CONSENSUS, FAMILIES, keys::FORMAT_KEY},
+    sync::lock,
+};
+use cretoai_types::encode;
+use rocksdb::{FlushOptions, WriteBatch, WriteOptions};
+use std::{
+    sync::MutexGuard,
+    time::{Duration, Instant},
+};
+
+impl Database {
+    /// Raises the format row to at least `format`. Call it before committing the batch that needs
+    /// the format: a crash keeps a prefix of the batches.
+    pub(crate) fn raise_format(&self, format: u32) -> Result<(), StorageError> {
+        let mut known = lock(&self.format);
+        if *known < format && self.get::<u32>(CONSENSUS, FORMAT_KEY)? < Some(format) {
+            let mut batch = WriteBatch::default();
+            self.put(&mut batch, CONSENSUS, FORMAT_KEY, &encode(&format))?;
+            self.commit_unsynced(batch)?;
+        }
+        *known = format.max(*known);
+        Ok(())
+    }
+
+    pub(crate) fn put_consensus_row(
+        &self,
+        batch: &mut WriteBatch,
+        key: &'static [u8],
+        value: &impl borsh::BorshSerialize,
+    ) -> Result<(), StorageError> {
+        self.put(batch, CONSENSUS, key, &encode(value))
+    }
+
+    pub(crate) fn put(
+        &self,
+        batch: &mut WriteBatch,
+        family: &'static str,
+        key: &[u8],
+        value: &[u8],
+    ) -> Result<(), StorageError> {
+        batch.put_cf(&self.family(family)?, key, value);
+        Ok(())
+    }
+
+    pub(crate) fn commit(&self, batch: WriteBatch, sync: bool) -> Result<(), StorageError> {
+        self.commit_after(Duration::ZERO, batch, sync)
+    }
+
+    /// Writes a batch whose vertices took so long to become durable. The metrics count both.
+    pub(crate) fn commit_after(
+        &self,
+        synced: Duration,
+        mut batch: WriteBatch,
+        sync: bool,
+    ) -> Result<(), StorageError> {
+        let mut unlogged = self.lock_writes();
+        if *unlogged {
+            // After a crash the log would otherwise bring this batch back without those before it.
+            self.flush()?;
+            *unlogged = false;
+        }
+
+        let mut options = WriteOptions::default();
+        options.set_sync(sync);
+        self.sync_marker.append_to(&mut batch);
+        let began = Instant::now();
+        self.rocks.write_opt(batch, &options).map_err(|e| self.failed(e))?;
+        if sync {
+            self.sync_marker.advance(self.rocks.latest_sequence_number());
+            self.metrics.rocksdb_write.observe((synced + began.elapsed()).as_secs_f64());
+        }
+        Ok(())
+    }
+
+    /// Writes a batch that needs no fsync, with the log or without it, as those before it.
+    pub(crate) fn commit_unsynced(&self, batch: WriteBatch) -> Result<(), StorageError> {
+        self.write_unsynced(batch, &self.lock_writes())
+    }
+
+    /// The same for a caller that keeps other writes from beginning.
+    pub(crate) fn write_unsynced(
+        &self,
+        mut batch: WriteBatch,
+        unlogged: &MutexGuard<'_, bool>,
+    ) -> Result<(), StorageError> {
+        let mut options = WriteOptions::default();
+        options.disable_wal(**unlogged);
+        self.sync_marker.append_to(&mut batch);
+        self.rocks.write_opt(batch, &options).map_err(|e| self.failed(e))
+    }
+
+    /// Writes everything that is in memory alone to the tables.
+    pub(crate) fn flush(&self) -> Result<(), StorageError> {
+        let families = FAMILIES.into_iter().map(|name| self.family(name));
+        let families = families.collect::<Result<Vec<_>, _>>()?;
+        let families: Vec<_> = families.iter().collect();
+        self.rocks.flush_cfs_opt(&families, &FlushOptions::default()).map_err(|e| self.failed(e))
+    }
+
+    /// Commits a change of the catalog durably. During catch-up a commit flushes the memtables
+    /// and blocks all writes meanwhile, so most of their contents are flushed before it.
+    pub(crate) fn commit_catalog(&self, batch: WriteBatch) -> Result<(), StorageError> {
+        let is_unlogged = self.is_unlogged();
+        if is_unlogged {
+            self.flush()?;
+        }
+        self.commit(batch, true)
+    }
+}
