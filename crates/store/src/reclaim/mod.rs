@@ -169,7 +169,8 @@ impl Reclaimer {
             return Ok(());
         }
 
-        let (from, to) = ([].as_slice(), [u8::MAX; 128].as_slice());
+        let from = [].as_slice();
+        let to = [u8::MAX; 128].as_slice();
         for name in [EDGES, INDEX_TIMESTAMP] {
             let family = self.db.family(name)?;
             if self.db.rocks.iterator_cf(&family, IteratorMode::Start).next().is_some() {

@@ -225,7 +225,8 @@ impl Stopped {
         sequence: Sequence,
         into: &Storage,
     ) -> Result<(), StorageError> {
-        let (epoch, interval) = (validators.epoch, validators.parameters.checkpoint_interval);
+        let epoch = validators.epoch;
+        let interval = validators.parameters.checkpoint_interval;
         if !sequence.0.is_multiple_of(interval) {
             return Ok(());
         }
