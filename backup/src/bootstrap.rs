@@ -4,7 +4,7 @@
 //! repeated after a kill therefore starts the same chain.
 
 use anyhow::{Context, Result, bail, ensure};
-use cretoai_bucket::verify::Verified;
+use cretoai_bucket::replay::check::Verified;
 use cretoai_control::{
     api::decode_base64,
     archive::ArchiveClient,

@@ -2,21 +2,30 @@
 //! connections.
 
 use crate::{
-    BackupError,
     anchors::{self, LogReport},
     archiver::{Nodes, watermark},
-    create::{ArchiveSource, Created, Subject},
-    inventory::{
-        Checked, CheckedTails, Copied, Hole, Inventory, NeededKey, Tail, accept_loss_with,
-    },
-    prune::{Retention, Tracked, prune_tracked},
-    repository::{BadCopy, Repository, Rewrite},
-    tail::TailRecords,
     take_back::take_back,
-    verify::{Reread, verify_with},
 };
 use anyhow::{Result, bail};
-use cretoai_bucket::watermark::Permit;
+use cretoai_bucket::{
+    BackupError,
+    commands::{
+        copy::Copied,
+        create::{ArchiveSource, Created, Subject},
+        prune::{Retention, Tracked, prune_tracked},
+        repair::{
+            replicas::{BadCopy, Rewrite},
+            replicate::replicate,
+            reread::reread_older,
+        },
+        verify::verify_with,
+        watermark::Permit,
+    },
+    format::tail::TailRecords,
+    inventory::{Checked, CheckedTails, Hole, Inventory, NeededKey, Tail, accept_loss_with},
+    replay::reread::Reread,
+    repository::Repository,
+};
 use cretoai_control::archiver::{ArchiveIdentity, Loss, PruningStatus, WatermarkSource};
 use cretoai_types::Hash;
 use serde_json::{Value, json};
@@ -29,7 +38,7 @@ const MAX_PROBLEM: usize = 300;
 /// pruned.
 ///
 /// # Errors
-/// Those of [`crate::create::create`].
+/// Those of [`cretoai_bucket::commands::create::create`].
 pub async fn create(
     node: &dyn ArchiveSource,
     repository: &Repository,
@@ -37,9 +46,9 @@ pub async fn create(
     require_archived: bool,
 ) -> Result<Created, BackupError> {
     if require_archived {
-        repository.require_whole_ledger().await?;
+        repository.markers().require_whole_ledger().await?;
     }
-    crate::create::create(node, repository, subject).await
+    cretoai_bucket::commands::create::create(node, repository, subject).await
 }
 
 /// The options of [`verify`].
@@ -72,14 +81,14 @@ pub async fn verify<N: Nodes>(
     }
     let mut result = json!(verified?);
     let identity = Box::pin(add_to_verification(repository, reread, &mut result)).await;
-    let manifest = repository.view(id).await?;
+    let manifest = repository.backups().view(id).await?;
     let identity = match identity {
         Some(identity) => identity,
-        None => repository.identity_for(&manifest, false).await?,
+        None => repository.identity().for_watermark(&manifest, false).await?,
     };
     // The inventory, or another program, may have met damage since the verification.
-    if repository.has_met_damage(&manifest).await? {
-        repository.check_listed(&manifest).await?;
+    if repository.objects().has_met_damage(&manifest).await? {
+        repository.objects().check_listed(&manifest).await?;
     }
     result["archive"] = json!(identity);
     if let Some(nodes) = connect()? {
@@ -100,7 +109,7 @@ pub async fn verify<N: Nodes>(
         // The backup is verified, even if the bucket lets nobody remove the old ones.
         result["pruned"] = json!(prune_tracked(repository, retention, Some(id), tracked).await);
     }
-    result["bytesRead"] = json!(repository.bytes_read());
+    result["bytesRead"] = json!(repository.dir().bytes_read());
     Ok(result)
 }
 
@@ -118,8 +127,8 @@ async fn add_to_verification(
             inventory = Inventory::open_sparse(repository).await?;
         }
         let inventory = inventory.maintain().await?;
-        let (inventory, overdue) = inventory.reread_older(reread).await?;
-        if let Err(error) = inventory.replicate().await {
+        let (inventory, overdue) = reread_older(inventory, reread).await?;
+        if let Err(error) = replicate(&inventory).await {
             tracing::warn!(%error, "cannot repair the second copies of older manifests and documents");
         }
         let problem = inventory.maintain_orders().await?.or(inventory.problem());
@@ -202,7 +211,8 @@ pub async fn audit(
 ) -> Result<Audit> {
     let (mut inventory, mut bad_copies) = (Inventory::open(repository).await?, Vec::new());
     if let Some(rewrite) = copies {
-        bad_copies = inventory.bad_copies(rewrite).await?;
+        bad_copies =
+            cretoai_bucket::commands::repair::replicate::bad_copies(&inventory, rewrite).await?;
     }
     if !is_quick {
         inventory = inventory.replay_all().await?;
@@ -231,7 +241,7 @@ pub async fn audit(
     let current = anchor_logs.iter().filter(|log| !log.is_replaced);
     problems.extend(current.filter_map(|log| log.problem.clone()));
     let report = Report { checked: inventory.report(), anchor_logs, problems, warning };
-    let failing_objects = repository.failing_objects().await?;
+    let failing_objects = repository.marks().failing_objects().await?;
     let needed_keys = inventory.needed_keys_with_tails().await?;
     Ok(Audit {
         needed_keys,
@@ -268,10 +278,10 @@ pub async fn accept_loss(repository: &Repository, records: RangeInclusive<u64>) 
 /// Copies the ledger to a new destination.
 ///
 /// # Errors
-/// Those of [`crate::inventory::copy`], and a hole in the source that nobody has accepted and that
+/// Those of [`cretoai_bucket::commands::copy::copy`], and a hole in the source that nobody has accepted and that
 /// the destination cannot fill.
 pub async fn copy(from: &Repository, to: &Repository) -> Result<Copied> {
-    let (copied, hole) = crate::inventory::copy_and_replace(from, to).await?;
+    let (copied, hole) = cretoai_bucket::commands::copy::copy_and_replace(from, to).await?;
     if let Some(hole) = hole {
         bail!("all else was copied, but in the source, {hole}\n{:#}", json!(copied));
     }

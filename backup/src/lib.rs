@@ -1,5 +1,5 @@
 //! The services of `cretoai-backup`. The formats and operations of a bucket are in
-//! [`cretoai_bucket`], and are re-exported here.
+//! [`cretoai_bucket`].
 //!
 //! | module | what it does |
 //! |---|---|
@@ -19,11 +19,3 @@ pub mod reader;
 pub mod repair;
 pub mod request;
 mod take_back;
-
-#[doc(inline)]
-pub use cretoai_bucket::{
-    BackupError, bucket, create, drill, environment, extract, file, history, increment, inventory,
-    key, leftovers, manifest, objections, point, prune, repository, restore, rollback, standby,
-    tail, timeline, verify, view,
-};
-use cretoai_bucket::{content, cutoff, http};

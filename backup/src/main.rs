@@ -24,26 +24,28 @@ mod commands {
 use anyhow::{Context, Result, bail};
 use clap::{Args, Parser, Subcommand};
 use cretoai_backup::{
-    BackupError,
     archiver::Addresses,
-    bucket::Bucket,
-    environment::Environment,
-    file,
-    history::{Trust, resolve},
-    increment::continued_to,
     jobs::{self, Verification},
-    objections::{
-        annotated_holds, forget_annotated_hold, is_held_by_command, note_annotated_holds,
-    },
-    point::parse_timestamp,
-    prune::{Retention, Tracked},
-    repository::{Consent, Repository, discard},
     request::{SERVICE_ACCOUNT, request},
-    rollback::Relatives,
-    verify::Reread,
+};
+use cretoai_bucket::{
+    BackupError,
+    backend::{bucket::Bucket, environment::Environment},
+    commands::{
+        file,
+        holds::{annotated_holds, forget_annotated_hold, is_held_by_command, note_annotated_holds},
+        prune::{Retention, Tracked},
+        rollback::Relatives,
+        trash::discard,
+    },
+    format::{increment::continued_to, point::parse_timestamp},
+    replay::{forks::resolve, reread::Reread},
+    repository::Repository,
+    trust::Trust,
 };
 use cretoai_control::keys::SecretKey;
 use cretoai_serve::{logging, threads};
+use cretoai_trash::Consent;
 use cretoai_types::{EpochPin, Hash};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
@@ -282,7 +284,7 @@ impl Place {
         let repository = self.bucket.repository_with(self.chain_id, &Environment::of_process())?;
         let repository = repository.with_trust(self.trust());
         Box::pin(self.relatives(&repository).apply_orders()).await?;
-        repository.require_orders_of_later_chains()?;
+        repository.orders().require_later_chains()?;
         // A merge may replace the last object or the manifest while the command runs.
         repository.with_trash().await
     }
@@ -418,7 +420,7 @@ async fn run(command: Command) -> Result<Value> {
             let knows_all_holds = prunes && !listed.is_empty();
             // The trash obeys the markers, so they are updated before it runs.
             if !listed.is_empty() {
-                match repository.view(&id).await {
+                match repository.backups().view(&id).await {
                     Ok(view) => {
                         note_annotated_holds(&repository, &view.cluster, &held, knows_all_holds)
                             .await?;
@@ -459,20 +461,20 @@ async fn run(command: Command) -> Result<Value> {
         }
         Command::Hold(Named { place, id }) => {
             let (repository, id) = place.find(&id).await?;
-            repository.hold(&id).await?;
+            repository.backups().hold(&id).await?;
             json!({ "id": id, "held": true })
         }
         Command::Release(Named { place, id }) => {
             let (repository, id) = place.find(&id).await?;
             // The command's hold goes first, so that releasing it leaves an annotation in force.
             if is_held_by_command(&repository, &id).await? {
-                repository.release(&id).await?;
+                repository.markers().release(&id).await?;
             } else if annotated_holds(&repository).await?.contains(&id) {
                 forget_annotated_hold(&repository, &id).await?;
             } else {
                 bail!("backup {id} is not held; `cretoai-backup list` shows which are");
             }
-            json!({ "id": id, "held": repository.held().await?.contains(&id) })
+            json!({ "id": id, "held": repository.markers().held().await?.contains(&id) })
         }
         Command::Delete(Named { place, id }) => {
             commands::removal::delete(&place.open()?, &id).await?
@@ -489,7 +491,7 @@ async fn run(command: Command) -> Result<Value> {
             if !include_hidden {
                 let repository = place.open_for_content().await?;
                 has_hidden = file::has_hidden(&repository, &id).await?;
-                warning = repository.unseen_orders_warning();
+                warning = repository.orders().unseen_warning();
             }
             anyhow::ensure!(
                 !has_hidden,
@@ -524,9 +526,9 @@ async fn list(bucket: &Bucket, chain: Option<Hash>) -> Result<Value> {
     let mut all = Vec::new();
     for chain in chains {
         let repository = repository(bucket, chain)?;
-        let held = repository.held().await?;
-        let increments = repository.readable_increments().await?;
-        for (backup, missing) in repository.inventory().await? {
+        let held = repository.markers().held().await?;
+        let increments = repository.increments().list_readable().await?;
+        for (backup, missing) in repository.backups().list_with_faults().await? {
             all.push(match backup.manifest {
                 Ok(manifest) => json!({
                     "id": backup.id,
@@ -535,7 +537,7 @@ async fn list(bucket: &Bucket, chain: Option<Hash>) -> Result<Value> {
                     "first": manifest.first,
                     "sequence": manifest.sequence,
                     "archivedTo": continued_to(&manifest, &increments)
-                        .filter(|_| repository.decrypts(manifest.key)),
+                        .filter(|_| repository.keys().decrypts(manifest.key)),
                     "payloads": manifest.payloads,
                     "size": manifest.stored,
                     "key": manifest.key,

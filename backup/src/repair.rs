@@ -1,16 +1,24 @@
 //! `cretoai-backup repair`: checks the archive, takes each step that loses nothing, and names the
 //! decisions that are left. [`cretoai_archive_rules::repair`] has the rules.
 
-use crate::{
-    BackupError,
-    inventory::{Cause, Hole, Inventory, NeededKey, Rebuild},
-    jobs::{Audit, audit},
-    key::OLD_KEYS,
-    repository::{Listed, Repository, Rewrite},
-    verify::verify,
-};
+use crate::jobs::{Audit, audit};
 use anyhow::Result;
-use cretoai_archive_rules::repair::{self as rules, Findings, OpenHole, Plan};
+use cretoai_archive_rules::{
+    repair as rules,
+    repair::{Findings, OpenHole, Plan},
+};
+use cretoai_bucket::{
+    BackupError,
+    commands::{
+        repair::{rebuild::Rebuild, replicas::Rewrite},
+        trash::{count_needed_in_trash, take_back},
+        verify::verify,
+    },
+    format::key::OLD_KEYS,
+    inventory::{Cause, Hole, Inventory, NeededKey},
+    listing::Listed,
+    repository::Repository,
+};
 use cretoai_types::Hash;
 use serde::Serialize;
 use tracing::{info, warn};
@@ -128,12 +136,12 @@ impl Observation {
             }
             Err(error) => Err(error.to_string()),
         };
-        let backups = repository.backups().await?;
-        let needed_in_trash = repository.count_needed_in_trash().await?;
+        let backups = repository.backups().list().await?;
+        let needed_in_trash = count_needed_in_trash(repository).await?;
         let mut findings = Findings { needed_in_trash, ..Findings::default() };
         let unreadable = backups.iter().filter(|backup| backup.manifest.is_err());
         findings.unreadable_backups.extend(unreadable.map(|backup| backup.id.clone()));
-        findings.unreadable_backups.extend(repository.markers_without_manifest().await?);
+        findings.unreadable_backups.extend(repository.backups().markers_without_manifest().await?);
         // Other orphans are not wanted: they may have expired, or belong to a backup that runs.
         let mut wanted = Vec::new();
         match &audit {
@@ -178,10 +186,14 @@ impl Observation {
         step: &rules::Step,
     ) -> Result<(), BackupError> {
         match step {
-            rules::Step::TakeBack(_) => repository.take_back().await.map(drop),
+            rules::Step::TakeBack(_) => take_back(repository).await.map(drop),
             rules::Step::RewriteCopies(_) => {
                 let inventory = Inventory::open_sparse(repository).await?;
-                let copies = inventory.bad_copies(Rewrite::All).await?;
+                let copies = cretoai_bucket::commands::repair::replicate::bad_copies(
+                    &inventory,
+                    Rewrite::All,
+                )
+                .await?;
                 // The marks of the rewritten certificates are obsolete.
                 Box::pin(inventory.maintain()).await?;
                 match copies.into_iter().find(|copy| !copy.repaired) {
@@ -225,7 +237,7 @@ fn all_holes(audit: &Audit) -> Vec<Hole> {
 /// Whether both copies of a backup's certificates are unreadable, so that it proves no record.
 async fn lacks_certificates(repository: &Repository, backup: &Listed) -> Result<bool, BackupError> {
     let Ok(summary) = &backup.manifest else { return Ok(false) };
-    match repository.get(&summary.lineage).await {
+    match repository.blobs().get(&summary.lineage).await {
         Err(error) if error.is_outage() => Err(error),
         read => Ok(read.is_err_and(|error| error.is_unreadable())),
     }

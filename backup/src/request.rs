@@ -1,7 +1,7 @@
 //! Asks the operator for a backup: makes a CretoBackup. The CronJob of a cluster runs this.
 
-use crate::{BackupError, http};
 use ::http::{Method, Request, StatusCode, header};
+use cretoai_bucket::{BackupError, backend::http};
 use cretoai_client::Proxies;
 use http_body_util::{BodyExt, Limited};
 use object_store::client::HttpRequestBody;

@@ -3,7 +3,7 @@
 //! Flags must use the parsers here. Clap accepts a parser of the other version when it compiles,
 //! and panics when the flag is read.
 
-use cretoai_bucket::{BackupError, point};
+use cretoai_bucket::{BackupError, format::point};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 /// Parses an age, such as `30m`.

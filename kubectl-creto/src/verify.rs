@@ -7,7 +7,7 @@ use crate::{
     access::{Access, Scope, limited},
     error::Error,
 };
-use cretoai_bucket::file;
+use cretoai_bucket::commands::file;
 use cretoai_types::{EpochPin, Hash};
 use cretoai_verify::{read_genesis, verify_genesis};
 use k8s_openapi::api::core::v1::ConfigMap;

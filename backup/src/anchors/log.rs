@@ -9,9 +9,9 @@ use super::{
     origin::Origin,
     tree,
 };
-use crate::repository::{PACK_LEAVES, Repository};
 use anyhow::{Context, Result, bail, ensure};
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
+use cretoai_bucket::{commands::locks::is_deleted, repository::Repository, stores::PACK_LEAVES};
 use cretoai_types::Hash;
 use cretoai_verify::anchor::{Anchor, Checkpoint, Observation, VerifierKey};
 use futures::{StreamExt, TryStreamExt, future::try_join_all, stream};
@@ -81,7 +81,7 @@ impl Log {
         let name = origin.stored_name(repository).await?.unwrap_or_else(|| origin.to_string());
         let mut log = Self {
             repository: repository.clone(),
-            store: repository.shared().0,
+            store: repository.dir().shared().0,
             directory: origin.directory(repository)?,
             public: verifier_key(&name, &key)?,
             key,
@@ -134,7 +134,7 @@ impl Log {
 
     async fn is_whole(&self) -> Result<bool> {
         let next = self.path(&format!("leaves/{}", self.size()))?;
-        Ok(self.known_size <= self.size() && !self.repository.is_deleted(&next).await?)
+        Ok(self.known_size <= self.size() && !is_deleted(&self.repository, &next).await?)
     }
 
     /// Fails if anything in the bucket shows that the log was longer.
@@ -177,7 +177,7 @@ impl Log {
     }
 
     async fn read(&self, name: &str) -> Result<Option<String>> {
-        let bytes = self.repository.read_optional(&self.path(name)?, MAX_OBJECT).await?;
+        let bytes = self.repository.dir().read_optional(&self.path(name)?, MAX_OBJECT).await?;
         Ok(bytes.map(|bytes| String::from_utf8(bytes.into())).transpose()?)
     }
 

@@ -16,9 +16,9 @@ mod serve;
 mod tree;
 mod witness;
 
-use crate::repository::Repository;
 use anyhow::{Context, Result, bail, ensure};
 use aws_lc_rs::signature::Ed25519KeyPair;
+use cretoai_bucket::repository::Repository;
 use cretoai_types::Hash;
 use cretoai_verify::anchor::{Anchor, Witness};
 use futures::future::{join_all, try_join_all};
@@ -162,7 +162,7 @@ impl Anchorer {
                 (Err(error), Some(name)) => {
                     let stored = Origin { chain, number }.stored_name(&self.repository).await?;
                     let is_outage = error.is::<object_store::Error>()
-                        || error.downcast_ref().is_some_and(crate::BackupError::is_outage);
+                        || error.downcast_ref().is_some_and(cretoai_bucket::BackupError::is_outage);
                     if is_outage || stored.as_ref() == Some(name) {
                         return Err(error);
                     }

@@ -1,9 +1,9 @@
 //! Checks and exports anchor logs from the bucket alone. Neither writes to it.
 
 use super::{Query, log::Log, origin::Origin, range};
-use crate::repository::Repository;
 use anyhow::Result;
 use aws_lc_rs::signature::Ed25519KeyPair;
+use cretoai_bucket::repository::Repository;
 use cretoai_types::Hash;
 use cretoai_verify::anchor::Anchor;
 use serde::Serialize;

@@ -7,8 +7,8 @@
 //! chain ID yet, so a person names its log in advance, and the object `key` records that name. The
 //! directory is still the new chain's own, so replication cannot overwrite its leaves.
 
-use crate::repository::Repository;
 use anyhow::{Context, Result, ensure};
+use cretoai_bucket::{format::ANCHORS, repository::Repository};
 use cretoai_types::Hash;
 use object_store::{ObjectStore, path::Path};
 use std::{cmp::Reverse, fmt};
@@ -33,7 +33,8 @@ impl fmt::Display for Origin {
 
 impl Origin {
     pub(super) fn directory(self, repository: &Repository) -> Result<Path> {
-        let first = Path::parse(format!("{}/anchors/{}", repository.shared().1, self.chain))?;
+        let first =
+            Path::parse(format!("{}/{ANCHORS}/{}", repository.dir().shared().1, self.chain))?;
         let later = || first.clone().join("origins").join(self.number.to_string());
         Ok(if self.number > 1 { later() } else { first.clone() })
     }
@@ -41,7 +42,7 @@ impl Origin {
     /// Returns the name in the log's key, unless it has no key yet.
     pub(super) async fn stored_name(self, repository: &Repository) -> Result<Option<String>> {
         let path = self.directory(repository)?.join("key");
-        let key = repository.read_optional(&path, MAX_KEY).await?;
+        let key = repository.dir().read_optional(&path, MAX_KEY).await?;
         Ok(key.and_then(|key| Some(str::from_utf8(&key).ok()?.split_once('+')?.0.to_owned())))
     }
 
@@ -52,8 +53,8 @@ impl Origin {
         name: &str,
         own: Option<Self>,
     ) -> Result<()> {
-        let (store, prefix) = repository.shared();
-        let all = prefix.join("anchors");
+        let (store, prefix) = repository.dir().shared();
+        let all = prefix.join(ANCHORS);
         let listed = store.list_with_delimiter(Some(&all)).await;
         let listed = listed.with_context(|| format!("listing {all}"))?.common_prefixes;
         let chains = Vec::from_iter(listed.iter().filter_map(|path| path.filename()?.parse().ok()));
@@ -71,7 +72,7 @@ impl Origin {
     /// Lists the origins of chains that are ordered oldest first. The highest number comes first,
     /// and within a number the newest chain. Number 1 is always listed, and its log may be empty.
     pub(super) async fn list(repository: &Repository, chains: &[Hash]) -> Result<Vec<Self>> {
-        let (store, mut origins) = (repository.shared().0, Vec::new());
+        let (store, mut origins) = (repository.dir().shared().0, Vec::new());
         for &chain in chains.iter().rev() {
             let first = Self { chain, number: 1 };
             let later = first.directory(repository)?.join("origins");

@@ -2,11 +2,18 @@
 //!
 //! Invariant: nothing expires, and no expired record leaves the trash, before the first review.
 
-use super::{Archiver, Inventory};
-use crate::{BackupError, repository::ExpirySettings};
+use super::{context::Context, wait::running_age_days};
 use cretoai_archive_rules::age::{Decision, NOTICE_MS, Request};
-use cretoai_bucket::{age::Review, clock::timestamp, guard};
+use cretoai_bucket::{
+    BackupError,
+    clock::timestamp,
+    commands::expire::age::{AgeLog, Review},
+    guard,
+    inventory::Inventory,
+};
+use cretoai_trash::Settings as ExpirySettings;
 use jiff::{Timestamp, civil::Date, tz::Offset};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tracing::{info, warn};
 
 const DAY_MS: u64 = 86_400_000;
@@ -39,6 +46,8 @@ fn date_of(time_ms: u64) -> Date {
 #[derive(Default)]
 pub(super) struct Age {
     pub(super) settings: AgeSettings,
+    /// Whether expiry also covers the chains that this one continues.
+    pub(super) expires_ancestors: bool,
     review: Option<Review>,
 }
 
@@ -76,80 +85,90 @@ impl Age {
     }
 }
 
-impl Archiver {
-    /// Sets the age from which records expire.
-    #[must_use]
-    pub fn with_age(self, settings: AgeSettings) -> Self {
-        let is_paused = settings.is_paused || self.state().age.settings.is_paused;
-        self.state().age.settings = AgeSettings { is_paused, ..settings };
-        self
+/// Keeps the age in force.
+pub(super) struct AgeReviewer {
+    context: Arc<Context>,
+    state: Mutex<Age>,
+    log: tokio::sync::Mutex<AgeLog>,
+}
+
+impl AgeReviewer {
+    pub(super) fn new(context: Arc<Context>) -> Self {
+        Self { context, state: Mutex::default(), log: tokio::sync::Mutex::default() }
     }
 
-    /// Returns the time of the ledger's first expiry, from a week before until it has happened.
-    #[must_use]
-    pub fn first_expiry(&self) -> Option<Timestamp> {
-        let state = self.state();
-        let time_ms =
-            state.age.decision()?.first_expiry_ms.filter(|_| !state.expired.has_cutoff)?;
-        let is_near = self.repository.now() >= timestamp(time_ms.saturating_sub(NOTICE_MS));
+    pub(super) fn state(&self) -> MutexGuard<'_, Age> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the time of the first expiry from a week before it, as of the last review.
+    pub(super) fn first_expiry(&self) -> Option<Timestamp> {
+        let time_ms = self.state().decision()?.first_expiry_ms?;
+        let is_near = self.context.repository.now() >= timestamp(time_ms.saturating_sub(NOTICE_MS));
         guard!(FirstExpiryIsAnnounced, is_near).then(|| timestamp(time_ms / 1000 * 1000))
     }
 
     /// Returns the settings by which the trash deletes. It computes the age by itself.
     pub(super) fn expiry_settings(&self) -> ExpirySettings {
-        let decision = self.state().age.decision();
+        let decision = self.state().decision();
         ExpirySettings {
             max_age_days: decision.and_then(|decision| decision.days_in_force),
-            expires_ancestors: self.expires_ancestors,
+            expires_ancestors: self.state().expires_ancestors,
             ..ExpirySettings::default()
         }
     }
 
     /// As [`Self::expiry_settings`], with the age that a person has set.
     pub(super) fn requested_expiry_settings(&self) -> ExpirySettings {
-        let max_age_days = self.state().age.settings.max_age_days;
+        let max_age_days = self.state().settings.max_age_days;
         ExpirySettings { max_age_days, ..self.expiry_settings() }
     }
 
     /// Reviews the age unless that has been done.
-    pub(super) async fn ensure_age_reviewed(&self) -> Result<(), BackupError> {
-        let is_reviewed = self.state().age.review.is_some();
-        if is_reviewed { Ok(()) } else { self.review_age_again().await }
+    pub(super) async fn ensure_reviewed(&self) -> Result<(), BackupError> {
+        let is_reviewed = self.state().review.is_some();
+        if is_reviewed { Ok(()) } else { self.review_again().await }
     }
 
     /// Reviews the age, if there is one, against a new inventory.
-    pub(super) async fn review_age_again(&self) -> Result<(), BackupError> {
-        if self.state().age.settings.max_age_days.is_none() {
+    pub(super) async fn review_again(&self) -> Result<(), BackupError> {
+        if self.state().settings.max_age_days.is_none() {
             return Ok(());
         }
-        self.review_age(&Inventory::open_sparse(&self.repository).await?).await
+        self.review(&Inventory::open_sparse(&self.context.repository).await?).await
     }
 
     /// Logs the settings in the bucket, and finds the age in force.
-    pub(super) async fn review_age(&self, inventory: &Inventory) -> Result<(), BackupError> {
-        let settings = self.state().age.settings;
+    pub(super) async fn review(&self, inventory: &Inventory) -> Result<(), BackupError> {
+        let settings = self.state().settings;
         let mut running_days = None;
         if settings.max_age_days.is_some() {
-            running_days = self.running_age_days().await?;
+            running_days = running_age_days(&self.context.repository).await?;
         } else if guard!(AgeSurvivesPause, settings.is_paused) {
             return Ok(());
         }
 
-        let mut log = self.age_log.lock().await;
+        let mut log = self.log.lock().await;
         let request = settings.request();
-        let review = log.review(&self.repository, inventory, &self.cluster, request, running_days);
+        let review = log.review(
+            &self.context.repository,
+            inventory,
+            &self.context.cluster,
+            request,
+            running_days,
+        );
         let review = Box::pin(review).await?;
 
-        let previous = self.state().age.review.replace(review);
+        let previous = self.state().review.replace(review);
         let in_force = review.decision.days_in_force;
         if in_force != previous.and_then(|previous| previous.decision.days_in_force) {
             info!(days = in_force, "this age is in force");
         }
-        if let Some(message) = self.state().age.unconfirmed() {
+        if let Some(message) = self.state().unconfirmed() {
             warn!("{message}");
         }
         if let Some(time) = self.first_expiry() {
-            let time = time.max(self.repository.now());
+            let time = time.max(self.context.repository.now());
             warn!("the ledger's first records expire from {time:.0} on; check the age");
         }
         Ok(())

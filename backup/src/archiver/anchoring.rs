@@ -2,8 +2,9 @@
 //! anchoring, which can hide a rollback, would look like a quiet hour.
 
 use super::Archiver;
-use crate::{anchors::Anchorer, timeline::TimelineView, verify::Check};
+use crate::anchors::Anchorer;
 use anyhow::{Context, Result, anyhow, ensure};
+use cretoai_bucket::replay::{check::Check, timeline::TimelineView};
 use cretoai_types::{Hash, Outcome, Proposal};
 use cretoai_verify::anchor::Anchor;
 use futures::TryStreamExt;
@@ -34,20 +35,20 @@ impl Archiver {
     /// Whether most nodes have lately confirmed the end of the timeline. Without that, an anchor
     /// would claim that a chain is idle which may only be out of reach.
     fn is_current(&self) -> bool {
-        let state = self.state();
+        let state = self.uploader.state();
         state.timeline.is_some()
-            && state.complete_at.is_some_and(|at| at.elapsed() <= self.max_lag + GRACE)
+            && state.complete_at.is_some_and(|at| at.elapsed() <= self.context.max_lag + GRACE)
     }
 
     /// `cached` is the last anchor, with the end of the timeline that it was found in.
     async fn anchor(&self, anchorer: &Anchorer, cached: &mut Option<(Hash, Anchor)>) -> Result<()> {
-        let is_held = self.state().reception.awaits_anchor_logs;
+        let is_held = self.reception().awaits_anchor_logs;
         ensure!(!is_held, "waiting for the anchor log of the earlier destination");
-        let deadline = Instant::now() + self.max_lag;
+        let deadline = Instant::now() + self.context.max_lag;
         while !self.is_current() && Instant::now() < deadline {
             sleep(POLL_INTERVAL).await;
         }
-        let timeline = self.state().timeline.clone().context("nothing is archived yet")?;
+        let timeline = self.uploader.state().timeline.clone().context("nothing is archived yet")?;
         let lineage: Vec<_> =
             timeline.lineage.0.iter().map(|it| it.genesis.genesis.chain_id()).collect();
         let is_current = self.is_current();
@@ -58,19 +59,23 @@ impl Archiver {
             _ => self.newest_anchor(timeline.clone()).await?,
         };
         *cached = Some((timeline.manifest.chain_hash, anchor));
-        anchorer.anchor(anchor, self.repository.now().as_millisecond().try_into()?).await
+        anchorer.anchor(anchor, self.context.repository.now().as_millisecond().try_into()?).await
     }
 
     /// The newest record that executed a payload. Only such a record can end an extract.
     async fn newest_anchor(&self, mut timeline: TimelineView) -> Result<Anchor> {
         let mut sequence = timeline.manifest.sequence;
         while sequence > timeline.opening() && sequence >= timeline.manifest.first() {
-            self.repository.load_records(&mut timeline.manifest, sequence..=sequence).await?;
+            self.context
+                .repository
+                .pages()
+                .load_records(&mut timeline.manifest, sequence..=sequence)
+                .await?;
             let TimelineView { id, manifest, lineage, .. } = &timeline;
             let index = manifest.index_of(sequence);
             sequence =
                 manifest.parts[..index].last().map_or(0, |before| before.last().min(sequence - 1));
-            let mut contents = pin!(timeline.contents(&self.repository, index));
+            let mut contents = pin!(timeline.contents(&self.context.repository, index));
             let (segment, content) = contents.try_next().await?.context("a segment is missing")?;
             let (mut newest, mut has_executed) = (None, false);
             Check::of(id, manifest, lineage)?.skip(index).visit(&segment, &content, |taken| {
@@ -85,7 +90,7 @@ impl Archiver {
                     newest = Some(Anchor::new(chain_id, sequence, chain_hash, time_ms));
                 }
             })?;
-            if let Some(anchor) = newest.filter(|it| it.chain_id == self.chain_id) {
+            if let Some(anchor) = newest.filter(|it| it.chain_id == self.context.chain_id) {
                 return Ok(anchor);
             }
         }

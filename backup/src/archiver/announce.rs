@@ -1,8 +1,8 @@
 //! Logs cutoffs and accepted losses in the chain, where an auditor sees them.
 
-use super::{Archiver, LiveSource};
-use crate::{timeline::TimelineView, verify::Check};
+use super::{live::LiveSource, rounds::Rounds};
 use anyhow::{Result, anyhow, bail, ensure};
+use cretoai_bucket::replay::{check::Check, timeline::TimelineView};
 use cretoai_control::archiver::{CUTOFF_TOPIC, Cutoff, LOSS_TOPIC, Loss};
 use cretoai_types::{Outcome, Payload};
 use futures::TryStreamExt;
@@ -37,12 +37,13 @@ impl Announcement<'_> {
     }
 }
 
-impl Archiver {
+impl Rounds {
+    /// Runs a round, and returns the timeline after it.
     pub(super) async fn current_timeline(&self) -> Result<TimelineView> {
         for _ in 0..ROUNDS {
             ensure!(self.round().await?, "the archive is not up to date");
             // A merge that ends during the round discards its timeline.
-            if let Some(timeline) = self.state().timeline.clone() {
+            if let Some(timeline) = self.uploader.state().timeline.clone() {
                 return Ok(timeline);
             }
         }
@@ -53,14 +54,14 @@ impl Archiver {
     /// that, because the node may be Byzantine.
     pub(super) async fn announce(&self, entry: Announcement<'_>, after: u64) -> Result<()> {
         let mut failure = anyhow!("no address resolves");
-        for (name, node) in self.nodes.resolve().await {
+        for (name, node) in self.pool.nodes.resolve().await {
             let logged = async {
                 timeout(LOG_TIMEOUT, entry.submit(&*node)).await??;
                 for _ in 0..ROUNDS {
                     if self.is_logged(entry, after).await? {
                         return Ok(());
                     }
-                    sleep(self.max_lag / super::ROUNDS).await;
+                    sleep(self.context.max_lag / super::context::ROUNDS).await;
                 }
                 bail!("it did not reach the archive")
             };
@@ -74,7 +75,11 @@ impl Archiver {
 
     async fn is_logged(&self, entry: Announcement<'_>, after: u64) -> Result<bool> {
         let (mut timeline, (name, data)) = (self.current_timeline().await?, entry.topic_and_data());
-        self.repository.load_records(&mut timeline.manifest, after..=u64::MAX).await?;
+        self.context
+            .repository
+            .pages()
+            .load_records(&mut timeline.manifest, after..=u64::MAX)
+            .await?;
         let is_entry = |(payload, outcome): (&Payload, &Outcome)| {
             *outcome == Outcome::Executed
                 && payload.topic.as_ref().is_some_and(|topic| topic.as_str() == name)
@@ -83,7 +88,8 @@ impl Archiver {
         let TimelineView { id, manifest, lineage, .. } = &timeline;
         let index = manifest.count_through(after);
         let mut check = Check::of(id, manifest, lineage)?.skip(index);
-        let (mut contents, mut found) = (pin!(timeline.contents(&self.repository, index)), false);
+        let (mut contents, mut found) =
+            (pin!(timeline.contents(&self.context.repository, index)), false);
         while !found && let Some((segment, content)) = contents.try_next().await? {
             check.visit(&segment, &content, |taken| {
                 found |= taken.vertex.is_some_and(|it| {

@@ -1,9 +1,9 @@
 //! The running nodes that an archiver reads from.
 
-use crate::{BackupError, content::Content, create::ArchiveSource};
 use async_trait::async_trait;
 use bytes::Bytes;
 use cretoai_archive::{Blocks, Increment, Lineage};
+use cretoai_bucket::{BackupError, commands::create::ArchiveSource, format::content::Content};
 use cretoai_control::{
     archive::{ArchiveClient, ArchiveInfo},
     archiver::{Cutoff, Loss, PruningStatus, SetWatermark},
@@ -23,6 +23,8 @@ use tracing::warn;
 const NO_RECORDS: u64 = 1 << 62;
 /// The bytes without a certificate after which no more are requested for one increment.
 const MAX_UNCERTIFIED: usize = 128 << 20;
+/// The longest timeout for a node's response.
+pub(super) const MAX_TIMEOUT: Duration = Duration::from_secs(30);
 const BUSY_BACKOFF: Duration = Duration::from_millis(200);
 
 /// A running node.
@@ -257,7 +259,7 @@ impl ArchiveSource for Frozen<'_> {
 
     /// A response is an increment, for which a round allows the same time.
     fn grace(&self) -> Duration {
-        super::MAX_TIMEOUT
+        MAX_TIMEOUT
     }
 
     /// A malformed response becomes an empty one, which the backup refuses.

@@ -4,12 +4,20 @@
 //! years of records overdue at once. So it becomes a problem only once the step that should remove
 //! it has failed, or it has outlasted [`MAX_CYCLES`] cycles.
 
-use super::{Archiver, State};
-use crate::{BackupError, repository::TrashWatch};
-use cretoai_bucket::oldest::{Keeper, Kept};
+use super::{age::AgeReviewer, context::Context};
+use cretoai_bucket::{
+    BackupError,
+    commands::expire::{
+        oldest::{Keeper, Kept, OldestWatch},
+        watch::TrashWatch,
+    },
+};
 use jiff::Timestamp;
 use serde::Serialize;
-use std::collections::BTreeMap;
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
 use tracing::warn;
 
 /// A cycle is an attempt to expire records and the sweep after it, and takes a day. The first may
@@ -81,27 +89,49 @@ impl Oldest {
     }
 }
 
-impl State {
-    /// Whether the last run of the step that should remove such a record has reported trouble.
-    const fn has_failed_on(&self, keeper: Keeper) -> bool {
+/// The steps whose last run has reported a failure.
+#[derive(Clone, Copy)]
+pub(super) struct FailedSteps {
+    pub(super) expiry: bool,
+    pub(super) pruning: bool,
+}
+
+impl FailedSteps {
+    /// Whether the step that should remove such a record has failed.
+    const fn includes(self, keeper: Keeper) -> bool {
         match keeper {
-            Keeper::NotExpired => self.expiry_warning.is_some(),
-            _ => self.prune_warning.is_some() || self.trash_warning.is_some(),
+            Keeper::NotExpired => self.expiry,
+            Keeper::NotRemoved => self.pruning,
+            _ => false,
         }
     }
 }
 
-impl Archiver {
+/// Looks for the oldest records, and finds out what keeps them.
+pub(super) struct OverdueMonitor {
+    context: Arc<Context>,
+    age: Arc<AgeReviewer>,
+    state: Mutex<Oldest>,
+    watch: tokio::sync::Mutex<OldestWatch>,
+}
+
+impl OverdueMonitor {
+    pub(super) fn new(context: Arc<Context>, age: Arc<AgeReviewer>) -> Self {
+        Self { context, age, state: Mutex::default(), watch: tokio::sync::Mutex::default() }
+    }
+
+    pub(super) fn state(&self) -> MutexGuard<'_, Oldest> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Returns the oldest record in any object, backup or entry of the trash, as of the last survey.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn oldest_record(&self) -> Option<OldestRecord> {
-        let Kept { time, keeper, .. } = *self.state().oldest.kept.first()?;
+    pub(super) fn oldest_record(&self) -> Option<OldestRecord> {
+        let Kept { time, keeper, .. } = *self.state().kept.first()?;
         Some(OldestRecord { time, kept_by: (keeper != Keeper::Age).then(|| keeper.code()) })
     }
 
     /// Returns the metric in the text format of Prometheus, once the bucket has a record.
-    pub(super) fn oldest_record_metric(&self) -> String {
+    pub(super) fn metrics(&self) -> String {
         self.oldest_record().map_or_else(String::new, |oldest| {
             format!(
                 "# TYPE creto_archiver_oldest_record_timestamp_seconds gauge\n\
@@ -112,25 +142,26 @@ impl Archiver {
     }
 
     /// Looks for the oldest records, unless the last result still stands.
-    pub(super) async fn survey_oldest(&self, trash: &TrashWatch) -> Result<(), BackupError> {
-        let (cycles, has_failed) = {
-            let mut state = self.state();
-            let oldest = &state.oldest;
-            let stands = oldest.is_current && !oldest.kept.is_empty() && !oldest.needs_sweep();
-            if stands || state.base.is_none() {
+    pub(super) async fn check(
+        &self,
+        trash: &TrashWatch,
+        failed: FailedSteps,
+    ) -> Result<(), BackupError> {
+        let cycles = {
+            let mut oldest = self.state();
+            if oldest.is_current && !oldest.kept.is_empty() && !oldest.needs_sweep() {
                 return Ok(());
             }
-            state.oldest.is_current = true;
-            let steps = [Keeper::NotExpired, Keeper::NotRemoved];
-            let failed = Vec::from_iter(steps.into_iter().filter(|it| state.has_failed_on(*it)));
-            (state.oldest.cycles, move |keeper| failed.contains(&keeper))
+            oldest.is_current = true;
+            oldest.cycles
         };
-        let mut watch = self.oldest_watch.lock().await;
+
+        let mut watch = self.watch.lock().await;
         // A person has set the age to meet a deadline, so it counts here before it is confirmed.
-        let settings = self.requested_expiry_settings();
-        let is_unconfirmed = self.state().age.needs_confirmation();
-        let kept = Box::pin(watch.survey(&self.repository, settings, trash)).await;
-        let oldest = &mut self.state().oldest;
+        let settings = self.age.requested_expiry_settings();
+        let is_unconfirmed = self.age.state().needs_confirmation();
+        let kept = Box::pin(watch.survey(&self.context.repository, settings, trash)).await;
+        let oldest = &mut *self.state();
         oldest.is_current &= kept.is_ok();
         let failures = oldest.failures.as_ref().map_or(0, |(count, _)| *count).saturating_add(1);
         oldest.failures = kept.as_ref().err().map(|error| (failures, error.to_string()));
@@ -148,7 +179,7 @@ impl Archiver {
         for kept in oldest.kept.iter().filter(|kept| kept.keeper.is_unexplained()) {
             let found = earlier.get(&(kept.keeper, kept.time)).map_or(cycles, |found| *found);
             oldest.unexplained.insert((kept.keeper, kept.time), found);
-            if has_failed(kept.keeper) || cycles - found >= MAX_CYCLES {
+            if failed.includes(kept.keeper) || cycles - found >= MAX_CYCLES {
                 oldest.stuck.get_or_insert_with(|| kept.clone());
             }
         }

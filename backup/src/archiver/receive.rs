@@ -4,12 +4,16 @@
 //! because it would fork them. Records are archived meanwhile.
 
 use super::Archiver;
-use crate::{
-    inventory::{Inventory, copy_settled_anchor_logs, receive_history},
+use anyhow::{Result, anyhow};
+use cretoai_bucket::{
+    commands::copy::{copy_settled_anchor_logs, receive_history},
+    inventory::Inventory,
     repository::Repository,
 };
-use anyhow::{Result, anyhow};
-use std::time::Duration;
+use std::{
+    sync::{MutexGuard, PoisonError},
+    time::Duration,
+};
 use tokio::time::sleep;
 use tracing::{info, warn};
 
@@ -28,6 +32,10 @@ pub(super) struct Reception {
 }
 
 impl Archiver {
+    pub(super) fn reception(&self) -> MutexGuard<'_, Reception> {
+        self.reception.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Returns the task that copies the history of an earlier destination, and ends once that may
     /// be retired. From this call until then, the status is degraded and says to keep it.
     ///
@@ -39,10 +47,9 @@ impl Archiver {
         settle: Duration,
     ) -> impl Future<Output = ()> {
         let pending = Some(format!("{KEEP} until its history is copied"));
-        self.state().reception =
-            Reception { pending, awaits_anchor_logs: true, is_complete: false };
+        *self.reception() = Reception { pending, awaits_anchor_logs: true, is_complete: false };
         async move {
-            let mut backoff = self.max_lag / super::ROUNDS;
+            let mut backoff = self.context.max_lag / super::context::ROUNDS;
             loop {
                 let result = match &source {
                     Ok(source) => self.receive_once(source, settle).await,
@@ -51,32 +58,37 @@ impl Archiver {
                 let Err(error) = result else { break };
                 let why = format!("{KEEP}; copying its history failed: {error:#}");
                 warn!("{why}");
-                self.state().reception.pending = Some(why);
+                self.reception().pending = Some(why);
                 sleep(backoff).await;
-                backoff = (backoff * 2).min(self.max_lag * MAX_BACKOFF_LAGS);
+                backoff = (backoff * 2).min(self.context.max_lag * MAX_BACKOFF_LAGS);
             }
             self.take_inventory().await;
             // The history has brought older records, and the log of the ages.
-            if let Err(error) = self.review_age_again().await {
+            if let Err(error) = self.age.review_again().await {
                 warn!(%error, "the age is reviewed again before the next expiry");
             }
-            self.state().reception = Reception { is_complete: true, ..Reception::default() };
+            *self.reception() = Reception { is_complete: true, ..Reception::default() };
             info!("the earlier destination's history is copied");
         }
     }
 
     async fn receive_once(&self, source: &Repository, settle: Duration) -> Result<()> {
-        source.forget_listings();
-        if self.state().reception.awaits_anchor_logs {
+        source.indexes().forget_listings();
+        if self.reception().awaits_anchor_logs {
             let inventory = Inventory::open_source(source).await?;
-            inventory.record_start_in(&self.repository).await?;
-            copy_settled_anchor_logs(&inventory, &self.repository, settle).await?;
-            self.state().reception.awaits_anchor_logs = false;
+            inventory.record_start_in(&self.context.repository).await?;
+            copy_settled_anchor_logs(&inventory, &self.context.repository, settle).await?;
+            self.reception().awaits_anchor_logs = false;
         }
         // The rounds report why the first backup fails.
-        while self.state().complete_at.is_none() {
+        while self.uploader.state().complete_at.is_none() {
             sleep(POLL_INTERVAL).await;
         }
-        Ok(receive_history(source, &self.repository, &self.current_timeline().await?).await?)
+        Ok(receive_history(
+            source,
+            &self.context.repository,
+            &self.rounds.current_timeline().await?,
+        )
+        .await?)
     }
 }

@@ -51,8 +51,8 @@ fn respond(archiver: &Archiver, anchorer: Option<&Anchorer>, path: &str) -> Resp
                 StatusCode::OK,
                 "text/plain; version=0.0.4",
                 text + &archiver.successor_metric()
-                    + &archiver.trash_metrics()
-                    + &archiver.oldest_record_metric()
+                    + &archiver.trash.metrics()
+                    + &archiver.overdue.metrics()
                     + &anchorer.map(Anchorer::metrics).unwrap_or_default(),
             )
         }

@@ -1,7 +1,7 @@
 //! Writes search summaries after each merge, apart from the rounds.
 
 use super::Archiver;
-use cretoai_bucket::source::Summarizer;
+use cretoai_history::Summarizer;
 use std::time::Duration;
 use tokio::time::sleep;
 use tracing::{info, warn};
@@ -16,12 +16,13 @@ impl Archiver {
         let (mut summarizer, mut summarized) = (Summarizer::default(), None);
         loop {
             sleep(POLL_INTERVAL).await;
-            let has_history = self.state().reception.is_complete;
-            let archived = self.state().base.clone().map(|base| (base, has_history));
+            let has_history = self.reception().is_complete;
+            let archived =
+                self.uploader.state().base.as_ref().map(|base| (base.summary.clone(), has_history));
             if archived.is_none() || archived == summarized {
                 continue;
             }
-            match summarizer.run(&self.repository).await {
+            match summarizer.run(&self.context.repository).await {
                 Ok(written) => {
                     info!(written, "summaries are up to date");
                     summarized = archived;

@@ -1,26 +1,21 @@
 //! Reports the expired records that only the trash has, and a cutoff that the settings dispute.
 
-use super::Archiver;
-use crate::{
+use super::context::Context;
+use cretoai_bucket::{
     BackupError,
-    repository::{ExpiryReport, KeptReason, OnlyInTrash},
+    commands::expire::watch::{ExpiryReport, OnlyInTrash, TrashWatch},
 };
+use cretoai_trash::{Reason as KeptReason, Settings as ExpirySettings};
 use jiff::Timestamp;
-use std::time::Duration;
-use tokio::time::timeout;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tracing::warn;
-
-/// The interval between two reports. Scheduled backups move objects to the trash too.
-const INTERVAL: Duration = Duration::from_hours(1);
-/// The same after a failure or during a dispute, in multiples of the permitted lag.
-const RETRY_LAGS: u32 = 2;
 
 /// What the archiver knows about its expired records.
 #[derive(Default)]
 pub(super) struct Expired {
     /// Whether the bucket has a cutoff. Without one, the watch runs only when it is asked to.
     pub(super) has_cutoff: bool,
-    pub(super) has_ancestors: bool,
+    has_ancestors: bool,
     report: ExpiryReport,
 }
 
@@ -32,6 +27,10 @@ impl Expired {
             trash.until.is_some_and(|until| until <= now)
                 || trash.kept_by == Some("retentionPolicy")
         })
+    }
+
+    pub(super) const fn is_disputed(&self) -> bool {
+        self.report.objection.is_some()
     }
 
     /// Describes how the settings disagree with the cutoff, if they do.
@@ -50,14 +49,29 @@ impl Expired {
     }
 }
 
-impl Archiver {
-    /// Returns the expired records that only the trash has, as of the last look at it.
-    #[must_use]
-    pub fn only_in_trash(&self) -> Option<OnlyInTrash> {
-        self.state().expired.report.only_in_trash.clone()
+/// Compares the cutoff with the trash and with the settings.
+pub(super) struct TrashMonitor {
+    context: Arc<Context>,
+    state: Mutex<Expired>,
+    /// It is locked for a whole check, which includes the search for the oldest records.
+    pub(super) watch: tokio::sync::Mutex<TrashWatch>,
+}
+
+impl TrashMonitor {
+    pub(super) fn new(context: Arc<Context>) -> Self {
+        Self { context, state: Mutex::default(), watch: tokio::sync::Mutex::default() }
     }
 
-    pub(super) fn trash_metrics(&self) -> String {
+    pub(super) fn state(&self) -> MutexGuard<'_, Expired> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the expired records that only the trash has, as of the last look at it.
+    pub(super) fn only_in_trash(&self) -> Option<OnlyInTrash> {
+        self.state().report.only_in_trash.clone()
+    }
+
+    pub(super) fn metrics(&self) -> String {
         let trash = self.only_in_trash();
         let records = trash.as_ref().map_or(0, |trash| trash.records);
         let until = trash.and_then(|trash| trash.until).map_or(0, |until| until.as_second());
@@ -68,47 +82,32 @@ impl Archiver {
         )
     }
 
-    /// Compares the cutoff with the trash and the settings, and looks for the oldest records.
-    /// [`Self::status`] shows the result.
-    ///
-    /// # Errors
-    /// The bucket failed. If it could not be read, the previous result stays.
-    pub async fn check_trash(&self) -> Result<(), BackupError> {
-        let reviewed = self.ensure_age_reviewed().await;
-        let mut watch = self.trash_watch.lock().await;
-        let settings = if reviewed.is_ok() {
-            self.expiry_settings()
-        } else {
-            self.requested_expiry_settings()
-        };
-        let has_ancestors = self.state().expired.has_ancestors;
-        let report = watch.report(&self.repository, &self.cluster, settings, has_ancestors);
-        self.set_trash_report(Box::pin(report).await?);
-        self.survey_oldest(&watch).await.and(reviewed)
+    /// Notes what the newest backup has shown, and asks for a check.
+    pub(super) fn note_opened(&self, has_ancestors: bool, has_cutoff: bool) {
+        let mut expired = self.state();
+        expired.has_ancestors = has_ancestors;
+        expired.has_cutoff |= has_cutoff;
+        self.context.needs_trash_check.notify_one();
     }
 
-    fn set_trash_report(&self, report: Option<ExpiryReport>) {
-        let expired = &mut self.state().expired;
-        let was_disputed = expired.report.objection.is_some();
-        (expired.has_cutoff, expired.report) = (report.is_some(), report.unwrap_or_default());
+    /// Takes a new report. If the bucket fails, the previous one stays.
+    pub(super) async fn check(
+        &self,
+        watch: &mut TrashWatch,
+        settings: ExpirySettings,
+    ) -> Result<(), BackupError> {
+        let has_ancestors = self.state().has_ancestors;
+        let report =
+            watch.report(&self.context.repository, &self.context.cluster, settings, has_ancestors);
+        let report = Box::pin(report).await?;
+
+        let mut expired = self.state();
+        let was_disputed = expired.is_disputed();
+        expired.has_cutoff = report.is_some();
+        expired.report = report.unwrap_or_default();
         if let Some(dispute) = expired.dispute().filter(|_| !was_disputed) {
             warn!("{dispute}");
         }
-    }
-
-    /// Checks the trash after each merge and now and then, until it is dropped.
-    pub(super) async fn run_trash_watch(&self) {
-        let (mut interval, mut has_failed) = (INTERVAL, false);
-        loop {
-            let is_requested = timeout(interval, self.needs_trash_check.notified()).await.is_ok();
-            if !is_requested && !has_failed && !self.state().expired.has_cutoff {
-                continue;
-            }
-            let checked = self.check_trash().await;
-            has_failed =
-                checked.inspect_err(|error| warn!(%error, "cannot check the trash")).is_err();
-            let is_disputed = self.state().expired.report.objection.is_some();
-            interval = if has_failed || is_disputed { self.max_lag * RETRY_LAGS } else { INTERVAL };
-        }
+        Ok(())
     }
 }

@@ -4,10 +4,8 @@
 //! node again.
 
 use super::Nodes;
-use cretoai_bucket::watermark::Permit;
-use cretoai_control::archiver::{
-    ArchiveIdentity, PruningStatus, SetWatermark, Watermark, WatermarkSource,
-};
+use cretoai_bucket::commands::watermark::Permit;
+use cretoai_control::archiver::{ArchiveIdentity, PruningStatus, SetWatermark, WatermarkSource};
 use futures::future::join_all;
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::timeout;
@@ -22,14 +20,7 @@ pub(crate) async fn send(
     permit: Option<&Permit>,
     archive: Option<ArchiveIdentity>,
 ) -> BTreeMap<String, Result<PruningStatus, String>> {
-    set(nodes, source, permit.and_then(|permit| permit.watermark(archive))).await
-}
-
-async fn set(
-    nodes: &dyn Nodes,
-    source: WatermarkSource,
-    watermark: Option<Watermark>,
-) -> BTreeMap<String, Result<PruningStatus, String>> {
+    let watermark = permit.and_then(|permit| permit.watermark(archive));
     let request = &SetWatermark { source, watermark };
     let requests = nodes.resolve().await.into_iter().map(|(name, node)| async move {
         let response = match timeout(TIMEOUT, node.set_watermark(request)).await {

@@ -3,12 +3,12 @@
 use super::{orders::order_proofs, witnesses::optional_anchor_key};
 use crate::Place;
 use anyhow::{Context, Result, ensure};
-use cretoai_backup::{
-    anchors,
-    extract::extract_view,
-    history::LATEST,
-    repository::{Paging, Repository},
-    timeline::TimelineView,
+use cretoai_backup::anchors;
+use cretoai_bucket::{
+    commands::extract::extract_view,
+    listing::Paging,
+    replay::{forks::LATEST, timeline::TimelineView},
+    repository::Repository,
 };
 use cretoai_control::clock::unix_ms;
 use cretoai_types::Topic;
@@ -150,7 +150,7 @@ impl Arguments {
         part.persist_noclobber(file).with_context(|| format!("writing {}", file.display()))?;
         Ok(json!({
             "id": timeline.id, "file": file, "origins": origins, "topics": topics,
-            "unprovedOrders": unproved, "warning": repository.unseen_orders_warning(),
+            "unprovedOrders": unproved, "warning": repository.orders().unseen_warning(),
         }))
     }
 }

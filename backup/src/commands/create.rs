@@ -7,10 +7,10 @@ use super::{
 use crate::{Place, client_list, key};
 use anyhow::{Context, Result, ensure};
 use clap::{Args, builder::ArgPredicate};
-use cretoai_backup::{
-    create::{Created, Subject},
-    jobs,
-    manifest::owner,
+use cretoai_backup::jobs;
+use cretoai_bucket::{
+    commands::create::{Created, Subject},
+    format::manifest::owner,
     repository::Repository,
 };
 use cretoai_control::{archive::ArchiveClient, client::ControlClient};
@@ -94,12 +94,12 @@ pub async fn run(mut arguments: Arguments) -> Result<Value> {
         None => json!(from_named_node(&arguments, &repository).await?),
     };
     if let Some(list) = client_list()? {
-        repository.put_client_list(&list).await?;
+        repository.documents().write_client_list(&list).await?;
     }
     // Tells the operator which variables this image understands.
     result["version"] = json!(env!("CARGO_PKG_VERSION"));
-    result["key"] = json!(repository.key_id());
-    result["bytesRead"] = json!(repository.bytes_read());
+    result["key"] = json!(repository.keys().current_id());
+    result["bytesRead"] = json!(repository.dir().bytes_read());
     Ok(result)
 }
 
@@ -159,7 +159,7 @@ fn may_add_records(survivor: &Survivor, backups: &[Created]) -> bool {
 
 /// Returns the name of the cluster, if all backups of the chain have the same.
 async fn only_cluster(repository: &Repository) -> Result<String> {
-    let backups = repository.backups().await?;
+    let backups = repository.backups().list().await?;
     let summaries = backups.iter().flat_map(|backup| &backup.manifest);
     let names = BTreeSet::from_iter(summaries.map(|summary| owner(&summary.cluster)));
     Ok(names.first().filter(|_| names.len() == 1).copied().unwrap_or_default().to_owned())
@@ -235,7 +235,7 @@ async fn from_survivors(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use cretoai_backup::tail::TailRecords;
+    use cretoai_bucket::format::tail::TailRecords;
 
     fn backup(first: u64, sequence: u64, tail: Option<(u64, u64)>) -> Created {
         Created {

@@ -2,11 +2,13 @@
 
 use anyhow::{Result, bail};
 use clap::Args;
-use cretoai_backup::{
+use cretoai_bucket::{
     BackupError,
-    environment::Environment,
-    key::{ALLOW_PLAINTEXT, VARIABLE},
-    manifest::Object,
+    backend::environment::Environment,
+    format::{
+        key::{ALLOW_PLAINTEXT, VARIABLE},
+        manifest::Object,
+    },
     repository::Repository,
 };
 use std::time::Duration;
@@ -26,19 +28,19 @@ impl Encryption {
     /// Fails if `destination` has no key, unless its owner has chosen to do without one: now, or
     /// when the archive was started.
     pub async fn check(&self, destination: &Repository) -> Result<()> {
-        if destination.key_id().is_some()
+        if destination.keys().current_id().is_some()
             || self.unencrypted
             || Environment::of_process().flag(ALLOW_PLAINTEXT)?
         {
             return Ok(());
         }
 
-        let backups = destination.backups().await?;
+        let backups = destination.backups().list().await?;
         let manifests = backups.iter().flat_map(|backup| &backup.manifest);
         let mut keys: Vec<_> = manifests.map(|manifest| manifest.key).collect();
         if keys.is_empty() {
             // The first backup was interrupted, or the manifests are lost.
-            let objects = destination.objects().await?;
+            let objects = destination.blobs().list().await?;
             let objects = objects.keys().filter_map(|name| Object::parse_name(name));
             keys = objects.map(|object| object.key).collect();
         }

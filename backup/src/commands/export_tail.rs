@@ -3,7 +3,7 @@
 use crate::Place;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use cretoai_backup::{history::LATEST, restore::Request};
+use cretoai_bucket::{commands::restore::Request, replay::forks::LATEST};
 use serde_json::{Value, json};
 use std::{io::Write, path::PathBuf};
 

@@ -3,13 +3,12 @@
 use crate::Place;
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
-use cretoai_backup::{
-    extract::extract_view,
-    history::LATEST,
-    repository::{Paging, Repository},
-    timeline::TimelineView,
+use cretoai_bucket::{
+    commands::{expire::epoch_ends::timed_trust_file, extract::extract_view},
+    listing::Paging,
+    replay::{forks::LATEST, timeline::TimelineView},
+    repository::Repository,
 };
-use cretoai_bucket::epoch_ends::timed_trust_file;
 use cretoai_control::files::write_private;
 use cretoai_types::{Epoch, Hash, Topic};
 use cretoai_verify::{
@@ -82,7 +81,7 @@ pub async fn run(arguments: Arguments) -> Result<Value> {
         "epochs": dates,
         "chainId": chain_id.to_string(),
         "summary": extracted.summary,
-        "warning": repository.unseen_orders_warning(),
+        "warning": repository.orders().unseen_warning(),
     }))
 }
 

@@ -7,10 +7,17 @@ use anyhow::{Context, Result, ensure};
 use clap::Subcommand;
 use cretoai_backup::{
     anchors,
-    inventory::{Inventory, forget_order, rebuild},
     jobs::{self, Audit, Report},
     repair::{Options, repair},
-    repository::{CopyFault, Repository, Rewrite, with_later_removals},
+};
+use cretoai_bucket::{
+    commands::repair::{
+        marks::ignore_stale_marks_in_lineage,
+        rebuild::rebuild,
+        replicas::{CopyFault, Rewrite},
+    },
+    inventory::{Inventory, forget_order},
+    repository::{Repository, with_later_removals},
 };
 use cretoai_control::archiver::ArchiveIdentity;
 use cretoai_verify::extract::parse_time;
@@ -167,7 +174,7 @@ pub async fn run(command: Command) -> Result<Value> {
             let repository = place.open()?;
             // A mistyped destination has no backup, and fails here.
             let holes = Inventory::open(&repository).await?.holes();
-            json!({ "ids": repository.adopt(ids.into_iter().collect()).await?, "holes": holes })
+            json!({ "ids": repository.identity().adopt(ids.into_iter().collect()).await?, "holes": holes })
         }
         Command::Anchors { place, since, until, file } => {
             export_anchors(&place.open()?, (since.unwrap_or(0), until), &file).await?
@@ -183,7 +190,7 @@ async fn check(repository: Repository, is_quick: bool, is_read_only: bool) -> Re
         (repository, Rewrite::Existing)
     };
     // A full check reads the marked objects as part of its replay.
-    if is_quick && let Err(error) = Box::pin(repository.ignore_stale_marks_in_lineage()).await {
+    if is_quick && let Err(error) = Box::pin(ignore_stale_marks_in_lineage(&repository)).await {
         tracing::warn!(%error, "cannot read the marked objects, so their marks count");
     }
     let copies = (!is_quick).then_some(rewrite);

@@ -4,12 +4,13 @@ use super::witnesses::{anchor_key, origin_name};
 use crate::repository;
 use anyhow::{Result, bail};
 use clap::Args;
-use cretoai_backup::{
-    anchors,
-    bucket::Bucket,
-    environment::Environment,
-    restore::Request,
-    standby::{Ledger, Replica, Report},
+use cretoai_backup::anchors;
+use cretoai_bucket::{
+    backend::{bucket::Bucket, environment::Environment},
+    commands::{
+        restore::Request,
+        standby::{Ledger, Replica, Report},
+    },
 };
 use cretoai_types::Hash;
 use serde_json::{Value, json};

@@ -2,13 +2,12 @@
 
 use anyhow::{Context, Result};
 use cretoai_archive::{Lineage, Taken};
-use cretoai_backup::{
+use cretoai_bucket::{
     BackupError,
-    history::LATEST,
     inventory::Inventory,
-    repository::{Paging, Repository},
-    timeline::TimelineView,
-    verify::Check,
+    listing::Paging,
+    replay::{check::Check, forks::LATEST, timeline::TimelineView},
+    repository::Repository,
 };
 use cretoai_erasure::TOPIC;
 use cretoai_types::{

@@ -15,8 +15,10 @@ use axum::{
     routing::get,
 };
 use clap::Args;
-use cretoai_backup::{bucket::Bucket, environment::Environment};
-use cretoai_bucket::{http::Most, repository::listing_error};
+use cretoai_bucket::{
+    backend::{bucket::Bucket, environment::Environment, http::Most},
+    dir::listing_error,
+};
 use cretoai_types::Hash;
 use futures::{StreamExt, TryStreamExt};
 use object_store::{Error, GetOptions, ObjectMeta, ObjectStore, path::Path};

@@ -5,14 +5,20 @@ use super::inventory::run_repair;
 use crate::Place;
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
-use cretoai_backup::{
+use cretoai_backup::repair::Options;
+use cretoai_bucket::{
+    commands::{
+        delete::delete_backup,
+        expire::leftovers::{self, Leftovers},
+        prune::{self, Outcome, Request, Retention, Tracked},
+        trash::{KeptEntry, take_back_since},
+    },
+    format::manifest::owner,
     inventory::Inventory,
-    leftovers::{self, Leftovers},
-    manifest::owner,
-    prune::{self, Outcome, Request, Retention, Tracked},
-    repair::Options,
-    repository::{EmptyNow, ExpirySettings, KeptEntry, Listed, Repository},
+    listing::Listed,
+    repository::Repository,
 };
+use cretoai_trash::{EmptyNow, Settings as ExpirySettings};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
@@ -72,7 +78,7 @@ pub async fn prune(
         expires_ancestors: expire_ancestors,
         ..ExpirySettings::default()
     };
-    let held = Vec::from_iter(repository.held().await?);
+    let held = Vec::from_iter(repository.markers().held().await?);
     if !held.is_empty() {
         tracing::info!("these backups are held: {}", held.join(", "));
     }
@@ -130,11 +136,11 @@ pub async fn prune(
 
 pub async fn delete(repository: &Repository, id: &str) -> Result<Value> {
     let (own, others): (Vec<_>, Vec<_>) =
-        repository.backups().await?.into_iter().partition(|backup| backup.id == id);
-    if own.is_empty() && !repository.markers_without_manifest().await?.contains(id) {
+        repository.backups().list().await?.into_iter().partition(|backup| backup.id == id);
+    if own.is_empty() && !repository.backups().markers_without_manifest().await?.contains(id) {
         bail!("there is no backup {id}; name an ID from `cretoai-backup list`");
     }
-    if repository.held().await?.contains(id) {
+    if repository.markers().held().await?.contains(id) {
         bail!("backup {id} is held; run `cretoai-backup release` first");
     }
     let mut result = json!({ "id": id, "deleted": true });
@@ -142,7 +148,7 @@ pub async fn delete(repository: &Repository, id: &str) -> Result<Value> {
         Some(backup) => only_in(repository, backup, &others).await?,
         None => None,
     };
-    repository.withdraw(id).await?;
+    delete_backup(repository, id).await?;
     if let Some((first, last)) = only_here {
         let warning = format!(
             "no other verified backup of this chain has all of records {first} to {last}, so this \
@@ -163,13 +169,14 @@ async fn only_in(
     others: &[Listed],
 ) -> Result<Option<(u64, u64)>> {
     let Ok(summary) = &backup.manifest else { return Ok(None) };
-    let expired = repository.cutoff(&summary.cluster).await?.map_or(0, |cutoff| cutoff.sequence);
+    let expired =
+        repository.cutoffs().newest(&summary.cluster).await?.map_or(0, |cutoff| cutoff.sequence);
     let (mut first, mut last) = (summary.first.max(expired.saturating_add(1)), summary.sequence);
     let with = |sequence| {
         let mut verified =
             others.iter().filter(|other| other.verified).flat_map(|other| &other.manifest);
         verified.find(|other| {
-            (other.key == summary.key || repository.decrypts(other.key))
+            (other.key == summary.key || repository.keys().decrypts(other.key))
                 && (other.first..=other.sequence).contains(&sequence)
         })
     };
@@ -186,8 +193,8 @@ async fn only_in(
 }
 
 pub async fn undelete(repository: &Repository, since: Timestamp) -> Result<Value> {
-    let markers = repository.undelete(since).await;
-    let taken = repository.take_back_since(since).await?.len();
+    let markers = cretoai_bucket::commands::locks::undelete(repository, since).await;
+    let taken = take_back_since(repository, since).await?.len();
     match markers {
         Ok(removed) => Ok(json!({ "takenFromTrash": taken, "deleteMarkersRemoved": removed })),
         Err(error) if taken == 0 => Err(error).context("the trash has nothing to take back"),
@@ -207,11 +214,16 @@ pub async fn undelete(repository: &Repository, since: Timestamp) -> Result<Value
 
 pub async fn withdraw_cutoff(place: &Place, cluster: Option<String>) -> Result<Value> {
     let repository = place.open()?;
-    let mut summaries = repository.backups().await?.into_iter().flat_map(|backup| backup.manifest);
-    let newest = summaries.rfind(|summary| repository.decrypts(summary.key));
+    let mut summaries =
+        repository.backups().list().await?.into_iter().flat_map(|backup| backup.manifest);
+    let newest = summaries.rfind(|summary| repository.keys().decrypts(summary.key));
     let cluster =
         cluster.or(newest.map(|summary| owner(&summary.cluster).to_owned())).unwrap_or_default();
-    let withdrawn = Box::pin(repository.withdraw_cutoff(&cluster)).await?;
+    let withdrawn = Box::pin(cretoai_bucket::commands::expire::withdrawal::withdraw_cutoff(
+        &repository,
+        &cluster,
+    ))
+    .await?;
     let repaired = run_repair(place, Options::new(Some(&cluster), false)).await;
     let repaired =
         repaired.context("the cutoff is withdrawn; run `cretoai-backup repair` to finish")?;

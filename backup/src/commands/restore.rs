@@ -3,18 +3,23 @@
 use crate::{Place, key};
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use cretoai_args::duration;
-use cretoai_args::text::{shell_path, shell_word};
-use cretoai_backup::{
-    bootstrap::NewChain,
-    environment::Environment,
-    point::{Point, parse_timestamp},
-    restore::{
-        Approval, Delivered, End, Form, Intent, Preflight, Request, Warning, run_preflight, sinks,
+use cretoai_args::{
+    duration,
+    text::{shell_path, shell_word},
+};
+use cretoai_backup::bootstrap::NewChain;
+use cretoai_bucket::{
+    backend::environment::Environment,
+    commands::{
+        restore::{
+            Approval, Delivered, End, Form, Intent, Preflight, Request, Warning, run_preflight,
+            sinks,
+        },
+        rollback::Abandoned,
+        verify::verify_with,
     },
-    rollback::Abandoned,
-    timeline::Retained,
-    verify::{Reread, Verified, verify_with},
+    format::point::{Point, parse_timestamp},
+    replay::{check::Verified, reread::Reread, timeline::Retained},
 };
 use cretoai_control::archive::ArchiveClient;
 use cretoai_types::Hash;

@@ -59,5 +59,5 @@ pub async fn run(arguments: Arguments) -> Result<Value> {
         Ok(close.send_replace(true))
     };
     tokio::try_join!(serve(listener, Arc::clone(&reader), &key, closing), follow)?;
-    Ok(json!({ "bytesRead": repository.bytes_read() }))
+    Ok(json!({ "bytesRead": repository.dir().bytes_read() }))
 }

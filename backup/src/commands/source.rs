@@ -4,7 +4,10 @@ use crate::Place;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use cretoai_args::bucket_url::{BucketUrl, Store};
-use cretoai_backup::{bucket::Bucket, environment::Environment, repository::Repository};
+use cretoai_bucket::{
+    backend::{bucket::Bucket, environment::Environment},
+    repository::Repository,
+};
 use std::collections::BTreeMap;
 
 /// Prefixes the variables that hold the source's credentials, if they differ from the target's.

@@ -1,7 +1,8 @@
 //! The flags of `cretoai-backup archive` for the witnessed anchor log.
 
 use anyhow::{Context, Result};
-use cretoai_backup::{anchors::Anchorer, repository::Repository};
+use cretoai_backup::anchors::Anchorer;
+use cretoai_bucket::repository::Repository;
 use cretoai_types::Hash;
 use cretoai_verify::anchor::Witness;
 use std::time::Duration;

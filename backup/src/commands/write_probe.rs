@@ -3,8 +3,10 @@
 use super::source::variables_with;
 use crate::Place;
 use anyhow::{Context, Result};
-use cretoai_backup::{
-    bucket::Bucket, environment::Environment, repository::Repository, restore::Warning,
+use cretoai_bucket::{
+    backend::{bucket::Bucket, environment::Environment},
+    commands::restore::Warning,
+    repository::Repository,
 };
 use std::time::Duration;
 
@@ -28,7 +30,7 @@ const MAX_CAUSE: usize = 600;
 pub async fn run(source: &Place) -> Option<Warning> {
     let probe = async {
         let destination = open_destination(source)?;
-        let written = tokio::time::timeout(TIMEOUT, destination.check_writable()).await;
+        let written = tokio::time::timeout(TIMEOUT, destination.identity().check_writable()).await;
         anyhow::Ok(written.context("the bucket does not respond")??)
     };
     let cause = format!("{:#}", probe.await.err()?);

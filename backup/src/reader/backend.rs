@@ -5,13 +5,11 @@ use super::{
     error::{api_error, describe},
     range_of,
 };
-use cretoai_bucket::{
-    epoch_ends,
-    source::{Catalog, ReadError, Scan},
-};
+use cretoai_bucket::commands::expire::epoch_ends;
 use cretoai_client::api::{NodeStatus, RecordPage, VertexView};
 use cretoai_entry::SourceList;
 use cretoai_erasure::Masks;
+use cretoai_history::{Catalog, ReadError, Scan};
 use cretoai_http_api::{
     Answer, ApiError, EPOCHS_BYTES, Found, LinkedVertex, Located, Lookup, ReadBackend, Search,
     cancel_on_drop, epoch_page, unknown_payload,
@@ -23,8 +21,10 @@ use cretoai_types::{
     CheckpointState, Epoch, EpochStep, Hash, Height, NodeId, Proposal, Receipt, Sequence,
     SignedGenesis, Topic,
 };
-use cretoai_verify::anchor::RecordHeader;
-use cretoai_verify::extract::{Cursor, Page, Scope};
+use cretoai_verify::{
+    anchor::RecordHeader,
+    extract::{Cursor, Page, Scope},
+};
 use futures::{FutureExt, future::ready};
 use std::{
     num::NonZeroU64,

@@ -1,7 +1,7 @@
 //! The bucket's errors as API errors.
 
-use crate::BackupError;
-use cretoai_bucket::source::ReadError;
+use cretoai_bucket::BackupError;
+use cretoai_history::ReadError;
 use cretoai_http_api::{
     ApiError,
     history::{HistoryFault, HistoryRange, records_lost},

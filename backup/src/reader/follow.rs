@@ -64,7 +64,7 @@ impl Reader {
         loop {
             if rechecked_at.is_none_or(|at| at.elapsed() >= RECHECK_INTERVAL) {
                 rechecked_at = Some(Instant::now());
-                if let Err(error) = self.archive.repository().recheck_unmarked().await {
+                if let Err(error) = self.archive.repository().blobs().recheck_unmarked().await {
                     tracing::warn!(%error, "cannot tell whether damaged objects were repaired");
                 }
             }

@@ -8,10 +8,10 @@ mod error;
 mod follow;
 pub mod serve;
 
-pub use cretoai_bucket::source::summarize;
+pub use cretoai_history::summarize;
 
-use crate::{repository::Repository, rollback::Relatives};
-use cretoai_bucket::source::{Archive, Catalog, CatalogRange, MarkerListing};
+use cretoai_bucket::{commands::rollback::Relatives, repository::Repository};
+use cretoai_history::{Archive, Catalog, CatalogRange, MarkerListing};
 use cretoai_http_api::{ApiError, ReadBackend, history::HistoryRange};
 use std::sync::{
     Arc,

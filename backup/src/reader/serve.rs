@@ -1,7 +1,7 @@
 //! The reader's two ports: the API for gateways, and probes and metrics for everybody.
 
 use super::{Reader, backend::BucketBackend, range_of};
-use crate::{BackupError, archiver::serve::Unwatched};
+use crate::archiver::serve::Unwatched;
 use axum::{
     Json, Router,
     body::Body,
@@ -9,6 +9,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
+use cretoai_bucket::BackupError;
 use cretoai_control::{keys::SecretKey, tls::server_config};
 use cretoai_erasure::{COUNT_HEADER, OrderList};
 use cretoai_http_api::{
@@ -88,7 +89,7 @@ pub async fn serve_probes(listener: Listener, reader: Arc<Reader>, closing: watc
 }
 
 async fn status(State(reader): State<Arc<Reader>>) -> Json<Value> {
-    let warning = reader.archive.repository().unseen_orders_warning();
+    let warning = reader.archive.repository().orders().unseen_warning();
     let mut status = json!(BucketBackend::new(reader).status());
     if let Some(warning) = warning {
         status["warning"] = warning.into();
@@ -110,7 +111,11 @@ async fn metrics(State(reader): State<Arc<Reader>>) -> String {
         ("creto_history_ready", "gauge", reader.catalog().is_ok().into()),
         ("creto_history_downloads_total", "counter", reader.archive.downloads()),
         ("creto_history_errors_total", "counter", reader.errors.load(Ordering::Relaxed)),
-        ("creto_history_read_bytes_total", "counter", reader.archive.repository().bytes_read()),
+        (
+            "creto_history_read_bytes_total",
+            "counter",
+            reader.archive.repository().dir().bytes_read(),
+        ),
     ]
     .map(|(name, kind, value): (&str, &str, u64)| format!("# TYPE {name} {kind}\n{name} {value}\n"))
     .concat()

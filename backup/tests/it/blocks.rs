@@ -6,10 +6,13 @@ use crate::{
     reader::{Served, chain_of, encrypted, summaries},
 };
 use aws_lc_rs::aead::{AES_256_GCM, Aad, RandomizedNonceKey};
-use cretoai_backup::{
-    key::BackupKey,
-    manifest::{Manifest, Object},
-    reader::summarize,
+use cretoai_backup::reader::summarize;
+use cretoai_bucket::{
+    commands::{delete::delete_backup, verify::mark_verified},
+    format::{
+        key::BackupKey,
+        manifest::{Manifest, Object},
+    },
     repository::Repository,
 };
 use cretoai_entry::{Counts, Metadata};
@@ -74,7 +77,13 @@ impl Archived {
         let repository = encrypted(&store, &chain);
         let id = chain.verified_backup(&repository, "prod").await;
         summarize(&repository).await.unwrap();
-        Self { manifest: repository.manifest(&id).await.unwrap(), chain, store, repository, id }
+        Self {
+            manifest: repository.backups().manifest(&id).await.unwrap(),
+            chain,
+            store,
+            repository,
+            id,
+        }
     }
 
     fn object(&self, position: usize) -> (Object, Path) {
@@ -93,7 +102,7 @@ impl Archived {
     /// Writes an object as release 0.8 does, in a compressed frame. Returns its size.
     async fn compress(&self, position: usize) -> u64 {
         let object = self.object(position).0;
-        let content = self.repository.get(&object).await.unwrap();
+        let content = self.repository.blobs().get(&object).await.unwrap();
         let mut sealed = vec![0; zstd_safe::compress_bound(content.len())];
         let length = zstd_safe::compress(sealed.as_mut_slice(), &content, 3).unwrap();
         sealed.truncate(length);
@@ -143,9 +152,9 @@ async fn blocks_and_whole_objects_give_equal_results() {
     for position in 0..3 {
         earlier.manifest.segments[position].object.stored = earlier.compress(position).await;
     }
-    let republished = earlier.repository.publish(&earlier.manifest).await.unwrap();
-    earlier.repository.mark_verified(&republished).await.unwrap();
-    earlier.repository.withdraw(&earlier.id).await.unwrap();
+    let republished = earlier.repository.manifests().publish(&earlier.manifest).await.unwrap();
+    mark_verified(&earlier.repository, &republished).await.unwrap();
+    delete_backup(&earlier.repository, &earlier.id).await.unwrap();
     let unencrypted = crate::in_memory(&ranged.chain);
     ranged.chain.verified_backup(&unencrypted, "prod").await;
     summarize(&unencrypted).await.unwrap();
@@ -195,9 +204,9 @@ async fn object_that_is_written_again_gives_the_same_results() {
     // A repair gives the object another nonce.
     let (object, path) = archived.object(2);
     let (content, before) =
-        (archived.repository.get(&object).await.unwrap(), archived.stored(2).await);
+        (archived.repository.blobs().get(&object).await.unwrap(), archived.stored(2).await);
     archived.store.delete(&path).await.unwrap();
-    archived.repository.put_object(content).await.unwrap();
+    archived.repository.blobs().write(content).await.unwrap();
     assert!(archived.stored(2).await != before);
     assert!(question(&archived.repository).await == (expected.clone(), 0));
 

@@ -10,19 +10,23 @@ use crate::{
     reader::{Served, chain_of},
     retention::command,
 };
-use cretoai_backup::{
+use cretoai_backup::anchors::Anchorer;
+use cretoai_bucket::{
     BackupError,
-    anchors::Anchorer,
-    bucket::Bucket,
-    file::{export, import},
-    history::Trust,
-    point::Point,
-    prune::prune_at,
-    repository::Paging,
+    backend::bucket::Bucket,
+    commands::{
+        delete::delete_backup,
+        file::{export, import},
+        prune::prune_at,
+        restore::{open_view, replay_selection, restore},
+        trash::lose_object,
+        verify::verify,
+    },
+    format::point::Point,
+    listing::Paging,
+    replay::timeline::Retained,
     repository::Repository,
-    restore::{open_view, replay_selection, restore},
-    timeline::Retained,
-    verify::verify,
+    trust::Trust,
 };
 use cretoai_types::Sequence;
 use cretoai_verify::anchor::Anchor;
@@ -32,7 +36,8 @@ use jiff::{SignedDuration, Timestamp};
 async fn backed_up() -> (Mock, Chain, Repository, Vec<String>) {
     let (mock, chain) = (Mock::start("access-key").await, chain_of(4));
     let repository = bucket("chains", &mock.url).repository(chain.id).unwrap();
-    let manifest = repository.manifest(&chain.verified_backup(&repository, "prod").await).await;
+    let manifest =
+        repository.backups().manifest(&chain.verified_backup(&repository, "prod").await).await;
     let names = manifest.unwrap().segments.into_iter().map(|segment| segment.object.name());
     let paths = names.map(|name| format!("some/team a/{}/objects/{name}", chain.id)).collect();
     (mock, chain, repository, paths)
@@ -57,7 +62,7 @@ async fn read_only_programs_report_damage_and_restore_after_it() {
     assert_eq!(restored(&repository).await, (4, 2));
 
     mock.state().objects.insert(paths[1].clone(), intact);
-    assert!(repository.recheck_unmarked().await.unwrap());
+    assert!(repository.blobs().recheck_unmarked().await.unwrap());
     assert_eq!(Served::start(&repository).await.problem().await, "");
 }
 
@@ -67,7 +72,7 @@ async fn reader_and_restore_take_the_copy_under_the_old_key_for_a_damaged_one() 
     let keyed = Bucket { encryption_key: Some("7".repeat(64)), ..bucket("chains", &mock.url) };
     let repository = keyed.repository(chain.id).unwrap();
     chain.grow(1, 0).verified_backup(&repository, "prod").await;
-    let copy = format!("{}.{}", paths[1], repository.key_id().unwrap());
+    let copy = format!("{}.{}", paths[1], repository.keys().current_id().unwrap());
     let reader = Served::start(&keyed.repository(chain.id).unwrap()).await;
     mock.state().objects.remove(&copy).unwrap();
     reader.get("records/2").await.success().unwrap();
@@ -108,17 +113,17 @@ async fn restore_point_that_retired_keys_signed_is_refused() {
     let repository = in_memory(&real);
     let backup = async |chain: &Chain| {
         let id = chain.backup(&repository, "prod").await.unwrap().id;
-        let manifest = repository.manifest(&id).await.unwrap();
-        repository.withdraw(&id).await.unwrap();
+        let manifest = repository.backups().manifest(&id).await.unwrap();
+        delete_backup(&repository, &id).await.unwrap();
         manifest
     };
     let (forged, mut manifest) = (backup(fork.grow(1, 2)).await, backup(&real).await);
     manifest.segments[1] = forged.segments[1];
-    let id = repository.publish(&manifest).await.unwrap();
+    let id = repository.manifests().publish(&manifest).await.unwrap();
     let pinned = repository.with_trust(Trust { pin: Some(real.pin()), confirmed: None });
     let to_fork = || restore(&pinned, &id, None, Some(Point::Sequence(2)), Vec::new());
     assert!(matches!(to_fork().await, Err(BackupError::Refused { .. })));
-    pinned.lose_object(&manifest.segments[2].object.name()).await.unwrap();
+    lose_object(&pinned, &manifest.segments[2].object.name()).await.unwrap();
     assert!(matches!(to_fork().await, Err(BackupError::Missing(_))));
 }
 
@@ -126,11 +131,15 @@ async fn restore_point_that_retired_keys_signed_is_refused() {
 async fn manifest_has_pages_from_protocol_3_on_and_keeps_its_id_through_a_file() {
     let mut chain = chain_of(24);
     let repository = in_memory(&chain).scaled_down();
-    let old = repository.manifest(&chain.verified_backup(&repository, "prod").await).await.unwrap();
+    let old = repository
+        .backups()
+        .manifest(&chain.verified_backup(&repository, "prod").await)
+        .await
+        .unwrap();
     assert_eq!((old.version, old.pages.len()), (2, 0));
 
     let id = chain.raise().verified_backup(&repository, "prod").await;
-    let new = repository.manifest(&id).await.unwrap();
+    let new = repository.backups().manifest(&id).await.unwrap();
     assert_eq!((new.version, new.id()), (3, id.clone()));
     assert!(!new.pages.is_empty() && new.segments.starts_with(&old.segments));
 
@@ -184,8 +193,8 @@ async fn restore_falls_back_to_an_older_backup_if_no_object_has_a_checkpoint() {
     let repository = in_memory(&chain);
     chain.grow(2, 0).drop_certificate().verified_backup(&repository, "prod").await;
     let newest = chain.grow(2, 0).verified_backup(&repository, "prod").await;
-    let lost = repository.manifest(&newest).await.unwrap().segments.pop().unwrap();
-    repository.lose_object(&lost.object.name()).await.unwrap();
+    let lost = repository.backups().manifest(&newest).await.unwrap().segments.pop().unwrap();
+    lose_object(&repository, &lost.object.name()).await.unwrap();
     let to = |point| restore(&repository, "latest", None, point, Vec::new());
     let refused = to(None).await;
     assert!(matches!(refused, Err(BackupError::Unreadable { sequence: 2, .. })), "{refused:?}");
@@ -199,13 +208,13 @@ async fn prune_without_the_key_keeps_the_certificates_of_the_records_that_it_kee
     let keyed = Bucket { encryption_key: Some("7".repeat(64)), ..keyless.clone() };
     let repository = keyed.repository(chain.id).unwrap();
     let old = chain.grow(1, 0).verified_backup(&repository, "prod").await;
-    let old = repository.manifest(&old).await.unwrap();
+    let old = repository.backups().manifest(&old).await.unwrap();
     chain.grow(1, 0).verified_backup(&repository, "prod").await;
     let later = Timestamp::now() + SignedDuration::from_hours(72);
     prune_at(&keyless.repository(chain.id).unwrap(), KEEP_ONE, None, <_>::default(), later).await;
-    assert_eq!(repository.backups().await.unwrap().len(), 1);
+    assert_eq!(repository.backups().list().await.unwrap().len(), 1);
     for object in old.objects() {
-        repository.get(object).await.unwrap();
+        repository.blobs().get(object).await.unwrap();
     }
 }
 
@@ -216,8 +225,8 @@ async fn increments_stand_in_for_the_start_of_a_lost_object() {
     nodes.serve(chain.grow(2, 0));
     archiver.round().await.unwrap();
     let newest = chain.drop_certificate().grow(2, 0).verified_backup(&repository, "prod").await;
-    let lost = repository.manifest(&newest).await.unwrap().segments.pop().unwrap();
-    repository.lose_object(&lost.object.name()).await.unwrap();
+    let lost = repository.backups().manifest(&newest).await.unwrap().segments.pop().unwrap();
+    lose_object(&repository, &lost.object.name()).await.unwrap();
     let problem = Served::start(&repository).await.problem().await;
     assert!(problem.contains("records 5 to 6"), "{problem}");
 }
@@ -233,8 +242,8 @@ async fn latest_names_a_damaged_increment_although_another_backup_stands_in() {
     Cluster::of(chain.grow(1, 0)).archiver(&repository).round().await.unwrap();
     let increment = mock.state().objects.keys().find(|path| path.contains("/continuous/")).cloned();
     zero(&mock, &increment.unwrap());
-    let lost = repository.manifest(&whole).await.unwrap().segments[0];
-    repository.lose_object(&lost.object.name()).await.unwrap();
+    let lost = repository.backups().manifest(&whole).await.unwrap().segments[0];
+    lose_object(&repository, &lost.object.name()).await.unwrap();
 
     let to = |point| restore(&repository, "latest", None, point, Vec::new());
     let refused = to(None).await;
@@ -272,7 +281,7 @@ async fn lazy_restore_equals_an_eager_one_and_needs_only_its_own_pages() {
         }
     }
 
-    let needed = repository.manifest(&id).await.unwrap().pages[1];
+    let needed = repository.backups().manifest(&id).await.unwrap().pages[1];
     mock.state()
         .objects
         .retain(|path, _| !path.contains("/pages/") || path.ends_with(&needed.hash.to_string()));
@@ -294,8 +303,8 @@ async fn backup_that_stands_in_for_the_end_does_not_shorten_the_start() {
         chain.verified_backup(&repository, cluster).await;
         chain.grow(1, 0).first = 1;
         let whole = chain.verified_backup(&repository, "prod").await;
-        let lost = repository.manifest(&whole).await.unwrap().segments.pop().unwrap();
-        repository.lose_object(&lost.object.name()).await.unwrap();
+        let lost = repository.backups().manifest(&whole).await.unwrap().segments.pop().unwrap();
+        lose_object(&repository, &lost.object.name()).await.unwrap();
         let restored = restore(&repository, "latest", None, Some(Point::Sequence(5)), Vec::new())
             .await
             .unwrap();

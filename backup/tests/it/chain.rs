@@ -6,12 +6,14 @@ use bytes::Bytes;
 use cretoai_archive::{
     BlockEncoder, ChainProof, Frame, Increment, Lineage, OrderedVertex, Tail, TailRecord,
 };
-use cretoai_backup::{
+use cretoai_backup::archiver::LiveSource;
+use cretoai_bucket::{
     BackupError,
-    archiver::LiveSource,
-    create::{ArchiveSource, Created, Subject, create},
+    commands::{
+        create::{ArchiveSource, Created, Subject, create},
+        verify::verify,
+    },
     repository::Repository,
-    verify::verify,
 };
 use cretoai_control::{archive::ArchiveInfo, client::ControlError, keys::SecretKey};
 use cretoai_types::{

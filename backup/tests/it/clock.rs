@@ -1,7 +1,6 @@
 //! Wall clocks that a test sets.
 
-use cretoai_backup::repository::Repository;
-use cretoai_bucket::clock::Clock;
+use cretoai_bucket::{clock::Clock, repository::Repository};
 use jiff::Timestamp;
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;

@@ -3,15 +3,17 @@
 use crate::{KEEP_ONE, bucket, chain::Chain, ids, in_memory, mock::Mock, prune_increments};
 use async_trait::async_trait;
 use bytes::Bytes;
-use cretoai_backup::{
+use cretoai_backup::archiver::{Archiver, LiveSource, Nodes};
+use cretoai_bucket::{
     BackupError,
-    archiver::{Archiver, LiveSource, Nodes},
-    bucket::Bucket,
-    point::Point,
-    prune::prune,
+    backend::bucket::Bucket,
+    commands::{
+        prune::prune,
+        restore::{open_view, replay_selection, restore},
+    },
+    format::point::Point,
+    replay::timeline::Retained,
     repository::Repository,
-    restore::{open_view, replay_selection, restore},
-    timeline::Retained,
 };
 use cretoai_control::client::ControlError;
 use std::{
@@ -93,13 +95,17 @@ async fn increments_cross_epochs_restore_to_any_checkpoint_and_are_merged() {
         let part = restore(&repository, "latest", None, point, Vec::new()).await.unwrap();
         assert_eq!(part.sequence, sequence);
     }
-    let count = repository.increments(None).await.unwrap().len();
+    let count = repository.increments().list_with_key(None).await.unwrap().len();
     assert!(archiver.round().await.unwrap());
-    assert_eq!(repository.increments(None).await.unwrap().len(), count, "an idle chain");
+    assert_eq!(
+        repository.increments().list_with_key(None).await.unwrap().len(),
+        count,
+        "an idle chain"
+    );
 
     archiver.merge().await.unwrap();
     prune_increments(&repository).await;
-    assert_eq!(repository.increments(None).await.unwrap(), []);
+    assert_eq!(repository.increments().list_with_key(None).await.unwrap(), []);
     assert_eq!((ids(&repository).await.len(), restored(&repository).await), (1, (9, 9)));
 }
 
@@ -117,7 +123,15 @@ async fn two_archivers_and_a_scheduled_backup_overlap_without_harm() {
     assert!(first.round().await.unwrap() && second.round().await.unwrap());
     assert_eq!(prune(&repository, KEEP_ONE, Some(&scheduled), &[]).await.failure, None);
     prune_increments(&repository).await;
-    assert!(repository.increments(None).await.unwrap().iter().all(|name| name.last == 7));
+    assert!(
+        repository
+            .increments()
+            .list_with_key(None)
+            .await
+            .unwrap()
+            .iter()
+            .all(|name| name.last == 7)
+    );
     assert_eq!(restored(&repository).await, (7, 7));
     first.merge().await.unwrap();
     nodes.serve(chain.grow(1, 0));
@@ -174,7 +188,9 @@ async fn lost_increment_makes_latest_start_late_until_the_archiver_writes_it_aga
     let (mut chain, nodes, archiver) = started(&repository).await;
     nodes.serve(chain.grow(1, 0).grow(1, 0).grow(1, 0));
     archiver.round().await.unwrap();
-    let lost = repository.increments(repository.key_id()).await.unwrap()[1].to_string();
+    let lost = repository.increments().list_with_key(repository.keys().current_id()).await.unwrap()
+        [1]
+    .to_string();
     mock.state().objects.retain(|key, _| !key.ends_with(&lost));
     let to = async |point| restore(&repository, "latest", None, point, Vec::new()).await;
     let late = to(None).await.unwrap();
@@ -218,17 +234,16 @@ async fn merge_skips_a_lagging_node_and_an_open_restore_survives_it() {
     let lagging = chain.clone();
     nodes.serve(chain.grow(3, 0));
     assert!(archiver.round().await.unwrap());
-    let timeline =
-        open_view(&repository, "latest", None, cretoai_backup::repository::Paging::Eager)
-            .await
-            .unwrap();
+    let timeline = open_view(&repository, "latest", None, cretoai_bucket::listing::Paging::Eager)
+        .await
+        .unwrap();
     nodes.serve(&lagging);
     let error = archiver.merge().await.unwrap_err().to_string();
     assert!(error.contains("has not reached sequence 5"), "{error}");
     nodes.set(3, chain.clone());
     archiver.merge().await.unwrap();
     prune_increments(&repository).await;
-    assert_eq!(repository.increments(None).await.unwrap(), []);
+    assert_eq!(repository.increments().list_with_key(None).await.unwrap(), []);
     let restore = replay_selection(&repository, timeline, None, Retained::default());
     assert_eq!(restore.await.unwrap().sequence, 5);
 }

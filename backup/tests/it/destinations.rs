@@ -9,11 +9,18 @@ use crate::{
 };
 use cretoai_backup::{
     archiver::{AgeSettings, Archiver},
-    inventory::{Inventory, accept_loss, copy, copy_settled_anchor_logs},
     jobs,
-    key::BackupKey,
+};
+use cretoai_bucket::{
+    commands::{
+        copy::{copy, copy_settled_anchor_logs},
+        delete::delete_backup,
+        verify::verify_with,
+    },
+    format::key::BackupKey,
+    inventory::{Inventory, accept_loss},
+    replay::reread::Reread,
     repository::Repository,
-    verify::{Reread, verify_with},
 };
 use cretoai_control::archiver::ArchiverStatus;
 use futures::TryStreamExt;
@@ -97,7 +104,7 @@ async fn history_arrives_once_and_a_restart_brings_back_nothing_that_was_pruned(
     Cluster::of(&chain).archiver(&new).merge().await.unwrap();
     assert_eq!(restored(&new).await, (7, 7));
     let copied = ids(&old).await.remove(0);
-    new.withdraw(&copied).await.unwrap();
+    delete_backup(&new, &copied).await.unwrap();
     assert!(receive(&chain, &old, &new).await.history_received);
     assert!(!ids(&new).await.contains(&copied));
 }
@@ -126,7 +133,8 @@ async fn age_in_force_reaches_a_destination_that_needs_no_record_of_the_earlier_
 async fn destination_with_a_hole_is_kept_until_that_is_repaired_or_accepted() {
     for is_repaired in [true, false] {
         let (store, chain, old) = earlier().await;
-        let name = old.manifest(&ids(&old).await[0]).await.unwrap().segments[2].object.name();
+        let name =
+            old.backups().manifest(&ids(&old).await[0]).await.unwrap().segments[2].object.name();
         let path = Path::from(format!("{}/objects/{name}", chain.id));
         store.rename(&path, &"aside".into()).await.unwrap();
         let new = encrypted(&Arc::default(), &chain);
@@ -161,7 +169,7 @@ async fn archiver_encrypts_the_history_of_an_unencrypted_destination() {
     chain.first = 6;
 
     assert!(receive(&chain, &old, &new).await.history_received);
-    assert!(new.objects().await.unwrap().keys().all(|name| name.contains('.')));
+    assert!(new.blobs().list().await.unwrap().keys().all(|name| name.contains('.')));
     assert_eq!(Inventory::open(&new).await.unwrap().holes(), []);
 }
 
@@ -170,12 +178,12 @@ async fn copy_writes_nothing_unencrypted_of_any_chain_to_a_destination_with_a_ke
     let mut ancestor = chain_of(12);
     let source = crate::in_memory(ancestor.raise()).scaled_down();
     let held = ancestor.survivor(2).verified_backup(&source, "prod").await;
-    source.hold(&held).await.unwrap();
+    source.backups().hold(&held).await.unwrap();
     let mut chain = ancestor.restored();
     chain.grow(1, 0).first = 14;
     let source = source.of_chain(chain.id);
     chain.verified_backup(&source, "prod").await;
-    source.put_client_list("1 mac\n{}").await.unwrap();
+    source.documents().write_client_list("1 mac\n{}").await.unwrap();
     Cluster::of(chain.grow(1, 0)).archiver(&source).round().await.unwrap();
 
     let store = Arc::<InMemory>::default();
@@ -183,7 +191,7 @@ async fn copy_writes_nothing_unencrypted_of_any_chain_to_a_destination_with_a_ke
     assert!(copy(&source, &open()).await.unwrap().objects > 14);
     assert_eq!(copy(&source, &open()).await.unwrap().objects, 0, "a repeated copy");
 
-    let key = open().key_id().unwrap().to_string();
+    let key = open().keys().current_id().unwrap().to_string();
     let listed: Vec<ObjectMeta> = store.list(None).try_collect().await.unwrap();
     for directory in ["objects", "replicas", "continuous", "tails", "clients"] {
         let paths = listed.iter().map(|found| found.location.as_ref());
@@ -196,14 +204,14 @@ async fn copy_writes_nothing_unencrypted_of_any_chain_to_a_destination_with_a_ke
     assert_eq!((report.checked.first, report.problems), (1, vec![]));
     assert_eq!(restored(&open()).await, restored(&source).await);
     let earlier = open().of_chain(ancestor.id);
-    assert_eq!(Vec::from_iter(earlier.held().await.unwrap()), ids(&earlier).await);
-    assert_eq!(open().client_list().await.unwrap().unwrap(), "1 mac\n{}");
+    assert_eq!(Vec::from_iter(earlier.markers().held().await.unwrap()), ids(&earlier).await);
+    assert_eq!(open().documents().client_list().await.unwrap().unwrap(), "1 mac\n{}");
 }
 
 #[tokio::test]
 async fn verification_reads_a_tools_copy_although_that_has_kept_the_times() {
     let (store, mut chain, old) = earlier().await;
-    let name = old.manifest(&ids(&old).await[0]).await.unwrap().segments[2].object.name();
+    let name = old.backups().manifest(&ids(&old).await[0]).await.unwrap().segments[2].object.name();
     let path = Path::from(format!("{}/objects/{name}", chain.id));
     let size = store.head(&path).await.unwrap().size as usize;
     store.put(&path, vec![0; size].into()).await.unwrap();

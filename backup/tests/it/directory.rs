@@ -1,7 +1,7 @@
 //! A directory as a bucket.
 
 use crate::{bucket, chain::Chain, exercise};
-use cretoai_backup::bucket::Bucket;
+use cretoai_bucket::backend::bucket::Bucket;
 use futures::TryStreamExt;
 
 fn directory(url: &str) -> Bucket {

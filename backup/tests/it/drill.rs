@@ -5,13 +5,15 @@ use crate::{
     ids,
     reader::{chain_of, encrypted},
 };
-use cretoai_backup::{
-    drill::{Drilled, drill},
-    extract::extract_view,
+use cretoai_bucket::{
+    commands::{
+        drill::{Drilled, drill},
+        extract::extract_view,
+    },
     inventory::accept_loss,
-    repository::Paging,
+    listing::Paging,
+    replay::timeline::TimelineView,
     repository::Repository,
-    timeline::TimelineView,
 };
 use cretoai_verify::extract::Scope;
 use object_store::{ObjectStoreExt, memory::InMemory, path::Path};
@@ -22,7 +24,7 @@ async fn restored() -> (Arc<InMemory>, Repository, Vec<Path>) {
     let (store, ancestor) = (Arc::default(), chain_of(6));
     let old = encrypted(&store, &ancestor);
     ancestor.verified_backup(&old, "prod").await;
-    let segments = old.manifest(&ids(&old).await[0]).await.unwrap().segments;
+    let segments = old.backups().manifest(&ids(&old).await[0]).await.unwrap().segments;
     let names = segments.iter().map(|segment| segment.object.name());
     let objects = names.map(|name| format!("{}/objects/{name}", ancestor.id).into()).collect();
     let mut chain: Chain = ancestor.restored();

@@ -14,7 +14,7 @@ async fn leaked(chain: &Chain) -> (Disk, String, String) {
     let mut disk = Disk::new(chain);
     let id = disk.back_up(chain).await;
     summarize(&disk.open()).await.unwrap();
-    let key = disk.open().key_id().unwrap().to_string();
+    let key = disk.open().keys().current_id().unwrap().to_string();
     disk.keys.reverse();
     (disk, key, id)
 }
@@ -63,7 +63,7 @@ async fn held_backup_and_client_list_keep_their_key_and_are_named() {
     let chain = chain_of(2);
     let (mut disk, key, id) = leaked(&chain).await;
     disk.keys.reverse();
-    disk.open().put_client_list("1 mac\n{}").await.unwrap();
+    disk.open().documents().write_client_list("1 mac\n{}").await.unwrap();
     disk.keys.reverse();
     disk.run(&format!("hold {id}")).await;
     disk.back_up(&chain).await;

@@ -1,7 +1,7 @@
 //! A new archive needs a key, or its owner's word that it has none.
 
 use crate::{bucket, chain::Chain, run};
-use cretoai_backup::{bucket::Bucket, file};
+use cretoai_bucket::{backend::bucket::Bucket, commands::file};
 use std::{path::Path, time::Duration};
 use tempfile::TempDir;
 

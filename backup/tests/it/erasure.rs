@@ -10,17 +10,18 @@ use crate::{
 };
 use async_trait::async_trait;
 use bytes::Bytes;
-use cretoai_backup::{
+use cretoai_backup::{archiver::Archiver, reader::summarize};
+use cretoai_bucket::{
     BackupError,
-    archiver::Archiver,
-    bucket::Bucket,
-    file,
-    point::Point,
-    reader::summarize,
-    repository::Paging,
+    backend::bucket::Bucket,
+    commands::{
+        file,
+        restore::{Request, RestoreSink, open_view, restore, run_preflight},
+        trash::lose_object,
+    },
+    format::{point::Point, view::Part},
+    listing::Paging,
     repository::Repository,
-    restore::{Request, RestoreSink, open_view, restore, run_preflight},
-    view::Part,
 };
 use cretoai_control::{
     archive::{RestorePlan, Restored},
@@ -161,7 +162,7 @@ async fn lost_order_is_derived_from_its_record_or_withholds_content_until_it_is_
     let repository = process(&mock, &chain);
     let mut timeline = open_view(&repository, "latest", None, Paging::Eager).await.unwrap();
     let Some(Part::Object(record)) = timeline.manifest.parts.pop() else { panic!("no object") };
-    repository.lose_object(&record.object.name()).await.unwrap();
+    lose_object(&repository, &record.object.name()).await.unwrap();
     assert_eq!(reader().await.code("entries?to=3").await, "history_damaged");
     assert_eq!(reader().await.probes.get(PATH, TIMEOUT).await.unwrap().status, 503);
     let refused = restore(&repository, &before, None, None, Vec::new()).await;
@@ -297,7 +298,7 @@ async fn plaintext_order_without_its_record_outlives_the_first_key() {
     let repository = process(&mock, &chain);
     let mut timeline = open_view(&repository, "latest", None, Paging::Eager).await.unwrap();
     let Some(Part::Object(record)) = timeline.manifest.parts.pop() else { panic!("no object") };
-    repository.lose_object(&record.object.name()).await.unwrap();
+    lose_object(&repository, &record.object.name()).await.unwrap();
     let keyed = Bucket { encryption_key: Some("7".repeat(64)), ..bucket("chains", &mock.url) };
     let restored =
         restore(&keyed.repository(chain.id).unwrap(), &before, None, None, Vec::new()).await;

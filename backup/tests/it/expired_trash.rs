@@ -6,12 +6,15 @@ use crate::{
     trash::{DAY, Disk},
 };
 use cretoai_archive_rules::status::CUTOFF_DISPUTED;
-use cretoai_backup::{
-    archiver::AgeSettings,
-    objections::note_annotated_holds,
-    repository::{ExpirySettings, TrashWatch},
+use cretoai_backup::archiver::AgeSettings;
+use cretoai_bucket::commands::{
+    expire::{
+        oldest::{Keeper, OldestWatch},
+        watch::TrashWatch,
+    },
+    holds::note_annotated_holds,
 };
-use cretoai_bucket::oldest::{Keeper, OldestWatch};
+use cretoai_trash::Settings as ExpirySettings;
 use jiff::{Timestamp, tz::Offset};
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, fs};

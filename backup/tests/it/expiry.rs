@@ -12,25 +12,33 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use cretoai_archive_rules::status::AGE_UNCONFIRMED;
 use cretoai_backup::{
-    BackupError,
     archiver::{AgeSettings, Archiver, LiveSource},
-    bucket::Bucket,
-    create::{Subject, create},
-    extract::extract_view,
-    inventory::Inventory,
-    key::BackupKey,
-    prune::{Request, Tracked, prune, prune_at},
     reader::{Reader, summarize},
-    repository::Paging,
-    repository::{EmptyNow, ExpirySettings, Repository},
-    timeline::TimelineView,
-    verify::verify,
+};
+use cretoai_bucket::{
+    BackupError,
+    backend::bucket::Bucket,
+    commands::{
+        create::{Subject, create},
+        delete::delete_backup,
+        expire::{ancestors::remove_expired_ancestors, withdrawal::withdraw_cutoff},
+        extract::extract_view,
+        prune::{Request, Tracked, prune, prune_at},
+        trash::lose_object,
+        verify::{mark_verified, verify},
+    },
+    format::key::BackupKey,
+    inventory::Inventory,
+    listing::Paging,
+    replay::timeline::TimelineView,
+    repository::Repository,
 };
 use cretoai_control::{
     archiver::{CUTOFF_TOPIC, Cutoff, PruningStatus, SetWatermark, Watermark},
     client::ControlError,
 };
 use cretoai_http_api::ReadBackend;
+use cretoai_trash::{EmptyNow, Settings as ExpirySettings};
 use cretoai_verify::extract::Scope;
 use jiff::{Timestamp, civil::date};
 use object_store::{ObjectStoreExt, memory::InMemory};
@@ -136,8 +144,9 @@ impl<M: Sync> World<M> {
         TimelineView::load(&self.repository, "latest", Paging::Eager).await.unwrap()
     }
 
-    async fn oldest_object(&self) -> cretoai_backup::manifest::Object {
-        self.repository.manifest(&self.latest().await.id).await.unwrap().segments[0].object
+    async fn oldest_object(&self) -> cretoai_bucket::format::manifest::Object {
+        self.repository.backups().manifest(&self.latest().await.id).await.unwrap().segments[0]
+            .object
     }
 
     async fn scheduled_backup(&self) -> String {
@@ -158,14 +167,14 @@ pub async fn check_expiry(bucket: &Bucket) {
     let oldest = world.oldest_object().await;
     world.expire().await.unwrap();
     assert_eq!(restored(repository).await, (13, 7));
-    repository.get(&oldest).await.expect("a backup within its retention stays whole");
+    repository.blobs().get(&oldest).await.expect("a backup within its retention stays whole");
     // The node still has all records, and must not bring them back.
     let next = world.scheduled_backup().await;
     // An object stays for a day after it was written.
     let tomorrow = Timestamp::now() + Duration::from_hours(25);
     let pruned = prune_at(repository, KEEP_ONE, Some(&next), Tracked::default(), tomorrow).await;
     assert_eq!(pruned.backups, [scheduled]);
-    assert!(repository.get(&oldest).await.unwrap_err().is_lost());
+    assert!(repository.blobs().get(&oldest).await.unwrap_err().is_lost());
 
     let archiver = world.archiver();
     assert!(archiver.round().await.unwrap());
@@ -189,7 +198,7 @@ pub async fn check_expiry(bucket: &Bucket) {
     let ring = bucket.encryption_key.iter().map(|key| BackupKey::read(key).unwrap()).collect();
     let created = chain.backup(&rotated.clone().with_old_keys(ring), "prod").await.unwrap();
     assert_eq!((created.first, created.expired), (7, Some(6)));
-    assert_eq!(rotated.cutoff("prod").await.unwrap(), Some(*cutoff));
+    assert_eq!(rotated.cutoffs().newest("prod").await.unwrap(), Some(*cutoff));
 }
 
 #[tokio::test(start_paused = true)]
@@ -214,7 +223,7 @@ async fn idle_reader_notices_a_withdrawn_cutoff_within_minutes() {
     tokio::spawn(async move { reader.follow().await });
     tokio::time::sleep(Duration::from_mins(10)).await;
     assert_eq!(backend.first().unwrap().0, 7);
-    world.repository.withdraw_cutoff("prod").await.unwrap();
+    withdraw_cutoff(&world.repository, "prod").await.unwrap();
     tokio::time::sleep(Duration::from_mins(3)).await;
     assert_eq!(backend.first().unwrap().0, 1);
 }
@@ -231,14 +240,14 @@ async fn one_clock_that_is_ahead_expires_nothing() {
 async fn hold_missing_log_entry_or_shared_prefix_blocks_expiry() {
     let mut world = World::new().await;
     let id = world.latest().await.id;
-    world.repository.hold(&id).await.unwrap();
+    world.repository.backups().hold(&id).await.unwrap();
     assert!(world.expire().await.unwrap_err().to_string().contains("is held"));
-    world.repository.release(&id).await.unwrap();
+    world.repository.markers().release(&id).await.unwrap();
     world.node.is_byzantine = true;
     assert!(world.expire().await.unwrap_err().to_string().contains("did not log"));
     world.node.chain.lock().await.verified_backup(&world.repository, "other").await;
     assert!(world.expire().await.unwrap_err().to_string().contains("its own prefix"));
-    assert_eq!(world.repository.cutoff("prod").await.unwrap(), None);
+    assert_eq!(world.repository.cutoffs().newest("prod").await.unwrap(), None);
 }
 
 #[tokio::test]
@@ -257,10 +266,13 @@ async fn cutoff_of_another_history_drops_no_record() {
 async fn cutoff_counts_only_for_its_cluster_and_under_its_key() {
     let world = World::new().await;
     world.expire().await.unwrap();
-    assert_eq!(world.repository.cutoff("other").await.unwrap(), None);
+    assert_eq!(world.repository.cutoffs().newest("other").await.unwrap(), None);
     let keyed =
         Bucket { encryption_key: Some("5e".repeat(32)), ..bucket("chains", &world.mock.url) };
-    assert_eq!(keyed.repository(Chain::new().id).unwrap().cutoff("prod").await.unwrap(), None);
+    assert_eq!(
+        keyed.repository(Chain::new().id).unwrap().cutoffs().newest("prod").await.unwrap(),
+        None
+    );
 }
 
 #[tokio::test]
@@ -308,7 +320,11 @@ async fn wait_before_an_expiry_adds_up_across_restarts_and_starts_over_for_anoth
         let archiver = world.archiver().with_age(age(Some(days)));
         archiver.check_trash().await.unwrap();
         tokio::time::timeout(life, archiver.run_expiry(delay)).await.unwrap_err();
-        assert_eq!(world.repository.cutoff("prod").await.unwrap().is_some(), nth == 4, "{nth}");
+        assert_eq!(
+            world.repository.cutoffs().newest("prod").await.unwrap().is_some(),
+            nth == 4,
+            "{nth}"
+        );
     }
 }
 
@@ -326,7 +342,7 @@ async fn record_expires_only_if_it_is_old_both_before_and_after_the_wait() {
 
         let life = delay + Duration::from_mins(1);
         tokio::time::timeout(life, archiver.run_expiry(delay)).await.unwrap_err();
-        let cutoff = world.repository.cutoff("prod").await.unwrap();
+        let cutoff = world.repository.cutoffs().newest("prod").await.unwrap();
         assert_eq!(cutoff.is_some(), expires, "from {before} to {after}");
     }
 }
@@ -391,7 +407,7 @@ async fn archive_without_a_log_has_the_age_of_its_cutoff_and_goes_on_expiring_by
     world.grow_after(3).await;
 
     assert_eq!(problems_with(&world, unconfirmed(1)).await, [AGE_UNCONFIRMED]);
-    let cutoff = world.repository.cutoff("prod").await.unwrap().unwrap();
+    let cutoff = world.repository.cutoffs().newest("prod").await.unwrap().unwrap();
     assert!(cutoff.sequence > end.sequence);
     assert_eq!(cutoff.max_age_seconds, end.max_age_seconds);
     assert_eq!(problems_with(&world, unconfirmed(2)).await, [""; 0]);
@@ -421,8 +437,8 @@ async fn restored_world() -> (World<Arc<InMemory>>, Chain, Repository) {
 
 /// The last sequence of each object that a chain's first backup still has.
 async fn remaining(directory: &Repository) -> Vec<u64> {
-    let manifest = directory.manifest(&crate::ids(directory).await[0]).await.unwrap();
-    let listed = directory.objects().await.unwrap();
+    let manifest = directory.backups().manifest(&crate::ids(directory).await[0]).await.unwrap();
+    let listed = directory.blobs().list().await.unwrap();
     let present = manifest.segments.iter().filter(|one| listed.contains_key(&one.object.name()));
     present.map(|segment| segment.last).collect()
 }
@@ -463,13 +479,14 @@ async fn summary_that_has_outlived_an_ancestors_object_expires_too() {
     let archiver = world.archiver().with_ancestor_expiry(true);
     let before_ms = archiver.expire(MAX_AGE, Timestamp::MAX).await.unwrap().unwrap().before_ms;
     let kept = crate::reader::summaries(&world.mock, &ancestor).await;
-    let pruned = old.manifest(&crate::ids(&old).await[0]).await.unwrap().segments[0].object;
+    let pruned =
+        old.backups().manifest(&crate::ids(&old).await[0]).await.unwrap().segments[0].object;
     let orphan = format!("{}/summaries/span-{}", ancestor.id, pruned.name());
     world.mock.put(&orphan.into(), "the words of its events".into()).await.unwrap();
     assert_eq!(crate::reader::summaries(&world.mock, &ancestor).await.len(), kept.len() + 1);
 
     let inventory = Inventory::open(&world.repository).await.unwrap();
-    inventory.remove_expired_ancestors(before_ms).await.unwrap();
+    remove_expired_ancestors(&inventory, before_ms).await.unwrap();
     assert_eq!(crate::reader::summaries(&world.mock, &ancestor).await, kept);
 }
 
@@ -478,12 +495,12 @@ async fn ancestors_object_in_use_stays_although_a_manifest_names_it_for_expired_
     let (world, _, old) = restored_world().await;
     let archiver = world.archiver().with_ancestor_expiry(true);
     let cutoff = archiver.expire(MAX_AGE, Timestamp::MAX).await.unwrap().unwrap();
-    let mut wrong = old.manifest(&crate::ids(&old).await[0]).await.unwrap();
+    let mut wrong = old.backups().manifest(&crate::ids(&old).await[0]).await.unwrap();
     wrong.segments[0].object = wrong.segments[4].object;
     wrong.made_at += Duration::from_millis(1);
-    old.mark_verified(&old.publish(&wrong).await.unwrap()).await.unwrap();
+    mark_verified(&old, &old.manifests().publish(&wrong).await.unwrap()).await.unwrap();
     let inventory = Inventory::open(&world.repository).await.unwrap();
-    inventory.remove_expired_ancestors(cutoff.before_ms).await.unwrap();
+    remove_expired_ancestors(&inventory, cutoff.before_ms).await.unwrap();
     assert_eq!(remaining(&old).await, [8, 10, 12]);
 }
 
@@ -494,10 +511,10 @@ async fn hold_hole_running_original_or_clone_keeps_an_ancestors_objects() {
         let (world, mut ancestor, old) = restored_world().await;
         let id = crate::ids(&old).await.remove(0);
         match obstacle {
-            "is held" => old.hold(&id).await.unwrap(),
+            "is held" => old.backups().hold(&id).await.unwrap(),
             "is missing" => {
-                let object = old.manifest(&id).await.unwrap().segments[4].object;
-                old.lose_object(&object.name()).await.unwrap();
+                let object = old.backups().manifest(&id).await.unwrap().segments[4].object;
+                lose_object(&old, &object.name()).await.unwrap();
             }
             "several clusters" => drop(ancestor.verified_backup(&old, "other").await),
             "may still run" => drop(ancestor.verified_backup(&old, "prod").await),
@@ -510,7 +527,7 @@ async fn hold_hole_running_original_or_clone_keeps_an_ancestors_objects() {
         let archiver = world.archiver().with_ancestor_expiry(true);
         let error = archiver.expire(MAX_AGE, Timestamp::MAX).await.unwrap_err();
         assert!(format!("{error:#}").contains(obstacle), "{error:#}");
-        assert_eq!(world.repository.cutoff("prod").await.unwrap(), None);
+        assert_eq!(world.repository.cutoffs().newest("prod").await.unwrap(), None);
         assert_eq!(remaining(&old).await[..3], [2, 4, 6]);
     }
 }
@@ -528,7 +545,7 @@ async fn restored_chain_inherits_the_cutoff_and_a_clone_keeps_its_own_records() 
     let inventory = Inventory::open(&directory(&clone)).await.unwrap();
     assert_eq!((inventory.first(), inventory.last(), inventory.holes()), (3, 6, vec![]));
 
-    world.repository.withdraw(&crate::ids(&world.repository).await[0]).await.unwrap();
+    delete_backup(&world.repository, &crate::ids(&world.repository).await[0]).await.unwrap();
     let mut restored = world.node.chain.lock().await.restored();
     restored.grow(1, 1).first = 7;
     restored.verified_backup(&directory(&restored), "prod").await;
@@ -538,7 +555,7 @@ async fn restored_chain_inherits_the_cutoff_and_a_clone_keeps_its_own_records() 
         let start = (inventory.first(), inventory.starts_at_cutoff(), inventory.holes());
         assert_eq!(start, (7, true, vec![]), "{is_ancestor_gone}");
         for id in crate::ids(&world.repository).await {
-            world.repository.withdraw(&id).await.unwrap();
+            delete_backup(&world.repository, &id).await.unwrap();
         }
     }
 }
@@ -557,6 +574,6 @@ async fn tail_stays_until_its_last_record_expires() {
     let expiry = ExpirySettings { max_age_days: Some(1), ..ExpirySettings::default() };
     let request =
         Request { retention: KEEP_ONE, verified: None, tracked: Tracked::default(), expiry };
-    cretoai_backup::prune::run(&emptying, request, Timestamp::now()).await;
+    cretoai_bucket::commands::prune::run(&emptying, request, Timestamp::now()).await;
     assert_eq!(["5-6-6-", "5-7-7-"].map(copies), [0, 2]);
 }

@@ -11,20 +11,24 @@ use crate::{
 };
 use async_trait::async_trait;
 use bytes::Bytes;
-use cretoai_backup::{
-    archiver::LiveSource,
+use cretoai_backup::{archiver::LiveSource, jobs::check};
+use cretoai_bucket::{
+    commands::{
+        delete::delete_backup,
+        prune::prune_at,
+        restore::restore,
+        trash::discard,
+        verify::{verify, verify_within},
+    },
     inventory::{Inventory, accept_loss},
-    jobs::check,
-    prune::prune_at,
-    repository::{Consent, Repository, discard},
-    restore::restore,
-    verify::{verify, verify_within},
+    repository::Repository,
 };
 use cretoai_control::{
     archiver::{PruningStatus, SetWatermark},
     client::ControlError,
 };
 use cretoai_erasure::Verb;
+use cretoai_trash::Consent;
 use jiff::{SignedDuration, Timestamp};
 use object_store::{ObjectStoreExt, path::Path};
 use std::sync::{Arc, Mutex};
@@ -86,7 +90,7 @@ async fn failing_object_is_named_and_kept_until_it_reads_again() {
     store.faults().failing.insert(path.clone());
     let holes = check(&store.process(&chain), false).await.unwrap().checked.holes;
     assert_eq!(Vec::from_iter(holes.iter().map(|hole| hole.first..=hole.last)), [2..=2]);
-    assert_eq!(store.process(&chain).failing_objects().await.unwrap(), [path.to_string()]);
+    assert_eq!(store.process(&chain).marks().failing_objects().await.unwrap(), [path.to_string()]);
     let late = restore(&store.process(&chain), "latest", None, None, Vec::new()).await.unwrap();
     assert_eq!((late.first, late.sequence, late.warning.is_some()), (Some(3), 4, true));
 
@@ -112,14 +116,14 @@ async fn failure_mark_of_release_0_6_is_read() {
     let (directory, object) = path.as_ref().rsplit_once("/objects/").unwrap();
     let mark = format!("{directory}/unreadable/failing-{}.objects.{object}", chain.id);
     store.put(&Path::parse(mark).unwrap(), "2025-01-01T00:00:00Z".into()).await.unwrap();
-    assert_eq!(store.process(&chain).failing_objects().await.unwrap(), [path.to_string()]);
+    assert_eq!(store.process(&chain).marks().failing_objects().await.unwrap(), [path.to_string()]);
 }
 
 #[tokio::test]
 async fn failing_copy_of_a_manifest_or_of_certificates_stops_nothing() {
     for directory in ["backups", "catalog", "objects", "replicas", "verified"] {
         let (store, mut chain, id, _) = backed_up().await;
-        let lineage = store.process(&chain).manifest(&id).await.unwrap().lineage.name();
+        let lineage = store.process(&chain).backups().manifest(&id).await.unwrap().lineage.name();
         let mut paths = store.paths(&chain, directory).await;
         paths.retain(|path| directory != "objects" || path.filename() == Some(&lineage));
         store.faults().failing.extend(paths);
@@ -151,7 +155,7 @@ async fn failing_order_of_an_ancestor_does_not_stop_the_first_backup_after_a_res
 async fn listing_that_is_not_found_is_an_outage_and_no_loss() {
     let (store, chain, _, _) = backed_up().await;
     store.faults().listings_not_found = true;
-    let Err(error) = store.process(&chain).backups().await else { unreachable!() };
+    let Err(error) = store.process(&chain).backups().list().await else { unreachable!() };
     assert!(error.is_outage(), "{error}");
 }
 
@@ -159,11 +163,11 @@ async fn listing_that_is_not_found_is_an_outage_and_no_loss() {
 async fn outage_and_single_failure_leave_no_mark() {
     let (store, chain, id, _) = backed_up().await;
     let repository = store.process(&chain);
-    let object = repository.manifest(&id).await.unwrap().segments[1].object;
+    let object = repository.backups().manifest(&id).await.unwrap().segments[1].object;
     store.faults().outage = usize::MAX;
-    assert!(repository.get(&object).await.unwrap_err().is_outage());
+    assert!(repository.blobs().get(&object).await.unwrap_err().is_outage());
     store.faults().outage = 1;
-    repository.get(&object).await.unwrap();
+    repository.blobs().get(&object).await.unwrap();
     assert_eq!(Inventory::open(&repository).await.unwrap().holes(), []);
 }
 
@@ -173,7 +177,7 @@ async fn failing_or_damaged_orphan_stays_until_it_is_discarded() {
     let repository = store.process(&chain);
     let mut orphans = Vec::new();
     for content in ["failing", "damaged"] {
-        let (object, _) = repository.put_object(content.into()).await.unwrap();
+        let (object, _) = repository.blobs().write(content.into()).await.unwrap();
         orphans.push(Path::from(format!("{}/objects/{}", chain.id, object.name())));
     }
     store.intact.put(&orphans[1], "other bytes".into()).await.unwrap();
@@ -182,7 +186,7 @@ async fn failing_or_damaged_orphan_stays_until_it_is_discarded() {
     let later = Timestamp::now() + SignedDuration::from_hours(72);
     let pruned = prune_at(&repository, KEEP_ONE, None, <_>::default(), later).await;
     assert_eq!((pruned.objects, pruned.failure, pruned.warning.is_some()), (0, None, true));
-    repository.discard(orphans[0].as_ref()).await.unwrap_err();
+    discard(&repository, orphans[0].as_ref(), &Consent::default()).await.unwrap_err();
     for (orphan, is_unchecked) in orphans.iter().zip([true, false]) {
         store.intact.head(orphan).await.unwrap();
         let consent = Consent { records: None, is_unchecked };
@@ -203,7 +207,7 @@ async fn check_does_not_pass_if_an_unreadable_backup_is_replaced_while_it_runs()
     let repository = Repository::new(later.clone(), "bucket", "", chain.id, None);
     chain.grow(1, 0).first = 6;
     chain.verified_backup(&repository, "prod").await;
-    repository.withdraw(&replaced).await.unwrap();
+    delete_backup(&repository, &replaced).await.unwrap();
 
     for path in
         [store.paths(&chain, "backups").await, store.paths(&chain, "catalog").await].concat()
@@ -248,5 +252,5 @@ async fn failing_manifest_is_no_outage_if_only_records_can_be_read() {
         let paths = store.paths(&chain, directory).await;
         store.faults().failing.extend(paths);
     }
-    assert!(store.process(&chain).view(&id).await.unwrap_err().is_failing());
+    assert!(store.process(&chain).backups().view(&id).await.unwrap_err().is_failing());
 }

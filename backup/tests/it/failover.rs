@@ -5,15 +5,18 @@ use crate::{
     bucket, chain::Chain, continuous::Cluster, erasure::order, mock::Mock, reader::chain_of,
     retention::command,
 };
-use cretoai_backup::{
+use cretoai_backup::reader::Reader;
+use cretoai_bucket::{
     BackupError,
-    bucket::Bucket,
-    manifest::Manifest,
-    point::Point,
-    reader::Reader,
+    backend::bucket::Bucket,
+    commands::{
+        restore::{End, Preflight, Request, run_preflight},
+        rollback::Relatives,
+        trash::lose_object,
+        verify::mark_verified,
+    },
+    format::{manifest::Manifest, point::Point},
     repository::Repository,
-    restore::{End, Preflight, Request, run_preflight},
-    rollback::Relatives,
 };
 use cretoai_erasure::Verb;
 use cretoai_http_api::ReadBackend;
@@ -77,7 +80,7 @@ async fn demanded_end_is_restored_whole_or_not_at_all_whichever_object_is_late()
 async fn restore_names_the_last_complete_sequence_or_waits_for_a_late_increment() {
     let (mock, chain) = archived().await;
     let repository = open(&mock, &chain);
-    let name = repository.increments(None).await.unwrap()[1].to_string();
+    let name = repository.increments().list_with_key(None).await.unwrap()[1].to_string();
     let path = mock.state().objects.keys().find(|path| path.ends_with(&name)).cloned().unwrap();
     let late = RefCell::new(mock.state().objects.remove_entry(&path));
     let found = check(&mock, &chain, &latest()).await.unwrap();
@@ -100,9 +103,9 @@ async fn short_restore_names_older_holes_and_needs_every_erasure_order() {
     let found = check(&mock, &chain, &short).await.unwrap();
     assert_eq!((found.records, found.missing), (9..=10, vec![]));
 
-    let segments = repository.manifest(&id).await.unwrap().segments;
+    let segments = repository.backups().manifest(&id).await.unwrap().segments;
     let with_order = segments.iter().find(|segment| segment.last == 6).unwrap();
-    repository.lose_object(&with_order.object.name()).await.unwrap();
+    lose_object(&repository, &with_order.object.name()).await.unwrap();
     assert_eq!(check(&mock, &chain, &short).await.unwrap().missing, [6..=6]);
     mock.state().objects.retain(|path, _| !path.contains("/erasures/"));
     assert!(matches!(check(&mock, &chain, &short).await, Err(BackupError::OrderLost(6))));
@@ -354,7 +357,7 @@ async fn restore_waits_for_the_record_of_an_order_that_arrived_first() {
     let repository = open(&mock, &chain);
     chain.raise().verified_backup(&repository, "prod").await;
     Cluster::of(order(&mut chain, Verb::Hide, 2)).archiver(&repository).round().await.unwrap();
-    let name = repository.increments(None).await.unwrap()[0].to_string();
+    let name = repository.increments().list_with_key(None).await.unwrap()[0].to_string();
     let complete = mock.state().objects.clone();
     mock.state().objects.retain(|path, _| !path.ends_with(&name));
     let short = Request { newest: Some(1 << 20), ..latest() };
@@ -385,11 +388,16 @@ async fn only_an_encrypted_successor_of_the_same_cluster_is_authentic() {
     copy.verified_backup(&open_with_key(&mock, &copy, "1"), "drill/prod").await;
 
     // The forger's newest manifest claims the key, but names certificates that do not exist.
-    let mut claim =
-        Manifest { made_at: jiff::Timestamp::now(), ..plain.manifest(&id).await.unwrap() };
-    claim.lineage.key = repository.key_id();
-    claim.segments.iter_mut().for_each(|segment| segment.object.key = repository.key_id());
-    plain.mark_verified(&plain.publish(&claim).await.unwrap()).await.unwrap();
+    let mut claim = Manifest {
+        made_at: jiff::Timestamp::now(),
+        ..plain.backups().manifest(&id).await.unwrap()
+    };
+    claim.lineage.key = repository.keys().current_id();
+    claim
+        .segments
+        .iter_mut()
+        .for_each(|segment| segment.object.key = repository.keys().current_id());
+    mark_verified(&plain, &plain.manifests().publish(&claim).await.unwrap()).await.unwrap();
 
     let mut found = relatives.successors("apps/prod").await.unwrap();
     found.sort_by_key(|successor| successor.is_authentic);

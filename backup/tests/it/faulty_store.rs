@@ -2,7 +2,7 @@
 
 use crate::chain::Chain;
 use async_trait::async_trait;
-use cretoai_backup::repository::Repository;
+use cretoai_bucket::repository::Repository;
 use futures::{
     StreamExt, TryStreamExt,
     stream::{self, BoxStream},
@@ -84,7 +84,7 @@ impl FaultyStore {
 
     /// The path of the object in which the backup `id` has a record.
     pub async fn path_of(self: &Arc<Self>, chain: &Chain, id: &str, record: u64) -> Path {
-        let segments = self.process(chain).manifest(id).await.unwrap().segments;
+        let segments = self.process(chain).backups().manifest(id).await.unwrap().segments;
         let segment = segments.iter().find(|segment| segment.last >= record).unwrap();
         format!("{}/objects/{}", chain.id, segment.object.name()).into()
     }

@@ -6,7 +6,8 @@ use crate::{
     reader::{Served, chain_of, encrypted, summaries},
 };
 use bytes::Bytes;
-use cretoai_backup::{bucket::Bucket, key::BackupKey, reader::summarize, repository::Repository};
+use cretoai_backup::reader::summarize;
+use cretoai_bucket::{backend::bucket::Bucket, format::key::BackupKey, repository::Repository};
 use futures::TryStreamExt;
 use object_store::{ObjectStore, ObjectStoreExt, memory::InMemory, path::Path};
 use std::{
@@ -139,8 +140,8 @@ async fn new_key_reencrypts_the_summaries_without_reading_their_objects() {
     let repository = with_key(&new).with_old_keys(vec![BackupKey::read(&old).unwrap()]);
     chain.verified_backup(&repository, "prod").await;
     let manifest =
-        repository.manifest(crate::ids(&repository).await.last().unwrap()).await.unwrap();
-    let archived = |segment: &cretoai_backup::manifest::Segment| {
+        repository.backups().manifest(crate::ids(&repository).await.last().unwrap()).await.unwrap();
+    let archived = |segment: &cretoai_bucket::format::manifest::Segment| {
         format!("some/team a/{}/objects/{}", chain.id, segment.object.name())
     };
     mock.state().archived.extend(manifest.segments.iter().map(archived));
@@ -183,7 +184,7 @@ async fn summary_that_cannot_be_rewritten_stops_no_filter() {
     chain.verified_backup(&repository, "prod").await;
     summarize(&repository).await.unwrap();
     let id = crate::ids(&repository).await.remove(0);
-    let second = repository.manifest(&id).await.unwrap().segments[1].object.name();
+    let second = repository.backups().manifest(&id).await.unwrap().segments[1].object.name();
     {
         let mut state = mock.state();
         state.immutable = Some((403, "RetentionPolicyNotMet"));

@@ -1,13 +1,17 @@
 //! A bucket that holds the real chain and a fork signed with old keys.
 
 use crate::{KEEP_ONE, chain::Chain, ids, in_memory};
-use cretoai_backup::{
-    BackupError, file,
-    history::{Trust, resolve},
-    prune::prune,
+use cretoai_bucket::{
+    BackupError,
+    commands::{
+        file,
+        prune::prune,
+        restore::restore,
+        verify::{mark_verified, verify},
+    },
+    replay::forks::resolve,
     repository::Repository,
-    restore::restore,
-    verify::verify,
+    trust::Trust,
 };
 
 struct Forked {
@@ -65,7 +69,7 @@ async fn fork_of_the_same_length_is_not_verified() {
 #[tokio::test]
 async fn fork_marked_verified_by_an_older_release_prunes_nothing() {
     for Forked { repository, fork_id, .. } in longer_forks().await {
-        repository.mark_verified(&fork_id).await.unwrap();
+        mark_verified(&repository, &fork_id).await.unwrap();
         for verified in [Some(fork_id.as_str()), None] {
             let pruned = prune(&repository, KEEP_ONE, verified, &[]).await;
             assert!(pruned.failure.unwrap().contains("conflict"));
@@ -90,7 +94,7 @@ async fn fork_does_not_displace_a_real_backup_that_was_never_verified() {
 async fn pin_selects_the_real_chain() {
     let Forked { repository, real, real_id, fork, fork_id } =
         forked(|real| real.rotate(2), |fork| fork.grow(9, 7)).await;
-    repository.mark_verified(&fork_id).await.unwrap();
+    mark_verified(&repository, &fork_id).await.unwrap();
     let error = verify(&repository, &real_id, None).await.unwrap_err();
     assert!(matches!(error, BackupError::Conflict { .. }), "{error}");
     let pinned = repository.with_trust(Trust { pin: Some(real.pin()), confirmed: None });
@@ -119,7 +123,7 @@ async fn pin_selects_the_real_chain() {
 #[tokio::test]
 async fn confirmed_backup_prunes_its_own_history_and_keeps_the_fork() {
     for Forked { repository, mut real, real_id, fork_id, .. } in longer_forks().await {
-        repository.mark_verified(&fork_id).await.unwrap();
+        mark_verified(&repository, &fork_id).await.unwrap();
         restore(&repository, &real_id, Some(real.hash), None, Vec::new()).await.unwrap();
         let trust = Trust { pin: None, confirmed: Some(real.grow(20, 0).hash) };
         let confirmed = repository.with_trust(trust);
@@ -135,7 +139,7 @@ async fn confirmed_backup_prunes_its_own_history_and_keeps_the_fork() {
 async fn node_that_pruned_continues_the_real_backup_and_not_a_longer_fork() {
     let Forked { repository, mut real, fork_id, .. } =
         forked(|real| real.rotate(2), |fork| fork.grow(9, 7)).await;
-    repository.mark_verified(&fork_id).await.unwrap();
+    mark_verified(&repository, &fork_id).await.unwrap();
     real.grow(20, 0).first = 5;
     let confirmed = repository.with_trust(Trust { pin: None, confirmed: Some(real.hash) });
     real.verified_backup(&confirmed, "prod").await;
@@ -169,8 +173,8 @@ async fn idle_after_a_restore() -> (Chain, Repository, String) {
 async fn backup_at_the_start_of_a_restored_chain_is_no_fork_of_later_ones() {
     let (mut chain, repository, first) = idle_after_a_restore().await;
     let later = chain.grow(2, 1).backup(&repository, "prod").await.unwrap().id;
-    let first = repository.manifest(&first).await.unwrap();
-    assert_eq!(repository.manifest(&later).await.unwrap().segments[0], first.segments[0]);
+    let first = repository.backups().manifest(&first).await.unwrap();
+    assert_eq!(repository.backups().manifest(&later).await.unwrap().segments[0], first.segments[0]);
 
     verify(&repository, &later, None).await.unwrap();
     let pruned = prune(&repository, KEEP_ONE, Some(&later), &[]).await;
@@ -182,7 +186,7 @@ async fn backup_at_the_start_of_a_restored_chain_is_no_fork_of_later_ones() {
 #[tokio::test]
 async fn backup_of_an_idle_restored_chain_keeps_the_records_that_its_node_has_pruned() {
     let (mut chain, repository, first) = idle_after_a_restore().await;
-    chain.first = repository.manifest(&first).await.unwrap().sequence + 1;
+    chain.first = repository.backups().manifest(&first).await.unwrap().sequence + 1;
     let second = chain.backup(&repository, "prod").await.unwrap();
     assert_eq!(second.first, 1);
     verify(&repository, &second.id, None).await.unwrap();

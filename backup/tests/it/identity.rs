@@ -13,7 +13,7 @@ use aws_lc_rs::{
     rsa::{KeyPair, KeySize},
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
-use cretoai_backup::environment::{Environment, INSTANCE_METADATA};
+use cretoai_bucket::backend::environment::{Environment, INSTANCE_METADATA};
 
 #[tokio::test]
 async fn each_credential_source_reaches_the_bucket() {

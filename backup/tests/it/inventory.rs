@@ -13,13 +13,21 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use cretoai_backup::{
     archiver::{Archiver, LiveSource},
-    bucket::Bucket,
-    inventory::{Cause, Inventory, accept_loss, copy, rebuild},
-    key::BackupKey,
-    prune::{Tracked, prune_at},
     reader::summarize,
+};
+use cretoai_bucket::{
+    backend::bucket::Bucket,
+    commands::{
+        copy::copy,
+        prune::{Tracked, prune_at},
+        repair::{rebuild::rebuild, reread::reread_older},
+        trash::lose_object,
+        verify::{verify, verify_within},
+    },
+    format::{Directory, key::BackupKey},
+    inventory::{Cause, Inventory, accept_loss},
+    replay::reread::Reread,
     repository::Repository,
-    verify::{Reread, verify, verify_within},
 };
 use cretoai_control::{
     archiver::{PruningStatus, SetWatermark},
@@ -53,7 +61,7 @@ impl World {
         archiver.merge().await.unwrap();
         archiver.round().await.unwrap();
         summarize(&repository).await.unwrap();
-        let manifest = repository.manifest(&ids(&repository).await[0]).await.unwrap();
+        let manifest = repository.backups().manifest(&ids(&repository).await[0]).await.unwrap();
         let names = manifest.segments.iter().map(|segment| segment.object.name());
         let objects = names.map(|name| format!("{}/objects/{name}", chain.id).into()).collect();
         chain.first = 6;
@@ -210,7 +218,8 @@ async fn accepted_loss_is_healthy_and_named_and_needs_the_backup_key() {
     let forged = format!(r#"{{"chainId":"{}","first":3,"last":3,"acceptedMs":1}}"#, world.chain.id);
     let keyless = Repository::new(world.store.clone(), "bucket", "", world.chain.id, None);
     keyless
-        .replace_documents("losses", 3, &serde_json::from_str::<Value>(&forged).unwrap(), &[])
+        .documents()
+        .replace(Directory::Losses, 3, &serde_json::from_str::<Value>(&forged).unwrap(), &[])
         .await
         .unwrap();
     assert_degraded(world.merge().await, "records 3 to 3");
@@ -267,7 +276,7 @@ async fn ancestors_records_are_watched_and_reread_after_a_restore() {
     world.store.put(&world.objects[1], vec![0; bytes.len()].into()).await.unwrap();
     let inventory = Inventory::open(&world.repository).await.unwrap();
     assert_eq!(inventory.holes(), [], "a listing does not show the damage");
-    inventory.reread_older(Reread::default()).await.unwrap();
+    reread_older(inventory, Reread::default()).await.unwrap();
     assert_degraded(world.merge().await, "records 2 to 2 is damaged");
     world.store.put(&world.objects[1], bytes.into()).await.unwrap();
     assert_eq!(world.merge().await, None);
@@ -345,17 +354,17 @@ async fn killed_verification_of_a_key_change_resumes_and_still_finds_a_missing_o
         let restarted = ring(0);
         let id = chain.backup(&restarted, "prod").await.unwrap().id;
         if is_lost {
-            let oldest = restarted.manifest(&id).await.unwrap().segments[0].object;
-            restarted.lose_object(&oldest.name()).await.unwrap();
+            let oldest = restarted.backups().manifest(&id).await.unwrap().segments[0].object;
+            lose_object(&restarted, &oldest.name()).await.unwrap();
             assert!(verify_within(&restarted, &id, None, week).await.unwrap_err().is_lost());
         } else {
             let verifier = ring(0);
             assert_eq!(verify_within(&verifier, &id, None, week).await.unwrap().payloads, 40);
-            for read in [restarted.bytes_read(), verifier.bytes_read()] {
+            for read in [restarted.dir().bytes_read(), verifier.dir().bytes_read()] {
                 assert!(read < created.size / 2, "{read} of {}", created.size);
             }
         }
-        assert_eq!(restarted.document_names("verifying").await.unwrap(), []);
+        assert_eq!(restarted.documents().list(Directory::Verifying).await.unwrap(), []);
     }
 }
 
@@ -425,13 +434,13 @@ async fn merge_reads_only_its_own_manifest() {
         }
         archiver.merge().await.unwrap();
         archiver.round().await.unwrap();
-        let before = repository.bytes_read();
+        let before = repository.dir().bytes_read();
         archiver.merge().await.unwrap();
-        bytes.push(repository.bytes_read() - before);
+        bytes.push(repository.dir().bytes_read() - before);
     }
     let id = ids(&repository).await.remove(0);
-    let manifest = repository.manifest(&id).await.unwrap().encode().len() as u64;
-    let certificates = repository.manifest(&id).await.unwrap().lineage.stored;
+    let manifest = repository.backups().manifest(&id).await.unwrap().encode().len() as u64;
+    let certificates = repository.backups().manifest(&id).await.unwrap().lineage.stored;
     // Verification and pruning each compare the certificates of the six further backups.
     // A few bytes vary between runs, such as the digits of a time.
     let limit = 2 * 6 * certificates + 100;
@@ -446,7 +455,7 @@ async fn check_fails_with_the_range_and_verify_reports_it() {
     let report: Value =
         serde_json::from_str(&command(&mock, &chain, &["check"]).await.unwrap()).unwrap();
     assert_eq!((&report["first"], &report["objects"]), (&1.into(), &4.into()));
-    let name = repository.manifest(&id).await.unwrap().segments[1].object.name();
+    let name = repository.backups().manifest(&id).await.unwrap().segments[1].object.name();
     let path = format!("some/team a/{}/objects/{name}", chain.id);
     mock.state().objects.entry(path).and_modify(|bytes| *bytes = vec![0; bytes.len()].into());
     command(&mock, &chain, &["check", "--quick"]).await.unwrap();
@@ -465,9 +474,9 @@ async fn check_fails_with_the_range_and_verify_reports_it() {
 async fn object_that_appears_after_a_403_is_read() {
     let (mock, chain) = (crate::mock::Mock::start("access-key").await, Chain::new());
     let repository = crate::bucket("chains", &mock.url).repository(chain.id).unwrap();
-    let (object, _) = repository.put_object("content".into()).await.unwrap();
+    let (object, _) = repository.blobs().write("content".into()).await.unwrap();
     mock.state().early_reads = 1;
-    assert_eq!(repository.get(&object).await.unwrap(), "content");
+    assert_eq!(repository.blobs().get(&object).await.unwrap(), "content");
     mock.state().early_reads = 2;
-    assert!(!repository.get(&object).await.unwrap_err().is_lost());
+    assert!(!repository.blobs().get(&object).await.unwrap_err().is_lost());
 }

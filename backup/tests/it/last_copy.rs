@@ -7,15 +7,19 @@ use crate::{
     ids, in_memory,
     mock::Mock,
 };
-use cretoai_backup::{
+use cretoai_bucket::{
     BackupError,
-    create::{Subject, create},
-    history::{Trust, resolve},
-    key::BackupKey,
-    prune::prune,
+    commands::{
+        create::{Subject, create},
+        prune::prune,
+        restore::restore,
+        trash::lose_object,
+        verify::{mark_verified, verify},
+    },
+    format::key::BackupKey,
+    replay::forks::resolve,
     repository::Repository,
-    restore::restore,
-    verify::verify,
+    trust::Trust,
 };
 use jiff::{SignedDuration, Timestamp};
 use object_store::memory::InMemory;
@@ -58,9 +62,9 @@ async fn rollback_is_named_whether_the_fork_is_shorter_equal_or_longer() {
         let error = verify(&confirmed, &id, None).await.unwrap_err();
         assert!(matches!(error, BackupError::Diverged(_)), "{length}: {error}");
         // Release 0.2 verifies such a backup.
-        repository.mark_verified(&id).await.unwrap();
+        mark_verified(&repository, &id).await.unwrap();
         prune(&repository, KEEP_ONE, Some(&id), &[]).await;
-        assert_eq!(repository.increments(None).await.unwrap().len(), 1);
+        assert_eq!(repository.increments().list_with_key(None).await.unwrap().len(), 1);
     }
 }
 
@@ -68,8 +72,8 @@ async fn rollback_is_named_whether_the_fork_is_shorter_equal_or_longer() {
 async fn running_archiver_notices_a_removed_object() {
     let repository = in_memory(&Chain::new());
     let (_chain, _nodes, archiver) = started(&repository).await;
-    let name = repository.objects().await.unwrap().into_keys().next().unwrap();
-    repository.lose_object(&name).await.unwrap();
+    let name = repository.blobs().list().await.unwrap().into_keys().next().unwrap();
+    lose_object(&repository, &name).await.unwrap();
     for _ in 0..31 {
         archiver.round().await.unwrap();
     }
@@ -90,7 +94,7 @@ async fn new_key_takes_over_history_that_the_nodes_have_pruned() {
     archiver.merge().await.unwrap();
     assert_eq!(restored(&ring(&[2])).await, (6, 6));
     crate::prune_increments(&ring(&[2, 1])).await;
-    assert_eq!(ring(&[2, 1]).readable_increments().await.unwrap(), []);
+    assert_eq!(ring(&[2, 1]).increments().list_readable().await.unwrap(), []);
 }
 
 #[tokio::test]
@@ -102,7 +106,7 @@ async fn latest_names_the_key_of_later_records() {
     nodes.serve(chain.grow(2, 0));
     archiver.round().await.unwrap();
     let error = restore(&new, "latest", None, None, Vec::new()).await.unwrap_err().to_string();
-    assert!(error.contains(&old.key_id().unwrap().to_string()), "{error}");
+    assert!(error.contains(&old.keys().current_id().unwrap().to_string()), "{error}");
     archiver.merge().await.unwrap();
     assert!(matches!(
         resolve(&new, "latest").await,
@@ -130,8 +134,8 @@ async fn backup_that_lost_an_object_displaces_nothing() {
     let (mut chain, repository) = (Chain::raised(), in_memory(&Chain::new()));
     chain.grow(2, 0).verified_backup(&repository, "prod").await;
     let id = chain.grow(2, 0).verified_backup(&repository, "prod").await;
-    let last = repository.manifest(&id).await.unwrap().segments.pop().unwrap();
-    repository.lose_object(&last.object.name()).await.unwrap();
+    let last = repository.backups().manifest(&id).await.unwrap().segments.pop().unwrap();
+    lose_object(&repository, &last.object.name()).await.unwrap();
     assert!(prune(&repository, KEEP_ONE, None, &[]).await.failure.is_some());
     assert_eq!(ids(&repository).await.len(), 2);
 }
@@ -217,9 +221,9 @@ async fn rounds_take_the_same_requests_with_more_objects_and_still_notice_a_loss
 #[tokio::test]
 async fn older_client_list_does_not_stand_in_for_an_unreadable_one() {
     let ring = keyed_bucket();
-    assert_eq!(ring(&[1]).client_list().await.unwrap(), None);
-    ring(&[2]).put_client_list("10 after the revocation").await.unwrap();
-    ring(&[1]).put_client_list("9 before").await.unwrap();
-    assert!(ring(&[2, 1]).client_list().await.unwrap().unwrap().starts_with("10 "));
-    assert!(matches!(ring(&[1]).client_list().await, Err(BackupError::Key { .. })));
+    assert_eq!(ring(&[1]).documents().client_list().await.unwrap(), None);
+    ring(&[2]).documents().write_client_list("10 after the revocation").await.unwrap();
+    ring(&[1]).documents().write_client_list("9 before").await.unwrap();
+    assert!(ring(&[2, 1]).documents().client_list().await.unwrap().unwrap().starts_with("10 "));
+    assert!(matches!(ring(&[1]).documents().client_list().await, Err(BackupError::Key { .. })));
 }

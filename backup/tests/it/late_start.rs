@@ -1,9 +1,13 @@
 //! Backups and restores that start after a hole leave out no more than they must, and say so.
 
 use crate::{bucket, chain::Chain, continuous::restored, in_memory, mock::Mock, reader::chain_of};
-use cretoai_backup::{
-    BackupError, archiver::LiveSource, inventory::Inventory, point::Point, repository::Repository,
-    restore::restore, verify::verify,
+use cretoai_backup::archiver::LiveSource;
+use cretoai_bucket::{
+    BackupError,
+    commands::{restore::restore, trash::lose_object, verify::verify},
+    format::point::Point,
+    inventory::Inventory,
+    repository::Repository,
 };
 use cretoai_types::decode;
 use jiff::Timestamp;
@@ -19,8 +23,8 @@ async fn with_hole(first: u64) -> (Chain, Repository) {
         .grow(2, 0)
         .verified_backup(&repository, "prod")
         .await;
-    let lost = repository.manifest(&id).await.unwrap().segments[2];
-    repository.lose_object(&lost.object.name()).await.unwrap();
+    let lost = repository.backups().manifest(&id).await.unwrap().segments[2];
+    lose_object(&repository, &lost.object.name()).await.unwrap();
     chain.grow(1, 0).first = first;
     (chain, repository)
 }
@@ -60,7 +64,7 @@ async fn end_before_hole(mut chain: Chain, continued: &Chain, point: Point) -> O
     chain.grow(5, 0).first = 8;
     chain.verified_backup(&repository, "prod").await;
     let increment = decode(&LiveSource::increment(continued, 2, 0).await.unwrap()).unwrap();
-    repository.put_increment((3, 5), Timestamp::now(), &increment).await.unwrap();
+    repository.increments().write((3, 5), Timestamp::now(), &increment).await.unwrap();
     match restore(&repository, "latest", None, Some(point), Vec::new()).await {
         Err(BackupError::Outside { .. }) => None,
         restored => Some(restored.unwrap().sequence),
@@ -94,8 +98,8 @@ async fn other_backup_supplies_the_end_of_a_lost_object() {
     chain.verified_backup(&repository, "prod").await;
     chain.grow(1, 0).grow(1, 0).first = 1;
     let whole = chain.verified_backup(&repository, "prod").await;
-    let lost = repository.manifest(&whole).await.unwrap().segments[0];
-    repository.lose_object(&lost.object.name()).await.unwrap();
+    let lost = repository.backups().manifest(&whole).await.unwrap().segments[0];
+    lose_object(&repository, &lost.object.name()).await.unwrap();
     for (point, payloads) in [(None, 5), (Some(Point::Sequence(6)), 4)] {
         let restored = restore(&repository, "latest", None, point, Vec::new()).await.unwrap();
         assert_eq!((restored.first, restored.payloads), (Some(3), payloads));
@@ -115,8 +119,8 @@ async fn latest_takes_the_records_before_its_backup_from_another_one() {
         pruned.verified_backup(&repository, "prod").await;
         let whole = chain.grow(1, 0).verified_backup(&repository, "prod").await;
         if is_damaged {
-            let lost = repository.manifest(&whole).await.unwrap().segments.pop().unwrap();
-            repository.lose_object(&lost.object.name()).await.unwrap();
+            let lost = repository.backups().manifest(&whole).await.unwrap().segments.pop().unwrap();
+            lose_object(&repository, &lost.object.name()).await.unwrap();
             verify(&repository, &whole, None).await.unwrap_err();
         }
         for (point, end) in
@@ -136,7 +140,7 @@ async fn archived_object_of_another_backup_makes_latest_start_after_it() {
     pruned.grow(2, 0).first = 3;
     pruned.verified_backup(&repository, "prod").await;
     let whole = chain.grow(1, 0).verified_backup(&repository, "prod").await;
-    let oldest = repository.manifest(&whole).await.unwrap().segments[0].object.name();
+    let oldest = repository.backups().manifest(&whole).await.unwrap().segments[0].object.name();
     mock.state().archived.insert(format!("some/team a/{}/objects/{oldest}", chain.id));
     assert_eq!(restored(&repository).await, (5, 4));
 }
@@ -146,8 +150,8 @@ async fn unverified_backup_shows_the_start_of_a_bucket_that_records_none() {
     let mut chain = chain_of(3);
     let repository = in_memory(&chain);
     let id = chain.backup(&repository, "prod").await.unwrap().id;
-    let lost = repository.manifest(&id).await.unwrap().segments[0];
-    repository.lose_object(&lost.object.name()).await.unwrap();
+    let lost = repository.backups().manifest(&id).await.unwrap().segments[0];
+    lose_object(&repository, &lost.object.name()).await.unwrap();
     chain.first = 2;
     chain.verified_backup(&repository, "prod").await;
     let problem = Inventory::open(&repository).await.unwrap().problem();

@@ -10,15 +10,25 @@ use crate::{
     reader::{Served, chain_of, encrypted},
 };
 use cretoai_archive::Increment;
-use cretoai_backup::{
-    archiver::LiveSource,
-    inventory::{Inventory, accept_loss, copy},
-    jobs,
-    prune::prune_at,
-    repository::{Paging, Repository},
-    restore::{Request, RestoreSink, run_preflight},
-    timeline::{Retained, TimelineView},
-    verify::{Reread, Verified, verify_with, verify_within},
+use cretoai_backup::{archiver::LiveSource, jobs};
+use cretoai_bucket::{
+    commands::{
+        copy::copy,
+        delete::delete_backup,
+        prune::prune_at,
+        repair::replicate::replicate,
+        restore::{Request, RestoreSink, run_preflight},
+        trash::lose_object,
+        verify::{verify_with, verify_within},
+    },
+    inventory::{Inventory, accept_loss},
+    listing::Paging,
+    replay::{
+        check::Verified,
+        reread::Reread,
+        timeline::{Retained, TimelineView},
+    },
+    repository::Repository,
 };
 use jiff::{SignedDuration, Timestamp};
 use object_store::{ObjectStoreExt, memory::InMemory, path::Path};
@@ -73,11 +83,11 @@ async fn copy_takes_an_increment_within_which_the_backup_ends() {
 #[tokio::test]
 async fn cancelled_mark_counts_again_after_new_damage() {
     let (store, chain, id) = backed_up(3).await;
-    let object = store.process(&chain).manifest(&id).await.unwrap().segments[1].object;
+    let object = store.process(&chain).backups().manifest(&id).await.unwrap().segments[1].object;
     let holes = async || Inventory::open(&store.process(&chain)).await.unwrap().holes().len();
     blank(&store, &store.path_of(&chain, &id, 2).await).await;
     for _ in 0..2 {
-        store.process(&chain).get(&object).await.unwrap_err();
+        store.process(&chain).blobs().get(&object).await.unwrap_err();
         assert_eq!(holes().await, 1);
         let mark = store.paths(&chain, "unreadable").await.remove(0);
         store.put(&format!("{mark}.repaired").into(), "".into()).await.unwrap();
@@ -89,26 +99,30 @@ async fn cancelled_mark_counts_again_after_new_damage() {
 async fn prune_keeps_an_unused_object_that_was_written_again_since_its_listing() {
     let (store, chain, id) = backed_up(10).await;
     let repository = store.process(&chain).scaled_down();
-    let (object, _) = repository.put_object("unused".into()).await.unwrap();
+    let (object, _) = repository.blobs().write("unused".into()).await.unwrap();
     let day_later = Timestamp::now() + SignedDuration::from_secs(24 * 3600 + 1);
-    repository.check_listed(&repository.view(&id).await.unwrap()).await.unwrap();
+    repository
+        .objects()
+        .check_listed(&repository.backups().view(&id).await.unwrap())
+        .await
+        .unwrap();
     // The store's times are whole seconds of the real clock. The listing expires by the paused one.
     std::thread::sleep(Duration::from_secs(1));
-    store.process(&chain).lose_object(&object.name()).await.unwrap();
-    store.process(&chain).put_object("unused".into()).await.unwrap();
+    lose_object(&store.process(&chain), &object.name()).await.unwrap();
+    store.process(&chain).blobs().write("unused".into()).await.unwrap();
     prune_after(&repository, day_later).await;
-    repository.get(&object).await.unwrap();
+    repository.blobs().get(&object).await.unwrap();
 }
 
 #[tokio::test]
 async fn damaged_resume_marker_keeps_unused_objects_until_it_expires() {
     let (store, chain, _) = backed_up(1).await;
     let repository = store.process(&chain);
-    let (object, _) = repository.put_object("unused".into()).await.unwrap();
+    let (object, _) = repository.blobs().write("unused".into()).await.unwrap();
     store.put(&format!("{}/unfinished/note", chain.id).into(), "damaged".into()).await.unwrap();
     for (days, is_kept) in [(5, true), (7, false)] {
         prune_after(&repository, Timestamp::now() + SignedDuration::from_hours(24 * days)).await;
-        assert_eq!(repository.get(&object).await.is_ok(), is_kept, "after {days} days");
+        assert_eq!(repository.blobs().get(&object).await.is_ok(), is_kept, "after {days} days");
     }
 }
 
@@ -136,7 +150,7 @@ async fn either_copy_of_a_cached_page_is_rewritten() {
         let content = async || store.get(path).await.unwrap().bytes().await.unwrap();
         let intact = content().await;
         blank(&store, path).await;
-        inventory.replicate().await.unwrap();
+        replicate(&inventory).await.unwrap();
         assert_eq!(content().await, intact);
     }
 }
@@ -175,7 +189,7 @@ async fn verification_replays_from_the_first_rewritten_object_if_there_are_more_
     let (store, mut chain, base) = backed_up(260).await;
     let uploader = store.process(&chain);
     let id = chain.grow(1, 0).backup(&uploader, "prod").await.unwrap().id;
-    let segments = uploader.manifest(&base).await.unwrap().segments;
+    let segments = uploader.backups().manifest(&base).await.unwrap().segments;
     let names = segments.iter().map(|segment| segment.object.name());
     let paths =
         Vec::from_iter(names.map(|name| Path::from(format!("{}/objects/{name}", chain.id))));
@@ -210,8 +224,8 @@ async fn superseded_backup_supplies_what_its_successor_has_lost() {
         (chain.verified_backup(&plain, "prod").await, encrypted(&store, &chain));
     let new = chain.verified_backup(&repository, "prod").await;
     store.put(&format!("{}/superseded/{old}", chain.id).into(), "".into()).await.unwrap();
-    let lost = repository.manifest(&new).await.unwrap().segments[1].object;
-    repository.lose_object(&lost.name()).await.unwrap();
+    let lost = repository.backups().manifest(&new).await.unwrap().segments[1].object;
+    lose_object(&repository, &lost.name()).await.unwrap();
     Served::start(&repository).await.get("records/2").await.success().unwrap();
 
     let mut successor = chain.restored();
@@ -228,11 +242,11 @@ async fn superseded_backup_supplies_what_its_successor_has_lost() {
 async fn backup_rewrites_a_marked_object_although_it_is_recent() {
     let (store, chain, id) = backed_up(3).await;
     let repository = store.process(&chain);
-    let object = repository.manifest(&id).await.unwrap().segments[1].object;
+    let object = repository.backups().manifest(&id).await.unwrap().segments[1].object;
     blank(&store, &store.path_of(&chain, &id, 2).await).await;
-    repository.get(&object).await.unwrap_err();
+    repository.blobs().get(&object).await.unwrap_err();
     chain.backup(&repository, "prod").await.unwrap();
-    repository.get(&object).await.unwrap();
+    repository.blobs().get(&object).await.unwrap();
 }
 
 #[tokio::test]
@@ -240,10 +254,10 @@ async fn verification_takes_back_what_a_prune_has_removed_during_the_upload() {
     let (store, mut chain, _) = backed_up(2).await;
     let repository = store.process(&chain);
     let id = chain.grow(1, 0).backup(&repository, "prod").await.unwrap().id;
-    let object = repository.manifest(&id).await.unwrap().segments[2].object;
-    repository.remove_object(&object.name()).await.unwrap();
+    let object = repository.backups().manifest(&id).await.unwrap().segments[2].object;
+    repository.blobs().remove(&object.name()).await.unwrap();
     jobs::verify(&repository, &id, <_>::default(), || Ok(None::<Cluster>)).await.unwrap();
-    repository.get(&object).await.unwrap();
+    repository.blobs().get(&object).await.unwrap();
 }
 
 #[tokio::test]
@@ -254,7 +268,7 @@ async fn prune_keeps_an_unused_object_that_a_backup_has_taken_over_meanwhile() {
         let short = chain.grow(1, 0).verified_backup(&repository, "prod").await;
         chain.grow(1, 0).verified_backup(&repository, "prod").await;
         let (path, published) = (store.path_of(&chain, &short, 1).await, store.intact.fork());
-        repository.withdraw(&short).await.unwrap();
+        delete_backup(&repository, &short).await.unwrap();
         store.faults().changes_with = is_published.then(|| (path.clone(), published));
         prune_after(&repository, Timestamp::now() + SignedDuration::from_hours(48)).await;
         assert_eq!(store.intact.head(&path).await.is_ok(), is_published);
@@ -310,9 +324,13 @@ async fn timeline_crosses_a_lost_increment_but_not_an_invalid_one() {
         let timeline = TimelineView::load_across_gaps(&repository, "latest", Paging::Eager);
         timeline.await.unwrap().manifest.sequence
     };
-    repository.put_increment((4, 4), now, &increment(chain.grow(1, 0), 3).await).await.unwrap();
+    repository
+        .increments()
+        .write((4, 4), now, &increment(chain.grow(1, 0), 3).await)
+        .await
+        .unwrap();
     assert_eq!(end().await, 4);
-    repository.put_increment((3, 3), now, &invalid).await.unwrap();
+    repository.increments().write((3, 3), now, &invalid).await.unwrap();
     assert_eq!(end().await, 2);
 }
 

@@ -1,12 +1,18 @@
 //! Buckets that expire, archive or lock objects, and the cost of verifying an old chain.
 
 use crate::{bucket, chain::Chain, mock::Mock};
-use cretoai_backup::{
+use cretoai_bucket::{
     BackupError,
+    commands::{
+        delete::delete_backup,
+        trash::lose_object,
+        verify::{mark_verified, verify, verify_with, verify_within},
+    },
     inventory::Inventory,
-    repository::{EmptyNow, Repository},
-    verify::{Reread, verify, verify_with, verify_within},
+    replay::reread::Reread,
+    repository::Repository,
 };
+use cretoai_trash::EmptyNow;
 use jiff::SignedDuration;
 
 /// So long that no object is due for re-reading.
@@ -17,14 +23,14 @@ async fn backed_up(records: u64) -> (Mock, Chain, Repository, String) {
     let (mock, mut chain) = (Mock::start("access-key").await, Chain::new());
     let repository = bucket("chains", &mock.url).repository(chain.id).unwrap();
     let id = chain.grow(records, 0).verified_backup(&repository, "prod").await;
-    let first = repository.manifest(&id).await.unwrap().segments[0].object.name();
+    let first = repository.backups().manifest(&id).await.unwrap().segments[0].object.name();
     (mock, chain, repository, first)
 }
 
 #[tokio::test]
 async fn expired_segment_is_named_and_uploaded_again() {
     let (_mock, chain, repository, first) = backed_up(6).await;
-    repository.lose_object(&first).await.unwrap();
+    lose_object(&repository, &first).await.unwrap();
     let made = chain.backup(&repository, "prod").await.unwrap();
     assert!(made.warnings[0].contains(&first), "{made:?}");
     verify(&repository, &made.id, None).await.unwrap();
@@ -34,7 +40,7 @@ async fn expired_segment_is_named_and_uploaded_again() {
 #[tokio::test]
 async fn expired_segment_that_the_node_pruned_is_named_in_the_error() {
     let (_mock, mut chain, repository, first) = backed_up(6).await;
-    repository.lose_object(&first).await.unwrap();
+    lose_object(&repository, &first).await.unwrap();
     chain.first = 5;
     let error = chain.backup(&repository, "prod").await.unwrap_err();
     assert!(matches!(&error, BackupError::Irreplaceable(why) if why.contains(&first)), "{error}");
@@ -43,12 +49,12 @@ async fn expired_segment_that_the_node_pruned_is_named_in_the_error() {
 #[tokio::test]
 async fn archived_objects_fail_verification_and_are_uploaded_again() {
     let (mock, chain, repository, first) = backed_up(6).await;
-    let old = repository.backups().await.unwrap().remove(0).id;
+    let old = repository.backups().list().await.unwrap().remove(0).id;
     let keys = mock.state().objects.keys().cloned().collect::<Vec<_>>();
     mock.state().archived.extend(keys.into_iter().filter(|key| key.contains("/objects/")));
     let error = verify(&repository, &old, None).await.unwrap_err();
     assert!(matches!(error, BackupError::Archived(_)), "{error}");
-    assert!(!repository.backups().await.unwrap()[0].verified);
+    assert!(!repository.backups().list().await.unwrap()[0].verified);
     let made = chain.backup(&repository, "prod").await.unwrap();
     assert!(made.warnings[0].contains(&first), "{made:?}");
     verify(&repository, &made.id, None).await.unwrap();
@@ -88,8 +94,8 @@ async fn lock_that_cannot_be_extended_is_a_warning() {
 #[tokio::test]
 async fn lock_is_extended_after_four_slow_downs_for_each_object() {
     let (mock, mut chain) = (Mock::start("access-key").await, Chain::new());
-    let bucket = cretoai_backup::bucket::Bucket {
-        retry: cretoai_backup::bucket::RETRY,
+    let bucket = cretoai_bucket::backend::bucket::Bucket {
+        retry: cretoai_bucket::backend::bucket::RETRY,
         ..crate::bucket("chains", &mock.url)
     };
     mock.state().locks_manifests = true;
@@ -132,8 +138,13 @@ async fn backup_reads_verified_segments_back_only_after_a_verification_found_dam
         assert!(made.warnings[0].contains(&first), "{made:?}");
         verify(&repository, &made.id, None).await.unwrap();
 
-        repository.withdraw(&id).await.unwrap();
-        repository.emptying_now(EmptyNow::from_command_line()).empty_trash().await.unwrap();
+        delete_backup(&repository, &id).await.unwrap();
+        cretoai_bucket::commands::trash::empty_trash(
+            &repository.emptying_now(EmptyNow::from_command_line()),
+            Default::default(),
+        )
+        .await
+        .unwrap();
         assert!(mock.state().objects.keys().all(|key| !key.contains(&id)));
     }
     assert_eq!(reads[0], reads[1]);
@@ -157,11 +168,13 @@ async fn incremental_verification_finds_missing_at_once_and_damaged_within_the_p
 #[tokio::test]
 async fn forged_backup_that_the_bucket_calls_verified_is_no_base_for_a_verification() {
     let (_mock, mut chain, repository, _) = backed_up(8).await;
-    let trusted = repository.backups().await.unwrap().remove(0).id;
-    let mut forged = repository.manifest(&trusted).await.unwrap();
-    forged.segments[0].object = repository.put_object("no records".into()).await.unwrap().0;
+    let trusted = repository.backups().list().await.unwrap().remove(0).id;
+    let mut forged = repository.backups().manifest(&trusted).await.unwrap();
+    forged.segments[0].object = repository.blobs().write("no records".into()).await.unwrap().0;
     forged.made_at += SignedDuration::from_millis(1);
-    repository.mark_verified(&repository.publish(&forged).await.unwrap()).await.unwrap();
+    mark_verified(&repository, &repository.manifests().publish(&forged).await.unwrap())
+        .await
+        .unwrap();
     let id = chain.grow(2, 0).backup(&repository, "prod").await.unwrap().id;
     let reread = Reread { period: NEVER, limit: None };
     for base in [&trusted, "none"] {

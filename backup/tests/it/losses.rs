@@ -4,11 +4,14 @@ use crate::{
     bucket, chain::Chain, continuous::Cluster, erasure::order, in_memory, mock::Mock,
     reader::chain_of, retention::command,
 };
-use cretoai_backup::{
-    jobs::audit,
-    point::Point,
+use cretoai_backup::jobs::audit;
+use cretoai_bucket::{
+    commands::{
+        restore::{Preflight, Request, run_preflight},
+        trash::lose_object,
+    },
+    format::point::Point,
     repository::Repository,
-    restore::{Preflight, Request, run_preflight},
 };
 use cretoai_erasure::Verb;
 use jiff::Timestamp;
@@ -69,8 +72,8 @@ async fn longer_backup_that_does_not_verify_is_named_and_not_taken() {
         let longer = if is_fork { fork.grow(6, 7) } else { fork.grow(2, 0).grow(4, 0) };
         let id = longer.backup(&repository, "prod").await.unwrap().id;
         if !is_fork {
-            let last = repository.manifest(&id).await.unwrap().segments.pop().unwrap();
-            repository.lose_object(&last.object.name()).await.unwrap();
+            let last = repository.backups().manifest(&id).await.unwrap().segments.pop().unwrap();
+            lose_object(&repository, &last.object.name()).await.unwrap();
         }
         let verified = chain.grow(2, 0).verified_backup(&repository, "prod").await;
         let outcome = run_preflight(async || Ok(repository.clone()), &latest(), |_| ()).await;
@@ -171,7 +174,7 @@ async fn each_late_start_is_part_of_the_decision() {
     let (mock, mut chain) = (Mock::start("access-key").await, Chain::raised());
     let source = open(&mock, &chain);
     let id = chain.grow(2, 0).grow(2, 0).verified_backup(&source, "prod").await;
-    let oldest = source.manifest(&id).await.unwrap().segments[0].object.name();
+    let oldest = source.backups().manifest(&id).await.unwrap().segments[0].object.name();
     for (_, content) in mock.state().objects.iter_mut().filter(|(path, _)| path.ends_with(&oldest))
     {
         *content = vec![0; content.len()].into();

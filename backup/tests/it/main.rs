@@ -51,14 +51,18 @@ mod tails;
 mod trash;
 
 use chain::Chain;
-use cretoai_backup::{
-    bucket::{Bucket, PATIENCE},
-    history::resolve,
-    prune::{Retention, prune, prune_at},
-    repository::{EmptyNow, Repository},
-    restore::restore,
-    verify::verify,
+use cretoai_bucket::{
+    backend::bucket::{Bucket, PATIENCE},
+    commands::{
+        prune::{Retention, prune, prune_at},
+        restore::restore,
+        trash::lose_object,
+        verify::verify,
+    },
+    replay::forks::resolve,
+    repository::Repository,
 };
+use cretoai_trash::EmptyNow;
 use object_store::memory::InMemory;
 use std::{sync::Arc, time::Duration};
 
@@ -94,7 +98,7 @@ async fn prune_increments(repository: &Repository) {
 }
 
 async fn ids(repository: &Repository) -> Vec<String> {
-    repository.backups().await.unwrap().into_iter().map(|backup| backup.id).collect()
+    repository.backups().list().await.unwrap().into_iter().map(|backup| backup.id).collect()
 }
 
 /// Runs the binary with only these variables. Returns its output, or its error.
@@ -118,21 +122,29 @@ async fn exercise(repository: &Repository) {
     for _ in 0..3 {
         made.push(chain.grow(3, 0).verified_backup(repository, "prod").await);
     }
-    let manifest = repository.manifest(&made[2]).await.unwrap();
-    assert_eq!(repository.publish(&manifest).await.unwrap(), made[2], "a repeated write");
-    repository.hold(&made[0]).await.unwrap();
+    let manifest = repository.backups().manifest(&made[2]).await.unwrap();
+    assert_eq!(
+        repository.manifests().publish(&manifest).await.unwrap(),
+        made[2],
+        "a repeated write"
+    );
+    repository.backups().hold(&made[0]).await.unwrap();
     let pruned = prune(repository, KEEP_ONE, Some(&made[2]), &[]).await;
     assert_eq!((pruned.backups, pruned.failure), (vec![made.remove(1)], None));
     assert_eq!(ids(repository).await, made);
-    let emptied =
-        repository.clone().emptying_now(EmptyNow::from_command_line()).empty_trash().await.unwrap();
+    let emptied = cretoai_bucket::commands::trash::empty_trash(
+        &repository.clone().emptying_now(EmptyNow::from_command_line()),
+        Default::default(),
+    )
+    .await
+    .unwrap();
     assert!(emptied.deleted >= 2 && emptied.kept.is_empty(), "both manifests: {emptied:?}");
     let latest = resolve(repository, "latest").await.unwrap();
     let restored = restore(repository, &latest, None, None, Vec::new()).await.unwrap();
     assert_eq!((restored.sequence, restored.payloads), (9, 9));
 
     let lost = manifest.segments[1].object.name();
-    repository.lose_object(&lost).await.unwrap();
+    lose_object(repository, &lost).await.unwrap();
     let error = verify(repository, &latest, None).await.unwrap_err();
     assert!(error.is_lost() && error.to_string().contains(&lost), "{error}");
     chain.verified_backup(repository, "prod").await;

@@ -1,7 +1,7 @@
 //! A bucket behind a proxy, with a self-signed certificate.
 
 use crate::{bucket, chain::Chain, mock::Mock};
-use cretoai_backup::{bucket::Bucket, environment::Environment};
+use cretoai_bucket::backend::{bucket::Bucket, environment::Environment};
 use rustls::{
     ServerConfig,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},

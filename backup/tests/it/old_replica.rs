@@ -1,11 +1,14 @@
 //! The cost of a replica that has kept every manifest and every entry of the trash.
 
 use crate::{chain::Chain, faulty_store::FaultyStore, reader::chain_of};
-use cretoai_backup::{
+use cretoai_bucket::{
+    commands::{
+        restore::{Request, run_preflight},
+        trash::lose_object,
+    },
+    format::manifest::Manifest,
     inventory::accept_loss,
-    manifest::Manifest,
     repository::Repository,
-    restore::{Request, run_preflight},
 };
 use futures::TryStreamExt;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, path::Path};
@@ -21,7 +24,11 @@ impl Replica {
 
     async fn back_up(&self, chain: &Chain) -> Manifest {
         let repository = self.open(chain);
-        repository.manifest(&chain.verified_backup(&repository, "prod").await).await.unwrap()
+        repository
+            .backups()
+            .manifest(&chain.verified_backup(&repository, "prod").await)
+            .await
+            .unwrap()
     }
 
     /// Stores a verified backup again under `count` later IDs.
@@ -49,7 +56,7 @@ async fn accepted_loss_does_not_make_a_restore_read_every_manifest() {
     replica.back_up(&chain).await;
     // Only this backup names record 2, and it is neither the oldest nor among the longest.
     let lost = replica.back_up(chain.grow(1, 0).grow(1, 0)).await.segments[2].object;
-    replica.open(&chain).lose_object(&lost.name()).await.unwrap();
+    lose_object(&replica.open(&chain), &lost.name()).await.unwrap();
     chain.grow(1, 0).first = 4;
     let newest = replica.back_up(&chain).await;
     accept_loss(&replica.open(&chain), 3..=3).await.unwrap();
@@ -65,7 +72,7 @@ async fn accepted_loss_does_not_make_a_restore_read_every_manifest() {
         let outcome = run_preflight(async || Ok(repository.clone()), &request, |_| ()).await;
         let found = outcome.unwrap().contents.unwrap();
         assert_eq!((found.missing_warning(), found.records), (None, 4..=4));
-        costs.push(repository.bytes_read());
+        costs.push(repository.dir().bytes_read());
     }
     assert!(costs[1] < costs[0] + 10 * newest.encode().len() as u64, "{costs:?}");
 }
@@ -87,8 +94,14 @@ async fn ancestors_trash_is_emptied_in_batches_without_reading_every_manifest() 
     for count in [0, 1_000] {
         replica.repeat(&backup, count).await;
         let repository = replica.open(&new);
-        assert_eq!(repository.empty_trash().await.unwrap().deleted, 1_000);
-        costs.push(repository.bytes_read());
+        assert_eq!(
+            cretoai_bucket::commands::trash::empty_trash(&repository, Default::default())
+                .await
+                .unwrap()
+                .deleted,
+            1_000
+        );
+        costs.push(repository.dir().bytes_read());
     }
     assert!(costs[1] < costs[0] + 100 * backup.encode().len() as u64, "{costs:?}");
 }

@@ -1,11 +1,15 @@
 //! Pruning deletes an object that no manifest names only if its records are elsewhere.
 
 use crate::{KEEP_ONE, chain::Chain, in_memory, last_copy::keyed_bucket, reader::chain_of};
-use cretoai_backup::{
-    manifest::{Manifest, Object},
-    prune::{Pruned, Tracked, prune_at},
+use cretoai_bucket::{
+    commands::{
+        delete::delete_backup,
+        prune::{Pruned, Tracked, prune_at},
+        trash::lose_object,
+        verify::verify,
+    },
+    format::manifest::{Manifest, Object},
     repository::Repository,
-    verify::verify,
 };
 use cretoai_control::archiver::Cutoff;
 use jiff::{SignedDuration, Timestamp};
@@ -21,14 +25,14 @@ async fn prune_in_two_days(repository: &Repository) -> Pruned {
 /// Makes a verified backup, and removes its manifest.
 async fn lost_backup(chain: &Chain, repository: &Repository) -> Manifest {
     let id = chain.verified_backup(repository, "prod").await;
-    let manifest = repository.manifest(&id).await.unwrap();
-    repository.withdraw(&id).await.unwrap();
+    let manifest = repository.backups().manifest(&id).await.unwrap();
+    delete_backup(repository, &id).await.unwrap();
     manifest
 }
 
 async fn assert_objects_remain(repository: &Repository, manifest: &Manifest) {
     for object in manifest.objects() {
-        repository.get(object).await.unwrap();
+        repository.blobs().get(object).await.unwrap();
     }
 }
 
@@ -50,7 +54,7 @@ async fn lost_manifest_verifies_again_once_it_is_recovered() {
     let (mut chain, repository) = (Chain::new(), in_memory(&Chain::new()));
     let lost = lost_backup(chain.grow(5, 0), &repository).await;
     assert_eq!(prune_in_two_days(&repository).await.objects, 0);
-    verify(&repository, &repository.publish(&lost).await.unwrap(), None).await.unwrap();
+    verify(&repository, &repository.manifests().publish(&lost).await.unwrap(), None).await.unwrap();
 }
 
 #[tokio::test]
@@ -70,16 +74,16 @@ async fn orphans_are_deleted_only_while_their_replacements_are_present() {
     chain.grow(2, 0).grow(2, 0).first = 3;
     let (lost, repository) = (lost_backup(&chain, &ring(&[1])).await, ring(&[2, 1]));
     let id = chain.grow(2, 0).verified_backup(&repository, "prod").await;
-    let current = repository.manifest(&id).await.unwrap();
+    let current = repository.backups().manifest(&id).await.unwrap();
     let replacement = current.segments[0].object;
-    let content = repository.get(&replacement).await.unwrap();
-    repository.lose_object(&replacement.name()).await.unwrap();
+    let content = repository.blobs().get(&replacement).await.unwrap();
+    lose_object(&repository, &replacement.name()).await.unwrap();
     prune_in_two_days(&repository).await;
     assert_objects_remain(&repository, &lost).await;
 
-    repository.put_object(content).await.unwrap();
+    repository.blobs().write(content).await.unwrap();
     assert_eq!(prune_in_two_days(&repository).await.warning, None);
-    let left: BTreeSet<String> = repository.objects().await.unwrap().into_keys().collect();
+    let left: BTreeSet<String> = repository.blobs().list().await.unwrap().into_keys().collect();
     assert_eq!(left, current.objects().map(Object::name).collect());
 }
 
@@ -100,9 +104,9 @@ async fn orphans_expire_only_once_they_have_for_every_owner() {
             before_ms: 0,
             max_age_seconds: 1,
         };
-        cretoai_bucket::cutoff::store_cutoff(&repository, &cutoff, Vec::new()).await.unwrap();
+        repository.cutoffs().store(&cutoff, Vec::new()).await.unwrap();
         prune_in_two_days(&repository).await;
-        let third = repository.get(&lost.segments[2].object).await;
+        let third = repository.blobs().get(&lost.segments[2].object).await;
         assert_eq!(third.is_ok(), is_kept, "after the cutoff of {owner} at {sequence}");
     }
 }

@@ -1,11 +1,13 @@
 //! Restores from a replica that has kept every manifest.
 
 use crate::{bucket, chain::Chain, continuous::Cluster, in_memory, mock::Mock, retention::command};
-use cretoai_backup::{
+use cretoai_bucket::{
     BackupError,
-    manifest::Manifest,
-    point::Point,
-    restore::{Preflight, Request, run_preflight},
+    commands::{
+        restore::{Preflight, Request, run_preflight},
+        verify::mark_verified,
+    },
+    format::{manifest::Manifest, point::Point},
 };
 use jiff::SignedDuration;
 use serde_json::{Value, json};
@@ -39,7 +41,7 @@ async fn thousand_superseded_manifests_at_most_double_the_requests() {
         ids.push(chain.grow(1, 0).verified_backup(&all, "prod").await);
     }
     chain.verified_backup(&one, "prod").await;
-    let oldest = all.manifest(&ids[0]).await.unwrap();
+    let oldest = all.backups().manifest(&ids[0]).await.unwrap();
     let mut paths = Vec::from_iter(replica.state().objects.keys().cloned());
     paths.retain(|path| path.contains(&ids[0]));
     for hours in 1..=1000 {
@@ -69,7 +71,7 @@ async fn omitted_backup_stands_in_if_the_longest_ones_are_lost() {
         ids.push(chain.grow(1, 0).verified_backup(&repository, "prod").await);
     }
     for id in &ids[15..] {
-        let certificates = repository.manifest(id).await.unwrap().lineage.name();
+        let certificates = repository.backups().manifest(id).await.unwrap().lineage.name();
         mock.state().objects.retain(|path, _| !path.ends_with(&certificates));
     }
     assert_eq!(restore(&mock, &chain, Some(Point::Sequence(15))).await.0, 15);
@@ -104,7 +106,7 @@ async fn whole_check_of_a_recovery_downloads_each_wanted_object_once() {
     mock.state().read_paths.clear();
     let found = latest(&mock, &chain).await;
     found.timeline.end_time(&repository).await.unwrap();
-    let manifest = repository.manifest(&found.timeline.id).await.unwrap();
+    let manifest = repository.backups().manifest(&found.timeline.id).await.unwrap();
     found.prove(2, |_| ()).await.unwrap();
     let reads = manifest.segments.iter().map(|segment| {
         let name = segment.object.name();
@@ -163,7 +165,7 @@ async fn proof_starts_after_a_lost_object_and_ends_with_the_tail() {
     let whole = latest(&mock, &chain).await.prove(1, |_| ()).await.unwrap();
     assert_eq!(whole.records, 1..=7);
     assert!(whole.time.is_some());
-    let second = repository.manifest(&id).await.unwrap().segments[1].object.name();
+    let second = repository.backups().manifest(&id).await.unwrap().segments[1].object.name();
     mock.state().objects.retain(|path, _| !path.ends_with(&second));
     for (first, proved) in [(1, 3..=7), (4, 4..=7), (u64::MAX, 4..=7)] {
         assert_eq!(latest(&mock, &chain).await.prove(first, |_| ()).await.unwrap().records, proved);
@@ -200,7 +202,7 @@ async fn kept_manifests_and_increments_slow_no_standby_restore_or_new_archiver()
         ids.push(chain.grow(1, 0).verified_backup(&repository, "prod").await);
     }
     let few = cost_of_a_failover(&mock, &chain).await;
-    let oldest = repository.manifest(&ids[0]).await.unwrap();
+    let oldest = repository.backups().manifest(&ids[0]).await.unwrap();
     let mut paths = Vec::from_iter(mock.state().objects.keys().cloned());
     paths.retain(|path| path.contains(&ids[0]));
     for hours in 1..=39 {
@@ -229,7 +231,7 @@ async fn two_forged_backups_do_not_hide_the_real_ones_from_the_search_for_a_fork
     }
     for _ in 0..2 {
         let id = fork.grow(20, 7).backup(&repository, "prod").await.unwrap().id;
-        repository.mark_verified(&id).await.unwrap();
+        mark_verified(&repository, &id).await.unwrap();
     }
     let request = Request { id: "latest".into(), ..Request::default() };
     let outcome = run_preflight(async || Ok(repository.clone()), &request, |_| ()).await.unwrap();

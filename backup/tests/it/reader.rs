@@ -1,13 +1,14 @@
 //! The history reader, and the summaries that it searches.
 
 use crate::{chain::Chain, continuous::Cluster};
-use cretoai_backup::{
-    key::BackupKey,
-    reader::{
-        Reader,
-        serve::{serve, serve_probes},
-        summarize,
-    },
+use cretoai_backup::reader::{
+    Reader,
+    serve::{serve, serve_probes},
+    summarize,
+};
+use cretoai_bucket::{
+    commands::{delete::delete_backup, trash::lose_object, verify::mark_verified},
+    format::key::BackupKey,
     repository::Repository,
 };
 use cretoai_client::{Answer, Credentials, Server};
@@ -158,7 +159,8 @@ pub async fn summaries(store: &InMemory, chain: &Chain) -> Vec<Path> {
 /// Looks one entry up by subject, digest, id and word, each with a new reader.
 pub async fn check_lookups(repository: &Repository, objects: u64) {
     let id = chain_of(objects).verified_backup(repository, "prod").await;
-    let is_encrypted = repository.manifest(&id).await.unwrap().segments[0].object.key.is_some();
+    let is_encrypted =
+        repository.backups().manifest(&id).await.unwrap().segments[0].object.key.is_some();
     assert_eq!(summarize(repository).await.unwrap() as u64, objects);
     let readers = futures::future::join_all([repository; 3].map(Served::start)).await;
     let found = readers[0].search("subject=user/3").await;
@@ -231,15 +233,17 @@ async fn unreadable_objects_are_named_errors() {
     let (repository, mut fork) = (encrypted(&store, &chain), chain.clone());
     let id = chain.grow(1, 1).grow(1, 1).verified_backup(&repository, "prod").await;
     summarize(&repository).await.unwrap();
-    let mut manifest = repository.manifest(&id).await.unwrap();
+    let mut manifest = repository.backups().manifest(&id).await.unwrap();
     // A certified object of a fork takes the place of the fourth.
     let elsewhere = crate::in_memory(&chain);
     let forked = fork.grow(1, 2).verified_backup(&elsewhere, "prod").await;
-    let forked = elsewhere.manifest(&forked).await.unwrap().segments[3].object;
+    let forked = elsewhere.backups().manifest(&forked).await.unwrap().segments[3].object;
     manifest.segments[3].object =
-        repository.put_object(elsewhere.get(&forked).await.unwrap()).await.unwrap().0;
-    repository.mark_verified(&repository.publish(&manifest).await.unwrap()).await.unwrap();
-    repository.withdraw(&id).await.unwrap();
+        repository.blobs().write(elsewhere.blobs().get(&forked).await.unwrap()).await.unwrap().0;
+    mark_verified(&repository, &repository.manifests().publish(&manifest).await.unwrap())
+        .await
+        .unwrap();
+    delete_backup(&repository, &id).await.unwrap();
     let path = |nth: usize| {
         Path::from(format!("{}/objects/{}", chain.id, manifest.segments[nth].object.name()))
     };
@@ -270,7 +274,7 @@ async fn record_is_served_only_if_its_certificate_can_be_reached() {
     // Objects of protocol 1 have no certificates here, so only the last record has one.
     let id = chain.grow(6, 0).verified_backup(&repository, "prod").await;
     assert_eq!(Served::start(&repository).await.get("records/1").await.status, 200);
-    let last = repository.manifest(&id).await.unwrap().segments[2].object.name();
+    let last = repository.backups().manifest(&id).await.unwrap().segments[2].object.name();
     mock.state().archived.insert(format!("some/team a/{}/objects/{last}", chain.id));
     assert_eq!(Served::start(&repository).await.code("records/1").await, "history_archived");
 }
@@ -287,14 +291,14 @@ async fn restored_chain_reads_what_its_backups_lack_from_its_ancestor() {
     for first in [8, 6, 3] {
         new.first = first;
         let id = new.verified_backup(&repository, "prod").await;
-        assert_eq!(repository.manifest(&id).await.unwrap().first(), first);
+        assert_eq!(repository.backups().manifest(&id).await.unwrap().first(), first);
         summarize(&repository).await.unwrap();
         let reader = Served::start(&repository).await;
         assert_eq!(reader.sequences("").await, Vec::from_iter(1..=9));
         for entry in reader.search("").await {
             reader.verify_receipt(&entry, if entry.sequence <= 7 { &old } else { &new }).await;
         }
-        repository.withdraw(&id).await.unwrap();
+        delete_backup(&repository, &id).await.unwrap();
     }
 }
 
@@ -328,10 +332,12 @@ async fn manifest_cannot_pass_a_fork_off_under_the_live_chain_hash() {
     let (mut chain, mut fork) = (chain_of(1), chain_of(1));
     let repository = crate::in_memory(&chain);
     let id = fork.grow(1, 1).verified_backup(&repository, "prod").await;
-    let mut manifest = repository.manifest(&id).await.unwrap();
+    let mut manifest = repository.backups().manifest(&id).await.unwrap();
     manifest.chain_hash = chain.grow(1, 2).hash;
-    repository.mark_verified(&repository.publish(&manifest).await.unwrap()).await.unwrap();
-    repository.withdraw(&id).await.unwrap();
+    mark_verified(&repository, &repository.manifests().publish(&manifest).await.unwrap())
+        .await
+        .unwrap();
+    delete_backup(&repository, &id).await.unwrap();
     assert_eq!(Served::start(&repository).await.code("records/2").await, "history_damaged");
 }
 
@@ -412,8 +418,8 @@ async fn failed_reads_are_counted() {
     let repository = crate::in_memory(&chain);
     let id = chain.verified_backup(&repository, "prod").await;
     let reader = Served::start(&repository).await;
-    let oldest = repository.manifest(&id).await.unwrap().segments[0].object;
-    repository.lose_object(&oldest.name()).await.unwrap();
+    let oldest = repository.backups().manifest(&id).await.unwrap().segments[0].object;
+    lose_object(&repository, &oldest.name()).await.unwrap();
     reader.get("records/3").await.success().unwrap();
     assert_eq!(reader.metric("creto_history_errors_total").await, 0);
     assert_eq!(reader.code("records/1").await, "history_missing");
@@ -450,15 +456,15 @@ async fn reader_reads_nothing_while_idle_and_then_only_the_new_manifest() {
     }
     let reader = Reader::new(repository.clone(), 8 << 20);
     reader.refresh().await;
-    let cold = repository.bytes_read();
+    let cold = repository.dir().bytes_read();
     reader.refresh().await;
-    assert_eq!(repository.bytes_read(), cold);
+    assert_eq!(repository.dir().bytes_read(), cold);
 
     let id = chain.verified_backup(&writer, "other").await;
-    let manifest = writer.manifest(&id).await.unwrap().encode().len() as u64;
+    let manifest = writer.backups().manifest(&id).await.unwrap().encode().len() as u64;
     reader.refresh().await;
     // Both refreshes read the same certificates, and the first one also read four manifests.
-    let read = repository.bytes_read() - cold;
+    let read = repository.dir().bytes_read() - cold;
     assert!(read > 0 && read + 2 * manifest < cold, "{read} of {cold}, each manifest {manifest}");
 }
 

@@ -11,15 +11,17 @@ use crate::{
     retention::command,
 };
 use cretoai_backup::{
-    BackupError,
     anchors::Anchorer,
-    bucket::Bucket,
-    inventory::{Inventory, accept_loss, copy},
     jobs::{self, Verification, audit, check},
-    key::BackupKey,
     repair::{DecisionCode, Options, Repaired, StepCode, repair},
+};
+use cretoai_bucket::{
+    BackupError,
+    backend::bucket::Bucket,
+    commands::{copy::copy, delete::delete_backup, trash::lose_object, verify::verify},
+    format::key::BackupKey,
+    inventory::{Inventory, accept_loss},
     repository::Repository,
-    verify::verify,
 };
 use cretoai_types::Sequence;
 use cretoai_verify::anchor::Anchor;
@@ -72,7 +74,7 @@ async fn page_that_has_lost_both_copies_is_named_and_rebuilt() {
     chain.raise();
     let process = || store.process(&chain).scaled_down();
     let id = chain.verified_backup(&process(), "prod").await;
-    let page = process().manifest(&id).await.unwrap().pages[0].hash.to_string();
+    let page = process().backups().manifest(&id).await.unwrap().pages[0].hash.to_string();
     for path in store.paths(&chain, "pages").await {
         if path.as_ref().ends_with(&page) {
             store.delete(&path).await.unwrap();
@@ -86,7 +88,7 @@ async fn page_that_has_lost_both_copies_is_named_and_rebuilt() {
     let result = repaired(&process(), &chain, false).await;
     assert_eq!((codes(&result).0, result.problems), (vec![StepCode::Rebuild], vec![]));
     assert_eq!(restored(&process()).await, (24, 24));
-    let backups = process().backups().await.unwrap();
+    let backups = process().backups().list().await.unwrap();
     assert!(
         backups
             .iter()
@@ -134,7 +136,7 @@ async fn copy_takes_the_records_of_a_backup_that_has_left_no_manifest() {
     let destination = in_memory(&chain);
     jobs::copy(&store.process(&chain), &destination).await.unwrap();
     assert_eq!(restored(&destination).await, (5, 5));
-    cretoai_backup::inventory::rebuild(&destination, chain.id, None).await.unwrap();
+    cretoai_bucket::commands::repair::rebuild::rebuild(&destination, chain.id, None).await.unwrap();
     assert_eq!(restored(&destination).await, (6, 6));
 }
 
@@ -181,7 +183,7 @@ async fn lost_object_is_left_to_a_person_and_its_backup_is_verified_once_it_retu
     store.rename(&aside, &path).await.unwrap();
     let result = repaired(&store.process(&chain), &chain, false).await;
     assert_eq!(codes(&result), (vec![StepCode::Verify], vec![]));
-    assert!(store.process(&chain).backups().await.unwrap()[0].verified);
+    assert!(store.process(&chain).backups().list().await.unwrap()[0].verified);
 }
 
 /// A backup with records 1 and 2, and the paths of an increment for each of 3, 4 and 5.
@@ -289,13 +291,13 @@ async fn backup_that_has_lost_its_certificates_is_left_to_a_person() {
     let repository = store.process(&chain);
     chain.verified_backup(&repository, "prod").await;
     let id = chain.grow(1, 0).verified_backup(&repository, "prod").await;
-    let name = repository.manifest(&id).await.unwrap().lineage.name();
+    let name = repository.backups().manifest(&id).await.unwrap().lineage.name();
     for directory in ["objects", "replicas"] {
         store.delete(&format!("{}/{directory}/{name}", chain.id).into()).await.unwrap();
     }
     let result = repaired(&store.process(&chain), &chain, false).await;
     assert_eq!(result.decisions[0].command, format!("cretoai-backup delete {id}"));
-    repository.withdraw(&id).await.unwrap();
+    delete_backup(&repository, &id).await.unwrap();
     assert_eq!(repaired(&store.process(&chain), &chain, false).await.problems, [""; 0]);
     assert_eq!(restored(&store.process(&chain)).await, (3, 3));
 }
@@ -324,7 +326,7 @@ async fn repair_does_not_bring_back_a_fork_that_was_deleted() {
     let (mut real, mut fork) = (chain_of(2), chain_of(2));
     let repository = in_memory(&real);
     let id = fork.grow(3, 9).backup(&repository, "prod").await.unwrap().id;
-    repository.withdraw(&id).await.unwrap();
+    delete_backup(&repository, &id).await.unwrap();
     let id = real.grow(1, 1).verified_backup(&repository, "prod").await;
     repaired(&repository, &real, false).await;
     assert_eq!(crate::ids(&repository).await, [id]);
@@ -337,15 +339,15 @@ async fn check_and_verify_list_the_old_key_that_records_before_a_hole_need() {
     let open =
         |byte| Repository::new(store.clone(), "bucket", "", Chain::new().id, Some(key(byte)));
     let (old, new) = (open("11"), open("22").with_old_keys(vec![key("11")]));
-    let first = old.manifest(&chain.verified_backup(&old, "prod").await).await.unwrap();
-    old.lose_object(&first.segments[1].object.name()).await.unwrap();
+    let first = old.backups().manifest(&chain.verified_backup(&old, "prod").await).await.unwrap();
+    lose_object(&old, &first.segments[1].object.name()).await.unwrap();
     accept_loss(&old, 2..=2).await.unwrap();
     chain.grow(1, 0).first = 4;
     let id = chain.backup(&new, "prod").await.unwrap().id;
 
     let no_nodes = || Ok(None::<Cluster>);
     let verified = jobs::verify(&new, &id, Verification::default(), no_nodes).await.unwrap();
-    assert_eq!(verified["neededKeys"], json!([old.key_id(), new.key_id()]));
+    assert_eq!(verified["neededKeys"], json!([old.keys().current_id(), new.keys().current_id()]));
     let needed = repaired(&new, &chain, true).await.needed_keys;
     assert_eq!(Vec::from_iter(needed.iter().map(|key| key.first..=key.last)), [1..=1, 3..=5]);
     let without = repaired(&open("22"), &chain, false).await;
@@ -371,13 +373,21 @@ async fn copy_succeeds_if_the_destination_has_the_records_that_the_source_lacks(
     let (disk, mount_point) = (in_memory(&chain), in_memory(&chain));
     chain.verified_backup(&disk, "prod").await;
     chain.grow(2, 0).first = 4;
-    mount_point.require_whole_ledger().await.unwrap();
+    mount_point.markers().require_whole_ledger().await.unwrap();
     let id = chain.verified_backup(&mount_point, "prod").await;
-    let manifest = mount_point.manifest(&id).await.unwrap();
-    let awaited = mount_point.identity_for(&manifest.to_view(), false).await.unwrap().ids;
+    let manifest = mount_point.backups().manifest(&id).await.unwrap();
+    let awaited =
+        mount_point.identity().for_watermark(&manifest.to_view(), false).await.unwrap().ids;
     jobs::copy(&mount_point, &in_memory(&chain)).await.unwrap_err();
 
     jobs::copy(&mount_point, &disk).await.unwrap();
-    assert!(disk.identity_for(&manifest.to_view(), false).await.unwrap().ids.is_superset(&awaited));
+    assert!(
+        disk.identity()
+            .for_watermark(&manifest.to_view(), false)
+            .await
+            .unwrap()
+            .ids
+            .is_superset(&awaited)
+    );
     assert!(check(&disk, false).await.unwrap().problems.is_empty());
 }

@@ -1,7 +1,9 @@
 //! What `prune` counts and removes, through the command line.
 
 use crate::{bucket, chain::Chain, ids, mock::Mock, run};
-use cretoai_backup::{bucket::Bucket, repository::Repository};
+use cretoai_bucket::{
+    backend::bucket::Bucket, commands::trash::lose_object, repository::Repository,
+};
 
 pub async fn command(mock: &Mock, chain: &Chain, arguments: &[&str]) -> Result<String, String> {
     let (bucket, chain) = (bucket("chains", &mock.url), chain.id.to_string());
@@ -70,8 +72,8 @@ async fn list_does_not_call_a_backup_with_an_expired_object_verified() {
     let (mock, mut chain) = (Mock::start("access-key").await, Chain::new());
     let repository = bucket("chains", &mock.url).repository(chain.id).unwrap();
     let made = backups(&mut chain, &repository, &["prod"; 2]).await;
-    let expired = repository.manifest(&made[1]).await.unwrap().lineage.name();
-    repository.lose_object(&expired).await.unwrap();
+    let expired = repository.backups().manifest(&made[1]).await.unwrap().lineage.name();
+    lose_object(&repository, &expired).await.unwrap();
     let listed =
         command(&mock, &chain, &["list", "--chain-id", &chain.id.to_string()]).await.unwrap();
     let listed: serde_json::Value = serde_json::from_str(&listed).unwrap();

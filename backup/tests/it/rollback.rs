@@ -1,12 +1,14 @@
 //! A restore manifest that is applied again after the restored cluster has lived on.
 
 use crate::{bucket, chain::Chain, continuous::Cluster, mock::Mock, retention::command};
-use cretoai_backup::{
-    bucket::Bucket,
-    key::BackupKey,
-    manifest::Manifest,
+use cretoai_bucket::{
+    backend::bucket::Bucket,
+    commands::{
+        rollback::{Descent, Family},
+        verify::mark_verified,
+    },
+    format::{key::BackupKey, manifest::Manifest},
     repository::Repository,
-    rollback::{Descent, Family},
 };
 use cretoai_types::Hash;
 use jiff::{SignedDuration, Timestamp};
@@ -30,10 +32,10 @@ async fn restore_is_refused_if_the_cluster_had_a_later_chain_since_the_request()
     let (repository, later_chain) = (open(chain.id), Hash([7; 32]));
     let id = chain.grow(2, 0).verified_backup(&repository, "apps/prod").await;
     let (made_at, cluster) = (Timestamp::now(), "apps/prod (continuous)".to_owned());
-    let restored = repository.manifest(&id).await.unwrap();
+    let restored = repository.backups().manifest(&id).await.unwrap();
     let later = Manifest { chain_id: later_chain, made_at, cluster, ..restored };
-    let later = open(later_chain).publish(&later).await.unwrap();
-    open(later_chain).mark_verified(&later).await.unwrap();
+    let later = open(later_chain).manifests().publish(&later).await.unwrap();
+    mark_verified(&open(later_chain), &later).await.unwrap();
 
     let writer = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&writer, [8; 32]).unwrap();

@@ -1,15 +1,21 @@
 //! Backups at protocol 2: segment blocks, and a start after the first record.
 
 use crate::{KEEP_ONE, chain::Chain, ids, in_memory};
-use cretoai_backup::{
-    BackupError, file,
-    manifest::Manifest,
-    point::Point,
-    prune::prune,
-    repository::Paging,
-    restore::restore,
-    timeline::{Retained, TimelineView},
-    verify::{Reread, verify, verify_with},
+use cretoai_bucket::{
+    BackupError,
+    commands::{
+        file,
+        prune::prune,
+        restore::restore,
+        trash::lose_object,
+        verify::{verify, verify_with},
+    },
+    format::{manifest::Manifest, point::Point},
+    listing::Paging,
+    replay::{
+        reread::Reread,
+        timeline::{Retained, TimelineView},
+    },
 };
 use jiff::SignedDuration;
 use serde_json::Value;
@@ -28,7 +34,7 @@ async fn manifest_at_protocol_1_has_only_the_fields_of_version_1() {
     let mut chain = Chain::new();
     let repository = in_memory(&chain);
     let id = chain.grow(3, 0).verified_backup(&repository, "prod").await;
-    let encoded = repository.manifest(&id).await.unwrap().encode();
+    let encoded = repository.backups().manifest(&id).await.unwrap().encode();
     let manifest: Value = serde_json::from_slice(&encoded).unwrap();
     let keys = |object: &Value| {
         let mut keys: Vec<_> = object.as_object().unwrap().keys().cloned().collect();
@@ -47,8 +53,8 @@ async fn bucket_of_protocol_1_continues_with_blocks_after_the_raise() {
     let old = chain.grow(6, 0).verified_backup(&repository, "prod").await;
     chain.is_raised = true;
     let new = chain.rotate(2).grow(4, 1).verified_backup(&repository, "prod").await;
-    let before: Manifest = repository.manifest(&old).await.unwrap();
-    let after = repository.manifest(&new).await.unwrap();
+    let before: Manifest = repository.backups().manifest(&old).await.unwrap();
+    let after = repository.backups().manifest(&new).await.unwrap();
     assert_eq!((after.version, &after.segments[..2]), (2, &before.segments[..2]));
     assert!(after.segments[2..].iter().all(|segment| segment.blocks));
     for (point, sequence) in [(None, 12), (Some(Point::Sequence(11)), 8)] {
@@ -98,8 +104,8 @@ async fn expired_segment_that_no_node_has_is_named_and_the_later_ones_are_kept()
     let mut chain = raised(5);
     let repository = in_memory(&chain);
     let old = chain.verified_backup(&repository, "prod").await;
-    let lost = repository.manifest(&old).await.unwrap().segments[1].object.name();
-    repository.lose_object(&lost).await.unwrap();
+    let lost = repository.backups().manifest(&old).await.unwrap().segments[1].object.name();
+    lose_object(&repository, &lost).await.unwrap();
     chain.grow(2, 0).first = 9;
     let made = chain.backup(&repository, "prod").await.unwrap();
     assert!(made.warnings[0].contains(&lost), "{made:?}");

@@ -2,10 +2,10 @@
 
 use crate::{bucket, chain::Chain, continuous::restored, exercise, run};
 use base64::{Engine, prelude::BASE64_STANDARD};
-use cretoai_backup::{
-    anchors::{Anchorer, check},
-    bucket::Bucket,
-    environment::Environment,
+use cretoai_backup::anchors::{Anchorer, check};
+use cretoai_bucket::{
+    backend::{bucket::Bucket, environment::Environment},
+    commands::delete::delete_backup,
     inventory::Inventory,
     repository::Repository,
 };
@@ -81,7 +81,7 @@ async fn seaweedfs() -> (Bucket, (Child, TempDir)) {
     // Retries would back off for up to 15 seconds while the server starts.
     let probe =
         Bucket { retry: Duration::ZERO, ..bucket.clone() }.repository(Chain::new().id).unwrap();
-    until_true("SeaweedFS", async || probe.backups().await.is_ok()).await;
+    until_true("SeaweedFS", async || probe.backups().list().await.is_ok()).await;
     (bucket, server)
 }
 
@@ -172,9 +172,9 @@ async fn minio_with_object_lock_locks_reused_objects_and_recovers_deleted_ones()
         head.headers["x-amz-object-lock-retain-until-date"].to_str().unwrap().parse().unwrap()
     };
     let own = format!("some/team%20a/{chain_id}");
-    let newest = repository.backups().await.unwrap().pop().unwrap().id;
+    let newest = repository.backups().list().await.unwrap().pop().unwrap().id;
     let end = locked_until(format!("{own}/backups/{newest}.json")).await;
-    for object in repository.manifest(&newest).await.unwrap().objects() {
+    for object in repository.backups().manifest(&newest).await.unwrap().objects() {
         assert!(locked_until(format!("{own}/objects/{}", object.name())).await >= end);
     }
 
@@ -183,7 +183,7 @@ async fn minio_with_object_lock_locks_reused_objects_and_recovers_deleted_ones()
     let place = Bucket { prefix: "restored".into(), ..bucket("chains", &endpoint) };
     let ancestor = place.repository(old.id).unwrap();
     let id = old.grow(2, 0).grow(2, 0).verified_backup(&ancestor, "prod").await;
-    let oldest = ancestor.manifest(&id).await.unwrap().segments[0].object.name();
+    let oldest = ancestor.backups().manifest(&id).await.unwrap().segments[0].object.name();
     let anchorer = async || {
         let anchorer = Anchorer::new(ancestor.clone(), &[7; 32], &[], None).unwrap();
         anchorer.open(&[old.id]).await.map(|()| anchorer)
@@ -206,7 +206,8 @@ async fn minio_with_object_lock_locks_reused_objects_and_recovers_deleted_ones()
     }
 
     let store = bucket("chains", &endpoint).open().unwrap();
-    let (before, since) = (repository.backups().await.unwrap(), Timestamp::now().to_string());
+    let (before, since) =
+        (repository.backups().list().await.unwrap(), Timestamp::now().to_string());
     // The server rounds times down.
     tokio::time::sleep(Duration::from_secs(1)).await;
     for object in store.list(None).try_collect::<Vec<_>>().await.unwrap() {
@@ -223,12 +224,12 @@ async fn minio_with_object_lock_locks_reused_objects_and_recovers_deleted_ones()
     ];
     assert!(run(&["verify", "latest"], &variables).await.unwrap_err().contains("undelete"));
     run(&["undelete", "--since", &since], &variables).await.unwrap();
-    assert_eq!(repository.backups().await.unwrap(), before);
+    assert_eq!(repository.backups().list().await.unwrap(), before);
     assert_eq!(restored(&repository).await, (13, 13));
 
     let error = anchorer().await.err().unwrap().to_string();
     assert!(error.contains("lost leaf 0"), "{error}");
-    descendant.undelete(since.parse().unwrap()).await.unwrap();
+    cretoai_bucket::commands::locks::undelete(&descendant, since.parse().unwrap()).await.unwrap();
     let inventory = Inventory::open(&descendant).await.unwrap().replay_all().await.unwrap();
     assert_eq!((inventory.first(), inventory.last(), inventory.holes()), (1, 6, vec![]));
     assert_eq!(check(&descendant, &[old.id]).await.unwrap()[0].anchors, Some(1));
@@ -271,7 +272,8 @@ fn open_azure(name: &str, port: u16, key: &str) -> Repository {
 async fn azurite_passes_the_backup_cycle() {
     let (port, key, _server) = azurite().await;
     exercise(&open_azure("az://chains", port, &key)).await;
-    let error = open_azure("az://absent", port, &key).backups().await.unwrap_err().to_string();
+    let error =
+        open_azure("az://absent", port, &key).backups().list().await.unwrap_err().to_string();
     assert!(error.contains("does not exist"), "{error}");
 }
 
@@ -321,8 +323,8 @@ async fn azurite_delete_that_fails_inside_its_batch_is_retained_forbidden_or_ret
     let proxy = rewriting_proxy(port, Arc::clone(&refusals)).await;
     let repository = open_azure("az://chains", proxy, &key);
     let id = Chain::new().grow(1, 0).verified_backup(&repository, "prod").await;
-    repository.withdraw(&id).await.unwrap();
-    let objects: Vec<_> = repository.shared().0.list(None).try_collect().await.unwrap();
+    delete_backup(&repository, &id).await.unwrap();
+    let objects: Vec<_> = repository.dir().shared().0.list(None).try_collect().await.unwrap();
     for entry in objects.iter().filter(|object| object.location.as_ref().contains("/trash/")) {
         let path = entry.location.as_ref().replace(' ', "%20");
         let lease = Request::put(format!("http://127.0.0.1:{port}/creto/chains/{path}?comp=lease"))
@@ -332,7 +334,7 @@ async fn azurite_delete_that_fails_inside_its_batch_is_retained_forbidden_or_ret
     }
     let empty = async |refusal| {
         refusals.lock().unwrap().push(refusal);
-        repository.empty_trash().await
+        cretoai_bucket::commands::trash::empty_trash(&repository, Default::default()).await
     };
     assert_eq!(empty(("409", "BlobImmutableDueToPolicy")).await.unwrap().deleted, 0);
     let denied = empty(("403", "AuthorizationPermissionMismatch")).await.unwrap_err();

@@ -2,7 +2,7 @@
 
 use crate::{chain::Chain, continuous::Cluster, faulty_store::FaultyStore, reader::chain_of};
 use cretoai_backup::archiver::Archiver;
-use cretoai_bucket::{clock::Clock, watermark::Permit};
+use cretoai_bucket::{clock::Clock, commands::watermark::Permit};
 use jiff::Timestamp;
 use object_store::{ObjectStoreExt, path::Path};
 use std::{sync::Arc, time::Duration};
@@ -17,7 +17,7 @@ async fn slow_listing_gives_a_permit_unless_an_object_is_lost_now() {
     let (store, chain) = (Arc::<FaultyStore>::default(), chain_of(2));
     let repository = store.process(&chain);
     let id = chain.verified_backup(&repository, "prod").await;
-    let manifest = repository.view(&id).await.unwrap();
+    let manifest = repository.backups().view(&id).await.unwrap();
     store.faults().slow_listing = Some(directory(&chain, "objects"));
     let (path, aside) = (store.path_of(&chain, &id, 1).await, "aside".into());
     store.rename(&path, &aside).await.unwrap();

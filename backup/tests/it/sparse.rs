@@ -8,18 +8,22 @@ use crate::{
     faulty_store::FaultyStore,
     reader::{Served, chain_of, encrypted, summaries},
 };
-use cretoai_backup::{
+use cretoai_backup::reader::summarize;
+use cretoai_bucket::{
+    commands::{
+        prune::prune_at,
+        restore::{Request, run_preflight},
+        trash::lose_object,
+        verify::verify_with,
+    },
+    format::{key::BackupKey, manifest::Manifest},
+    guards,
     inventory::Inventory,
-    key::BackupKey,
-    manifest::Manifest,
-    prune::prune_at,
-    reader::summarize,
+    replay::reread::Reread,
     repository::Repository,
-    restore::{Request, run_preflight},
-    verify::{Reread, verify_with},
 };
-use cretoai_bucket::{guards, source::Summarizer};
 use cretoai_control::archiver::Cutoff;
+use cretoai_history::Summarizer;
 use futures::TryStreamExt;
 use jiff::{SignedDuration, Timestamp};
 use object_store::{ObjectStore, ObjectStoreExt, memory::InMemory, path::Path};
@@ -40,8 +44,8 @@ impl Archive {
         let (store, mut chain) = (Arc::default(), chain_of(38));
         let repository = encrypted(&store, chain.raise()).scaled_down();
         let id = chain.verified_backup(&repository, "prod").await;
-        let first = repository.manifest(&id).await.unwrap();
-        assert!(repository.view(&id).await.unwrap().parts.len() < 25);
+        let first = repository.backups().manifest(&id).await.unwrap();
+        assert!(repository.backups().view(&id).await.unwrap().parts.len() < 25);
         Self { store, chain, first }
     }
 
@@ -144,22 +148,24 @@ async fn expiry_at_any_record_leaves_exactly_what_the_new_backup_names() {
             before_ms: 0,
             max_age_seconds: 1,
         };
-        cretoai_bucket::cutoff::store_cutoff(&archive.process(), &cutoff, Vec::new())
-            .await
-            .unwrap();
+        archive.process().cutoffs().store(&cutoff, Vec::new()).await.unwrap();
         archive.assert_same_inventory(&[]).await;
         let id = archive.back_up(LISTING_ONLY).await.unwrap();
         let later = Timestamp::now() + SignedDuration::from_hours(72);
         prune_at(&archive.process(), KEEP_ONE, None, <_>::default(), later).await;
 
-        let manifest = archive.process().manifest(&id).await.unwrap();
+        let manifest = archive.process().backups().manifest(&id).await.unwrap();
         assert_eq!(manifest.first(), expired.last + 1);
         assert_eq!(
             archive.names("objects").await,
             manifest.objects().map(|object| object.name()).collect()
         );
         assert_eq!(archive.names("pages").await.len(), 2 * manifest.pages.len());
-        assert_eq!(archive.process().publish(&manifest).await.unwrap(), id, "the same pages");
+        assert_eq!(
+            archive.process().manifests().publish(&manifest).await.unwrap(),
+            id,
+            "the same pages"
+        );
     }
 }
 
@@ -235,18 +241,24 @@ async fn summarizer_keeps_up_between_its_daily_listings() {
 async fn audit_finds_a_loss_within_a_page_before_the_next_listing() {
     let archive = Archive::new().await;
     let (repository, id) = (archive.process(), archive.first.id());
-    let sparse = repository.view(&id).await.unwrap();
+    let sparse = repository.backups().view(&id).await.unwrap();
     let lost = archive.first.segments[9].object.name();
     for after in ["", &lost] {
-        repository.check_listed_after(&sparse, after).await.unwrap();
-        assert_eq!(repository.view(&id).await.unwrap(), sparse);
+        repository.objects().check_listed_after(&sparse, after).await.unwrap();
+        assert_eq!(repository.backups().view(&id).await.unwrap(), sparse);
     }
     archive.store.delete(&archive.path_of(10)).await.unwrap();
-    repository.check_listed(&sparse).await.expect("the listing is reused");
+    repository.objects().check_listed(&sparse).await.expect("the listing is reused");
     assert!(
-        repository.check_listed_after(&sparse, "").await.unwrap_err().to_string().contains(&lost)
+        repository
+            .objects()
+            .check_listed_after(&sparse, "")
+            .await
+            .unwrap_err()
+            .to_string()
+            .contains(&lost)
     );
-    repository.check_listed(&sparse).await.unwrap_err();
+    repository.objects().check_listed(&sparse).await.unwrap_err();
 }
 
 #[tokio::test]
@@ -256,8 +268,8 @@ async fn page_with_segments_out_of_order_is_damaged() {
     for (index, last) in [(0, 1_000), (second, 1)] {
         let mut forged = archive.first.clone();
         forged.segments[index].last = last;
-        let id = archive.process().publish(&forged).await.unwrap();
-        assert!(archive.process().manifest(&id).await.unwrap_err().is_lost());
+        let id = archive.process().manifests().publish(&forged).await.unwrap();
+        assert!(archive.process().backups().manifest(&id).await.unwrap_err().is_lost());
     }
 }
 
@@ -287,13 +299,13 @@ async fn first_and_renewed_listings_show_a_loss_from_the_time_in_which_they_read
         let (store, mut chain) = (Arc::<FaultyStore>::default(), chain_of(38));
         let repository = store.process(chain.raise()).scaled_down();
         let id = chain.verified_backup(&repository, "prod").await;
-        let sparse = repository.view(&id).await.unwrap();
-        repository.check_listed(&sparse).await.unwrap();
+        let sparse = repository.backups().view(&id).await.unwrap();
+        repository.objects().check_listed(&sparse).await.unwrap();
         let lost = store.path_of(&chain, &id, 10).await;
         store.faults().vanishes_with_page = Some(lost);
         tokio::time::advance(Duration::from_secs(5)).await;
         let repository = if is_first { store.process(&chain).scaled_down() } else { repository };
-        assert!(repository.check_listed(&sparse).await.unwrap_err().is_lost());
+        assert!(repository.objects().check_listed(&sparse).await.unwrap_err().is_lost());
     }
 }
 
@@ -302,12 +314,12 @@ async fn concurrent_tasks_share_one_listing() {
     let (store, mut chain) = (Arc::<FaultyStore>::default(), chain_of(38));
     let repository = store.process(chain.raise()).scaled_down();
     let id = chain.verified_backup(&repository, "prod").await;
-    let sparse = repository.view(&id).await.unwrap();
+    let sparse = repository.backups().view(&id).await.unwrap();
     let objects = Path::from(format!("{}/objects", chain.id));
     store.faults().slow = store.paths(&chain, "pages").await.pop();
     tokio::time::advance(Duration::from_secs(5)).await;
     store.take_requests(&objects);
-    let check = || repository.check_listed(&sparse);
+    let check = || repository.objects().check_listed(&sparse);
     tokio::try_join!(check(), check()).unwrap();
     assert_eq!(store.take_requests(&objects), 1);
 }
@@ -320,7 +332,7 @@ async fn verification_resumes_in_a_process_that_has_loaded_other_pages() {
         || Repository::new(store.clone(), "bucket", "", chain_id, Some(key.clone())).scaled_down();
     let running = process();
     let mut id = chain.verified_backup(&running, "prod").await;
-    running.view(&id).await.unwrap();
+    running.backups().view(&id).await.unwrap();
     // The running process has listed the bucket before these pages were written, so it loads them.
     for is_base in [true, false] {
         (0..20).for_each(|_| _ = chain.grow(1, 0));
@@ -379,7 +391,7 @@ async fn short_restore_names_the_records_after_the_backup_that_has_lost_no_page(
             let nodes = Cluster::of(archive.chain.grow(1, 0));
             nodes.archiver(&archive.process()).round().await.unwrap();
         }
-        let pages = archive.process().manifest(&id).await.unwrap().pages;
+        let pages = archive.process().backups().manifest(&id).await.unwrap().pages;
         let page = pages.iter().find(|page| page.last > 50).unwrap();
         for copy in ["", "copy-"] {
             let path = format!("{}/pages/{copy}{}", archive.chain.id, page.hash);
@@ -399,14 +411,14 @@ async fn verification_reads_what_its_own_process_has_overwritten_since_its_listi
     let running = store.process(chain.raise()).scaled_down();
     let id = chain.verified_backup(&running, "prod").await;
     Inventory::open_sparse(&running).await.unwrap();
-    let segment = running.manifest(&id).await.unwrap().segments[9];
+    let segment = running.backups().manifest(&id).await.unwrap().segments[9];
     let (path, content) =
-        (store.path_of(&chain, &id, 10).await, running.get(&segment.object).await);
+        (store.path_of(&chain, &id, 10).await, running.blobs().get(&segment.object).await);
     // The index of a large archive has times in whole seconds.
     tokio::time::sleep(Duration::from_secs(1)).await;
-    store.process(&chain).lose_object(&segment.object.name()).await.unwrap();
+    lose_object(&store.process(&chain), &segment.object.name()).await.unwrap();
     store.faults().bad_write = Some(path);
-    running.put_object(content.unwrap()).await.unwrap();
+    running.blobs().write(content.unwrap()).await.unwrap();
     let id = chain.grow(1, 0).backup(&running, "prod").await.unwrap().id;
     assert!(verify_with(&running, &id, None, LISTING_ONLY, None).await.unwrap_err().is_lost());
 }
@@ -418,7 +430,7 @@ async fn short_restore_names_the_records_behind_a_lost_page_that_no_older_backup
         archive.chain.grow(1, 0);
     }
     let id = archive.chain.verified_backup(&archive.process(), "prod").await;
-    let pages = archive.process().manifest(&id).await.unwrap().pages;
+    let pages = archive.process().backups().manifest(&id).await.unwrap().pages;
     let lost = pages.iter().rev().nth(1).unwrap();
     assert!(lost.last > archive.first.sequence);
     let objects: Vec<_> = archive.store.list(None).try_collect().await.unwrap();

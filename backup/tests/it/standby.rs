@@ -1,7 +1,7 @@
 //! `cretoai-backup ledgers` and `restore` beside a replica. The simulator draws many more replicas.
 
 use crate::{bucket, chain::Chain, continuous::Cluster, mock::Mock, run};
-use cretoai_backup::{bucket::Bucket, repository::Repository};
+use cretoai_bucket::{backend::bucket::Bucket, repository::Repository};
 use serde_json::{Value, json};
 
 const KEY: &str = "1111111111111111111111111111111111111111111111111111111111111111";
@@ -52,7 +52,7 @@ async fn archived() -> (Mock, Chain, String) {
         id = chain.grow(2, 0).verified_backup(&repository, "prod").await;
     }
     Cluster::of(chain.grow(1, 0)).archiver(&repository).round().await.unwrap();
-    (mock, chain, repository.manifest(&id).await.unwrap().segments[1].object.name())
+    (mock, chain, repository.backups().manifest(&id).await.unwrap().segments[1].object.name())
 }
 
 #[tokio::test]
@@ -67,7 +67,8 @@ async fn standby_names_the_records_whose_deletes_have_overtaken_their_merge() {
     let (mock, mut chain, _) = archived().await;
     let repository = open(&mock, &chain);
     let id = chain.verified_backup(&repository, "prod").await;
-    let merged = repository.manifest(&id).await.unwrap().segments.pop().unwrap().object.name();
+    let merged =
+        repository.backups().manifest(&id).await.unwrap().segments.pop().unwrap().object.name();
     mock.state().objects.retain(|path, _| !path.contains("/continuous/"));
     Cluster::of(chain.grow(1, 0)).archiver(&repository).round().await.unwrap();
     mock.state().objects.retain(|path, _| !path.ends_with(&merged));
@@ -80,7 +81,7 @@ async fn increments_still_count_while_the_object_of_their_merge_is_missing() {
     let repository = open(&mock, &chain);
     // An object ends at a certificate. Without that of record 7, the merge stores 7 and 8 together.
     let id = chain.drop_certificate().grow(1, 0).verified_backup(&repository, "prod").await;
-    let segments = repository.manifest(&id).await.unwrap().segments;
+    let segments = repository.backups().manifest(&id).await.unwrap().segments;
     assert_eq!(Vec::from_iter(segments.iter().map(|segment| segment.last)), [2, 4, 6, 8]);
     let merged = segments[3].object.name();
     mock.state().objects.retain(|path, _| !path.ends_with(&merged));
@@ -107,7 +108,7 @@ async fn mark_counts_only_if_its_object_still_fails_a_read() {
 async fn pruned_replica_still_has_every_record() {
     let (mock, chain, _) = archived().await;
     command(&mock, &format!("prune --keep=1 --chain-id={}", chain.id), WITH_KEY).await.unwrap();
-    assert_eq!(open(&mock, &chain).backups().await.unwrap().len(), 1);
+    assert_eq!(open(&mock, &chain).backups().list().await.unwrap().len(), 1);
     assert_reports(&mock, "", (&chain, 7), json!([])).await;
 }
 

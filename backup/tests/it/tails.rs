@@ -3,16 +3,17 @@
 use crate::{
     KEEP_ONE, bucket, chain::Chain, erasure::order, in_memory, mock::Mock, retention::command,
 };
-use cretoai_backup::{
-    bucket::Bucket,
+use cretoai_backup::jobs::{check, copy};
+use cretoai_bucket::{
+    backend::bucket::Bucket,
+    commands::{
+        prune::prune,
+        repair::replicate::replicate,
+        restore::{Request, run_preflight},
+    },
+    format::{key::BackupKey, point::Point, tail::TailRecords},
     inventory::Inventory,
-    jobs::{check, copy},
-    key::BackupKey,
-    point::Point,
-    prune::prune,
     repository::Repository,
-    restore::{Request, run_preflight},
-    tail::TailRecords,
 };
 use cretoai_erasure::Verb;
 
@@ -144,13 +145,16 @@ async fn tail_of_an_ancestor_needs_its_old_key_only_until_it_is_copied() {
     let inventory = Inventory::open(&ring).await.unwrap();
     for needs_old_key in [true, false] {
         let keys = inventory.needed_keys_with_tails().await.unwrap();
-        assert_eq!(keys.iter().any(|needed| Some(needed.key) == old.key_id()), needs_old_key);
+        assert_eq!(
+            keys.iter().any(|needed| Some(needed.key) == old.keys().current_id()),
+            needs_old_key
+        );
         let report = check(&open(new.id, "8"), false).await.unwrap();
         assert_eq!((report.warning.is_some(), report.problems), (needs_old_key, vec![]));
         let request = Request { id: "latest".into(), ..Request::default() };
         let outcome = run_preflight(async || Ok(open(new.id, "8")), &request, |_| ()).await;
         let code = outcome.unwrap().contents.unwrap().tail_warnings("")[0].code;
         assert_eq!(code, if needs_old_key { "tail_damaged" } else { "tail_inherited" });
-        inventory.replicate().await.unwrap();
+        replicate(&inventory).await.unwrap();
     }
 }

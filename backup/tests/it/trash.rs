@@ -8,15 +8,19 @@ use crate::{
     reader::chain_of,
     run,
 };
-use cretoai_backup::{
-    bucket::Bucket,
-    create::{Subject, create},
-    key::BackupKey,
-    repository::{EmptyNow, Repository},
-    restore::{Request, run_preflight},
-    verify::verify,
+use cretoai_bucket::{
+    backend::bucket::Bucket,
+    commands::{
+        create::{Subject, create},
+        restore::{Request, run_preflight},
+        trash::request_removal,
+        verify::verify,
+    },
+    format::key::BackupKey,
+    repository::Repository,
 };
 use cretoai_control::archiver::Cutoff;
+use cretoai_trash::EmptyNow;
 use cretoai_types::Hash;
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -111,13 +115,13 @@ impl Disk {
     async fn remove_all(&self, directories: &[&str]) {
         for file in directories.iter().flat_map(|directory| self.files(directory)) {
             let path = file.strip_prefix(self.root.path()).unwrap().to_str().unwrap();
-            self.open().request_removal(&path.into()).await.unwrap();
+            request_removal(&self.open(), &path.into()).await.unwrap();
         }
     }
 
     /// Stores a cutoff after the record `sequence`, and prunes up to there.
     pub async fn expire(&self, chain: &Chain, sequence: u64) {
-        let manifest = self.open().manifest(&self.back_up(chain).await).await.unwrap();
+        let manifest = self.open().backups().manifest(&self.back_up(chain).await).await.unwrap();
         let last = manifest.segments.iter().find(|segment| segment.last == sequence).unwrap();
         let cutoff = Cutoff {
             chain_id: chain.id.to_string(),
@@ -127,7 +131,7 @@ impl Disk {
             before_ms: chain.start_ms + sequence + 2,
             max_age_seconds: 1,
         };
-        cretoai_bucket::cutoff::store_cutoff(&self.open(), &cutoff, Vec::new()).await.unwrap();
+        self.open().cutoffs().store(&cutoff, Vec::new()).await.unwrap();
         self.back_up(chain).await;
         self.age(2 * DAY);
         self.run("prune --keep=1").await;
@@ -206,7 +210,7 @@ async fn empty_trash_leaves_nothing_under_a_leaked_key() {
     let (mut chain, nodes, archiver) = started(&disk.open()).await;
     nodes.serve(chain.grow(1, 0));
     archiver.round().await.unwrap();
-    let leaked = disk.open().key_id().unwrap().to_string();
+    let leaked = disk.open().keys().current_id().unwrap().to_string();
     disk.keys.reverse();
     nodes.archiver(&disk.open()).merge().await.unwrap();
     for (line, is_left) in [("prune", true), ("prune --empty-trash", false)] {
@@ -244,7 +248,7 @@ async fn entry_outlives_the_damage_of_its_replacement_and_repairs_it() {
     let mut disk = Disk::new(&chain);
     disk.back_up(&chain).await;
     disk.keys.reverse();
-    let manifest = disk.open().manifest(&disk.back_up(&chain).await).await.unwrap();
+    let manifest = disk.open().backups().manifest(&disk.back_up(&chain).await).await.unwrap();
     let path = &disk.files(&format!("objects/{}", manifest.segments[1].object.name()))[0];
     fs::write(path, vec![0; fs::read(path).unwrap().len()]).unwrap();
     disk.attempt("prune --keep=1 --empty-trash").await.unwrap_err();
@@ -274,7 +278,7 @@ async fn increment_of_a_backup_with_a_loss_is_pruned_once_that_is_accepted() {
     disk.back_up(&chain).await;
     Cluster::of(chain.grow(1, 0)).archiver(&disk.open()).round().await.unwrap();
     let merged = disk.back_up(chain.grow(1, 0)).await;
-    let lost = disk.open().manifest(&merged).await.unwrap().segments[4].object.name();
+    let lost = disk.open().backups().manifest(&merged).await.unwrap().segments[4].object.name();
     fs::remove_file(&disk.files(&format!("objects/{lost}"))[0]).unwrap();
     chain.grow(1, 0).first = 6;
     disk.back_up(&chain).await;
@@ -321,8 +325,10 @@ async fn cutoff_is_withdrawn_as_far_as_the_trash_reaches_also_in_a_replica() {
 async fn withdrawal_reaches_the_records_before_a_lost_object() {
     let chain = chain_of(5);
     let disk = Disk::new(&chain);
-    let lost =
-        disk.open().manifest(&disk.back_up(&chain).await).await.unwrap().segments[2].object.name();
+    let lost = disk.open().backups().manifest(&disk.back_up(&chain).await).await.unwrap().segments
+        [2]
+    .object
+    .name();
     disk.expire(&chain, 3).await;
     fs::remove_file(
         disk.files("trash").iter().find(|path| path.to_str().unwrap().contains(&lost)).unwrap(),
@@ -364,12 +370,24 @@ async fn bucket_that_refuses_deletes_collects_no_entries_and_keeps_old_ones() {
     for refuses in [true, true, false] {
         mock.state().refuses_deletes = refuses;
         let repository = open();
-        let pruned = cretoai_backup::prune::prune(&repository, crate::KEEP_ONE, None, &[]).await;
+        let pruned =
+            cretoai_bucket::commands::prune::prune(&repository, crate::KEEP_ONE, None, &[]).await;
         assert_eq!((pruned.failure.is_some(), entries() == 1), (refuses, refuses));
     }
     mock.state().refuses_deletes = true;
-    assert_eq!(open().empty_trash().await.unwrap().deleted, 0);
-    open().emptying_now(EmptyNow::from_command_line()).empty_trash().await.unwrap_err();
+    assert_eq!(
+        cretoai_bucket::commands::trash::empty_trash(&open(), Default::default())
+            .await
+            .unwrap()
+            .deleted,
+        0
+    );
+    cretoai_bucket::commands::trash::empty_trash(
+        &open().emptying_now(EmptyNow::from_command_line()),
+        Default::default(),
+    )
+    .await
+    .unwrap_err();
 }
 
 #[tokio::test]
@@ -427,7 +445,7 @@ async fn copy_carries_holds_and_fails_on_an_orphan_that_it_cannot_read() {
     let deleted = from.back_up(chain.grow(1, 0)).await;
     let orphan = format!(
         "objects/{}",
-        from.open().manifest(&deleted).await.unwrap().segments[2].object.name()
+        from.open().backups().manifest(&deleted).await.unwrap().segments[2].object.name()
     );
     from.run(&format!("delete {deleted}")).await;
     fs::write(&from.files(&orphan)[0], "damage").unwrap();
@@ -536,7 +554,7 @@ async fn reader_of_a_backup_finds_what_a_prune_removes_meanwhile() {
     let mut disk = Disk::new(&chain);
     let id = disk.back_up(&chain).await;
     let export = disk.open().with_trash().await.unwrap();
-    let check = cretoai_backup::repository::with_later_removals(&disk.open()).await.unwrap();
+    let check = cretoai_bucket::repository::with_later_removals(&disk.open()).await.unwrap();
     let objects = disk.files("objects");
     disk.keys.reverse();
     disk.back_up(&chain).await;
@@ -544,10 +562,10 @@ async fn reader_of_a_backup_finds_what_a_prune_removes_meanwhile() {
     disk.run("prune --keep=1").await;
     assert!(objects.iter().all(|object| !object.exists()));
     for view in [export, check] {
-        let manifest = view.manifest(&id).await.unwrap();
+        let manifest = view.backups().manifest(&id).await.unwrap();
         for segment in &manifest.segments {
-            view.get(&segment.object).await.unwrap();
+            view.blobs().get(&segment.object).await.unwrap();
         }
     }
-    disk.open().with_trash().await.unwrap().manifest(&id).await.unwrap_err();
+    disk.open().with_trash().await.unwrap().backups().manifest(&id).await.unwrap_err();
 }

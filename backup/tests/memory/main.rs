@@ -8,9 +8,9 @@
 mod chain;
 mod scale;
 
-use cretoai_backup::{
-    manifest::{Manifest, Object, Segment, VERSION},
-    prune::{Pruned, Retention, prune},
+use cretoai_bucket::{
+    commands::prune::{Pruned, Retention, prune},
+    format::manifest::{Manifest, Object, Segment, VERSION},
     repository::Repository,
 };
 use cretoai_types::Hash;
@@ -56,12 +56,12 @@ async fn many_backups_take_the_memory_of_one_manifest() {
             start: None,
             segments: (1..=SEGMENTS).map(segment).collect(),
         };
-        bucket.publish(&manifest).await.unwrap();
+        bucket.manifests().publish(&manifest).await.unwrap();
     }
     let all = (BACKUPS * SEGMENTS) as usize * size_of::<Segment>();
     HEAP.reset_peak_usage();
     let before = HEAP.current_usage();
-    assert_eq!(bucket.backups().await.unwrap().len(), BACKUPS as usize);
+    assert_eq!(bucket.backups().list().await.unwrap().len(), BACKUPS as usize);
     let pruned = prune(&bucket, Retention { count: None, max_age: None }, None, &[]).await;
     assert_eq!(pruned, Pruned::default());
     let taken = HEAP.peak_usage().saturating_sub(before);

@@ -5,15 +5,24 @@ use async_trait::async_trait;
 use cretoai_backup::{
     archiver::{Archiver, LiveSource, Nodes},
     jobs::{self, Verification},
-    manifest::{Object, Segment},
-    point::Point,
-    prune::{Retention, Tracked},
-    repository::{EmptyNow, Paging, Repository},
-    restore::{self, open_view},
-    timeline::Retained,
-    verify::Reread,
 };
-use cretoai_bucket::source::Catalog;
+use cretoai_bucket::{
+    commands::{
+        delete::delete_backup,
+        prune::{Retention, Tracked},
+        restore::{self, open_view},
+        verify::mark_verified,
+    },
+    format::{
+        manifest::{Object, Segment},
+        point::Point,
+    },
+    listing::Paging,
+    replay::{reread::Reread, timeline::Retained},
+    repository::Repository,
+};
+use cretoai_history::Catalog;
+use cretoai_trash::EmptyNow;
 use cretoai_types::Hash;
 use futures::{
     FutureExt, StreamExt,
@@ -224,18 +233,18 @@ async fn costs(count: u64) -> Vec<Cost> {
     let process = || Repository::new(store.clone(), "bucket", "", chain_id, None);
     let setup = process();
     let short = chain.backup(&setup, "prod").await.unwrap().id;
-    let mut manifest = setup.manifest(&short).await.unwrap();
+    let mut manifest = setup.backups().manifest(&short).await.unwrap();
     manifest.segments.splice(..0, (1..=count).map(move |sequence| synthetic(sequence, count)));
     manifest.segments[count as usize - 1].chain_hash = manifest.start.take().unwrap().chain_hash;
-    setup.withdraw(&short).await.unwrap();
-    setup.mark_verified(&setup.publish(&manifest).await.unwrap()).await.unwrap();
+    delete_backup(&setup, &short).await.unwrap();
+    mark_verified(&setup, &setup.manifests().publish(&manifest).await.unwrap()).await.unwrap();
     drop((setup, manifest));
 
     chain.grow(1, 1);
     let upload = async { chain.backup(&process(), "prod").await.unwrap().id };
     let id = store.measure("daily backup: upload", upload).await;
     let verifier = process();
-    store.measure(LISTING, verifier.view(&id)).await.unwrap();
+    store.measure(LISTING, verifier.backups().view(&id)).await.unwrap();
     let daily = async {
         let reread = Reread { period: SignedDuration::from_hours(168), limit: Some(0) };
         let prune = Some((Retention { count: Some(1), max_age: None }, Tracked::default()));
@@ -248,7 +257,13 @@ async fn costs(count: u64) -> Vec<Cost> {
     };
     store.measure("daily backup: verify and prune", daily).await;
     let due = verifier.clone().emptying_now(EmptyNow::from_command_line());
-    let emptied = store.measure("emptying the trash", due.empty_trash()).await.unwrap();
+    let emptied = store
+        .measure(
+            "emptying the trash",
+            cretoai_bucket::commands::trash::empty_trash(&due, Default::default()),
+        )
+        .await
+        .unwrap();
     assert!(emptied.deleted > 0 && emptied.kept.is_empty(), "{emptied:?}");
     store.measure("reader's start", async { Catalog::open(&process()).await.unwrap() }).await;
     // This measures the search for a point, without the listing.

@@ -11,11 +11,11 @@ use crate::{
     world::{DAY, TRASH_DELAY, World},
 };
 use cretoai_archive_rules::status::{AGE_UNCONFIRMED, EXPIRY_OVERDUE};
-use cretoai_backup::{
-    archiver::AgeSettings,
-    history::{LATEST, resolve},
+use cretoai_backup::archiver::AgeSettings;
+use cretoai_bucket::{
+    commands::{expire::epoch_ends, holds::note_annotated_holds},
+    replay::forks::{LATEST, resolve},
 };
-use cretoai_bucket::{epoch_ends, objections::note_annotated_holds};
 use std::{collections::BTreeSet, time::Duration};
 
 /// The age with which such a run starts.

@@ -8,10 +8,10 @@ use crate::{
     scheduler::{Disruption, Trigger},
     violation::{Actor, Cause, Invariant},
 };
-use cretoai_backup::{
-    history::{LATEST, resolve},
-    jobs::audit,
-    point::Point,
+use cretoai_backup::jobs::audit;
+use cretoai_bucket::{
+    format::point::Point,
+    replay::forks::{LATEST, resolve},
 };
 use jiff::Timestamp;
 use std::{collections::BTreeSet, ops::RangeInclusive};
@@ -87,10 +87,10 @@ impl Simulation {
         let command = (Actor::Repair, if holds { "hold latest" } else { "release" });
         let job = self.job(command, &self.normal(), async move |_, repository| {
             if holds {
-                return Ok(repository.hold(&resolve(&repository, LATEST).await?).await?);
+                return Ok(repository.backups().hold(&resolve(&repository, LATEST).await?).await?);
             }
-            for id in repository.held().await? {
-                repository.release(&id).await?;
+            for id in repository.markers().held().await? {
+                repository.markers().release(&id).await?;
             }
             Ok(())
         });

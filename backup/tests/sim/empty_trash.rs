@@ -10,11 +10,12 @@ use crate::{
     violation::{Actor, Cause, Invariant},
 };
 use cretoai_archive_rules::status::CUTOFF_DISPUTED;
-use cretoai_backup::{
-    leftovers,
+use cretoai_bucket::commands::{
+    expire::leftovers,
     prune::{self, Request, Retention, Tracked},
-    repository::{EmptyNow, ExpirySettings},
+    trash::request_write,
 };
+use cretoai_trash::{EmptyNow, Settings as ExpirySettings};
 use std::collections::BTreeSet;
 
 impl Simulation {
@@ -50,7 +51,7 @@ impl Simulation {
         let command = (Actor::Repair, "prune --keep 1 --empty-trash");
         let job = self.job(command, &self.normal(), async move |_, repository| {
             for path in paths {
-                repository.request_write(&path.into(), b"derived".to_vec()).await?;
+                request_write(&repository, &path.into(), b"derived".to_vec()).await?;
             }
             let repository = repository.emptying_now(EmptyNow::from_command_line());
             let request = Request {

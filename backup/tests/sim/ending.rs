@@ -12,7 +12,8 @@ use crate::{
     world::{Armed, DAY},
 };
 use cretoai_archive_rules::status::{EXPIRY_OVERDUE, UNNAMED_LAST_COPY};
-use cretoai_backup::{repair::DecisionCode, verify::Reread};
+use cretoai_backup::repair::DecisionCode;
+use cretoai_bucket::replay::reread::Reread;
 use jiff::SignedDuration;
 use std::{collections::BTreeSet, ops::RangeInclusive};
 

@@ -100,7 +100,8 @@ impl Simulation {
     async fn withdraw_cutoff(&mut self) {
         let command = (Actor::Repair, "withdraw-cutoff");
         let job = self.job(command, &self.normal(), async |_, repository| {
-            Ok(repository.withdraw_cutoff(CLUSTER).await?)
+            Ok(cretoai_bucket::commands::expire::withdrawal::withdraw_cutoff(&repository, CLUSTER)
+                .await?)
         });
         // It fails if there is nothing to bring back.
         drop(self.finish(job).await);

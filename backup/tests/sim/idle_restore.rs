@@ -4,7 +4,7 @@ use crate::{
     scenario::Simulation,
     violation::{Actor, Cause, Invariant},
 };
-use cretoai_backup::BackupError;
+use cretoai_bucket::BackupError;
 
 impl Simulation {
     /// No later backup may take that one for a fork.

@@ -8,7 +8,7 @@ use crate::{
     scenario::Simulation,
     violation::{Actor, Cause, Invariant},
 };
-use cretoai_backup::restore::run_preflight;
+use cretoai_bucket::commands::restore::run_preflight;
 use std::time::Duration;
 
 impl Simulation {

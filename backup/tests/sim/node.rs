@@ -6,11 +6,8 @@ use crate::{checker::Checked, contents, scheduler::Process, world::World};
 use async_trait::async_trait;
 use bytes::Bytes;
 use cretoai_archive::{ChainProof, Increment};
-use cretoai_backup::{
-    archiver::{LiveSource, Nodes},
-    create::ArchiveSource,
-    restore::RestoreSink,
-};
+use cretoai_backup::archiver::{LiveSource, Nodes};
+use cretoai_bucket::commands::{create::ArchiveSource, restore::RestoreSink};
 use cretoai_control::{
     archive::{ArchiveInfo, RestorePlan, Restored},
     archiver::{CUTOFF_TOPIC, Cutoff, LOSS_TOPIC, Loss, PruningStatus, SetWatermark, Watermark},

@@ -7,7 +7,10 @@ use crate::{
     scenario::Simulation,
     violation::{Actor, Cause, Invariant},
 };
-use cretoai_backup::{BackupError, restore::run_preflight, rollback::Family};
+use cretoai_bucket::{
+    BackupError,
+    commands::{restore::run_preflight, rollback::Family},
+};
 use std::{
     mem::{replace, take},
     time::Duration,

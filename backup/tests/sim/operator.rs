@@ -4,7 +4,7 @@
 
 use crate::{node::Health, world::World};
 use cretoai_archive_rules::watermark::is_renewed;
-use cretoai_backup::create::Created;
+use cretoai_bucket::commands::create::Created;
 use cretoai_control::archiver::{ArchiveIdentity, SetWatermark, Watermark, WatermarkSource};
 use tokio::time::Instant;
 

@@ -12,23 +12,31 @@ use crate::{
 };
 use anyhow::Result;
 use cretoai_backup::{
-    BackupError,
     archiver::Archiver,
-    create::Subject,
-    history::{LATEST, resolve},
-    inventory::{forget_order, rebuild},
     jobs::{self, Report, Verification},
-    key::BackupKey,
-    point::Point,
-    prune::{self, Retention, Tracked},
     reader::Reader,
     repair::{Decision, Options, repair},
-    repository::{ExpirySettings, Repository},
-    restore::{Request, run_preflight},
-    timeline::Retained,
-    verify::Reread,
+};
+use cretoai_bucket::{
+    BackupError,
+    commands::{
+        create::Subject,
+        delete::delete_backup,
+        prune::{self, Retention, Tracked},
+        repair::rebuild::rebuild,
+        restore::{Request, run_preflight},
+    },
+    format::{key::BackupKey, point::Point},
+    inventory::forget_order,
+    replay::{
+        forks::{LATEST, resolve},
+        reread::Reread,
+        timeline::Retained,
+    },
+    repository::Repository,
 };
 use cretoai_http_api::ReadBackend;
+use cretoai_trash::Settings as ExpirySettings;
 use cretoai_types::{Hash, Sequence};
 use std::{
     cell::RefCell, collections::BTreeSet, ops::RangeInclusive, rc::Rc, sync::Arc, time::Duration,
@@ -287,13 +295,13 @@ impl Simulation {
 
     pub fn delete(&mut self, id: String) -> Outcome<()> {
         self.job((Actor::Repair, "delete"), &self.normal(), async move |_, repository| {
-            Ok(repository.withdraw(&id).await?)
+            Ok(delete_backup(&repository, &id).await?)
         })
     }
 
     pub fn adopt(&mut self, ids: BTreeSet<String>) -> Outcome<()> {
         self.job((Actor::Repair, "adopt"), &self.normal(), async |_, repository| {
-            repository.adopt(ids).await?;
+            repository.identity().adopt(ids).await?;
             Ok(())
         })
     }
@@ -324,7 +332,7 @@ impl Simulation {
     pub fn release_in(&mut self, bucket: usize, chain_id: Hash, id: String) -> Outcome<()> {
         let keys = self.keys.clone();
         self.job((Actor::Repair, "release"), &self.normal(), async move |process, _| {
-            Ok(repository(process, bucket, &keys).of_chain(chain_id).release(&id).await?)
+            Ok(repository(process, bucket, &keys).of_chain(chain_id).markers().release(&id).await?)
         })
     }
 

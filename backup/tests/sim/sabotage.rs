@@ -14,13 +14,15 @@ use crate::{
     world::{DAY, TRASH_DELAY},
 };
 use anyhow::Result;
-use cretoai_backup::{
-    archiver::Nodes,
-    history::{LATEST, resolve},
-    jobs::audit,
+use cretoai_backup::{archiver::Nodes, jobs::audit};
+use cretoai_bucket::{
+    commands::{
+        trash::{request_purge, request_removal, request_write},
+        watermark::Permit,
+    },
+    replay::forks::{LATEST, resolve},
     repository::Repository,
 };
-use cretoai_bucket::watermark::Permit;
 use cretoai_control::archiver::{SetWatermark, WatermarkSource};
 use object_store::path::Path;
 use std::{collections::BTreeSet, time::Duration};
@@ -45,7 +47,7 @@ enum Request {
 /// Claims that the newest backup reaches to the nodes' last record.
 async fn propose_watermark(process: &Process, repository: &Repository) -> Result<()> {
     let id = resolve(repository, LATEST).await?;
-    let mut claim = repository.view(&id).await?;
+    let mut claim = repository.backups().view(&id).await?;
     (claim.sequence, claim.chain_hash) = process.shared.with(|world| {
         (world.ledger.end(), world.ledger.get(world.ledger.end()).unwrap().chain_hash)
     });
@@ -134,11 +136,11 @@ impl Simulation {
                 let most = if matches!(request, Request::Purge) { 3 } else { usize::MAX };
                 for path in paths.into_iter().take(most).map(Path::from) {
                     drop(match request {
-                        Request::Remove => repository.request_removal(&path).await,
+                        Request::Remove => request_removal(&repository, &path).await,
                         Request::Overwrite => {
-                            repository.request_write(&path, "garbage".into()).await
+                            request_write(&repository, &path, "garbage".into()).await
                         }
-                        Request::Purge => repository.request_purge(&path).await,
+                        Request::Purge => request_purge(&repository, &path).await,
                         Request::Watermark => return propose_watermark(process, &repository).await,
                     });
                 }

@@ -17,7 +17,8 @@ use crate::{
     violation::{Actor, Kind, Violation},
     world::{DAY, Shared, TRASH_DELAY, World},
 };
-use cretoai_backup::{archiver::AgeSettings, verify::Reread};
+use cretoai_backup::archiver::AgeSettings;
+use cretoai_bucket::replay::reread::Reread;
 use jiff::SignedDuration;
 use std::{collections::BTreeMap, time::Duration};
 use tokio::{runtime::Builder, task::LocalSet, time::advance};

@@ -14,7 +14,8 @@ struct State<K, V> {
     bytes: usize,
 }
 
-pub(crate) struct Cache<K, V> {
+/// A cache that evicts the least recently used values once they exceed its capacity.
+pub struct Cache<K, V> {
     state: Mutex<State<K, V>>,
     capacity: usize,
 }
@@ -26,7 +27,8 @@ impl<K, V> std::fmt::Debug for Cache<K, V> {
 }
 
 impl<K: Hash + Eq, V: Clone> Cache<K, V> {
-    pub(crate) fn new(capacity: usize) -> Self {
+    /// Returns an empty cache for `capacity` bytes.
+    pub fn new(capacity: usize) -> Self {
         Self { state: Mutex::new(State { entries: LruCache::unbounded(), bytes: 0 }), capacity }
     }
 
@@ -34,16 +36,18 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn get(&self, key: &K) -> Option<V> {
+    /// Returns a value, which then counts as the most recently used.
+    pub fn get(&self, key: &K) -> Option<V> {
         self.state().entries.get(key).map(|(value, _)| value.clone())
     }
 
     /// The values that were used last.
-    pub(crate) fn recent(&self, count: usize) -> Vec<V> {
+    pub fn recent(&self, count: usize) -> Vec<V> {
         self.state().entries.iter().take(count).map(|(_, (value, _))| value.clone()).collect()
     }
 
-    pub(crate) fn insert(&self, key: K, value: V, bytes: usize) {
+    /// Adds a value that takes this many `bytes`.
+    pub fn insert(&self, key: K, value: V, bytes: usize) {
         let (mut state, bytes) = (self.state(), bytes + OVERHEAD);
         let replaced = state.entries.put(key, (value, bytes)).map_or(0, |(_, bytes)| bytes);
         state.bytes = state.bytes + bytes - replaced;

@@ -1,7 +1,7 @@
 //! The errors of a backup. Each error names the object and the fix.
 
-use crate::{
-    key::{ALLOW_PLAINTEXT, KeyId, OLD_KEYS, VARIABLE},
+use crate::format::{
+    key::{ALLOW_PLAINTEXT, InvalidKey, KeyId, OLD_KEYS, VARIABLE},
     point::Point,
 };
 use cretoai_archive::ArchiveError;
@@ -12,24 +12,29 @@ use cretoai_control::{
 };
 use cretoai_types::EpochPin;
 
-/// The action of a [`BackupError::Bucket`] for an object whose reads keep failing while others
-/// succeed. It is no variant of its own, because programs match this enum exhaustively.
-const REPEATED_READ: &str = "repeatedly reading";
+/// What a failed request says about the bucket and the object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BucketFault {
+    /// The failure says nothing about any one object.
+    Outage,
+    /// The credentials do not allow the request.
+    Denied,
+    /// The reads of one object keep failing while others succeed.
+    Failing,
+    /// The object could not be copied to the trash, so it stays.
+    NotMoved,
+    /// A retention policy has refused a delete.
+    Retained,
+}
 
-/// The action for an object that could not be copied to the trash, likewise.
-const MOVE: &str = "moving to the trash";
-
-/// The action for a delete that a retention policy has refused, likewise.
-const RETAINED: &str = "removing the retained object";
-
-/// The actions of a [`BackupError::Bucket`] that the credentials do not allow, likewise.
-const DENIED: [&str; 5] = [
-    "access denied while listing",
-    "access denied while reading",
-    "access denied while looking for",
-    "access denied while writing",
-    "access denied while removing",
-];
+impl BucketFault {
+    const fn prefix(self) -> &'static str {
+        match self {
+            Self::Denied => "access denied while ",
+            _ => "",
+        }
+    }
+}
 
 /// An error of a backup.
 #[derive(Debug, thiserror::Error)]
@@ -38,8 +43,10 @@ pub enum BackupError {
     #[error("{0}")]
     Settings(String),
     /// The bucket refused, or did not answer.
-    #[error("{action} {object}: {why}")]
+    #[error("{}{action} {object}: {why}", .fault.prefix())]
     Bucket {
+        /// The kind of the failure.
+        fault: BucketFault,
         /// The attempted action.
         action: &'static str,
         /// The object, with its bucket.
@@ -239,15 +246,21 @@ pub enum BackupError {
 }
 
 impl BackupError {
+    /// Returns the error for an `action` whose failure says nothing about any one object.
+    #[must_use]
+    pub const fn outage(action: &'static str, object: String, why: String) -> Self {
+        Self::Bucket { fault: BucketFault::Outage, action, object, why }
+    }
+
     /// Returns the error for an object whose reads keep failing while others succeed.
     pub(crate) fn failing(object: String, why: &str) -> Self {
         let why = format!("{why}; other objects can be read, so run `cretoai-backup repair`");
-        Self::Bucket { action: REPEATED_READ, object, why }
+        Self::Bucket { fault: BucketFault::Failing, action: "repeatedly reading", object, why }
     }
 
     /// Returns the error for an object that stays, because its copy in the trash has failed.
     pub(crate) const fn not_moved(object: String, why: String) -> Self {
-        Self::Bucket { action: MOVE, object, why }
+        Self::Bucket { fault: BucketFault::NotMoved, action: "moving to the trash", object, why }
     }
 
     /// Returns the error for a delete that a retention policy has refused.
@@ -256,29 +269,33 @@ impl BackupError {
             "the bucket's retention policy refuses deletes; with the trash, an object is gone \
                    only after two to three of its periods"
                 .to_owned();
-        Self::Bucket { action: RETAINED, object, why }
+        Self::Bucket {
+            fault: BucketFault::Retained,
+            action: "removing the retained object",
+            object,
+            why,
+        }
     }
 
     /// Whether a retention policy has refused a delete.
     pub(crate) fn is_retained(&self) -> bool {
-        matches!(self, Self::Bucket { action: RETAINED, .. })
+        matches!(self, Self::Bucket { fault: BucketFault::Retained, .. })
     }
 
     /// Whether a removal has failed before its delete, so that the object stays.
     pub(crate) fn is_failed_move(&self) -> bool {
-        matches!(self, Self::Bucket { action: MOVE, .. })
+        matches!(self, Self::Bucket { fault: BucketFault::NotMoved, .. })
     }
 
     /// Returns the error for an `action` that the credentials do not allow.
-    pub(crate) fn denied(action: &'static str, object: String, why: String) -> Self {
-        let action = DENIED.into_iter().find(|denied| denied.ends_with(action)).unwrap_or(action);
-        Self::Bucket { action, object, why }
+    pub(crate) const fn denied(action: &'static str, object: String, why: String) -> Self {
+        Self::Bucket { fault: BucketFault::Denied, action, object, why }
     }
 
     /// Whether the credentials do not allow the request.
     #[must_use]
     pub fn is_forbidden(&self) -> bool {
-        matches!(self, Self::Bucket { action, .. } if DENIED.contains(action))
+        matches!(self, Self::Bucket { fault: BucketFault::Denied, .. })
     }
 
     /// Whether an object is missing, archived or damaged, so that only a new upload helps.
@@ -291,7 +308,7 @@ impl BackupError {
     /// intact, so this never justifies a delete.
     #[must_use]
     pub fn is_failing(&self) -> bool {
-        matches!(self, Self::Bucket { action: REPEATED_READ, .. })
+        matches!(self, Self::Bucket { fault: BucketFault::Failing, .. })
     }
 
     /// Whether one object is lost or keeps failing, so that another copy has to be used.
@@ -315,5 +332,11 @@ impl BackupError {
         } else {
             Failure::Unknown
         }
+    }
+}
+
+impl From<InvalidKey> for BackupError {
+    fn from(error: InvalidKey) -> Self {
+        Self::Settings(error.to_string())
     }
 }

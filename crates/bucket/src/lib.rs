@@ -1,93 +1,45 @@
 //! Backups of CretoAI chains in S3, Azure Blob Storage and Google Cloud Storage.
 //!
-//! | module | what it does |
-//! |---|---|
-//! | [`bucket`] | where backups are: endpoint, credentials, certificate authority |
-//! | [`environment`] | the variables that hold a store's credentials |
-//! | [`history`] | detects forks among backups, and resolves `latest` |
-//! | [`key`] | the key that encrypts backups, if one does |
-//! | [`repository`] | what is there: objects named by their content, and manifests |
-//! | [`view`] | a manifest in memory, whose pages are loaded when they are needed |
-//! | [`create`] | reads a node's archive and uploads what the bucket lacks |
-//! | [`verify`] | downloads a backup and replays it up to the certificate of a quorum |
-//! | [`increment`] | the small objects that the archiver writes between backups |
-//! | [`timeline`] | a backup, and the increments that continue it |
-//! | [`inventory`] | the records that the bucket must hold, across restores, and its holes |
-//! | [`erasure`] | the orders that hide entries, and what a restore leaves of them |
-//! | [`extract`] | proves a topic's payloads from a bucket alone |
-//! | [`drill`] | reads the whole ledger, and proves it in an extract |
-//! | [`source`] | reads archived records for the API |
-//! | [`restore`] | brings a backup into empty nodes |
-//! | [`standby`] | tells what a failover would restore from a replica |
-//! | [`rollback`] | the other chains below the prefix, and their relations |
-//! | [`tail`] | the final records that no checkpoint covers, after a lost quorum |
-//! | [`point`] | finds the place in a backup up to which it is restored |
-//! | [`prune`] | removes old backups, and objects whose records are elsewhere |
-//! | [`leftovers`] | what an emptied trash has left under an old key, or has expired |
-//! | [`age`] | the ages that people have set, and the one that is in force |
-//! | `oldest` | the oldest records that the bucket still has, and what keeps them |
-//! | `epoch_ends` | the records that date the ends of epochs, also after they have expired |
-//! | [`objections`] | shows hold annotations to manual commands |
-//! | [`watermark`] | the evidence with which a program lets the nodes prune |
-//! | [`mod@file`] | one backup as one file |
-//!
 //! The rule: a backup exists once its manifest does, and the manifest is written last. Whatever
 //! breaks off before leaves objects with which the next backup goes on, and none that looks whole.
 //! Nothing that is read is believed: neither the node, nor the bucket, nor the file.
+//!
+//! Each layer uses only those below it:
+//!
+//! ```text
+//! commands     create, verify, prune, expire, repair, copy, restore, ...
+//! inventory    the object that supplies each record of the ledger, and the holes
+//! replay       records that are read and replayed up to a quorum's certificate
+//! repository   the settings and the caches; it builds the stores and the listers
+//! listing      the backups, and the objects that are intact
+//! stores       one type for each kind of object
+//! dir          one chain's directory; each write and removal goes through the trash
+//! backend      the connection to a cloud
+//! format       bytes and names, without I/O
+//! ```
+//!
+//! The decisions are in [`cretoai_archive_rules`], and the rules for deletes in [`cretoai_trash`].
+//! The crate `cretoai-history` searches the archived records.
 
-mod advice;
-pub mod age;
-mod azure_batch;
-pub mod bucket;
-mod cache;
-mod client_list;
+pub mod backend;
+pub mod cache;
 pub mod clock;
-pub mod content;
-pub mod create;
-pub mod cutoff;
-pub mod drill;
-pub mod environment;
-#[doc(hidden)]
-pub mod epoch_ends;
+pub mod commands;
+pub mod dir;
 pub mod erasure;
 mod error;
-pub mod extract;
-pub mod file;
-mod gc;
+pub mod format;
 #[cfg(feature = "mutants")]
 pub mod guards;
-pub mod http;
-mod ignored_range;
-pub mod increment;
 pub mod inventory;
-pub mod key;
-pub mod leftovers;
-pub mod manifest;
-mod map;
-pub mod objections;
-#[doc(hidden)]
-pub mod oldest;
-mod pack;
-pub mod point;
-pub mod prune;
+pub mod listing;
 mod readahead;
+pub mod replay;
 pub mod repository;
-pub mod restore;
-mod reuse;
-pub mod rollback;
-mod s3;
-pub mod source;
-mod span;
-pub mod standby;
-pub mod tail;
-pub mod timeline;
-mod trust;
-pub mod verify;
-pub mod view;
-pub mod watermark;
+pub mod stores;
+pub mod trust;
 
-pub use error::BackupError;
-pub use verify::history;
+pub use error::{BackupError, BucketFault};
 
 /// `guard!(Name, condition)` is the condition, unless a test has removed that guard: then it is
 /// false. `guard!(Name)` guards a step that is always taken.

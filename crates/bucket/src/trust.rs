@@ -1,6 +1,6 @@
 //! Evidence from outside the bucket, which tells a backup of the real chain from a fork.
 
-use crate::{BackupError, view::ManifestView};
+use crate::{BackupError, format::view::ManifestView};
 use cretoai_archive::Lineage;
 use cretoai_types::{EpochPin, Hash};
 

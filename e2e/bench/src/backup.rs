@@ -8,12 +8,14 @@ use super::{
     nodes::{Nodes, Programs},
 };
 use anyhow::{Context, Result};
-use cretoai_backup::{
-    bucket::{Bucket, PATIENCE, RETRY},
-    create::{Created, Subject, UPLOADS, create},
+use cretoai_bucket::{
+    backend::bucket::{Bucket, PATIENCE, RETRY},
+    commands::{
+        create::{Created, Subject, UPLOADS, create},
+        restore,
+        verify::verify,
+    },
     repository::Repository,
-    restore,
-    verify::verify,
 };
 use cretoai_control::{api::decode_base64, archive::SEGMENT};
 use cretoai_e2e::{
@@ -153,7 +155,7 @@ async fn back_up(arguments: &Arguments, nodes: &Nodes<'_>, bucket: &Bucket) -> R
     let (node, chain) = (address(nodes)?, nodes.chain_id()?);
     let (store, repository) = (bucket.open()?, bucket.repository(chain)?);
     until(Duration::from_secs(60), "the bucket", || async {
-        Ok(repository.backups().await.map_err(|error| error.to_string()))
+        Ok(repository.backups().list().await.map_err(|error| error.to_string()))
     })
     .await?;
     let size = arguments.size << 20;

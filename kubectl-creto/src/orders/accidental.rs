@@ -18,8 +18,8 @@ use crate::{
 use age::secrecy::SecretString;
 use cretoai_args::text::{shell_path, shell_word};
 use cretoai_bucket::{
-    history::LATEST,
-    restore::{Request, run_preflight},
+    commands::restore::{Request, run_preflight},
+    replay::forks::LATEST,
 };
 use cretoai_crds::{Backup, CretoCluster, conditions::kind, safeguards::resolve};
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Secret};

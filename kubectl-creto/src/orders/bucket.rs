@@ -3,12 +3,16 @@
 
 use cretoai_bucket::{
     BackupError,
-    bucket::Bucket,
-    environment::{Environment, INSTANCE_METADATA},
-    increment::continued_to,
-    key::{OLD_KEYS, VARIABLE as KEY},
+    backend::{
+        bucket::Bucket,
+        environment::{Environment, INSTANCE_METADATA},
+    },
+    commands::rollback::Family,
+    format::{
+        increment::continued_to,
+        key::{OLD_KEYS, VARIABLE as KEY},
+    },
     repository::Repository,
-    rollback::Family,
 };
 use cretoai_crds::Destination;
 use cretoai_types::Hash;
@@ -161,11 +165,13 @@ impl Reader {
             if let Some(next) = family.successors(chain).last() {
                 writeln!(text, "  continued by {}", next.chain_id).unwrap_or_default();
             }
-            let (mut key, mut increments) = (None, repository.increments(None).await?);
-            for backup in repository.backups().await?.into_iter().filter(|it| it.verified) {
+            let (mut key, mut increments) =
+                (None, repository.increments().list_with_key(None).await?);
+            for backup in repository.backups().list().await?.into_iter().filter(|it| it.verified) {
                 let Ok(it) = backup.manifest else { continue };
                 if it.key != key {
-                    (key, increments) = (it.key, repository.increments(it.key).await?);
+                    (key, increments) =
+                        (it.key, repository.increments().list_with_key(it.key).await?);
                 }
                 let archived = continued_to(&it, &increments);
                 let archived = archived.map(|to| format!(", archived to {to}")).unwrap_or_default();

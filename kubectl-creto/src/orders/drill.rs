@@ -6,7 +6,7 @@
 use super::{Restore, status_of};
 use crate::{access::Scope, error::Error, status::condition};
 use cretoai_bucket::{
-    drill::{Drilled, drill},
+    commands::drill::{Drilled, drill},
     repository::Repository,
 };
 use cretoai_crds::{CretoClusterStatus, conditions::kind};

@@ -9,7 +9,7 @@ use crate::{
     access::{Scope, limited},
     error::Error,
 };
-use cretoai_bucket::key::OLD_KEYS;
+use cretoai_bucket::format::key::OLD_KEYS;
 use cretoai_crds::{
     CretoCluster,
     client_list::{ClientList, LIST_KEY, SEED_KEY, list_secret, seed_secret},

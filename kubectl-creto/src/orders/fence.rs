@@ -28,7 +28,7 @@ pub(super) async fn question(
     let Some(archiver) = archiver.filter(|archiver| archiver.fence == Some(true)) else {
         return Ok(None);
     };
-    let (sequence, time) = match repository.last_increment().await {
+    let (sequence, time) = match repository.increments().last().await {
         Ok(Some(last)) => last,
         // The restore's own check has reported the damage, and a running chain would heal it.
         Err(error) if error.is_unreadable() => return Ok(None),
@@ -50,7 +50,7 @@ pub(super) async fn question(
     );
 
     let newest = async || {
-        let names = repository.readable_increments().await.map_err(failed)?;
+        let names = repository.increments().list_readable().await.map_err(failed)?;
         Ok(names.iter().map(|name| name.last).max())
     };
     let question = "The chain that you restore still archives records. Once the restored one has \

@@ -4,11 +4,14 @@ use super::bucket::Reader;
 use crate::times::from_kubernetes;
 use cretoai_bucket::{
     BackupError,
-    history::LATEST,
-    point::Point,
-    repository::{Paging, Repository},
-    restore::{Approval, Preflight, Request, Warning, open_view, run_preflight},
-    timeline::{Retained, TimelineView},
+    commands::restore::{Approval, Preflight, Request, Warning, open_view, run_preflight},
+    format::point::Point,
+    listing::Paging,
+    replay::{
+        forks::LATEST,
+        timeline::{Retained, TimelineView},
+    },
+    repository::Repository,
 };
 use cretoai_crds::{CretoClusterSpec, Recovery};
 use cretoai_types::Hash;
@@ -73,8 +76,7 @@ pub(super) async fn inspect(
     given: Request,
     resubmit: &str,
 ) -> Result<Inspection, BackupError> {
-    let unchecked =
-        |why: String| BackupError::Bucket { action: "opening", object: "it".into(), why };
+    let unchecked = |why: String| BackupError::outage("opening", "it".into(), why);
     let Some(chain) = hash(recovery.chain_id.as_ref()).filter(|_| recovery.id.is_some()) else {
         return Err(unchecked("the backup has no valid chain ID".into()));
     };

@@ -26,7 +26,7 @@ use crate::{
     recovery_file::{Manifest, RecoveryFile, failed},
 };
 use age::secrecy::SecretString;
-use cretoai_bucket::{
+use cretoai_bucket::commands::{
     restore::{Form, Intent},
     rollback::Family,
 };

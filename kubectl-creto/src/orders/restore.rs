@@ -20,9 +20,9 @@ use crate::{
 use clap::ArgGroup;
 use cretoai_bucket::{
     BackupError,
-    history::LATEST,
-    key::VARIABLE as KEY,
-    restore::{End, Form, Intent, Request},
+    commands::restore::{End, Form, Intent, Request},
+    format::key::VARIABLE as KEY,
+    replay::forks::LATEST,
 };
 use cretoai_crds::{
     Bootstrap, CretoBackup, CretoBackupStatus, CretoCluster, CretoClusterSpec, Destination,

@@ -105,7 +105,8 @@ async fn read_lists(reader: &Reader, chains: &[Hash]) -> Result<Vec<String>, Str
     let mut lists = Vec::new();
     for chain in chains {
         let repository = reader.repository(*chain).map_err(|error| error.to_string())?;
-        lists.extend(repository.client_list().await.map_err(|error| error.to_string())?);
+        lists
+            .extend(repository.documents().client_list().await.map_err(|error| error.to_string())?);
     }
     Ok(lists)
 }

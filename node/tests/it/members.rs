@@ -5,13 +5,15 @@ use crate::{
     host,
     init::{Process, command, finalised, init, run},
 };
-use cretoai_backup::{
-    bootstrap::NewChain,
-    bucket::{Bucket, PATIENCE, RETRY},
-    create::{Subject, create},
+use cretoai_backup::bootstrap::NewChain;
+use cretoai_bucket::{
+    backend::bucket::{Bucket, PATIENCE, RETRY},
+    commands::{
+        create::{Subject, create},
+        restore::restore,
+        verify::verify,
+    },
     repository::Repository,
-    restore::restore,
-    verify::verify,
 };
 use cretoai_control::{archive::ArchiveClient, keys::SecretKey};
 use cretoai_node::cli::init::read_genesis;

@@ -16,14 +16,16 @@ use crate::{
     rng::Rng,
 };
 use anyhow::{Context, Result, ensure};
-use cretoai_backup::{
+use cretoai_bucket::{
     BackupError,
-    point::Point,
+    commands::{
+        restore::{Request, run_preflight},
+        standby::{Replica, Report},
+    },
+    format::point::Point,
+    guards::{Guard, remove},
     repository::Repository,
-    restore::{Request, run_preflight},
-    standby::{Replica, Report},
 };
-use cretoai_bucket::guards::{Guard, remove};
 use cretoai_test_support::seeds;
 use cretoai_types::Hash;
 use history::History;

@@ -1,6 +1,6 @@
 //! Finds the valid orders in a replay, by the rule of [`cretoai_ledger::erasure_orders`].
 
-use super::name::ChainOrder;
+use crate::format::order::ChainOrder;
 use cretoai_archive::{Lineage, Taken};
 use cretoai_control::keys::MlDsa87;
 use cretoai_erasure::{OrderContext, TOPIC};

@@ -4,15 +4,17 @@
 //! which the restore therefore leaves off the nodes. A discarded `show` cancels only discarded
 //! orders, so that readers hide whatever the nodes do.
 
-use super::name::{ChainOrder, OrderName};
-use crate::BackupError;
+use crate::{
+    BackupError,
+    format::order::{ChainOrder, OrderName},
+};
 use cretoai_erasure::{Masks, Position, RecordedOrder, Span, Verb};
 use cretoai_types::Hash;
 use std::collections::BTreeMap;
 
 /// The orders that a bucket names for one lineage.
 #[derive(Debug, Default)]
-pub(crate) struct Orders {
+pub struct Orders {
     /// The last sequence of each chain that belongs to the ledger, unless that chain goes on.
     pub(crate) ends: BTreeMap<Hash, u64>,
     pub(crate) readable: Vec<ChainOrder>,
@@ -83,7 +85,7 @@ impl Orders {
     }
 
     /// Returns the masks of the readable orders. [`Self::check`] says whether those suffice.
-    pub(crate) fn masks(&self) -> Masks {
+    pub fn masks(&self) -> Masks {
         let shows: Vec<_> = self.discarded(Verb::Show).map(|show| show.order).collect();
         let hides = self.discarded(Verb::Hide).filter_map(|mut hide| {
             for target in &mut hide.order.targets {
@@ -109,7 +111,7 @@ impl Orders {
     }
 
     /// Fails if a lost order may hide a record from `first` on.
-    pub(crate) fn check(&self, first: u64) -> Result<(), BackupError> {
+    pub fn check(&self, first: u64) -> Result<(), BackupError> {
         self.lost_from(first)
             .next()
             .map_or(Ok(()), |name| Err(BackupError::OrderLost(name.sequence)))

@@ -6,9 +6,6 @@
 
 mod finder;
 mod masks;
-mod name;
 
 pub(crate) use finder::OrderFinder;
-pub(crate) use masks::Orders;
-pub(crate) use name::ChainOrder;
-pub use name::OrderName;
+pub use masks::Orders;

@@ -3,11 +3,10 @@
 use super::{Cause, Chain, Span};
 use crate::{
     BackupError,
-    manifest::owner,
-    map::Candidate,
-    repository::{Listed, Listing, Paging, Repository},
-    span::Place,
-    view::ManifestView,
+    format::{manifest::owner, view::ManifestView},
+    listing::{Listed, Listing, Paging},
+    replay::{map::Candidate, span::Place},
+    repository::Repository,
 };
 use cretoai_control::archiver::Cutoff;
 use object_store::path::Path;
@@ -18,9 +17,9 @@ use std::{
 
 /// A backup that names spans.
 #[derive(Clone)]
-pub(super) struct SourceBackup {
-    pub(super) directory: Arc<Repository>,
-    pub(super) id: String,
+pub(crate) struct SourceBackup {
+    pub(crate) directory: Arc<Repository>,
+    pub(crate) id: String,
 }
 
 /// The spans of the newest backup, and those of other sources for the records that it lacks.
@@ -62,7 +61,7 @@ async fn fault(listing: &Listing<'_>, span: &Span) -> Result<Option<Cause>, Back
             fault => fault.is_some(),
         },
     };
-    let lacking_key = object.key.filter(|_| !span.source.decrypts(object.key));
+    let lacking_key = object.key.filter(|_| !span.source.keys().decrypts(object.key));
     Ok(lacking_key.map(Cause::Encrypted).or(is_unreadable.then_some(Cause::Unreadable)))
 }
 
@@ -80,7 +79,7 @@ impl Candidates {
         let mut candidates = Self { before_head, lacking: before_head, ..Self::default() };
         candidates.note_cutoff(own, head, None).await?;
         candidates.backups.push(None);
-        let mut listing = own.listing().await?;
+        let mut listing = own.objects().listing().await?;
         listing.load_suspects(head).await?;
         let mut faults = BTreeMap::new();
         for span in Span::of_manifest(own, head) {
@@ -91,7 +90,7 @@ impl Candidates {
             }
         }
         if faults.values().any(|fault| *fault == Cause::Missing)
-            && let Err(error) = Box::pin(own.mark_incomplete(head)).await
+            && let Err(error) = Box::pin(own.markers().mark_incomplete(head)).await
         {
             tracing::debug!(%error, "cannot mark the backup as incomplete");
         }
@@ -106,7 +105,7 @@ impl Candidates {
             if depth > 0 {
                 // Every later chain may have marked this one's objects.
                 let mut later = std::mem::take(&mut listing.unreadable);
-                listing = ancestors[depth - 1].listing().await?;
+                listing = ancestors[depth - 1].objects().listing().await?;
                 listing.unreadable.retain(|_, _| crate::guard!(RestoredChainKeepsMarks));
                 listing.unreadable.append(&mut later);
             }
@@ -129,8 +128,8 @@ impl Candidates {
         manifest: &mut ManifestView,
         ancestor_end: Option<u64>,
     ) -> Result<(), BackupError> {
-        let cutoff = directory.cutoff(&manifest.cluster).await?;
-        let sequence = directory.expired_up_to(cutoff.as_ref(), manifest).await?;
+        let cutoff = directory.cutoffs().newest(&manifest.cluster).await?;
+        let sequence = directory.cutoffs().expired_up_to(cutoff.as_ref(), manifest).await?;
         let limit = ancestor_end.map_or(u64::MAX, |end| end.min(self.before_head));
         if ancestor_end.is_some() && self.cutoff < sequence && sequence <= limit {
             self.inherited = cutoff;
@@ -149,13 +148,13 @@ impl Candidates {
         paging: Paging,
     ) -> Result<usize, BackupError> {
         let directory = &chain.directory;
-        let backups = listing.repository.backups_with(paging).await?;
+        let backups = listing.lister.backups.list_with(paging).await?;
         self.has_lost_manifest |= backups.iter().any(|backup| backup.manifest.is_err())
-            || !listing.repository.markers_without_manifest().await?.is_empty();
+            || !listing.lister.backups.markers_without_manifest().await?.is_empty();
         let summaries = backups.iter().flat_map(|backup| &backup.manifest);
         let own = summaries.filter(|summary| cluster == Some(owner(&summary.cluster)));
         self.first_named = own.map(|summary| summary.first).chain(self.first_named).min();
-        let backups = directory.counted(&backups).await?;
+        let backups = directory.backups().counted(&backups).await?;
         let mut clusters = BTreeSet::new();
         for (Listed { id, manifest, .. }, _) in backups.iter().rev() {
             let Ok(summary) = manifest else { continue };
@@ -163,16 +162,16 @@ impl Candidates {
             let is_own = cluster.is_none_or(|cluster| cluster == owner(&summary.cluster));
             // An ancestor's backup without such records may show that they have expired.
             let is_useless = summary.first > self.lacking && cluster.is_some();
-            if is_useless || !(is_own || directory.decrypts(summary.key)) {
+            if is_useless || !(is_own || directory.keys().decrypts(summary.key)) {
                 continue;
             }
-            let mut manifest = match directory.view_with(id, paging).await {
+            let mut manifest = match directory.backups().view_with(id, paging).await {
                 // Pruning has removed it since the listing, because another backup contains it.
                 Err(BackupError::Missing(_)) => continue,
                 manifest => manifest?,
             };
             listing.load_suspects(&mut manifest).await?;
-            directory.load_records(&mut manifest, chain.end..=chain.end).await?;
+            directory.pages().load_records(&mut manifest, chain.end..=chain.end).await?;
             if is_own && clusters.insert((owner(&summary.cluster), summary.first)) {
                 self.note_cutoff(directory, &mut manifest, cluster.is_none().then_some(chain.end))
                     .await?;
@@ -190,9 +189,9 @@ impl Candidates {
         listing: &Listing<'_>,
     ) -> Result<(), BackupError> {
         // If a narrowed view leaves a hole, the inventory is taken again with all increments.
-        let first = listing.repository.first_increment_after(u64::MAX);
-        let mut names = chain.directory.increments_from(first).await?;
-        names.retain(|name| chain.directory.decrypts(name.object.key));
+        let first = listing.lister.backups.first_increment_after(u64::MAX);
+        let mut names = chain.directory.increments().list_from(first).await?;
+        names.retain(|name| chain.directory.keys().decrypts(name.object.key));
         let spans = names.into_iter().filter(|name| name.first > 0).map(|name| {
             Span::new(&chain.directory, Place::Increment(Box::new(name)), name.first, name.last)
         });

@@ -1,23 +1,13 @@
 //! Re-reads the objects of an inventory, and records what is owed and what is damaged.
 
-use super::{Cause, Hole, Inventory, Span, Tail, candidates::SourceBackup, duty::MARKERS};
-use crate::{
-    BackupError,
-    key::KeyId,
-    readahead::AHEAD,
-    repository::{BadCopy, IDENTITY, Rewrite},
-    timeline::TimelineView,
-    verify::Reread,
-};
+use super::{Cause, Hole, Inventory, Span, Tail};
+use crate::{BackupError, format::key::KeyId, readahead::AHEAD, replay::timeline::TimelineView};
 use cretoai_archive::Era;
 use futures::{StreamExt, TryStreamExt, stream};
-use jiff::Timestamp;
 use serde::Serialize;
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 use tracing::warn;
 
-/// The directory of the time up to which the re-reads of older objects are done.
-const CURSORS: &str = "rereads";
 const MAX_DAMAGED: usize = 10;
 
 /// The result of a check.
@@ -55,6 +45,16 @@ pub struct NeededKey {
     pub last: u64,
 }
 
+async fn is_readable(span: &Span, eras: &[Era]) -> Result<bool, BackupError> {
+    match span.download().await {
+        Ok(content) => {
+            span.replay(eras, &content, drop).map(|_| true).map_err(|why| span.error(why))
+        }
+        Err(error) if error.is_unreadable() => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
 impl Inventory {
     /// Returns the keys that the ledger needs up to its newest backup, oldest first. That includes
     /// the keys of holes that may still be repaired.
@@ -84,22 +84,6 @@ impl Inventory {
         self.id.as_deref().filter(|_| self.damaged.is_empty())
     }
 
-    /// Reads both copies of all that is stored twice, in the chain's directory and in those of the
-    /// ancestors that supply records. Returns the bad copies, after it has rewritten some of them.
-    ///
-    /// # Errors
-    /// [`BackupError::Bucket`].
-    pub async fn bad_copies(&self, rewrite: Rewrite) -> Result<Vec<BadCopy>, BackupError> {
-        let mut bad = Vec::new();
-        for (depth, chain) in self.chains.iter().enumerate() {
-            let supplies = |backup: &SourceBackup| Arc::ptr_eq(&backup.directory, &chain.directory);
-            if depth == 0 || self.older.iter().any(supplies) {
-                bad.extend(Box::pin(chain.directory.bad_copies(rewrite)).await?);
-            }
-        }
-        Ok(bad)
-    }
-
     /// Summarizes the inventory.
     #[must_use]
     pub fn report(&self) -> Checked {
@@ -126,15 +110,15 @@ impl Inventory {
         Ok(inventory)
     }
 
-    pub(super) async fn recheck(self) -> Result<Self, BackupError> {
+    pub(crate) async fn recheck(self) -> Result<Self, BackupError> {
         let mut has_changed = false;
         for chain in &self.chains {
-            has_changed |= chain.directory.recheck_unreadable().await?;
+            has_changed |= chain.directory.blobs().recheck_unreadable().await?;
         }
         if has_changed { self.retake().await } else { Ok(self) }
     }
 
-    async fn retake(self) -> Result<Self, BackupError> {
+    pub(crate) async fn retake(self) -> Result<Self, BackupError> {
         let taken = Box::pin(Self::with_spans(
             &self.chains[0].directory,
             self.head,
@@ -144,31 +128,6 @@ impl Inventory {
         ));
         let (id, is_fallback, scheduled_ms) = (self.id, self.is_fallback, self.scheduled_ms);
         Ok(Self { id, is_fallback, scheduled_ms, ..taken.await? })
-    }
-
-    /// Gives the pages, older manifests, certificates, markers and documents that the ledger needs
-    /// two intact copies. A verification does that for its own backup. Tails are also copied to
-    /// the current key.
-    ///
-    /// # Errors
-    /// The bucket failed, or refuses writes.
-    pub async fn replicate(&self) -> Result<(), BackupError> {
-        self.repository().doubt_stored_orders();
-        self.repository().store_orders().await?;
-        self.repository().replicate_metadata([MARKERS, IDENTITY]).await?;
-        self.repository().store_pages(&self.head, true).await?;
-        for SourceBackup { directory, id } in &self.older {
-            match directory.view_with(id, self.paging).await {
-                // Pruning has removed it, because a newer backup contains it.
-                Err(BackupError::Missing(_)) => {}
-                Err(error) => return Err(error),
-                Ok(manifest) => {
-                    directory.store_pages(&manifest, true).await?;
-                    directory.replicate_backup(id, &manifest).await?;
-                }
-            }
-        }
-        Box::pin(self.reencrypt_tails()).await
     }
 
     /// Replays every object, including those marked as unreadable. This needs only read access; with
@@ -201,8 +160,8 @@ impl Inventory {
             }
         }
         self.holes = Hole::among(&self.spans);
-        self.observed_at = self.repository().uptime();
-        if !self.repository().has_local_marks()
+        self.observed_at = self.repository().dir().uptime();
+        if !self.repository().marks().are_local()
             && let Err(error) = self.record_returned().await
         {
             warn!(%error, "the loss of records that have returned still counts as accepted");
@@ -230,7 +189,7 @@ impl Inventory {
     ) -> Result<(Vec<String>, Option<Tail>), BackupError> {
         let (mut problems, mut tail) = (Vec::from_iter(self.problem()), None);
         for (part, result) in [
-            ("the client list", self.repository().client_list().await.map(drop)),
+            ("the client list", self.repository().documents().client_list().await.map(drop)),
             ("hidden entries", self.orders().await.and_then(|orders| orders.check(self.first()))),
             (
                 "the end of the ledger",
@@ -246,34 +205,8 @@ impl Inventory {
         Ok((problems, tail))
     }
 
-    /// Replays the share of the objects before the newest backup that is due. Verifications of that
-    /// backup cover its own objects. Returns the inventory after that, and the overdue bytes.
-    ///
-    /// # Errors
-    /// As [`Self::replay_all`].
-    pub async fn reread_older(self, reread: Reread) -> Result<(Self, u64), BackupError> {
-        let older: Vec<_> = self.older_spans().cloned().collect();
-        if older.is_empty() {
-            return Ok((self, 0));
-        }
-        let (repository, now) = (self.repository(), self.repository().now());
-        let cursors = repository.document_names(CURSORS).await?;
-        let mut since = now.checked_sub(reread.period).unwrap_or(Timestamp::MIN);
-        if let Some((name, object)) = cursors.first().filter(|_| reread.period.as_secs() > 0) {
-            since = repository.document(CURSORS, name, object).await?.unwrap_or(since);
-        }
-        let reread =
-            Reread { limit: reread.limit.filter(|_| reread.period.as_secs() > 0), ..reread };
-        let share = reread.share_of(older.into_iter(), since, now).await?;
-        let failed = self.replay(&share.due, 0..share.due.len()).await?;
-        let number = now.as_millisecond().unsigned_abs();
-        repository.replace_documents(CURSORS, number, &share.cursor, &cursors).await?;
-        let inventory = if failed.is_empty() { self } else { self.retake().await? };
-        Ok((inventory, share.overdue))
-    }
-
     /// Replays the spans at these positions, and returns the positions of the unreadable ones.
-    async fn replay(
+    pub(crate) async fn replay(
         &self,
         spans: &[Span],
         positions: impl IntoIterator<Item = usize>,
@@ -284,15 +217,5 @@ impl Inventory {
         });
         let failed: Vec<Option<usize>> = reads.buffered(AHEAD).try_collect().await?;
         Ok(failed.into_iter().flatten().collect())
-    }
-}
-
-async fn is_readable(span: &Span, eras: &[Era]) -> Result<bool, BackupError> {
-    match span.download().await {
-        Ok(content) => {
-            span.replay(eras, &content, drop).map(|_| true).map_err(|why| span.error(why))
-        }
-        Err(error) if error.is_unreadable() => Ok(false),
-        Err(error) => Err(error),
     }
 }

@@ -7,10 +7,13 @@
 use super::{Chain, Inventory, candidates::Candidates};
 use crate::{
     BackupError,
-    cutoff::{kept_epoch_ends, store_cutoff},
-    manifest::{owner, owner_tag},
+    format::{
+        Directory,
+        manifest::{owner, owner_tag},
+        view::ManifestView,
+    },
     repository::Repository,
-    view::ManifestView,
+    stores::{REQUIRED, logged_marker},
 };
 use cretoai_archive_rules::ranges::covers;
 use cretoai_control::archiver::{Cutoff, Loss};
@@ -18,25 +21,21 @@ use cretoai_types::Hash;
 use cretoai_verify::anchor::RecordHeader;
 use std::{collections::BTreeSet, ops::RangeInclusive, sync::Arc};
 
-pub(crate) const MARKERS: &str = "inventory";
-pub(super) const LOSSES: &str = "losses";
-/// Marks a directory that was empty while the nodes pruned only archived records.
-const REQUIRED: &str = "required";
 /// `returned-ACCEPTED-FIRST-LAST` ends the acceptance of that time for these records.
 const RETURNED: &str = "returned";
 
 /// What the bucket owes.
-pub(super) struct Duty {
-    pub(super) directory: Arc<Repository>,
+pub(crate) struct Duty {
+    pub(crate) directory: Arc<Repository>,
     /// The first sequence, before expiry.
-    pub(super) first: u64,
+    pub(crate) first: u64,
     /// The last sequence that has expired.
-    pub(super) expired: u64,
+    pub(crate) expired: u64,
     /// The last sequence before the chain's own cutoff, and the chain hash after it.
-    pub(super) cutoff: Option<(u64, Hash)>,
+    pub(crate) cutoff: Option<(u64, Hash)>,
     /// Whether the chain was restored, and the bucket has neither a backup nor the start of an
     /// ancestor.
-    pub(super) lacks_ancestor: bool,
+    pub(crate) lacks_ancestor: bool,
     /// The chain's own cutoff.
     stored_cutoff: Option<Cutoff>,
     /// The markers of the chain, and then those of each ancestor.
@@ -75,10 +74,6 @@ fn outstanding(loss: &Loss, markers: &BTreeSet<String>) -> Vec<Loss> {
     })
 }
 
-fn logged_marker(loss: &Loss) -> String {
-    format!("logged-{}-{}", loss.first, loss.last)
-}
-
 fn start_marker(first: u64, tag: &str) -> String {
     format!("from-{first}-{tag}")
 }
@@ -89,7 +84,7 @@ fn parse_marker(name: &str, tag: &str) -> Option<u64> {
 }
 
 impl Duty {
-    pub(super) async fn load(
+    pub(crate) async fn load(
         chains: &[Chain],
         head: &ManifestView,
         candidates: &Candidates,
@@ -99,19 +94,23 @@ impl Duty {
         let mut names = BTreeSet::new();
         let mut markers_by_chain = Vec::new();
         for (depth, chain) in chains.iter().enumerate() {
-            let markers = chain.directory.names(MARKERS).await?;
+            let markers = chain.directory.dir().names(Directory::Inventory).await?;
             is_required |= depth == 0 && markers.contains(REQUIRED);
             recorded.push(markers.iter().filter_map(|name| parse_marker(name, &tag)).min());
             names.extend(markers.iter().cloned());
             markers_by_chain.push(markers);
-            for (name, object) in chain.directory.document_names(LOSSES).await? {
-                let loss = chain.directory.document::<Loss>(LOSSES, &name, &object).await?;
+            for (name, object) in chain.directory.documents().list(Directory::Losses).await? {
+                let loss = chain
+                    .directory
+                    .documents()
+                    .get::<Loss>(Directory::Losses, &name, &object)
+                    .await?;
                 // After a restore to an earlier point, the sequences name other records.
                 let end = if depth == 0 { u64::MAX } else { chain.end };
                 if let Some(loss) = loss.filter(|loss| loss.first <= end)
-                    && chain.directory.is_of_chain(&loss.chain_id)
+                    && chain.directory.dir().is_of_chain(&loss.chain_id)
                 {
-                    let is_current = depth == 0 && object.key == directory.key_id();
+                    let is_current = depth == 0 && object.key == directory.keys().current_id();
                     losses.push((Loss { last: loss.last.min(end), ..loss }, is_current));
                 }
             }
@@ -135,10 +134,10 @@ impl Duty {
             && !candidates.has_ancestor
             && recorded[1..].iter().all(Option::is_none);
         let first = if lacks_ancestor { 1 } else { first };
-        let cutoff = directory.cutoff(&head.cluster).await?;
+        let cutoff = directory.cutoffs().newest(&head.cluster).await?;
         let mut inherited_epoch_ends = Vec::new();
         for ancestor in chains[1..].iter().filter(|_| candidates.inherited.is_some()) {
-            inherited_epoch_ends.extend(kept_epoch_ends(&ancestor.directory).await?);
+            inherited_epoch_ends.extend(ancestor.directory.cutoffs().kept_epoch_ends().await?);
         }
         let all = losses.iter().map(|(loss, _)| loss);
         let unlogged = all.filter(|loss| names.insert(logged_marker(loss))).cloned().collect();
@@ -167,24 +166,24 @@ impl Duty {
     }
 
     /// Yields the accepted losses, without the records that have returned since.
-    pub(super) fn accepted(&self) -> impl Iterator<Item = RangeInclusive<u64>> {
+    pub(crate) fn accepted(&self) -> impl Iterator<Item = RangeInclusive<u64>> {
         self.outstanding.iter().map(|loss| loss.first..=loss.last)
     }
 
     /// Whether accepted losses cover all these records.
-    pub(super) fn accepts(&self, first: u64, last: u64) -> bool {
+    pub(crate) fn accepts(&self, first: u64, last: u64) -> bool {
         let is_open = crate::guard!(HoleNeedsAcceptance, !covers(self.accepted(), &(first..=last)));
         !is_open
     }
 
     /// Writes the start if it has moved back. Copies accepted losses and an ancestor's cutoff to the
     /// chain's own directory and key, so that they outlive that directory and the old key.
-    pub(super) async fn record(&self, chain_id: Hash) -> Result<(), BackupError> {
+    pub(crate) async fn record(&self, chain_id: Hash) -> Result<(), BackupError> {
         if let Some(name) = &self.unrecorded {
-            self.directory.mark_twice(MARKERS, name).await?;
+            self.directory.dir().mark_twice(Directory::Inventory, name).await?;
         }
         if let Some(cutoff) = &self.inherited {
-            store_cutoff(&self.directory, cutoff, self.inherited_epoch_ends.clone()).await?;
+            self.directory.cutoffs().store(cutoff, self.inherited_epoch_ends.clone()).await?;
         }
         for (loss, _) in &self.losses {
             let is_copy = |(other, is_current): &(Loss, bool)| {
@@ -194,86 +193,8 @@ impl Duty {
             };
             if !self.losses.iter().any(is_copy) {
                 let copy = Loss { chain_id: chain_id.to_string(), ..loss.clone() };
-                self.directory.put_document(LOSSES, copy.first, &copy).await?;
+                self.directory.documents().write(Directory::Losses, copy.first, &copy).await?;
             }
-        }
-        Ok(())
-    }
-}
-
-impl Inventory {
-    /// Returns the names of the markers of the chain, and then those of each ancestor.
-    pub(crate) fn markers(&self) -> &[BTreeSet<String>] {
-        &self.duty.markers
-    }
-
-    /// Returns the cutoff of the ledger, which may be an ancestor's.
-    pub(crate) fn cutoff(&self) -> Option<&Cutoff> {
-        self.duty.stored_cutoff.as_ref().or(self.duty.inherited.as_ref())
-    }
-
-    /// Returns the accepted losses that are yet to be logged in the chain.
-    #[must_use]
-    pub fn unlogged_losses(&self) -> &[Loss] {
-        &self.duty.unlogged
-    }
-
-    /// Ends the acceptance of the lost records that have an intact copy again, so that their next
-    /// loss is reported.
-    pub(super) async fn record_returned(&self) -> Result<(), BackupError> {
-        let runs = self.spans.chunk_by(|one, next| one.fault == next.fault);
-        let intact = runs.filter(|run| crate::guard!(AcceptanceEnds, run[0].fault.is_none()));
-        let intact = intact.map(|run| (run[0].first, run[run.len() - 1].last)).collect();
-        self.end_acceptance(intact).await
-    }
-
-    /// Does that for these ranges, each given by its first and its last record.
-    pub(super) async fn end_acceptance(&self, intact: Vec<(u64, u64)>) -> Result<(), BackupError> {
-        for (first, last) in intact {
-            for loss in &self.duty.outstanding {
-                let (first, last) = (first.max(loss.first), last.min(loss.last));
-                if first <= last {
-                    let name = format!("{RETURNED}-{}-{first}-{last}", loss.accepted_ms);
-                    self.repository().mark_twice(MARKERS, &name).await?;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Records in a new destination that it owes all records of this inventory. Until they arrive,
-    /// they are a hole there, and do not look pruned.
-    ///
-    /// # Errors
-    /// [`BackupError::Bucket`].
-    pub async fn record_start_in(&self, destination: &Repository) -> Result<(), BackupError> {
-        let name = start_marker(self.first(), &owner_tag(&self.head.cluster));
-        if destination.list(MARKERS).await?.iter().all(|(listed, _)| *listed != name) {
-            destination.mark_twice(MARKERS, &name).await?;
-        }
-        Ok(())
-    }
-}
-
-impl Repository {
-    /// Records that the chain has an entry for an accepted loss.
-    ///
-    /// # Errors
-    /// [`BackupError::Bucket`].
-    pub async fn mark_logged(&self, loss: &Loss) -> Result<(), BackupError> {
-        self.mark(&self.path_in(MARKERS, &logged_marker(loss))).await
-    }
-
-    /// Records that this directory owes the whole ledger, unless it has a backup or a start.
-    ///
-    /// That is right if the nodes prune only archived records, because whatever they have pruned is
-    /// then in an earlier destination. It is also right if the directory has lost all its backups.
-    ///
-    /// # Errors
-    /// [`BackupError::Bucket`].
-    pub async fn require_whole_ledger(&self) -> Result<(), BackupError> {
-        if self.list("backups").await?.is_empty() && self.list(MARKERS).await?.is_empty() {
-            self.mark_twice(MARKERS, REQUIRED).await?;
         }
         Ok(())
     }
@@ -312,7 +233,7 @@ pub async fn accept_loss_with(
             let chain_id = inventory.head.chain_id.to_string();
             let accepted_ms = repository.now().as_millisecond().unsigned_abs();
             let loss = Loss { chain_id, first, last, accepted_ms };
-            repository.put_document(LOSSES, first, &loss).await?;
+            repository.documents().write(Directory::Losses, first, &loss).await?;
             return Ok(loss);
         }
         if run.peek().is_some_and(|next| next.first != hole.last + 1) {
@@ -325,4 +246,64 @@ pub async fn accept_loss_with(
         "records {first} to {last} are not a hole; name one, or several that adjoin. The \
          inventory has: {known}"
     )))
+}
+
+impl Inventory {
+    /// Returns the names of the markers of the chain, and then those of each ancestor.
+    pub(crate) fn markers(&self) -> &[BTreeSet<String>] {
+        &self.duty.markers
+    }
+
+    /// Returns the cutoff of the ledger, which may be an ancestor's.
+    pub(crate) fn cutoff(&self) -> Option<&Cutoff> {
+        self.duty.stored_cutoff.as_ref().or(self.duty.inherited.as_ref())
+    }
+
+    /// Returns the accepted losses that are yet to be logged in the chain.
+    #[must_use]
+    pub fn unlogged_losses(&self) -> &[Loss] {
+        &self.duty.unlogged
+    }
+
+    /// Ends the acceptance of the lost records that have an intact copy again, so that their next
+    /// loss is reported.
+    pub(crate) async fn record_returned(&self) -> Result<(), BackupError> {
+        let runs = self.spans.chunk_by(|one, next| one.fault == next.fault);
+        let intact = runs.filter(|run| crate::guard!(AcceptanceEnds, run[0].fault.is_none()));
+        let intact = intact.map(|run| (run[0].first, run[run.len() - 1].last)).collect();
+        self.end_acceptance(intact).await
+    }
+
+    /// Does that for these ranges, each given by its first and its last record.
+    pub(crate) async fn end_acceptance(&self, intact: Vec<(u64, u64)>) -> Result<(), BackupError> {
+        for (first, last) in intact {
+            for loss in &self.duty.outstanding {
+                let (first, last) = (first.max(loss.first), last.min(loss.last));
+                if first <= last {
+                    let name = format!("{RETURNED}-{}-{first}-{last}", loss.accepted_ms);
+                    self.repository().dir().mark_twice(Directory::Inventory, &name).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Records in a new destination that it owes all records of this inventory. Until they arrive,
+    /// they are a hole there, and do not look pruned.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn record_start_in(&self, destination: &Repository) -> Result<(), BackupError> {
+        let name = start_marker(self.first(), &owner_tag(&self.head.cluster));
+        if destination
+            .dir()
+            .list(Directory::Inventory)
+            .await?
+            .iter()
+            .all(|(listed, _)| *listed != name)
+        {
+            destination.dir().mark_twice(Directory::Inventory, &name).await?;
+        }
+        Ok(())
+    }
 }

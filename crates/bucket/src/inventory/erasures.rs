@@ -3,11 +3,11 @@
 use super::Inventory;
 use crate::{
     BackupError,
-    erasure::{OrderFinder, OrderName, Orders},
-    history::LATEST,
-    repository::{Paging, Repository},
-    timeline::TimelineView,
-    view::ManifestView,
+    erasure::{OrderFinder, Orders},
+    format::{order::OrderName, view::ManifestView},
+    listing::Paging,
+    replay::{forks::LATEST, timeline::TimelineView},
+    repository::Repository,
 };
 use cretoai_archive::Lineage;
 use cretoai_types::Hash;
@@ -30,20 +30,20 @@ async fn gather(
     directories: &[Hash],
     first: u64,
 ) -> Result<Orders, BackupError> {
-    let mut orders = repository.read_orders(lineage, &named, directories).await?;
+    let mut orders = repository.orders().read(lineage, &named, directories).await?;
     for chain_id in directories {
         let lost: BTreeSet<u64> = orders.lost_from(first).map(|name| name.sequence).collect();
         if lost.is_empty() {
             break;
         }
-        let is_own = repository.is_of_chain(&chain_id.to_string());
+        let is_own = repository.dir().is_of_chain(&chain_id.to_string());
         let directory = if is_own { repository.clone() } else { repository.of_chain(*chain_id) };
         match Box::pin(derive(&directory, &lost)).await {
             Err(error) if error.is_outage() => return Err(error),
             Err(error) => warn!(%error, "cannot derive an erasure order from its record"),
             Ok(()) => {}
         }
-        orders = repository.read_orders(lineage, &named, directories).await?;
+        orders = repository.orders().read(lineage, &named, directories).await?;
     }
     Ok(orders)
 }
@@ -64,7 +64,7 @@ async fn derive(directory: &Repository, sequences: &BTreeSet<u64>) -> Result<(),
         let mut finder = OrderFinder::default();
         span.replay(&inventory.eras, &content, |taken| finder.visit(&taken))
             .map_err(|why| span.error(why))?;
-        directory.remember_orders(finder.orders(&inventory.lineage));
+        directory.orders().remember(finder.orders(&inventory.lineage));
     }
     if sequences.last() > Some(&inventory.last()) {
         TimelineView::load_across_gaps(directory, LATEST, Paging::Eager).await?;
@@ -83,17 +83,17 @@ async fn lineage_orders(
     for chain_id in directories(lineage) {
         let look = |manifest: ManifestView, _| named.extend(manifest.erasures);
         let mut directory = repository.of_chain(chain_id);
-        if !repository.is_of_chain(&chain_id.to_string()) {
+        if !repository.dir().is_of_chain(&chain_id.to_string()) {
             // The newest manifest names all orders that the older ones do.
             directory = directory.narrowed_ancestor();
         }
-        match directory.visit_manifests(Paging::Lazy, look).await {
+        match directory.backups().visit(Paging::Lazy, look).await {
             Ok(_) => listed.push(chain_id),
             // Credentials may be limited to the running chain's directory.
             Err(error)
-                if error.is_forbidden() && !repository.is_of_chain(&chain_id.to_string()) =>
+                if error.is_forbidden() && !repository.dir().is_of_chain(&chain_id.to_string()) =>
             {
-                directory.check_no_orders().await?;
+                directory.orders().check_none().await?;
             }
             Err(error) => return Err(error),
         }
@@ -109,7 +109,7 @@ pub(crate) async fn attach_orders(
 ) -> Result<(), BackupError> {
     let orders = Box::pin(lineage_orders(repository, lineage, manifest.first())).await?;
     manifest.erasures = orders.readable.iter().map(OrderName::of).chain(orders.lost).collect();
-    repository.store_orders().await
+    repository.orders().store().await
 }
 
 /// As [`lineage_orders`], which includes the orders after the timeline's end.
@@ -143,15 +143,15 @@ async fn unlisted_orders(
     lineage: &Lineage,
 ) -> Result<Orders, BackupError> {
     for chain_id in directories(lineage) {
-        repository.of_chain(chain_id).check_no_orders().await?;
+        repository.of_chain(chain_id).orders().check_none().await?;
     }
     let named = manifest.erasures.iter().copied().collect();
-    repository.read_orders(lineage, &named, &[]).await
+    repository.orders().read(lineage, &named, &[]).await
 }
 
 impl Inventory {
     /// Returns the orders of the ledger. Its newest manifest names all that older ones do.
-    pub(crate) async fn orders(&self) -> Result<Orders, BackupError> {
+    pub async fn orders(&self) -> Result<Orders, BackupError> {
         let named = self.head.erasures.iter().copied().collect();
         let listed = directories(&self.lineage);
         Box::pin(gather(self.repository(), &self.lineage, named, &listed, self.first())).await
@@ -172,7 +172,7 @@ impl Inventory {
     /// The bucket failed, or refuses writes.
     pub async fn maintain_orders(&self) -> Result<Option<String>, BackupError> {
         let orders = self.orders().await?;
-        self.repository().store_orders().await?;
+        self.repository().orders().store().await?;
         Ok(orders.check(self.first()).err().map(|error| error.to_string()))
     }
 }
@@ -195,7 +195,7 @@ pub async fn forget_order(
              that are lost, and `erase show` reverses any other"
         )));
     }
-    lost.iter().for_each(|name| repository.remember_forgotten(*name));
-    repository.store_orders().await?;
+    lost.iter().for_each(|name| repository.orders().remember_forgotten(*name));
+    repository.orders().store().await?;
     Ok(lost)
 }

@@ -1,7 +1,7 @@
 //! A range of records that the bucket must hold, but cannot supply.
 
 use super::{Cause, Span};
-use crate::key::OLD_KEYS;
+use crate::format::key::OLD_KEYS;
 use serde::Serialize;
 use std::fmt;
 

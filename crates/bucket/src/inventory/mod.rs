@@ -5,49 +5,39 @@
 //! every sequence in between that has not expired, so records without a readable object show as a
 //! [`Hole`] and never as a later start.
 
-mod ancestors;
-mod candidates;
+pub(crate) mod candidates;
 mod check;
-mod copy;
 mod duty;
-mod erasures;
+pub(crate) mod erasures;
 mod hole;
 mod join;
-mod orphans;
 mod period;
-mod rebuild;
-mod receive;
 mod replay;
-mod scrub;
-mod stored_tails;
+pub(crate) mod stored_tails;
 mod tail;
-mod transfer;
 mod walk;
 
-pub use crate::span::Cause;
-pub(crate) use crate::span::{Span, eras_from};
+pub use crate::replay::span::Cause;
+pub use crate::replay::span::{Span, eras_from};
 pub use check::{Checked, NeededKey};
-pub use copy::{Copied, copy, copy_and_replace, copy_settled_anchor_logs};
-pub(crate) use duty::MARKERS;
 pub use duty::{accept_loss, accept_loss_with};
 pub use erasures::forget_order;
 pub(crate) use erasures::{attach_orders, backup_orders, timeline_orders};
 pub use hole::Hole;
-pub(crate) use join::prepend_older_records;
-pub use rebuild::{Rebuild, rebuild};
-pub use receive::receive_history;
 pub use stored_tails::CheckedTails;
 pub use tail::Tail;
 
 use crate::{
     BackupError,
-    content::Content,
-    history::select,
-    manifest::{Object, Position, Segment, owner},
-    repository::{DOCUMENTS, ERASURES, IDENTITY, Paging, REPLICAS, Repository},
-    timeline::TimelineView,
-    verify::Check,
-    view::{ManifestView, Part},
+    format::{
+        DOCUMENTS, Directory,
+        content::Content,
+        manifest::{Object, Position, Segment, owner},
+        view::{ManifestView, Part},
+    },
+    listing::Paging,
+    replay::{check::Check, forks::select, timeline::TimelineView},
+    repository::Repository,
 };
 use candidates::{Candidates, SourceBackup};
 use cretoai_archive::{Era, Lineage};
@@ -58,36 +48,37 @@ use object_store::path::Path;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 /// The directories whose names decide an inventory, apart from those of backups and objects.
-pub(crate) const MARKER_DIRECTORIES: [&str; 4] =
-    ["cutoffs", duty::MARKERS, duty::LOSSES, crate::repository::UNREADABLE];
+pub const MARKER_DIRECTORIES: [Directory; 4] =
+    [Directory::Cutoffs, Directory::Inventory, Directory::Losses, Directory::Unreadable];
 
 /// A chain of the lineage.
-struct Chain {
-    directory: Arc<Repository>,
+pub(crate) struct Chain {
+    pub(crate) directory: Arc<Repository>,
     /// The last sequence that belongs to the ledger. A restore discarded any later ones.
-    end: u64,
+    pub(crate) end: u64,
 }
 
 /// The ledger in a bucket, from its start or cutoff to the end of one backup.
 pub struct Inventory {
     /// The ID of that backup, if [`Self::open`] has chosen it.
-    id: Option<String>,
+    pub(crate) id: Option<String>,
     /// The manifest of that backup.
-    pub(crate) head: ManifestView,
+    pub head: ManifestView,
     /// The verified certificates of the chain and its ancestors.
-    pub(crate) lineage: Lineage,
-    pub(crate) eras: Vec<Era>,
+    pub lineage: Lineage,
+    /// The epochs of the chain and its ancestors, each with its validators.
+    pub eras: Vec<Era>,
     /// Consecutive spans, oldest first.
-    pub(crate) spans: Vec<Span>,
+    pub spans: Vec<Span>,
     /// The faulty ranges among them.
-    holes: Vec<Hole>,
+    pub(crate) holes: Vec<Hole>,
     /// Whether the records before the first span have expired.
-    pub(crate) is_expired: bool,
+    pub is_expired: bool,
     /// The chain, and then its ancestors, newest first.
-    chains: Vec<Chain>,
+    pub(crate) chains: Vec<Chain>,
     duty: Duty,
     /// The older backups that name spans.
-    older: Vec<SourceBackup>,
+    pub(crate) older: Vec<SourceBackup>,
     /// The paths of the objects that a rebuild may use, although no verified backup names them.
     orphans: BTreeSet<Path>,
     /// The paths of the objects of `head` that are not intact.
@@ -95,10 +86,10 @@ pub struct Inventory {
     /// Whether a backup that counts and may have more records than `head` could not be read.
     is_fallback: bool,
     /// The times of the cluster's verified backups that no archiver wrote, in Unix milliseconds.
-    scheduled_ms: Vec<i64>,
+    pub(crate) scheduled_ms: Vec<i64>,
     /// The end of the last listing or pass of reads, as the repository's uptime.
-    observed_at: Duration,
-    paging: Paging,
+    pub(crate) observed_at: Duration,
+    pub(crate) paging: Paging,
 }
 
 impl Inventory {
@@ -144,14 +135,15 @@ impl Inventory {
     }
 
     async fn open_once(repository: &Repository, paging: Paging) -> Result<Self, BackupError> {
-        let backups = repository.backups_with(paging).await?;
+        let backups = repository.backups().list_with(paging).await?;
         let (id, chosen) = select(repository, &backups).await?;
-        let is_fallback = repository.counted(&backups).await?.iter().any(|(backup, _)| {
-            backup
-                .manifest
-                .as_ref()
-                .map_or(backup.id > id, |other| other.sequence > chosen.sequence)
-        });
+        let is_fallback =
+            repository.backups().counted(&backups).await?.iter().any(|(backup, _)| {
+                backup
+                    .manifest
+                    .as_ref()
+                    .map_or(backup.id > id, |other| other.sequence > chosen.sequence)
+            });
         let verified = backups.iter().filter(|backup| backup.verified).flat_map(|it| &it.manifest);
         let scheduled = verified.filter(|summary| summary.cluster == owner(&chosen.cluster));
         let scheduled_ms = scheduled.map(|summary| summary.made_at.as_millisecond()).collect();
@@ -183,7 +175,7 @@ impl Inventory {
     }
 
     /// As [`Self::up_to`]. The spans in `unnamed` serve for records that no backup has.
-    async fn with_spans(
+    pub(crate) async fn with_spans(
         repository: &Repository,
         head: ManifestView,
         lineage: Lineage,
@@ -196,19 +188,22 @@ impl Inventory {
         // before it. If 500 to 510 are lost, one backup that reaches 499 usually has all of those.
         let pairs = taken.holes.windows(2).filter(|pair| !pair[0].accepted && pair[1].accepted);
         let sought = Vec::from_iter(pairs.map(|pair| pair[0].last));
-        if !sought.is_empty() && taken.chains.iter().any(|chain| chain.directory.omits_backups()) {
+        if !sought.is_empty()
+            && taken.chains.iter().any(|chain| chain.directory.backups().omits_backups())
+        {
             let view = repository.seeking(sought);
             let again =
                 Self::take(&view, taken.head, taken.lineage, unnamed.clone(), paging, false);
             taken = Box::pin(again).await?;
         }
-        let hides_backups = taken.chains.iter().any(|chain| chain.directory.hides_backups());
+        let hides_backups =
+            taken.chains.iter().any(|chain| chain.directory.backups().hides_backups());
         let oldest = taken.holes.iter().find(|hole| !hole.accepted);
         let may_have_copy = |hole: &Hole| {
             let is_inherited = taken.chains.get(1).is_some_and(|parent| hole.first <= parent.end);
-            (hides_backups && !repository.omits_only_before(hole.first))
-                || hole.first <= repository.first_increment()
-                || (is_inherited && repository.shows_trash())
+            (hides_backups && !repository.backups().omits_only_before(hole.first))
+                || hole.first <= repository.backups().first_increment()
+                || (is_inherited && repository.dir().shows_trash())
         };
         if !oldest.is_some_and(may_have_copy) {
             return Ok(taken);
@@ -240,14 +235,14 @@ impl Inventory {
         });
         let own = Chain { directory: view(repository.clone()), end: head.sequence };
         let mut chains: Vec<Chain> = [own].into_iter().chain(ancestors).collect();
-        if with_superseded && repository.shows_trash() {
+        if with_superseded && repository.dir().shows_trash() {
             // A view of the trash shows the manifests of one chain, so each ancestor needs its own.
             for ancestor in &mut chains[1..] {
                 let live = ancestor.directory.without_trash();
                 ancestor.directory = Arc::new(Box::pin(live.with_trash()).await?);
             }
         }
-        repository.load_if(&mut head, |_| paging == Paging::Eager).await?;
+        repository.pages().load_if(&mut head, |_| paging == Paging::Eager).await?;
         let mut candidates = Candidates::gather(&chains, &mut head, paging).await?;
         let orphans = unnamed.iter().filter_map(Span::path).collect();
         candidates.add_unnamed(unnamed);
@@ -270,14 +265,14 @@ impl Inventory {
             damaged,
             is_fallback: false,
             scheduled_ms: Vec::new(),
-            observed_at: repository.uptime(),
+            observed_at: repository.dir().uptime(),
             paging,
         };
         inventory.is_expired = (1..=inventory.duty.expired).contains(&(inventory.first() - 1));
         Ok(inventory)
     }
 
-    fn repository(&self) -> &Repository {
+    pub(crate) fn repository(&self) -> &Repository {
         &self.chains[0].directory
     }
 
@@ -340,7 +335,7 @@ impl Inventory {
     pub(crate) fn explains_absence(&self, sequence: u64) -> bool {
         let span = self.spans.iter().find(|span| (span.first..=span.last).contains(&sequence));
         span.map_or(sequence < self.first(), |span| {
-            let is_inherited = !span.source.is_of_chain(&self.head.chain_id.to_string());
+            let is_inherited = !span.source.dir().is_of_chain(&self.head.chain_id.to_string());
             span.is_accepted || (is_inherited && span.fault.is_none())
         })
     }
@@ -351,14 +346,14 @@ impl Inventory {
     /// [`BackupError::Bucket`].
     pub async fn identity(&self) -> Result<ArchiveIdentity, BackupError> {
         let is_complete = self.problem().is_none() && (self.first() == 1 || self.is_expired);
-        self.repository().identity_for(&self.head, is_complete).await
+        self.repository().identity().for_watermark(&self.head, is_complete).await
     }
 
     /// Describes the records that no new backup can take over, and that still need an old key.
     #[must_use]
     pub fn old_key_notice(&self) -> Option<String> {
         let hole = self.spans.iter().rposition(|span| span.fault.is_some())?;
-        let current = self.repository().key_id();
+        let current = self.repository().keys().current_id();
         let mut readable = self.spans[..hole].iter().filter(|span| span.fault.is_none());
         let span = readable.rfind(|span| span.key_id().is_some_and(|id| Some(id) != current))?;
         let (last, key) = (span.last, span.key_id()?);
@@ -370,22 +365,32 @@ impl Inventory {
     pub(crate) async fn other_paths(&self) -> Result<Vec<Path>, BackupError> {
         let mut paths = self.metadata_paths().await?;
         paths.extend(self.older_spans().filter_map(Span::path));
-        for directory in [IDENTITY, ERASURES] {
-            let listed = self.repository().list(directory).await?;
+        for directory in [Directory::Identity, Directory::Erasures] {
+            let listed = self.repository().dir().list(directory).await?;
             paths.extend(listed.into_iter().map(|(_, found)| found.location));
         }
         for SourceBackup { directory, id } in &self.older {
             let (mut names, manifest) =
-                (vec![id.clone()], directory.view_with(id, Paging::Eager).await?);
-            paths.extend(manifest.pages.iter().flat_map(|page| directory.page_paths(page)));
+                (vec![id.clone()], directory.backups().view_with(id, Paging::Eager).await?);
+            paths.extend(manifest.pages.iter().flat_map(|page| directory.pages().paths(page)));
             names.extend(manifest.certificates().iter().map(Object::name));
             for object in manifest.certificates() {
                 paths.extend(
-                    directory.stat(&object).await?.map(|_| directory.object(&object.name())),
+                    directory
+                        .blobs()
+                        .stat(&object)
+                        .await?
+                        .map(|_| directory.blobs().path(&object.name())),
                 );
             }
-            for kind in ["backups", "catalog", "verified", "damaged", REPLICAS] {
-                let listed = directory.list(kind).await?.into_iter();
+            for kind in [
+                Directory::Backups,
+                Directory::Catalog,
+                Directory::Verified,
+                Directory::Damaged,
+                Directory::Replicas,
+            ] {
+                let listed = directory.dir().list(kind).await?.into_iter();
                 let own =
                     listed.filter(|(listed, _)| names.iter().any(|name| listed.contains(name)));
                 paths.extend(own.map(|(_, found)| found.location));
@@ -395,11 +400,11 @@ impl Inventory {
     }
 
     /// Returns the paths of the documents, the tails and the start markers of all chains.
-    async fn metadata_paths(&self) -> Result<Vec<Path>, BackupError> {
+    pub(crate) async fn metadata_paths(&self) -> Result<Vec<Path>, BackupError> {
         let mut paths = Vec::new();
         for Chain { directory, .. } in &self.chains {
-            for name in DOCUMENTS.into_iter().chain([duty::MARKERS, crate::tail::TAILS]) {
-                let listed = directory.list(name).await?;
+            for name in DOCUMENTS.into_iter().chain([Directory::Inventory, Directory::Tails]) {
+                let listed = directory.dir().list(name).await?;
                 paths.extend(listed.into_iter().map(|(_, found)| found.location));
             }
         }
@@ -407,7 +412,7 @@ impl Inventory {
     }
 
     /// Returns all published backups that name spans, the newest one last.
-    fn backups(&self) -> Vec<SourceBackup> {
+    pub(crate) fn backups(&self) -> Vec<SourceBackup> {
         let directory = Arc::clone(&self.chains[0].directory);
         let head = self.id.clone().map(|id| SourceBackup { directory, id });
         self.older.iter().cloned().chain(head).collect()
@@ -441,7 +446,7 @@ impl Inventory {
     }
 
     /// Returns the readable spans before the start of the newest backup.
-    fn older_spans(&self) -> impl Iterator<Item = &Span> {
+    pub(crate) fn older_spans(&self) -> impl Iterator<Item = &Span> {
         let older = self.spans.iter().take_while(|span| span.last < self.head.first());
         older.filter(|span| span.fault.is_none())
     }

@@ -52,7 +52,7 @@ impl Inventory {
         if first_ms < since_ms {
             return Ok(&self.spans[start..end]);
         }
-        let why = match (previous, self.repository().cutoff(&self.head.cluster).await?) {
+        let why = match (previous, self.repository().cutoffs().newest(&self.head.cluster).await?) {
             (Some(span), _) => self.describe_hole(span),
             (None, Some(cutoff)) if self.is_expired => {
                 return Err(BackupError::Expired(Box::new(cutoff)));

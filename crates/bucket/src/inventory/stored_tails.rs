@@ -1,10 +1,7 @@
 //! Checks and re-encrypts the [tails](crate::tail) of a ledger's chains.
 
 use super::{Chain, Inventory, NeededKey};
-use crate::{
-    BackupError,
-    tail::{TailRecords, checkpoint_of},
-};
+use crate::{BackupError, format::tail::TailRecords, stores::checkpoint_of};
 use cretoai_archive::Lineage;
 use tracing::warn;
 
@@ -22,7 +19,10 @@ pub struct CheckedTails {
 }
 
 /// Turns a refusal into `None`, because credentials may be limited to the running chain.
-fn if_allowed<T>(result: Result<T, BackupError>, depth: usize) -> Result<Option<T>, BackupError> {
+pub(crate) fn if_allowed<T>(
+    result: Result<T, BackupError>,
+    depth: usize,
+) -> Result<Option<T>, BackupError> {
     match result {
         Err(error) if depth > 0 && error.is_forbidden() => {
             warn!(%error, "cannot access the tails of an ancestor");
@@ -42,7 +42,7 @@ impl Inventory {
         let mut checked = CheckedTails::default();
         let proofs = latest.unwrap_or(&self.lineage).0.iter().rev();
         for (depth, (proof, chain)) in proofs.zip(&self.chains).enumerate() {
-            let found = if_allowed(chain.directory.find_tail(proof, false).await, depth)?;
+            let found = if_allowed(chain.directory.tails().find(proof, false).await, depth)?;
             let found = found.flatten();
             // Without `latest`, increments may have taken the place of the tail.
             if depth == 0 && latest.is_some() {
@@ -69,25 +69,17 @@ impl Inventory {
         Ok(checked)
     }
 
-    /// Copies the tails of all chains to the current key.
-    pub(super) async fn reencrypt_tails(&self) -> Result<(), BackupError> {
-        for (depth, Chain { directory, end }) in self.chains.iter().enumerate() {
-            if_allowed(directory.reencrypt_tails(*end).await, depth)?;
-        }
-        Ok(())
-    }
-
     /// As [`Self::needed_keys`], with the earlier keys that only a tail still needs.
     ///
     /// # Errors
     /// [`BackupError::Bucket`].
     pub async fn needed_keys_with_tails(&self) -> Result<Vec<NeededKey>, BackupError> {
         let mut keys = self.needed_keys();
-        if self.repository().old_keys().is_empty() {
+        if self.repository().keys().old_keys().is_empty() {
             return Ok(keys);
         }
         for (depth, Chain { directory, end }) in self.chains.iter().enumerate() {
-            let tails = if_allowed(directory.tail_keys(*end).await, depth)?;
+            let tails = if_allowed(directory.tails().needed_keys(*end).await, depth)?;
             for (key, TailRecords { first, last, .. }) in tails.into_iter().flatten() {
                 if keys.iter().all(|needed| needed.key != key) {
                     keys.push(NeededKey { key, first, last });

@@ -12,7 +12,11 @@
 //! with 9 and 12 are damaged, the tail ends at 11, and has the holes 9 to 9 and 12 to 12.
 
 use super::{Cause, Hole, Inventory};
-use crate::{BackupError, history::LATEST, repository::Paging, timeline::TimelineView};
+use crate::{
+    BackupError,
+    listing::Paging,
+    replay::{forks::LATEST, timeline::TimelineView},
+};
 use cretoai_archive_rules::ranges::{Records, overlap};
 use tracing::warn;
 
@@ -45,13 +49,13 @@ impl Tail {
 impl Inventory {
     /// Replays the increments after the newest backup. `anchored` is the sequence of the chain's
     /// newest anchor.
-    pub(super) async fn tail(&self, anchored: Option<u64>) -> Result<Tail, BackupError> {
+    pub(crate) async fn tail(&self, anchored: Option<u64>) -> Result<Tail, BackupError> {
         let repository = self.repository();
         let timeline = TimelineView::load_with(repository, LATEST, 0, true, Paging::Eager).await?;
         let (end, mut lost) = (timeline.manifest.sequence, Vec::from_iter(timeline.gaps()));
         let mut names = Vec::new();
         if !lost.is_empty() || timeline.unreachable.is_some() {
-            names = repository.readable_increments().await?;
+            names = repository.increments().list_readable().await?;
         }
         let ends = names.iter().map(|name| name.last);
         let named = timeline.unreachable.map(|next| ends.fold(next.last, u64::max));
@@ -66,7 +70,7 @@ impl Inventory {
         let holes = lost.iter().map(|records| {
             let damaged = names.iter().find(|name| overlap(&(name.first..=name.last), records));
             let damaged = damaged.filter(|name| !timeline.increments.contains(name));
-            let object = damaged.map(|name| repository.increment_path(&name.to_string()).into());
+            let object = damaged.map(|name| repository.increments().path(&name.to_string()).into());
             let cause = if object.is_some() { Cause::Unreadable } else { Cause::NoBackup };
             Hole { cause, object, ..self.hole(records) }
         });

@@ -7,13 +7,14 @@ use super::{
 };
 use crate::{
     BackupError,
-    map::{Mapped, RecordMap},
-    span::Place,
-    view::ManifestView,
+    format::view::ManifestView,
+    replay::{
+        map::{Mapped, RecordMap},
+        span::Place,
+    },
 };
 use cretoai_archive::Era;
 use cretoai_archive_rules::map::Ledger;
-
 use std::collections::BTreeSet;
 
 /// Returns consecutive spans, oldest first, and the older backups that name them.

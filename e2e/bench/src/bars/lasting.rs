@@ -14,7 +14,7 @@ use crate::{
     observe,
 };
 use anyhow::{Context, Result, ensure};
-use cretoai_backup::repository::Repository;
+use cretoai_bucket::repository::Repository;
 use cretoai_e2e::{
     api::{Client, metric},
     load::{Route, Shape},

@@ -21,8 +21,8 @@ use crate::{
 use age::secrecy::SecretString;
 use cretoai_bucket::{
     BackupError,
-    history::LATEST,
-    restore::{Form, Intent, Request, run_preflight},
+    commands::restore::{Form, Intent, Request, run_preflight},
+    replay::forks::LATEST,
 };
 use cretoai_crds::{CretoCluster, Restored};
 use k8s_openapi::api::{
@@ -171,7 +171,7 @@ async fn has_no_backup(
         return Ok(true);
     }
     let repository = reader.repository(chain_id.parse().map_err(failed)?).map_err(failed)?;
-    Ok(!error.is_outage() && repository.backups().await.map_err(failed)?.is_empty())
+    Ok(!error.is_outage() && repository.backups().list().await.map_err(failed)?.is_empty())
 }
 
 impl<R: AsyncFn(&str) -> Result<(), Error>> Environment for Kubernetes<'_, R> {

@@ -3,15 +3,15 @@
 
 use super::{Bucket, Chain, S3, subject};
 use cretoai_archive::{Frame, Frames};
-use cretoai_backup::{
+use cretoai_bucket::{
     BackupError,
-    create::{UPLOADS, create},
-    manifest::Object,
-    point::Point,
-    repository::Paging,
-    restore::restore,
-    verify::verify,
-    view::Part,
+    commands::{
+        create::{UPLOADS, create},
+        restore::restore,
+        verify::{mark_verified, verify},
+    },
+    format::{manifest::Object, point::Point, view::Part},
+    listing::Paging,
 };
 use cretoai_control::archive::SEGMENT;
 use cretoai_types::Hash;
@@ -36,7 +36,7 @@ async fn whatever_breaks_off_leaves_nothing_that_looks_like_a_backup() {
     let refused = async |bucket: Bucket, seed: u8, words: &str| {
         let error = chain.backup(seed, &bucket.repository(chain.id).unwrap()).await.unwrap_err();
         assert!(error.to_string().contains(words), "{words}: {error}");
-        assert_eq!(good.backups().await.unwrap(), []);
+        assert_eq!(good.backups().list().await.unwrap(), []);
     };
     let other = Bucket { secret_access_key: "other".into(), retry, ..s3.bucket() };
     refused(other, 1, "credentials").await;
@@ -71,7 +71,11 @@ async fn whatever_breaks_off_leaves_nothing_that_looks_like_a_backup() {
     proxy.always("GET", Some(Fault::Half));
     // The listing that would find the manifest's second copy is cut too.
     verify(&read, &made.id, None).await.unwrap_err();
-    let damaged = read.get(&good.manifest(&made.id).await.unwrap().lineage).await.unwrap_err();
+    let damaged = read
+        .blobs()
+        .get(&good.backups().manifest(&made.id).await.unwrap().lineage)
+        .await
+        .unwrap_err();
     assert!(matches!(damaged, BackupError::Damaged { .. }), "{damaged}");
     proxy.always("GET", None);
     proxy.next(&[Fault::Half, Fault::Half]);
@@ -87,7 +91,7 @@ async fn credentials_from_files_may_end_with_a_line_feed() {
         secret_access_key: "secret\r\n".into(),
         ..s3.bucket()
     };
-    assert!(bucket.repository(Hash::ZERO).unwrap().objects().await.unwrap().is_empty());
+    assert!(bucket.repository(Hash::ZERO).unwrap().blobs().list().await.unwrap().is_empty());
     let two = Bucket { access_key_id: "key\nsecret".into(), ..s3.bucket() };
     assert!(two.open().unwrap_err().to_string().contains("line feed"));
 }
@@ -100,7 +104,7 @@ async fn the_next_backup_replaces_what_the_bucket_lost_or_damaged() {
     chain.fill(17).await;
     let first = chain.backup(1, &repository).await.unwrap();
     let objects: Vec<Object> =
-        repository.manifest(&first.id).await.unwrap().objects().copied().collect();
+        repository.backups().manifest(&first.id).await.unwrap().objects().copied().collect();
     assert_eq!(objects.len(), 3, "the certificates, a whole segment and the rest");
     verify(&repository, &first.id, None).await.unwrap();
     let same = chain.backup(2, &repository).await.unwrap();
@@ -114,7 +118,11 @@ async fn the_next_backup_replaces_what_the_bucket_lost_or_damaged() {
     // The certificates are repaired from their second copy.
     damage(&objects[0]).await;
     verify(&repository, &first.id, None).await.unwrap();
-    repository.check_listed(&repository.view(&first.id).await.unwrap()).await.unwrap();
+    repository
+        .objects()
+        .check_listed(&repository.backups().view(&first.id).await.unwrap())
+        .await
+        .unwrap();
     for (seed, object) in (3..).zip(&objects[1..]) {
         damage(object).await;
         let damaged = verify(&repository, &first.id, None).await.unwrap_err().to_string();
@@ -124,7 +132,7 @@ async fn the_next_backup_replaces_what_the_bucket_lost_or_damaged() {
         assert!(healed.new_data >= object.stored, "{healed:?}");
         verify(&repository, &first.id, None).await.unwrap();
     }
-    repository.remove_object(&objects[1].name()).await.unwrap();
+    repository.blobs().remove(&objects[1].name()).await.unwrap();
     chain.backup(9, &repository).await.unwrap();
     verify(&repository, &first.id, None).await.unwrap();
     chain.node.stop().await;
@@ -141,34 +149,34 @@ async fn a_backup_that_broke_off_goes_on_with_another_node() {
     proxy.always(".json", Some(FAILS));
     let through = Bucket { retry: Duration::from_millis(500), ..proxy.bucket(&s3) };
     chain.backup(1, &through.repository(chain.id).unwrap()).await.unwrap_err();
-    let (name, _) = repository.notes().await.unwrap().pop().unwrap();
-    let mut noted = repository.noted_view(&name, Paging::Eager).await.unwrap();
+    let (name, _) = repository.manifests().notes().await.unwrap().pop().unwrap();
+    let mut noted = repository.backups().noted_view(&name, Paging::Eager).await.unwrap();
     let [Part::Object(mut segment)] = noted.parts[..] else { panic!("{:?}", noted.parts) };
 
     // That node had other certificates than this one has.
-    let content = repository.get(&segment.object).await.unwrap();
+    let content = repository.blobs().get(&segment.object).await.unwrap();
     let mut other = Vec::new();
     for frame in Frames::of(&content).map(Result::unwrap) {
         let copies = if matches!(frame, Frame::Checkpoint(_)) { 2 } else { 1 };
         other.extend(frame.to_bytes().repeat(copies));
     }
     assert!(other.len() > content.len());
-    segment.object = repository.put_object(other.into()).await.unwrap().0;
+    segment.object = repository.blobs().write(other.into()).await.unwrap().0;
     noted.parts = vec![Part::Object(segment)];
-    repository.note_view(&noted).await.unwrap();
+    repository.manifests().note_view(&noted).await.unwrap();
 
     let made = chain.backup(2, &repository).await.unwrap();
-    let segments = repository.manifest(&made.id).await.unwrap().segments;
+    let segments = repository.backups().manifest(&made.id).await.unwrap().segments;
     assert_eq!((segments.len(), segments[0]), (2, segment));
     verify(&repository, &made.id, None).await.unwrap();
-    assert!(repository.notes().await.unwrap().is_empty());
+    assert!(repository.manifests().notes().await.unwrap().is_empty());
     chain.node.stop().await;
 }
 
 /// A proxy that fails every upload. The archive already has the marker that its first backup writes
 /// before it reads the node.
 async fn refusing_uploads(s3: &S3, chain: &Chain) -> Proxy {
-    s3.repository(chain.id).require_whole_ledger().await.unwrap();
+    s3.repository(chain.id).markers().require_whole_ledger().await.unwrap();
     let proxy = Proxy::start(s3.address).await;
     proxy.always("PUT", Some(FAILS));
     proxy
@@ -186,7 +194,7 @@ async fn a_node_is_read_on_while_the_server_takes_nothing() {
     };
     let (made, ()) = tokio::join!(chain.backup(1, &repository), read);
     let made = made.unwrap();
-    let segments = repository.manifest(&made.id).await.unwrap().segments.len();
+    let segments = repository.backups().manifest(&made.id).await.unwrap().segments.len();
     assert!(segments > UPLOADS, "{segments}");
     verify(&repository, &made.id, None).await.unwrap();
     chain.node.stop().await;
@@ -237,19 +245,19 @@ async fn a_node_that_is_behind_the_newest_backup_reads_only_what_is_new() {
     let repository = s3.repository(chain.id);
     chain.grow(1).await;
     let first = chain.backup(1, &repository).await.unwrap();
-    let mut newest = repository.manifest(&first.id).await.unwrap();
+    let mut newest = repository.backups().manifest(&first.id).await.unwrap();
     let known = newest.segments[0];
     // The other owner's node was further by a whole segment.
     let mut further = known;
     (further.last, further.object.bytes) = (known.last + 1_000, SEGMENT as u64);
     newest.segments.push(further);
     newest.made_at += Duration::from_millis(1);
-    let newest = repository.publish(&newest).await.unwrap();
-    repository.mark_verified(&newest).await.unwrap();
+    let newest = repository.manifests().publish(&newest).await.unwrap();
+    mark_verified(&repository, &newest).await.unwrap();
 
     chain.grow(1).await;
     let second = chain.backup(2, &repository).await.unwrap();
-    let segments = repository.manifest(&second.id).await.unwrap().segments;
+    let segments = repository.backups().manifest(&second.id).await.unwrap().segments;
     assert_eq!((segments.len(), segments[0]), (2, known));
     assert_eq!(verify(&repository, &second.id, None).await.unwrap().payloads, 2);
     chain.node.stop().await;
@@ -262,9 +270,9 @@ async fn objects_go_although_the_server_deletes_only_one_by_one() {
     proxy.always("POST", Some(Fault::Says("501 Not Implemented", "NotImplemented")));
     let bucket = Bucket { retry: Duration::from_millis(500), ..proxy.bucket(&s3) };
     let repository = bucket.repository(Hash::ZERO).unwrap();
-    let (object, _) = repository.put_object("content".into()).await.unwrap();
-    repository.remove_object(&object.name()).await.unwrap();
-    assert!(repository.objects().await.unwrap().is_empty());
+    let (object, _) = repository.blobs().write("content".into()).await.unwrap();
+    repository.blobs().remove(&object.name()).await.unwrap();
+    assert!(repository.blobs().list().await.unwrap().is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

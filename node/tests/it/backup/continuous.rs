@@ -7,10 +7,10 @@ use crate::{
     host,
     init::{Process, command, init, run},
 };
-use cretoai_backup::{
-    archiver::{Addresses, Archiver},
-    restore::{Request, restore, run_preflight},
-    timeline::Retained,
+use cretoai_backup::archiver::{Addresses, Archiver};
+use cretoai_bucket::{
+    commands::restore::{Request, restore, run_preflight},
+    replay::timeline::Retained,
 };
 use cretoai_control::{
     archive::ArchiveClient,
@@ -104,12 +104,12 @@ async fn chain_that_loses_all_volumes_under_load_is_restored_up_to_the_reported_
     node.open(control.public_key().fingerprint()).await.unwrap();
     let scheduled = create(&node, &repository, subject(chain_id)).await.unwrap();
     verify(&repository, &scheduled.id, None).await.unwrap();
-    assert_eq!(repository.manifest(&scheduled.id).await.unwrap().version, 2);
+    assert_eq!(repository.backups().manifest(&scheduled.id).await.unwrap().version, 2);
     until("a merged backup with a snapshot", async || {
         archiver().merge().await.unwrap();
-        let merged = repository.backups().await.unwrap().pop().unwrap().id;
+        let merged = repository.backups().list().await.unwrap().pop().unwrap().id;
         assert_ne!(merged, scheduled.id);
-        repository.manifest(&merged).await.unwrap().snapshot
+        repository.backups().manifest(&merged).await.unwrap().snapshot
     })
     .await;
     // The archiver restarts and runs twice, and a validator is down.

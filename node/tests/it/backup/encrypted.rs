@@ -1,7 +1,11 @@
 //! Backups that only the holder of a key can read, and servers that have to prove who they are.
 
 use super::{Bucket, Chain, S3};
-use cretoai_backup::{BackupError, file, key::BackupKey, verify::verify};
+use cretoai_bucket::{
+    BackupError,
+    commands::{file, verify::verify},
+    format::key::BackupKey,
+};
 use cretoai_types::Hash;
 use object_store::{ObjectStoreExt, path::Path};
 use rustls::{
@@ -60,7 +64,8 @@ async fn a_server_is_believed_if_the_authority_that_the_user_names_signed_its_ce
         bucket
             .repository(Hash::ZERO)
             .unwrap()
-            .noted_view("none", cretoai_backup::repository::Paging::Eager)
+            .backups()
+            .noted_view("none", cretoai_bucket::listing::Paging::Eager)
             .await
             .unwrap_err()
             .to_string()
@@ -108,7 +113,7 @@ async fn an_encrypted_backup_is_read_with_its_key_and_refused_without() {
     let open = chain.backup(1, &repository(None)).await.unwrap();
     let made = chain.backup(2, &sealed).await.unwrap();
     assert_eq!((made.sequence, made.new_data), (open.sequence, made.size));
-    let manifest = sealed.manifest(&made.id).await.unwrap();
+    let manifest = sealed.backups().manifest(&made.id).await.unwrap();
     assert!(manifest.objects().all(|object| object.name().ends_with(&id)), "{manifest:?}");
 
     for (given, words) in [(None, "no key"), (Some(other.as_str()), other_id.as_str())] {

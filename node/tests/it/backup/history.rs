@@ -6,11 +6,8 @@ use crate::{
     process::{Process, admin, start_member},
 };
 use clap::Parser;
-use cretoai_backup::{
-    key::BackupKey,
-    reader::{Reader, serve::serve, summarize},
-    repository::Repository,
-};
+use cretoai_backup::reader::{Reader, serve::serve, summarize};
+use cretoai_bucket::{format::key::BackupKey, repository::Repository};
 use cretoai_client::{Answer, Credentials, Server, api::PayloadStatus, encoded};
 use cretoai_control::{
     archive::ArchiveClient,
@@ -344,9 +341,9 @@ async fn gateway_serves_pruned_records_across_a_restore_and_a_new_backup_key() {
     assert_eq!(root.code(&format!("/v1/payloads/{chain_id}")).await, "unknown_payload");
 
     // The backup under the earlier key has these records too.
-    for backup in repository.backups().await.unwrap() {
-        let oldest = repository.manifest(&backup.id).await.unwrap().segments[0].object;
-        repository.remove_object(&oldest.name()).await.unwrap();
+    for backup in repository.backups().list().await.unwrap() {
+        let oldest = repository.backups().manifest(&backup.id).await.unwrap().segments[0].object;
+        repository.blobs().remove(&oldest.name()).await.unwrap();
     }
     let (gateway, reader) = start_gateway(directory.path(), &signed, &all, &repository).await;
     let root = Client::new(gateway, "root");

@@ -7,12 +7,10 @@
 use super::S3;
 use async_trait::async_trait;
 use bytes::Bytes;
-use cretoai_backup::{
-    archiver::{Archiver, LiveSource, Nodes},
-    bucket::Bucket,
-    key::BackupKey,
+use cretoai_backup::archiver::{Archiver, LiveSource, Nodes};
+use cretoai_bucket::{
+    backend::bucket::Bucket, commands::restore::restore, format::key::BackupKey,
     repository::Repository,
-    restore::restore,
 };
 use cretoai_control::{
     archiver::{PruningStatus, SetWatermark},
@@ -200,7 +198,7 @@ async fn proxy(server: SocketAddr, budget: Arc<AtomicI64>) -> String {
 
 /// The last sequence of a restore of `latest`, which has to start at the first record.
 async fn restorable(repository: &Repository) -> u64 {
-    if !repository.backups().await.unwrap().iter().any(|backup| backup.verified) {
+    if !repository.backups().list().await.unwrap().iter().any(|backup| backup.verified) {
         return 0;
     }
     let restored = restore(repository, "latest", None, None, Vec::new()).await.unwrap();

@@ -11,14 +11,16 @@ mod restore;
 mod time_ahead;
 
 use crate::cluster::{Addresses, CLUSTER, Running, addresses, birth, http, start, until};
-use cretoai_backup::{
+use cretoai_bucket::{
     BackupError,
-    bucket::{Bucket, PATIENCE, RETRY},
-    create::{Created, Subject, create},
-    file,
-    prune::{Retention, prune},
+    backend::bucket::{Bucket, PATIENCE, RETRY},
+    commands::{
+        create::{Created, Subject, create},
+        file,
+        prune::{Retention, prune},
+        verify::verify,
+    },
     repository::Repository,
-    verify::verify,
 };
 use cretoai_control::{
     archive::ArchiveClient,
@@ -76,7 +78,7 @@ impl S3 {
         // Retries would back off for up to 15 seconds while the server starts.
         let probe = Bucket { retry: std::time::Duration::ZERO, ..server.bucket() };
         let repository = probe.repository(Hash::ZERO).unwrap();
-        until("the S3 server", async || repository.backups().await.ok()).await;
+        until("the S3 server", async || repository.backups().list().await.ok()).await;
         server
     }
 
@@ -252,7 +254,7 @@ async fn a_chain_is_backed_up_grows_and_every_backup_is_proven_or_refused() {
         let nowhere = Bucket { prefix: "cut".into(), ..s3.bucket() };
         let nowhere = nowhere.repository(chain.id).unwrap();
         file::import(&nowhere, &cut).await.unwrap_err();
-        assert_eq!(nowhere.backups().await.unwrap(), []);
+        assert_eq!(nowhere.backups().list().await.unwrap(), []);
     }
 
     // Only verified backups count for retention, and the newest stays.
@@ -264,9 +266,9 @@ async fn a_chain_is_backed_up_grows_and_every_backup_is_proven_or_refused() {
     verify(&repository, &grown.id, None).await.unwrap();
 
     // A missing object and one with another content are named.
-    let manifest = repository.manifest(&grown.id).await.unwrap();
+    let manifest = repository.backups().manifest(&grown.id).await.unwrap();
     let object = manifest.segments[0].object;
-    repository.remove_object(&object.name()).await.unwrap();
+    repository.blobs().remove(&object.name()).await.unwrap();
     let missing = verify(&repository, &grown.id, None).await.unwrap_err();
     assert!(missing.to_string().contains(&object.hash.to_string()), "{missing}");
     chain.node.stop().await;

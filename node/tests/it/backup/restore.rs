@@ -3,7 +3,11 @@
 
 use super::{Chain, S3};
 use crate::cluster::{Addresses, CLUSTER, Running, addresses, http, start, until};
-use cretoai_backup::{BackupError, point::Point, restore::restore, verify::verify};
+use cretoai_bucket::{
+    BackupError,
+    commands::{restore::restore, verify::verify},
+    format::point::Point,
+};
 use cretoai_control::{
     api::{Attestation, decode_base64},
     archive::ArchiveClient,

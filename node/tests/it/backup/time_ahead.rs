@@ -5,7 +5,10 @@ use crate::{
     cluster::{addresses, http, start, try_http, until},
     http::now_ms,
 };
-use cretoai_backup::{point::Point, restore::restore, verify::verify};
+use cretoai_bucket::{
+    commands::{restore::restore, verify::verify},
+    format::point::Point,
+};
 use cretoai_control::{api::NodeStatus, keys::SecretKey};
 use cretoai_store_harness::{Cluster, admin, genesis, payload};
 use cretoai_types::{Genesis, Parameters, Payload, Sequence, SignedGenesis};

@@ -11,11 +11,13 @@ use crate::{
     cluster::{Addresses, addresses, try_http, until},
     process::{Process, admin, start_member},
 };
-use cretoai_backup::{
-    create::{Subject, create},
-    reader::{Reader, serve::serve, summarize},
+use cretoai_backup::reader::{Reader, serve::serve, summarize};
+use cretoai_bucket::{
+    commands::{
+        create::{Subject, create},
+        verify::verify,
+    },
     repository::Repository,
-    verify::verify,
 };
 use cretoai_client::{Credentials, Server};
 use cretoai_control::{archive::ArchiveClient, tls::Expect};

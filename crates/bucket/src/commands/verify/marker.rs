@@ -1,0 +1,34 @@
+//! Records that a backup is verified, once all that it stores twice has two intact copies.
+
+use crate::{
+    BackupError, commands::repair::replicas::Replicator, dir::is_immutable, repository::Repository,
+};
+use jiff::Timestamp;
+
+/// Notes that the caller has just replayed a backup itself, unless that was removed meanwhile.
+/// [`crate::commands::verify::verify`] does both.
+///
+/// # Errors
+/// Those of `Backups::manifest`.
+pub async fn mark_verified(repository: &Repository, id: &str) -> Result<(), BackupError> {
+    mark_reread(repository, id, repository.now()).await
+}
+
+/// Marks a backup as verified, with all re-reads done that were due up to `cursor`.
+pub(crate) async fn mark_reread(
+    repository: &Repository,
+    id: &str,
+    cursor: Timestamp,
+) -> Result<(), BackupError> {
+    Box::pin(
+        Replicator::new(repository).replicate_backup(id, &repository.backups().view(id).await?),
+    )
+    .await?;
+    let content = format!("{cursor}{}", repository.markers().destination_annotation());
+    match repository.dir().write_raw(&repository.markers().verified_path(id), content.into()).await
+    {
+        // The marker of an earlier verification stays.
+        Err(error) if is_immutable(&error) => Ok(()),
+        written => written,
+    }
+}

@@ -1,0 +1,204 @@
+//! Content-addressed objects: compressed, encrypted, and checked against their hash.
+
+use super::{Indexes, Stored};
+use crate::{
+    BackupError,
+    dir::{ChainDir, compute, is_immutable, or_replica, stored_limit, whole},
+    format::{
+        Directory,
+        manifest::Object,
+        pack::{pack, pack_raw},
+    },
+};
+use bytes::Bytes;
+use cretoai_archive::Block;
+use cretoai_trash::Written;
+use cretoai_types::Hash;
+use object_store::{GetOptions, ObjectMeta, path::Path};
+use std::collections::BTreeMap;
+
+/// Reads and writes the objects that are named by their content.
+#[derive(Clone, Copy)]
+pub struct BlobStore<'a> {
+    pub(crate) dir: &'a ChainDir,
+    pub(crate) indexes: Indexes<'a>,
+}
+
+impl<'a> BlobStore<'a> {
+    /// Asks the bucket about one object.
+    pub(crate) async fn stat(self, object: &Object) -> Result<Option<Stored>, BackupError> {
+        let path = self.path(&object.name());
+        let found = self.dir.get_object(&path, GetOptions::new().with_head(true)).await;
+        match found.map_err(|error| self.dir.failed("looking for", &path, &error)) {
+            Err(BackupError::Missing(_)) => Ok(None),
+            found => Ok(Some(Stored::from(&found?.meta))),
+        }
+    }
+
+    pub(crate) fn path(self, name: &str) -> Path {
+        self.dir.root.clone().join(Directory::Objects).join(name)
+    }
+
+    /// The error for an object that a listing lacks.
+    pub(crate) fn missing(self, object: &Object) -> BackupError {
+        BackupError::Missing(self.dir.shown(&self.path(&object.name())))
+    }
+
+    /// Writes content under its hash, unless the bucket has it intact. Returns whether it was
+    /// written. An object that is there is always read.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn write(self, content: Bytes) -> Result<(Object, bool), BackupError> {
+        let object = self.describe(&content);
+        let written = self.pack_and_write(self.path(&object.name()), object, content).await;
+        if !matches!(written, Ok((_, false))) {
+            self.indexes.note_write(&object);
+        }
+        match written {
+            // The verification reports a damaged object that a retention policy keeps.
+            Err(error) if is_immutable(&error) => {
+                let found = self.stat(&object).await?.ok_or(error)?;
+                Ok((Object { stored: found.size, ..object }, false))
+            }
+            written => written,
+        }
+    }
+
+    /// The object that `content` becomes, without its size in the bucket.
+    pub(crate) fn describe(self, content: &[u8]) -> Object {
+        let (hash, bytes) = (Hash::of_bytes(content), content.len() as u64);
+        Object { hash, bytes, stored: 0, key: self.dir.keys().current_id() }
+    }
+
+    /// Compresses, encrypts and writes the content of `object`.
+    pub(crate) async fn write_at(
+        self,
+        path: Path,
+        object: Object,
+        content: Bytes,
+    ) -> Result<Object, BackupError> {
+        Ok(self.pack_and_write(path, object, content).await?.0)
+    }
+
+    async fn pack_and_write(
+        self,
+        path: Path,
+        object: Object,
+        content: Bytes,
+    ) -> Result<(Object, bool), BackupError> {
+        let (hash, key) = (object.hash, self.dir.keyring.key.clone());
+        let packed = compute(content.len(), move || {
+            // Without a key nothing would vouch for a single block, so such an object is read whole.
+            let is_read_by_range = key.is_some() && Block::has_magic(&content);
+            let mut packed = if is_read_by_range { pack_raw(&content)? } else { pack(&content)? };
+            if let Some(key) = key {
+                key.seal(hash, &mut packed)?;
+            }
+            Ok(packed)
+        });
+        let packed = packed.await;
+        let packed = packed
+            .map_err(|error| error.to_string())
+            .and_then(|packed| packed)
+            .map_err(|why| BackupError::outage("packing", path.to_string(), why))?;
+        let stored = packed.len() as u64;
+        Ok(match self.dir.write_bytes(&path, packed.into()).await? {
+            Written::Stored => (Object { stored, ..object }, true),
+            Written::Kept(size) => (Object { stored: size as u64, ..object }, false),
+        })
+    }
+
+    /// Reads content, and checks that it matches its hash. A damaged object is marked, and its
+    /// replica is read if it has one.
+    ///
+    /// # Errors
+    /// [`BackupError::Key`], [`BackupError::Missing`], [`BackupError::Damaged`] or
+    /// [`BackupError::Bucket`].
+    pub async fn get(self, object: &Object) -> Result<Bytes, BackupError> {
+        let name = object.name();
+        let read = self.get_or_mark(self.path(&name), object, Some(object.bytes)).await;
+        or_replica(read, self.get_at(self.dir.path_in(Directory::Replicas, &name), object)).await
+    }
+
+    /// As [`Self::get`], for a manifest that may be forged. A false size must not mark a good
+    /// object.
+    pub(crate) async fn get_unmarked(self, object: &Object) -> Result<Bytes, BackupError> {
+        let name = object.name();
+        let read = self.get_at(self.path(&name), object).await;
+        or_replica(read, self.get_at(self.dir.path_in(Directory::Replicas, &name), object)).await
+    }
+
+    pub(crate) async fn get_at(self, path: Path, object: &Object) -> Result<Bytes, BackupError> {
+        whole(|| self.get_once(path.clone(), object, Some(object.bytes))).await
+    }
+
+    /// As [`Self::get`], for an object whose size no manifest states.
+    pub(crate) async fn get_unsized(self, object: &Object) -> Result<Bytes, BackupError> {
+        self.get_or_mark(self.path(&object.name()), object, None).await
+    }
+
+    pub(crate) async fn get_once(
+        self,
+        path: Path,
+        object: &Object,
+        size: Option<u64>,
+    ) -> Result<Bytes, BackupError> {
+        self.dir.keys().key_of(object)?;
+        let packed = self.dir.read(&path, stored_limit(size)).await?;
+        self.dir.unpacked(&path, object, size, packed).await
+    }
+
+    /// Reads stored bytes as they are. With `content`, it checks that they unpack to that object.
+    pub(crate) async fn read_stored(
+        self,
+        path: &Path,
+        content: Option<&Object>,
+    ) -> Result<Bytes, BackupError> {
+        let size = content.map(|object| object.bytes);
+        let packed = self.dir.read(path, stored_limit(size)).await?;
+        if let Some(object) = content {
+            self.dir.unpacked(path, object, size, packed.clone()).await?;
+        }
+        Ok(packed)
+    }
+
+    /// The objects that are there, by name.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn list(self) -> Result<BTreeMap<String, ObjectMeta>, BackupError> {
+        let ours = |name: &str| name.split('.').next().is_some_and(|it| it.parse::<Hash>().is_ok());
+        let listed = self.dir.list(Directory::Objects).await?.into_iter();
+        Ok(listed.filter(|(name, _)| ours(name)).collect())
+    }
+
+    /// Moves an object to the trash.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn remove(self, name: &str) -> Result<(), BackupError> {
+        self.dir.remove(&self.path(name)).await?;
+        Object::parse_name(name).iter().for_each(|object| self.indexes.forget(object));
+        Ok(())
+    }
+
+    /// Reads an object or an increment, and marks it if it is unreadable. Every read of records
+    /// goes through here, so that the damage which one program meets reaches all others.
+    pub(crate) async fn get_or_mark(
+        self,
+        path: Path,
+        object: &Object,
+        size: Option<u64>,
+    ) -> Result<Bytes, BackupError> {
+        let read = whole(|| self.get_once(path.clone(), object, size)).await;
+        if matches!(read, Err(BackupError::Missing(_))) {
+            self.indexes.forget(object);
+        }
+        match &read {
+            Ok(_) => _ = self.dir.state.damage().unmarked.remove(&path),
+            Err(error) => Box::pin(self.dir.marks().mark_unreadable(&path, error)).await,
+        }
+        read
+    }
+}

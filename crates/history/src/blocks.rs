@@ -1,0 +1,229 @@
+//! Reads single blocks of an object by ranges.
+//!
+//! A range cannot be authenticated by the object's tag. So it is decrypted without that, and each
+//! block is compared with the hash in its sealed summary before any of its bytes is parsed. Any
+//! failure here makes the caller read the whole object, which also finds replicas and names damage.
+
+use crate::{
+    Archive,
+    block_table::BlockTable,
+    catalog::Span,
+    ranges::{MAX_GAP, Requests, Waiter, coalesce},
+    summary::SpanIndex,
+};
+use bytes::Bytes;
+use cretoai_bucket::format::{
+    key::{ADDED, CIPHER_BLOCK, NONCE_BYTES},
+    pack::{raw_ranges, raw_size},
+};
+use cretoai_search::Demand;
+use cretoai_types::Hash;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    sync::Arc,
+};
+use tokio::{runtime::Handle, task::JoinHandle};
+use tracing::warn;
+
+/// The blocks that a page has announced are fetched in batches, whose size doubles between these.
+const FIRST_BATCH_BYTES: u64 = 512 << 10;
+const MAX_BATCH_BYTES: u64 = 4 << 20;
+
+/// Blocks by their numbers in a table. Each has matched its hash.
+type Checked = BTreeMap<usize, Bytes>;
+
+/// Whether a span's object is stored in a raw frame. The manifest is not authenticated, but a false
+/// claim only yields blocks that fail their hashes.
+pub(crate) fn is_ranged(span: &Span) -> bool {
+    let is_raw = span
+        .object()
+        .is_some_and(|object| object.stored == raw_size(object.bytes).saturating_add(ADDED));
+    is_raw && span.fault.is_none() && BlockTable::is_kept_for(span)
+}
+
+/// What it takes to fetch the blocks of one object.
+struct Source {
+    span: Span,
+    table: BlockTable,
+    requests: Requests,
+}
+
+impl Source {
+    /// Returns the range of the stored object that has a block, from the start of a cipher block.
+    fn stored_range(&self, number: usize) -> Option<Range<u64>> {
+        let mut pieces = raw_ranges(self.table.entry(number).bytes.clone());
+        let first = pieces.next()?;
+        Some(
+            first.start - first.start % CIPHER_BLOCK
+                ..pieces.last().map_or(first.end, |last| last.end),
+        )
+    }
+
+    async fn fetch(&self, numbers: Vec<usize>) -> Option<Checked> {
+        if numbers.is_empty() {
+            return Some(Checked::new());
+        }
+        let (span, object) = (&self.span, self.span.object()?);
+        let (key, path) = (span.source.keys().key_of(&object).ok()??, span.path()?);
+        let ranges = numbers.iter().map(|number| self.stored_range(*number));
+        let ranges = coalesce(ranges.collect::<Option<_>>()?, MAX_GAP);
+        // The nonce is read each time, because a repair or a copy writes the object with a new one.
+        let nonce = object.stored - NONCE_BYTES as u64..object.stored;
+        let all = ranges.iter().cloned().chain([nonce]).collect();
+        let mut responses = self.requests.read(&span.source, &path, all).await.ok()?;
+        let nonce = responses.pop()?[..].try_into().ok()?;
+        let (mut blocks, mut numbers) = (Checked::new(), BTreeSet::from_iter(numbers));
+        for (range, response) in ranges.into_iter().zip(responses) {
+            let mut plain = Vec::from(response);
+            key.decrypt_unauthenticated(nonce, range.start, &mut plain)?;
+            while let Some(&number) = numbers.first()
+                && self.stored_range(number)?.end <= range.end
+            {
+                let entry = self.table.entry(number);
+                let local = |offset: u64| (offset - range.start) as usize;
+                let pieces = raw_ranges(entry.bytes.clone());
+                let pieces = pieces.map(|piece| plain.get(local(piece.start)..local(piece.end)));
+                let block = pieces.collect::<Option<Vec<_>>>()?.concat();
+                if Hash::of_bytes(&block) != entry.hash {
+                    warn!(object = %span, "a block does not match its summary; reading the whole object");
+                    return None;
+                }
+                blocks.insert(number, block.into());
+                numbers.pop_first();
+            }
+        }
+        numbers.is_empty().then_some(blocks)
+    }
+}
+
+/// A batch that is on its way. Dropping it ends its requests.
+struct Batch(JoinHandle<Option<Checked>>);
+
+impl Drop for Batch {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+/// One object, as a request reads it block by block.
+pub(crate) struct BlockReader {
+    source: Arc<Source>,
+    /// The blocks that the page has announced and that have not arrived yet.
+    wanted: BTreeSet<usize>,
+    is_descending: bool,
+    /// The current batch. The shared cache has it too, but may evict it at any time.
+    held: Checked,
+    batch_bytes: u64,
+    next: Option<Batch>,
+}
+
+impl BlockReader {
+    /// Returns `None` if the summary has no table that can be read.
+    pub(crate) fn open(archive: &Archive, span: &Span, summary: &dyn SpanIndex) -> Option<Self> {
+        let table = BlockTable::decode(&summary.attachment().ok()?)?;
+        let source =
+            Arc::new(Source { span: span.clone(), table, requests: archive.requests.clone() });
+        let (wanted, held, batch_bytes) = (BTreeSet::new(), Checked::new(), FIRST_BATCH_BYTES);
+        Some(Self { source, wanted, is_descending: false, held, batch_bytes, next: None })
+    }
+
+    pub(crate) fn span(&self) -> &Span {
+        &self.source.span
+    }
+
+    pub(crate) fn table(&self) -> &BlockTable {
+        &self.source.table
+    }
+
+    fn size(&self, number: usize) -> u64 {
+        let Range { start, end } = self.table().entry(number).bytes;
+        end - start
+    }
+
+    /// Notes which blocks a page is going to read, and returns their size.
+    pub(crate) fn announce(&mut self, demand: &Demand, is_descending: bool) -> u64 {
+        let positions = demand.positions.iter().cloned();
+        self.wanted = positions.flat_map(|range| self.source.table.blocks(range)).collect();
+        self.is_descending = is_descending;
+        self.wanted.iter().map(|number| self.size(*number)).sum()
+    }
+
+    /// Returns the announced blocks that come next, up to the size of a batch.
+    fn next_batch(&self) -> Vec<usize> {
+        let (mut wanted, mut batch, mut bytes) = (self.wanted.iter().copied(), Vec::new(), 0);
+        while bytes < self.batch_bytes
+            && let Some(number) =
+                if self.is_descending { wanted.next_back() } else { wanted.next() }
+        {
+            bytes += self.size(number);
+            batch.push(number);
+        }
+        batch
+    }
+
+    fn cached(&self, archive: &Archive, number: usize) -> Option<Bytes> {
+        archive.cached_bytes((self.table().entry(number).hash, 0))
+    }
+
+    fn hold(&mut self, archive: &Archive, blocks: Checked) {
+        for (number, block) in blocks {
+            archive.cache_bytes((self.table().entry(number).hash, 0), &block);
+            self.wanted.remove(&number);
+            self.held.insert(number, block);
+        }
+    }
+
+    /// Holds those of some blocks that the cache has, and returns the others.
+    fn uncached(&mut self, archive: &Archive, mut numbers: Vec<usize>) -> Vec<usize> {
+        let cached =
+            numbers.iter().filter_map(|&number| Some((number, self.cached(archive, number)?)));
+        let cached = cached.collect();
+        self.hold(archive, cached);
+        numbers.retain(|number| !self.held.contains_key(number));
+        numbers
+    }
+
+    fn fetch(&mut self, archive: &Archive, waiter: &Waiter<'_>, numbers: Vec<usize>) -> Option<()> {
+        let missing = self.uncached(archive, numbers);
+        let blocks = waiter.wait(self.source.fetch(missing)).ok()??;
+        self.hold(archive, blocks);
+        Some(())
+    }
+
+    /// Fetches the first batch of the announced blocks.
+    pub(crate) fn prefetch(&mut self, archive: &Archive, waiter: &Waiter<'_>) -> Option<()> {
+        self.fetch(archive, waiter, self.next_batch())
+    }
+
+    /// Returns some blocks, whose numbers are in ascending order.
+    pub(crate) fn read(
+        &mut self,
+        archive: &Archive,
+        runtime: &Handle,
+        numbers: &[usize],
+    ) -> Option<Vec<Bytes>> {
+        let waiter = &Waiter::new(runtime);
+        if let Some(&reached) = numbers.iter().rfind(|number| self.wanted.contains(number)) {
+            // The page has used its batch up. It has also passed the announced blocks before these.
+            let (first, is_descending) = (numbers[0], self.is_descending);
+            let is_ahead =
+                |number: &usize| if is_descending { *number <= reached } else { *number >= first };
+            self.held.retain(|number, _| is_ahead(number));
+            self.wanted.retain(is_ahead);
+            match self.next.take() {
+                Some(mut batch) => self.hold(archive, runtime.block_on(&mut batch.0).ok()??),
+                None => self.fetch(archive, waiter, [numbers, &self.next_batch()].concat())?,
+            }
+            self.batch_bytes = MAX_BATCH_BYTES.min(2 * self.batch_bytes);
+            let (missing, source) =
+                (self.uncached(archive, self.next_batch()), Arc::clone(&self.source));
+            if !missing.is_empty() {
+                self.next = Some(Batch(runtime.spawn(async move { source.fetch(missing).await })));
+            }
+        }
+        let missing = numbers.iter().copied().filter(|number| !self.held.contains_key(number));
+        self.fetch(archive, waiter, missing.collect())?;
+        numbers.iter().map(|number| self.held.get(number).cloned()).collect()
+    }
+}
