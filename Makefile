@@ -185,10 +185,10 @@ hosts: ## four Nodes with NetworkPolicies: a drain, lost hosts, full volumes, re
 	@scripts/long/hosts
 
 decade: ## production.yaml for ten years of a fast clock, day by day (hours)
-	@$(TEST_BINARIES) && CRETO_STEP_DAYS=1 scripts/check/anchors e2e/anchors/test_decade.py
+	@$(TEST_BINARIES) && CRETO_STEP_DAYS=1 scripts/check/local e2e/local/test_decade.py
 
 drills: ## each case of docs/how-to/disaster-recovery.md under load, with six validators in three zones or four in each region; needs root and Go
-	@$(TEST_BINARIES) && scripts/check/anchors e2e/anchors/test_recoveries.py e2e/anchors/test_lost_quorum.py
+	@$(TEST_BINARIES) && scripts/check/local e2e/local/test_recoveries.py e2e/local/test_lost_quorum.py
 	@scripts/long/hosts -o python_files=drills.py -k two_hosts
 	@ZONES=3 scripts/long/hosts -o python_files=drills.py
 	@ZONES=3 scripts/long/hosts -o python_files=zones.py
@@ -202,10 +202,10 @@ failover: ## two regions under load: a failover, the fence, a switchover and a f
 	@VALIDATORS=$(or $(VALIDATORS),1) scripts/long/failover
 
 failover-clouds: ## a witnessed failover and switchover without Kubernetes, on a mock of each cloud's replication
-	@$(TEST_BINARIES) && CRETO_CLOUDS=all scripts/check/anchors e2e/anchors/test_replication.py
+	@$(TEST_BINARIES) && CRETO_CLOUDS=all scripts/check/local e2e/local/test_replication.py
 
 failover-time: ## the time from a restore with --newest to the first write, for ledgers of MIB=16 and ten times that (5 min)
-	@$(TEST_BINARIES) && MIB=$(or $(MIB),16) scripts/check/anchors -s e2e/anchors/test_failover_time.py
+	@$(TEST_BINARIES) && MIB=$(or $(MIB),16) scripts/check/local -s e2e/local/test_failover_time.py
 
 owners-nat: ## four owners in two clusters, one behind a NAT; needs root (3 min)
 	@scripts/long/owners-nat

@@ -38,7 +38,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [released, anchors, slow, exhaustive, doctests, lint, simulator, browser, robustness, packages, decade, kubernetes]
+        suite: [released, local, slow, exhaustive, doctests, lint, simulator, browser, robustness, packages, decade, kubernetes]
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     # The images are made of Debian's packages, and the local Kubernetes needs namespaces of its own.

@@ -38,9 +38,9 @@ suite-released() {
     stage "compatibility" pytest_tests scripts/check/compatibility
 }
 
-suite-anchors() {
-    has_python || { not_tested "anchors" "$NO_PYTHON" && return; }
-    stage "anchors" pytest_tests scripts/check/anchors
+suite-local() {
+    has_python || { not_tested "local" "$NO_PYTHON" && return; }
+    stage "local" pytest_tests scripts/check/local
 }
 
 suite-slow() {
@@ -108,7 +108,7 @@ suite-kubernetes() {
     stage "kubernetes" suites scripts/check/e2e "$selection"
 }
 
-suite-decade() { stage "decade" pytest_tests scripts/check/anchors e2e/anchors/test_decade.py; }
+suite-decade() { stage "decade" pytest_tests scripts/check/local e2e/local/test_decade.py; }
 
 # Only `make test-release` runs the following. The demos repeat faults that other suites cover.
 

@@ -1,4 +1,4 @@
-//! The anchor log: crashing writers, packs and takeovers. `e2e/anchors` adds nodes and witnesses.
+//! The anchor log: crashing writers, packs and takeovers. `e2e/local` adds nodes and witnesses.
 
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use cretoai_backup::anchors::{Anchorer, Query, check, export, future_key};
