@@ -1,7 +1,6 @@
 """The operator's part in a restore, a key rotation and scaling, through the control port."""
 
 import json
-import os
 import subprocess
 import time
 from base64 import b64decode, b64encode
@@ -10,12 +9,11 @@ from pathlib import Path
 from typing import Any
 
 from builder import blob, digest, number, option, vector
-from conftest import Lab, get
+from conftest import Lab, get, witness_tools
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.mldsa import MLDSA87PrivateKey
 from harness import wait_for
 
-OPENSSL = Path(os.environ["CRETO_WITNESS_TOOLS"], "bin/openssl")
 ADD, REMOVE, ROTATE = b"\0", b"\1", b"\2"
 
 
@@ -32,14 +30,15 @@ def control(host: str, line: str, body: bytes | dict[str, object] = b"") -> Any:
     form = serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8
     key = private_key("chain/control/control.key")
     Path("key.pem").write_bytes(key.private_bytes(*form, serialization.NoEncryption()))
-    subprocess.run([OPENSSL, *"req -x509 -key key.pem -subj /CN=c -out c.pem".split()], check=True)
+    openssl = witness_tools() / "bin/openssl"
+    subprocess.run([openssl, *"req -x509 -key key.pem -subj /CN=c -out c.pem".split()], check=True)
     flags = f"s_client -quiet -connect {host}:9000 -key key.pem -cert c.pem -alpn http/1.1"
     flags += " -enable_client_rpk -enable_server_rpk"
     kind = "octet-stream" if isinstance(body, bytes) else "json"
     data = body if isinstance(body, bytes) else json.dumps(body).encode()
     head = f"{line} HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n"
     head += f"content-type: application/{kind}\r\ncontent-length: {len(data)}\r\n\r\n"
-    command = [str(OPENSSL), *flags.split()]
+    command = [str(openssl), *flags.split()]
     response = subprocess.run(command, input=head.encode() + data, capture_output=True).stdout
     assert response.startswith(b"HTTP/1.1 2"), response
     return json.loads(response.split(b"\r\n\r\n", 1)[1] or "null")

@@ -34,6 +34,17 @@ GATEWAY = f"http://{HOST}:8000"
 SIGNERS = [Signer("classical.example", 4), Signer("quantum.example", 6)]
 
 
+def pytest_configure(config: pytest.Config) -> None:
+    """Registers the markers that keep a test out of the suite `local`."""
+    config.addinivalue_line("markers", "decade: moves the clock, so it runs in a stage of its own")
+    config.addinivalue_line("markers", "long: only a long check runs it, and CI does not")
+
+
+def witness_tools() -> Path:
+    """The directory in which `scripts/long/witnesses` has installed OpenSSL and libfaketime."""
+    return Path(os.environ["CRETO_WITNESS_TOOLS"])
+
+
 def get(url: str) -> bytes:
     with suppress(OSError):
         response = request("GET", url, {})

@@ -11,9 +11,12 @@ from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
+import pytest
 from aging import AgingLedger
 from conftest import BINARIES
 from harness import wait_for
+
+pytestmark = pytest.mark.decade
 
 HOUR, DAY, YEAR = 3600, 86_400, 365 * 86_400
 STEP_DAYS = int(os.environ.get("CRETO_STEP_DAYS", "122"))

@@ -16,6 +16,8 @@ from conftest import Lab
 from harness import preloadable, request
 from test_failover import Region
 
+pytestmark = pytest.mark.long
+
 SMALL_MIB = int(os.environ.get("MIB") or 16)
 NEWEST_MIB = 4
 ROUNDS = 3

@@ -1,7 +1,6 @@
 """Histories that need real time to pass, and further programs. `make witnesses` runs them."""
 
 import json
-import os
 import random
 import shutil
 import time
@@ -10,15 +9,16 @@ from pathlib import Path
 
 import admin
 import pytest
-from conftest import GATEWAY, HOST, Lab, get
+from conftest import GATEWAY, HOST, Lab, get, witness_tools
 from harness import now, wait_for
 
-TOOLS = Path(os.environ["CRETO_WITNESS_TOOLS"])
+pytestmark = pytest.mark.long
+
 DELAY = 20
 
 
 def shifted(seconds: int) -> dict[str, str]:
-    library = str(next(TOOLS.rglob("libfaketime.so.1")))
+    library = str(next(witness_tools().rglob("libfaketime.so.1")))
     return {"LD_PRELOAD": library, "FAKETIME": f"{seconds:+}", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
 
 

@@ -116,6 +116,7 @@ def test_masked_fields_and_digests_leave_no_canary(lab: Lab, monkeypatch) -> Non
     assert_only_the_pseudonym_is_stored(region, email, password, patient)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("key", [MASK_KEY, ""], ids=["keyed", "keyless"])
 def test_collector_passes_on_no_canary(lab: Lab, key: str) -> None:
     collector = os.environ.get("CRETO_COLLECTOR") or pytest.skip("CRETO_COLLECTOR is not set")
@@ -156,6 +157,7 @@ def test_collector_passes_on_no_canary(lab: Lab, key: str) -> None:
             assert places_of(canary, region) == set()
 
 
+@pytest.mark.long
 def test_hidden_canary_stays_in_the_files_until_it_expires(lab: Lab) -> None:
     region, person = start(lab, hours_ago=350), new_canary()
 

@@ -19,6 +19,8 @@ from harness.bystanders import Follower, repeating
 from harness.manual import commands
 from test_lost_quorum import NEW_HOSTS, TOKEN, Disaster, entries, status
 
+pytestmark = pytest.mark.long
+
 
 def read(path):
     with suppress(OSError, HTTPException):

@@ -108,7 +108,7 @@ suite-kubernetes() {
     stage "kubernetes" suites scripts/check/e2e "$selection"
 }
 
-suite-decade() { stage "decade" pytest_tests scripts/check/local e2e/local/test_decade.py; }
+suite-decade() { stage "decade" pytest_tests scripts/check/local -m decade; }
 
 # Only `make test-release` runs the following. The demos repeat faults that other suites cover.
 
