@@ -1,7 +1,7 @@
 //! The fields of the spec that delete data or make it durable.
 //!
 //! `deletion.json` pairs specs with the settings that each program gets from them.
-//! `e2e/anchors/test_deletion.py` runs the real programs with those settings, so the two tests
+//! `e2e/local/test_deletion.py` runs the real programs with those settings, so the two tests
 //! together lead from a field to what is deleted.
 
 use super::plain;
