@@ -1,5 +1,5 @@
 # Every change: `make test`, and a job for each suite of the second tier.
-# Once a week `make audit`, because new vulnerabilities become known without a change.
+# Once a week `make suite NAME=audit`, because new vulnerabilities become known without a change.
 # See "Untested" in docs/concepts/limitations.md.
 name: test
 on:
@@ -58,4 +58,4 @@ jobs:
     steps:
       - uses: actions/checkout@v7
       - uses: ./.github/actions/setup
-      - run: make audit
+      - run: make suite NAME=audit

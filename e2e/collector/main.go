@@ -1,4 +1,5 @@
-// Command collector is an OpenTelemetry Collector with the components that `make shippers` tests.
+// Command collector is an OpenTelemetry Collector with the components that
+// `make suite NAME=shippers` tests.
 package main
 
 import (

@@ -1,9 +1,9 @@
 """Causes each loss of the recovery page under load, and runs the commands of that page.
 
-`make drills` runs this file with six validators on three Nodes, each of which is a zone, and then
-e2e/failover for the lost region. The fixture `bystanders` runs a sync and a follower beside each
-test. Afterwards it checks that all clients work, and the fixture `writer` compares the ledger with
-what was acknowledged.
+`make suite NAME=drills` runs this file with six validators on three Nodes, each of which is a
+zone, and then e2e/failover for the lost region. The fixture `bystanders` runs a sync and a follower
+beside each test. Afterwards it checks that all clients work, and the fixture `writer` compares the
+ledger with what was acknowledged.
 """
 
 import json

@@ -1,7 +1,8 @@
 """Takes each of three zones away from the six validators of production.yaml.
 
-`make drills` runs this file with ZONES=3, which gives it three Nodes with a zone each. The fixtures
-of the other drills run a follower beside it, and check that no acknowledged event is missing.
+`make suite NAME=drills` runs this file with ZONES=3, which gives it three Nodes with a zone each.
+The fixtures of the other drills run a follower beside it, and check that no acknowledged event is
+missing.
 """
 
 import subprocess

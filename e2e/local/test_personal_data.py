@@ -1,6 +1,7 @@
 """Follows the page "Personal data", and then searches the stored files for canaries.
 
-CI runs only the first test. `make shippers` runs all, and names a Collector in `CRETO_COLLECTOR`.
+CI runs only the first test. `make suite NAME=shippers` runs all, and names a Collector in
+`CRETO_COLLECTOR`.
 """
 
 import json

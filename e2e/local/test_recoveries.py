@@ -1,6 +1,6 @@
-"""Losses without Kubernetes, each under a writer and a follower. `make drills` runs this file.
+"""Losses without Kubernetes, each under a writer and a follower.
 
-The lost quorum is in test_lost_quorum.py.
+`make suite NAME=drills` runs this file. The lost quorum is in test_lost_quorum.py.
 """
 
 import json

@@ -88,5 +88,6 @@ def test_every_acknowledged_event_stays_readable(history, case):
             shutil.copy(log, saved)
         events = [(it, model.ids.get(it), model.positions.get(it)) for it in model.sent.values()]
         (saved / "events.log").write_text("".join(f"{event}\n" for event in events))
-        error.add_note(f"history and logs: {saved}\nreplay: make robustness SEEDS={case}")
+        error.add_note(f"history and logs: {saved}")
+        error.add_note(f"replay: make suite NAME=robustness SEEDS={case}")
         raise

@@ -1,5 +1,5 @@
 # Masks personal data before the Collector queues it. Pass it as a second --config, after
-# otel-collector.yaml. `make shippers` runs this file.
+# otel-collector.yaml. `make suite NAME=shippers` runs this file.
 processors:
   transform/mask:
     # A record that cannot be masked is refused, and never passed on as it is.

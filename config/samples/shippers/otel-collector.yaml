@@ -1,4 +1,4 @@
-# OpenTelemetry Collector. `make shippers` runs this file.
+# OpenTelemetry Collector. `make suite NAME=shippers` runs this file.
 receivers:
   otlp:
     protocols:

@@ -497,7 +497,7 @@ async fn changes(lab: &Lab, arguments: &Arguments) -> Result<bool> {
     if parts.contains(&Part::Release) {
         settings.node_image = settings.old_node_image.clone().context(
             "CRETO_OLD_NODE_IMAGE is not set; name the folder with the binaries of an older \
-             release: make day-two CHANGES=release OLD=FOLDER",
+             release: make suite NAME=day-two CHANGES=release OLD=FOLDER",
         )?;
     }
     restricted_namespace(&lab.client, &cluster.namespace).await?;

@@ -1,5 +1,5 @@
 //! A store under a size limit, the archiver and an S3 server, in seeded orders of outages, restarts
-//! and key changes. `make last-copy` runs 200 seeds.
+//! and key changes. `make suite NAME=last-copy` runs 200 seeds.
 //!
 //! The chain is decided once. Copies of its store at three lengths serve the archiver, which thus
 //! lags behind the store that prunes.

@@ -271,7 +271,7 @@ fn unknown_id_among_100_segments_reads_under_8_files() {
 }
 
 #[test]
-#[ignore = "takes minutes; `make many-segments` runs it"]
+#[ignore = "takes minutes; `make suite NAME=many-segments` runs it"]
 fn unknown_id_among_10_000_segments_reads_at_most_50_files() {
     assert!((1..=50).contains(&files_read_among(10_000)));
 }

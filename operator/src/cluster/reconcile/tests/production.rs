@@ -180,7 +180,7 @@ async fn no_kill_changes_a_published_token_or_key() {
 }
 
 #[tokio::test]
-#[ignore = "takes two minutes; `make platform` runs it"]
+#[ignore = "takes two minutes; `make suite NAME=platform` runs it"]
 async fn no_single_kill_changes_a_published_token_or_key() {
     kill_after_each_write(None).await;
 }
