@@ -4,7 +4,7 @@ use crate::{
     api::{NodeStatus, Role},
     report::NodeReport,
 };
-use cretoai_roster::account::{self, Account, Heard, History};
+use cretoai_roster::report::{self, History, PeerConnection, SelfReport};
 
 /// The older records that a node has.
 #[must_use]
@@ -18,21 +18,21 @@ pub fn history(report: &NodeReport) -> History {
 
 /// A node's account, without its [`history`].
 #[must_use]
-pub fn from_status(status: &NodeStatus) -> Account {
-    let heard = status.peers.iter().map(|peer| Heard {
+pub fn from_status(status: &NodeStatus) -> SelfReport {
+    let peers = status.peers.iter().map(|peer| PeerConnection {
         name: peer.name.clone(),
         connected: peer.connected,
         sequence: peer.sequence,
-        ago_ms: peer.last_seen_ms,
+        last_seen_ms: peer.last_seen_ms,
     });
     let recent = status.recent.iter().map(|record| (record.sequence, record.chain_hash.clone()));
-    Account {
+    SelfReport {
         role: match status.role {
-            Role::Waiting => account::Role::Waiting,
-            Role::Learner => account::Role::Learner,
-            Role::Checking => account::Role::Checking,
-            Role::Validator => account::Role::Validator,
-            Role::Stale => account::Role::Stale,
+            Role::Waiting => report::Role::Waiting,
+            Role::Learner => report::Role::Learner,
+            Role::Checking => report::Role::Checking,
+            Role::Validator => report::Role::Validator,
+            Role::Stale => report::Role::Stale,
         },
         chain: status.chain_id.clone(),
         epoch: status.epoch,
@@ -42,7 +42,7 @@ pub fn from_status(status: &NodeStatus) -> Account {
         chain_hash: status.chain_hash.clone(),
         recent: recent.collect(),
         suspected: status.suspected.clone(),
-        hears: heard.collect(),
+        peers: peers.collect(),
         storage_low: status.storage_low,
         history: History::default(),
         ready: status.ready,

@@ -3,7 +3,7 @@
 //! While fewer than `w` nodes lie, one of any `w` is honest. So fewer than `w` nodes can never make
 //! the operator believe something about the chain.
 
-use crate::account::Account;
+use crate::report::SelfReport;
 use cretoai_types::{NodeId, Quorum};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,18 +44,18 @@ pub struct Term {
     pub leader: Option<String>,
 }
 
-/// Compares `accounts`, each from a distinct member of one chain that proved its key.
+/// Compares `reports`, each from a distinct member of one chain that proved its key.
 #[must_use]
-pub fn agree(accounts: &BTreeMap<NodeId, &Account>, w: usize) -> Agreement {
+pub fn agree(reports: &BTreeMap<NodeId, &SelfReport>, w: usize) -> Agreement {
     let mut claims: BTreeMap<u64, BTreeMap<&str, BTreeSet<NodeId>>> = BTreeMap::new();
-    for (id, account) in accounts {
+    for (id, report) in reports {
         // One claim a node and sequence: a node that contradicts itself counts for its newest word
         // alone.
         let mut own: BTreeMap<u64, &str> = BTreeMap::new();
-        for (sequence, chain_hash) in &account.recent {
+        for (sequence, chain_hash) in &report.recent {
             own.insert(*sequence, chain_hash);
         }
-        own.insert(account.sequence, &account.chain_hash);
+        own.insert(report.sequence, &report.chain_hash);
         for (sequence, hash) in own.into_iter().rev().take(MAX_CLAIMS) {
             claims.entry(sequence).or_default().entry(hash).or_default().insert(*id);
         }
@@ -72,9 +72,9 @@ pub fn agree(accounts: &BTreeMap<NodeId, &Account>, w: usize) -> Agreement {
         agreement.dissenters.extend(hashes.values().flatten().filter(|id| !nodes.contains(*id)));
     }
     let mut terms: BTreeMap<Term, usize> = BTreeMap::new();
-    for account in accounts.values() {
-        let (epoch, view) = (account.epoch, account.view);
-        *terms.entry(Term { epoch, view, leader: account.leader.clone() }).or_default() += 1;
+    for report in reports.values() {
+        let (epoch, view) = (report.epoch, report.view);
+        *terms.entry(Term { epoch, view, leader: report.leader.clone() }).or_default() += 1;
     }
     agreement.term =
         terms.into_iter().filter(|(_, count)| *count >= w).map(|(term, _)| term).next_back();
@@ -84,20 +84,24 @@ pub fn agree(accounts: &BTreeMap<NodeId, &Account>, w: usize) -> Agreement {
     agreement
 }
 
-/// Whether the chain holds proof that the member `name` broke the protocol, as `w` of `accounts`
+/// Whether the chain holds proof that the member `name` broke the protocol, as `w` of `reports`
 /// report alike. The result is `None` if neither answer has enough voices: nodes that are behind
 /// have not executed the proof yet, and Byzantine ones never report it. So a zone that is cut off
 /// clears nobody, even if it is a weak quorum.
 #[must_use]
-pub fn suspects(accounts: &BTreeMap<NodeId, &Account>, quorum: Quorum, name: &str) -> Option<bool> {
-    let accuses = |account: &&&Account| account.suspected.iter().any(|suspect| suspect == name);
-    let accusers = accounts.values().filter(accuses).count();
+pub fn suspects(
+    reports: &BTreeMap<NodeId, &SelfReport>,
+    quorum: Quorum,
+    name: &str,
+) -> Option<bool> {
+    let accuses = |report: &&&SelfReport| report.suspected.iter().any(|suspect| suspect == name);
+    let accusers = reports.values().filter(accuses).count();
     if accusers >= quorum.w {
         return Some(true);
     }
-    let current = accounts.values().filter(|account| !accuses(account) && account.has_caught_up());
+    let current = reports.values().filter(|report| !accuses(report) && report.has_caught_up());
     let is_cleared =
-        current.count() >= quorum.w || accounts.len() - accusers >= quorum.proves_absence();
+        current.count() >= quorum.w || reports.len() - accusers >= quorum.proves_absence();
     is_cleared.then_some(false)
 }
 
@@ -105,14 +109,14 @@ pub fn suspects(accounts: &BTreeMap<NodeId, &Account>, quorum: Quorum, name: &st
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::account::Role;
+    use crate::report::Role;
     use cretoai_types::FaultModel;
     use proptest::prelude::*;
 
     /// A node's account: its chain hashes are `family-sequence`.
-    fn account(sequence: u64, family: &str) -> Account {
+    fn report(sequence: u64, family: &str) -> SelfReport {
         let hash = |sequence: u64| format!("{family}-{sequence}");
-        Account {
+        SelfReport {
             role: Role::Validator,
             chain: None,
             epoch: 0,
@@ -124,7 +128,7 @@ mod tests {
                 .map(|at| (at, hash(at)))
                 .collect(),
             suspected: Vec::new(),
-            hears: Vec::new(),
+            peers: Vec::new(),
             storage_low: false,
             history: Default::default(),
             ready: true,
@@ -133,50 +137,50 @@ mod tests {
         }
     }
 
-    fn keyed(accounts: &[Account]) -> BTreeMap<NodeId, &Account> {
-        (0..).map(NodeId).zip(accounts).collect()
+    fn keyed(reports: &[SelfReport]) -> BTreeMap<NodeId, &SelfReport> {
+        (0..).map(NodeId).zip(reports).collect()
     }
 
-    fn agreement(accounts: &[Account], w: usize) -> Agreement {
-        agree(&keyed(accounts), w)
+    fn agreement(reports: &[SelfReport], w: usize) -> Agreement {
+        agree(&keyed(reports), w)
     }
 
     #[test]
     fn nodes_at_different_sequences_are_compared_by_their_recent_records() {
-        let accounts = [account(100, "h"), account(97, "h"), account(99, "h"), account(3, "h")];
-        let result = agreement(&accounts, 2);
+        let reports = [report(100, "h"), report(97, "h"), report(99, "h"), report(3, "h")];
+        let result = agreement(&reports, 2);
         assert_eq!(result.head.unwrap().sequence, 99);
         assert!(result.dissenters.is_empty());
     }
 
     #[test]
     fn one_of_four_can_make_us_believe_nothing() {
-        let mut liar = account(1_000_000, "lie");
+        let mut liar = report(1_000_000, "lie");
         (liar.view, liar.leader) = (77, Some("d".into()));
-        let accounts = [account(10, "h"), account(10, "h"), account(9, "h"), liar];
-        let result = agreement(&accounts, 2);
+        let reports = [report(10, "h"), report(10, "h"), report(9, "h"), liar];
+        let result = agreement(&reports, 2);
         assert_eq!(result.head.unwrap(), Head { sequence: 10, chain_hash: "h-10".into() });
         assert_eq!(result.term.unwrap().view, 0);
     }
 
     #[test]
     fn a_dissenter_is_named() {
-        let accounts = [account(10, "h"), account(10, "h"), account(10, "h"), account(10, "lie")];
-        let result = agreement(&accounts, 2);
+        let reports = [report(10, "h"), report(10, "h"), report(10, "h"), report(10, "lie")];
+        let result = agreement(&reports, 2);
         assert_eq!(result.dissenters, BTreeSet::from([NodeId(3)]));
         assert_eq!(result.head.unwrap().chain_hash, "h-10");
     }
 
     #[test]
     fn fewer_than_w_accounts_say_nothing() {
-        assert_eq!(agreement(&[account(10, "h")], 2), Agreement::default());
+        assert_eq!(agreement(&[report(10, "h")], 2), Agreement::default());
         assert_eq!(agreement(&[], 1), Agreement::default());
     }
 
     #[test]
     fn a_division_beyond_the_tolerance_is_seen_and_nothing_believed() {
-        let accounts = [account(10, "x"), account(10, "x"), account(10, "y"), account(10, "y")];
-        let result = agreement(&accounts, 2);
+        let reports = [report(10, "x"), report(10, "x"), report(10, "y"), report(10, "y")];
+        let result = agreement(&reports, 2);
         assert!(result.divided_at.is_some());
         assert_eq!((result.head, result.term), (None, None));
     }
@@ -185,10 +189,10 @@ mod tests {
     fn a_suspicion_needs_w_voices_and_so_does_its_end() {
         let voice = |suspected: &[&str]| {
             let suspected = suspected.iter().map(ToString::to_string).collect();
-            Account { suspected, ..account(10, "h") }
+            SelfReport { suspected, ..report(10, "h") }
         };
         let four = Quorum::new(4, FaultModel::Byzantine);
-        let told = |voices: &[Account]| suspects(&keyed(voices), four, "d");
+        let told = |voices: &[SelfReport]| suspects(&keyed(voices), four, "d");
         let (a, b, c, d) = (voice(&["d"]), voice(&["d", "d"]), voice(&[]), voice(&["a"]));
         assert_eq!(told(&[a.clone(), b, c.clone(), d.clone()]), Some(true));
         let one = [a.clone(), c.clone(), d.clone()];
@@ -201,7 +205,7 @@ mod tests {
     fn zone_that_is_cut_off_ends_no_suspicion_even_with_the_suspect() {
         let six = Quorum::of_protocol(6, FaultModel::Byzantine, 4);
         let told = |ready: &[bool]| {
-            let voices = ready.iter().map(|ready| Account { ready: *ready, ..account(10, "h") });
+            let voices = ready.iter().map(|ready| SelfReport { ready: *ready, ..report(10, "h") });
             suspects(&keyed(&Vec::from_iter(voices)), six, "d")
         };
         assert_eq!(told(&[false, false, true]), None);
@@ -219,11 +223,11 @@ mod tests {
         ) {
             let quorum = Quorum::new(n, FaultModel::Byzantine);
             let liars = quorum.w - 1;
-            let accounts: Vec<Account> = (0..n).map(|i| {
-                if i < liars { account(lies[i].0, &format!("lie{}", lies[i].1)) }
-                else { account(honest[i], "h") }
+            let reports: Vec<SelfReport> = (0..n).map(|i| {
+                if i < liars { report(lies[i].0, &format!("lie{}", lies[i].1)) }
+                else { report(honest[i], "h") }
             }).collect();
-            let result = agreement(&accounts, quorum.w);
+            let result = agreement(&reports, quorum.w);
             prop_assert_eq!(result.divided_at, None);
             if let Some(head) = result.head {
                 prop_assert_eq!(&head.chain_hash, &format!("h-{}", head.sequence));

@@ -19,9 +19,9 @@
 //!   newest template has not proven itself.
 
 use crate::{
-    account::PodFacts,
+    participation::{Member, MemberState, Participation, described, is_connected_to},
     planted,
-    roll::{Member, MemberState, RollCall, described, hears},
+    report::PodFacts,
 };
 use cretoai_types::NodeId;
 
@@ -152,9 +152,9 @@ impl Denial {
 #[derive(Clone, Copy, Debug)]
 pub struct Budget<'a> {
     /// How each member stands.
-    pub roll: &'a RollCall,
+    pub participation: &'a Participation,
     /// Whether there is a chain to disturb.
-    pub born: bool,
+    pub bootstrapped: bool,
     /// The time, in Unix milliseconds.
     pub now_ms: u64,
     /// The newest sequence that was agreed on before this look.
@@ -171,27 +171,28 @@ impl Budget<'_> {
     /// # Errors
     /// Why not.
     pub fn allows(&self, id: NodeId) -> Result<Allowance, Denial> {
-        let Some(target) = self.roll.member(id) else { return Ok(Allowance::Free) };
-        if !self.born {
+        let Some(target) = self.participation.member(id) else { return Ok(Allowance::Free) };
+        if !self.bootstrapped {
             return Ok(Allowance::Free);
         }
         if let Some(sequence) =
-            self.roll.agreement.divided_at.filter(|_| !planted!(DividedIsRolled))
+            self.participation.agreement.divided_at.filter(|_| !planted!(DividedIsRolled))
         {
             return Err(Denial::Divided(sequence));
         }
         if target.state.cannot_vote() {
             return Ok(Allowance::Free);
         }
-        let answers = self.roll.members.iter().filter(|member| member.account.is_some()).count();
-        let agreed = self.roll.agreement.head.is_some() || planted!(DividedIsRolled);
-        if !agreed && answers >= self.roll.quorum.w {
-            return Err(Denial::NotAgreed(answers));
+        let responses =
+            self.participation.members.iter().filter(|member| member.report.is_some()).count();
+        let agreed = self.participation.agreement.head.is_some() || planted!(DividedIsRolled);
+        if !agreed && responses >= self.participation.quorum.w {
+            return Err(Denial::NotAgreed(responses));
         }
         if matches!(target.state, MemberState::Foreign | MemberState::Dissenting) {
             return Err(Denial::Evidence(described(target)));
         }
-        let others = || self.roll.members.iter().filter(|member| member.id != id);
+        let others = || self.participation.members.iter().filter(|member| member.id != id);
         if let Some(member) =
             others().find(|member| self.is_going(member)).filter(|_| !planted!(GoingIgnored))
         {
@@ -202,15 +203,16 @@ impl Budget<'_> {
             return Err(self.too_few(target, 0));
         }
         let staying: Vec<&Member> = others().filter(|member| self.counts(member)).collect();
-        let (stay, quorum) = (staying.len(), self.roll.quorum);
+        let (stay, quorum) = (staying.len(), self.participation.quorum);
         let spare = (stay + usize::from(planted!(OneTooFew))).checked_sub(quorum.q);
         let pairs = disconnected(&staying);
         if spare.is_some_and(|spare| can_spare(&pairs, spare)) {
             return Ok(Allowance::QuorumStays);
         }
-        let answers = matches!(target.state, MemberState::Participating | MemberState::CatchingUp);
+        let responses =
+            matches!(target.state, MemberState::Participating | MemberState::CatchingUp);
         let all_stay = stay == quorum.n.saturating_sub(1) || planted!(PausesTwice);
-        if quorum.may_be_absent() == 0 && answers && all_stay {
+        if quorum.may_be_absent() == 0 && responses && all_stay {
             return Ok(Allowance::Pauses);
         }
         // One that votes and does not count yet is about to.
@@ -237,7 +239,7 @@ impl Budget<'_> {
     /// milliseconds; nothing if the newest one did, or if no pod is older.
     #[must_use]
     pub fn unproven_since(&self) -> Option<u64> {
-        let members = &self.roll.members;
+        let members = &self.participation.members;
         let proves = |member: &Member| is_newest(member) && self.is_settled(member);
         if members.iter().any(proves) || planted!(CorrectionTrusted) {
             return None;
@@ -312,8 +314,8 @@ impl Budget<'_> {
         };
         let long_enough = pod.ready
             && pod.ready_since_ms.is_some_and(|since| self.now_ms.saturating_sub(since) >= least);
-        let executed = member.account.as_ref().is_some_and(|account| {
-            account.sequence.saturating_add(crate::roll::MAX_LAG) >= self.known_head
+        let executed = member.report.as_ref().is_some_and(|report| {
+            report.sequence.saturating_add(crate::participation::MAX_LAG) >= self.known_head
                 || planted!(StandstillCounts)
         });
         member.votes() && (long_enough || planted!(UnreadyCounts)) && executed
@@ -324,7 +326,9 @@ impl Budget<'_> {
     #[must_use]
     pub fn is_returning(&self, member: &Member) -> bool {
         match &member.pod {
-            Some(pod) if !pod.leaving => self.is_recent(pod.made_ms) && !self.is_settled(member),
+            Some(pod) if !pod.terminating => {
+                self.is_recent(pod.created_ms) && !self.is_settled(member)
+            }
             _ => self.is_going(member),
         }
     }
@@ -334,7 +338,8 @@ impl Budget<'_> {
     fn is_going(&self, member: &Member) -> bool {
         match &member.pod {
             Some(pod) => {
-                pod.leaving && pod.leaving_ms.is_none_or(|time| self.is_recent(Some(time)))
+                pod.terminating
+                    && pod.deletion_deadline_ms.is_none_or(|time| self.is_recent(Some(time)))
             }
             None => {
                 member.is_ours()
@@ -353,7 +358,7 @@ impl Budget<'_> {
     /// that template, too, or one that was as bad.
     fn was_absent_before(&self, member: &Member) -> bool {
         let template = |pod: &PodFacts| pod.template_ms.filter(|_| !planted!(EarlierPodIgnored));
-        let times = member.pod.as_ref().map(|pod| [pod.made_ms, template(pod)]);
+        let times = member.pod.as_ref().map(|pod| [pod.created_ms, template(pod)]);
         let first = times.into_iter().flatten().flatten().min();
         let absent = member
             .absent_since_ms
@@ -361,12 +366,12 @@ impl Budget<'_> {
             .is_some_and(|(since, first)| since.saturating_add(ABSENT_BEFORE_MS) < first);
         let lost_its_key = matches!(member.state, MemberState::Learner | MemberState::Waiting)
             && !planted!(BadVolumeBlocks);
-        (member.account.is_none() || lost_its_key) && absent
+        (member.report.is_none() || lost_its_key) && absent
     }
 
     fn too_few(&self, target: &Member, stay: usize) -> Denial {
         let missing: Vec<String> = self
-            .roll
+            .participation
             .members
             .iter()
             .filter(|member| member.id != target.id && !self.counts(member))
@@ -383,7 +388,7 @@ impl Budget<'_> {
         Denial::TooFewStay {
             name: target.name.clone(),
             stay,
-            needed: self.roll.quorum.q,
+            needed: self.participation.quorum.q,
             missing: if missing.is_empty() { "none".to_string() } else { missing.join(", ") },
         }
     }
@@ -401,8 +406,9 @@ fn disconnected<'a>(members: &[&'a Member]) -> Vec<(&'a str, &'a str)> {
 /// Whether both members say that they do not hear each other: one alone may lie. We cannot ask a
 /// member of another owner, so there we believe our own node.
 fn are_disconnected(one: &Member, other: &Member) -> bool {
-    let says =
-        |who: &Member, of: &Member| who.account.as_ref().map(|account| hears(account, &of.name));
+    let says = |who: &Member, of: &Member| {
+        who.report.as_ref().map(|report| is_connected_to(report, &of.name))
+    };
     let words = [says(one, other), says(other, one)];
     words.contains(&Some(false)) && !words.contains(&Some(true)) && !planted!(DisconnectedCount)
 }
@@ -426,7 +432,7 @@ pub(crate) fn is_newest(member: &Member) -> bool {
 /// Whether a member that does not take part got a template that did not prove itself. The next one
 /// costs it nothing, and may be the correction.
 fn is_broken(member: &Member) -> bool {
-    let times = member.pod.as_ref().and_then(|pod| pod.made_ms.zip(pod.template_ms));
+    let times = member.pod.as_ref().and_then(|pod| pod.created_ms.zip(pod.template_ms));
     let is_unproven = times.is_some_and(|(made, first)| made >= first);
     is_unproven && !member.votes() && !planted!(BrokenWaits)
 }

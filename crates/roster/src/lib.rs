@@ -5,9 +5,9 @@
 //! |---|---|
 //! | [`epoch`] | the validators of the newest epoch, proven from the genesis on |
 //! | [`roster`] | the members of an epoch, and the pod of each |
-//! | [`account`] | one node's account of itself, and Kubernetes' account of its pod |
+//! | [`report`] | what one node reports about itself, and Kubernetes about its pod |
 //! | [`agree`] | facts that `w` nodes report alike: no others about the chain are believed |
-//! | [`roll`] | how each member stands |
+//! | [`participation`] | the state of each member |
 //! | [`budget`] | whether a member may be taken away now |
 //! | [`rollout`] | which member is taken away next |
 //! | [`membership`] | which node joins or leaves next |
@@ -16,14 +16,14 @@
 //! votes, and it is free to be taken away only if it surely does not. Everything is a pure function
 //! of its input; the crate knows the chain's objects and neither Kubernetes nor HTTP.
 
-pub mod account;
 pub mod agree;
 pub mod budget;
 pub mod epoch;
 pub mod membership;
 #[cfg(feature = "mutants")]
 pub mod mutants;
-pub mod roll;
+pub mod participation;
+pub mod report;
 pub mod rollout;
 pub mod roster;
 

@@ -15,16 +15,16 @@
 //!   is to leave the chain. In a chain of one owner, validators that this owner does not run leave.
 
 use crate::{
-    account::History,
+    participation::{MAX_LAG, Member, Participation, described},
     planted,
-    roll::{MAX_LAG, Member, RollCall, described},
+    report::History,
 };
 use cretoai_types::{FaultModel, NodeId, PublicKey, Quorum, owner_of};
 use std::collections::BTreeMap;
 
-/// A pod of ours whose key is no validator's: it was attested in this look.
+/// A pod of ours whose key is no validator's: it was attested in this poll.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Newcomer {
+pub struct JoinCandidate {
     /// The key with which it would join.
     pub key: PublicKey,
     /// The epoch that it follows, once it has the genesis.
@@ -35,21 +35,21 @@ pub struct Newcomer {
 
 /// The validators that there should be.
 #[derive(Clone, Debug)]
-pub struct Wanted<'a> {
+pub struct DesiredMembership<'a> {
     /// How many validators: those of the pods with the lowest ordinals.
     pub count: usize,
-    /// The epoch whose validators the roll calls.
+    /// The epoch whose validators were polled.
     pub epoch: u64,
     /// The validator with whose joining that epoch began, if it began so.
     pub joined: Option<NodeId>,
     /// Attested pods that are no validators, by ordinal.
-    pub newcomers: &'a BTreeMap<usize, Newcomer>,
+    pub joining_nodes: &'a BTreeMap<usize, JoinCandidate>,
     /// Whether a validator that lost its volume is replaced without a person.
     pub replaces: bool,
     /// Whether a validator that broke the protocol is replaced without a person.
     pub replaces_suspects: bool,
     /// The change that several owners are signing.
-    pub signing: Option<Task>,
+    pub signing: Option<MembershipChange>,
     /// Whether validators that are no pods belong to the chain: those of other owners, or those on
     /// machines outside of Kubernetes.
     pub is_shared: bool,
@@ -59,7 +59,7 @@ pub struct Wanted<'a> {
 
 /// One change of the validators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Task {
+pub enum MembershipChange {
     /// The pod of this ordinal becomes a validator.
     Add(usize),
     /// The pod of this ordinal takes the place of the validator with this id, whose pod it is.
@@ -70,7 +70,7 @@ pub enum Task {
 
 /// Why a change is not ordered now.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Obstacle {
+pub enum WaitReason {
     /// Nothing is known about a divided chain.
     #[error(
         "validators report conflicting chain hashes at sequence {0}; compare the nodes' \
@@ -108,7 +108,7 @@ pub enum Obstacle {
         "its volume is new or an older copy; restore the original volume, or set \
         spec.remediation.lostVolume to Replace"
     )]
-    ByHand,
+    NeedsManualReplacement,
     /// The chain would stop.
     #[error(
         "{needed} of {size} validators would then have to participate, but only {up} are up; bring \
@@ -126,105 +126,125 @@ pub enum Obstacle {
     },
 }
 
-impl Obstacle {
+impl WaitReason {
     /// Whether only a person, or the return of absent validators, takes it away.
     #[must_use]
     pub const fn blocks(&self) -> bool {
-        matches!(self, Self::Divided(_) | Self::OnlyCopy(_) | Self::ByHand | Self::TooFew { .. })
+        matches!(
+            self,
+            Self::Divided(_)
+                | Self::OnlyCopy(_)
+                | Self::NeedsManualReplacement
+                | Self::TooFew { .. }
+        )
     }
 }
 
 /// The changes among the validators that are due.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Outlook {
+pub struct PendingChanges {
     /// The change to order now.
-    pub order: Option<Task>,
+    pub order: Option<MembershipChange>,
     /// The other changes that are wanted, each with what it waits for.
-    pub waits: Vec<(Task, Obstacle)>,
+    pub waits: Vec<(MembershipChange, WaitReason)>,
 }
 
 /// Compares the validators with what there is to be.
 #[must_use]
-pub fn outlook(roll: &RollCall, wanted: &Wanted<'_>) -> Outlook {
-    let mut outlook = Outlook::default();
-    let tasks = tasks(roll, wanted);
-    let signing = wanted.signing.filter(|task| tasks.contains(task));
+pub fn pending_changes(
+    participation: &Participation,
+    desired: &DesiredMembership<'_>,
+) -> PendingChanges {
+    let mut pending_changes = PendingChanges::default();
+    let tasks = tasks(participation, desired);
+    let signing = desired.signing.filter(|task| tasks.contains(task));
     for task in tasks {
-        let is_next = outlook.order.is_none() && signing.is_none_or(|signing| signing == task);
-        match hindrance(roll, wanted, task) {
-            None if is_next => outlook.order = Some(task),
+        let is_next =
+            pending_changes.order.is_none() && signing.is_none_or(|signing| signing == task);
+        match hindrance(participation, desired, task) {
+            None if is_next => pending_changes.order = Some(task),
             // It has its turn in the next epoch.
             None => {}
-            Some(obstacle) => outlook.waits.push((task, obstacle)),
+            Some(wait_reason) => pending_changes.waits.push((task, wait_reason)),
         }
     }
-    outlook
+    pending_changes
 }
 
 /// The changes that are wanted, the most urgent first.
-fn tasks(roll: &RollCall, wanted: &Wanted<'_>) -> Vec<Task> {
-    let stays = |ordinal: usize| ordinal < wanted.count;
-    let replaced = roll.members.iter().filter_map(|member| {
+fn tasks(participation: &Participation, desired: &DesiredMembership<'_>) -> Vec<MembershipChange> {
+    let stays = |ordinal: usize| ordinal < desired.count;
+    let replaced = participation.members.iter().filter_map(|member| {
         let ordinal = member.ordinal.filter(|ordinal| stays(*ordinal))?;
-        wanted.newcomers.contains_key(&ordinal).then_some(Task::Replace(member.id, ordinal))
+        desired
+            .joining_nodes
+            .contains_key(&ordinal)
+            .then_some(MembershipChange::Replace(member.id, ordinal))
     });
-    let missing = (0..wanted.count).filter(|ordinal| roll.at(*ordinal).is_none()).map(Task::Add);
+    let missing = (0..desired.count)
+        .filter(|ordinal| participation.at(*ordinal).is_none())
+        .map(MembershipChange::Add);
     let is_surplus = |member: &&Member| match member.ordinal {
         Some(ordinal) => !stays(ordinal),
-        None => !wanted.is_shared || wanted.expels == Some(owner_of(&member.name)),
+        None => !desired.is_shared || desired.expels == Some(owner_of(&member.name)),
     };
-    let mut surplus: Vec<&Member> = roll.members.iter().filter(is_surplus).collect();
+    let mut surplus: Vec<&Member> = participation.members.iter().filter(is_surplus).collect();
     surplus.sort_by_key(|member| std::cmp::Reverse(member.ordinal));
     replaced
         .chain(missing)
-        .chain(surplus.into_iter().map(|member| Task::Remove(member.id)))
+        .chain(surplus.into_iter().map(|member| MembershipChange::Remove(member.id)))
         .collect()
 }
 
 /// Why a change is not ordered now.
-fn hindrance(roll: &RollCall, wanted: &Wanted<'_>, task: Task) -> Option<Obstacle> {
-    if let Some(sequence) = roll.agreement.divided_at {
-        return Some(Obstacle::Divided(sequence));
+fn hindrance(
+    participation: &Participation,
+    desired: &DesiredMembership<'_>,
+    task: MembershipChange,
+) -> Option<WaitReason> {
+    if let Some(sequence) = participation.agreement.divided_at {
+        return Some(WaitReason::Divided(sequence));
     }
-    if roll.agreement.term.as_ref().is_none_or(|term| term.epoch != wanted.epoch) {
-        return Some(Obstacle::Epoch(wanted.epoch));
+    if participation.agreement.term.as_ref().is_none_or(|term| term.epoch != desired.epoch) {
+        return Some(WaitReason::Epoch(desired.epoch));
     }
     let joins = match task {
-        Task::Add(ordinal) | Task::Replace(_, ordinal) => Some(ordinal),
-        Task::Remove(_) => None,
+        MembershipChange::Add(ordinal) | MembershipChange::Replace(_, ordinal) => Some(ordinal),
+        MembershipChange::Remove(_) => None,
     };
     if let Some(ordinal) = joins {
-        let Some(newcomer) = wanted.newcomers.get(&ordinal) else {
-            return Some(Obstacle::NotAttested);
+        let Some(joining_node) = desired.joining_nodes.get(&ordinal) else {
+            return Some(WaitReason::NotAttested);
         };
-        if let Task::Replace(id, _) = task {
-            let suspected = roll.member(id).is_some_and(|member| member.suspected);
-            let is_allowed = wanted.replaces || (wanted.replaces_suspects && suspected);
+        if let MembershipChange::Replace(id, _) = task {
+            let suspected = participation.member(id).is_some_and(|member| member.suspected);
+            let is_allowed = desired.replaces || (desired.replaces_suspects && suspected);
             if !is_allowed {
-                return Some(Obstacle::ByHand);
+                return Some(WaitReason::NeedsManualReplacement);
             }
         }
-        let head = roll.agreement.head.as_ref().map_or(0, |head| head.sequence);
-        let follows = newcomer.epoch == Some(wanted.epoch)
-            && newcomer.sequence.saturating_add(MAX_LAG) >= head;
+        let head = participation.agreement.head.as_ref().map_or(0, |head| head.sequence);
+        let follows = joining_node.epoch == Some(desired.epoch)
+            && joining_node.sequence.saturating_add(MAX_LAG) >= head;
         if !follows && !planted!(BehindJoins) {
-            return Some(Obstacle::Behind { at: newcomer.sequence, head });
+            return Some(WaitReason::Behind { at: joining_node.sequence, head });
         }
     }
-    if let Task::Add(_) = task
-        && let Some(last) = wanted.joined.and_then(|id| roll.member(id))
+    if let MembershipChange::Add(_) = task
+        && let Some(last) = desired.joined.and_then(|id| participation.member(id))
         && !last.votes()
         && !planted!(JoiningIgnored)
     {
-        return Some(Obstacle::Joining(last.name.clone()));
+        return Some(WaitReason::Joining(last.name.clone()));
     }
     let (goes, joins) = match task {
-        Task::Add(_) => (None, 1),
-        Task::Replace(id, _) => (Some(id), 1),
-        Task::Remove(id) => (Some(id), 0),
+        MembershipChange::Add(_) => (None, 1),
+        MembershipChange::Replace(id, _) => (Some(id), 1),
+        MembershipChange::Remove(id) => (Some(id), 0),
     };
     // The volume of a validator that is replaced is gone already.
-    too_few(roll, goes, joins).or_else(|| backfilling(roll, goes.filter(|_| joins == 0)?))
+    too_few(participation, goes, joins)
+        .or_else(|| backfilling(participation, goes.filter(|_| joins == 0)?))
 }
 
 /// Whether `own` has older records than all `others`, one of which failed to backfill.
@@ -240,9 +260,9 @@ pub fn is_only_copy(own: History, others: &[History]) -> bool {
 /// A backfill waits for absent validators, and a Byzantine one can stall it. Those may therefore
 /// go, provided that a validator with all their records stays.
 #[must_use]
-pub fn backfilling(roll: &RollCall, goes: NodeId) -> Option<Obstacle> {
-    let stay = || roll.ours().filter(|member| member.id != goes && !member.suspected);
-    let leaving = roll.member(goes)?;
+pub fn backfilling(participation: &Participation, goes: NodeId) -> Option<WaitReason> {
+    let stay = || participation.ours().filter(|member| member.id != goes && !member.suspected);
+    let leaving = participation.member(goes)?;
     let Some((member, percent)) = stay().find_map(|it| Some((it, it.history.backfill_percent?)))
     else {
         let others: Vec<_> = stay().map(|it| it.history).collect();
@@ -250,7 +270,7 @@ pub fn backfilling(roll: &RollCall, goes: NodeId) -> Option<Obstacle> {
         let must_stay = leaving.serves_history()
             && !leaving.suspected
             && is_only_copy(leaving.history, &others);
-        return must_stay.then(|| Obstacle::OnlyCopy(leaving.name.clone()));
+        return must_stay.then(|| WaitReason::OnlyCopy(leaving.name.clone()));
     };
     // The records of a validator that runs elsewhere are not known, and it keeps its volume.
     let oldest = if leaving.is_ours() { leaving.history.first.unwrap_or(1) } else { u64::MAX };
@@ -261,21 +281,25 @@ pub fn backfilling(roll: &RollCall, goes: NodeId) -> Option<Obstacle> {
     let is_unreliable = leaving.suspected || !leaving.serves_history();
     let may_go = is_unreliable && (has_copy || planted!(LastCopyLeaves));
     (!may_go && !planted!(BackfillIgnored))
-        .then(|| Obstacle::Backfilling(member.name.clone(), percent))
+        .then(|| WaitReason::Backfilling(member.name.clone(), percent))
 }
 
 /// Whether too few of the validators take part now once this one is gone, and so many have joined
 /// that follow the chain.
 #[must_use]
-pub fn too_few(roll: &RollCall, goes: Option<NodeId>, joins: usize) -> Option<Obstacle> {
-    let stay = || roll.members.iter().filter(|member| Some(member.id) != goes);
+pub fn too_few(
+    participation: &Participation,
+    goes: Option<NodeId>,
+    joins: usize,
+) -> Option<WaitReason> {
+    let stay = || participation.members.iter().filter(|member| Some(member.id) != goes);
     let counts =
         |member: &&Member| (member.votes() && !member.suspected) || planted!(AbsentCountsAfter);
     let size = stay().count() + joins;
     let needed = if planted!(OldQuorumSuffices) {
-        roll.quorum.q.min(size)
+        participation.quorum.q.min(size)
     } else {
-        Quorum::of_protocol(size, FaultModel::Byzantine, roll.protocol).q
+        Quorum::of_protocol(size, FaultModel::Byzantine, participation.protocol).q
     };
     let up = stay().filter(counts).count() + joins;
     if up >= needed {
@@ -284,5 +308,5 @@ pub fn too_few(roll: &RollCall, goes: Option<NodeId>, joins: usize) -> Option<Ob
     let missing = stay().filter(|member| !counts(member)).map(|member| {
         if member.suspected { format!("{} (suspected)", member.name) } else { described(member) }
     });
-    Some(Obstacle::TooFew { size, needed, up, missing: missing.collect::<Vec<_>>().join(", ") })
+    Some(WaitReason::TooFew { size, needed, up, missing: missing.collect::<Vec<_>>().join(", ") })
 }

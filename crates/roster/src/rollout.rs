@@ -2,8 +2,8 @@
 
 use crate::{
     budget::{Allowance, Budget, Denial},
+    participation::{Member, MemberState},
     planted,
-    roll::{Member, MemberState},
 };
 use cretoai_types::NodeId;
 
@@ -16,11 +16,11 @@ pub fn next(
     budget: &Budget<'_>,
     outdated: &[NodeId],
 ) -> Result<Option<(NodeId, Allowance)>, Denial> {
-    let term = budget.roll.agreement.term.as_ref();
+    let term = budget.participation.agreement.term.as_ref();
     let leader = term.and_then(|term| term.leader.as_deref());
     let mut candidates: Vec<&Member> = outdated
         .iter()
-        .filter_map(|id| budget.roll.member(*id))
+        .filter_map(|id| budget.participation.member(*id))
         .filter(|member| stays(member))
         .collect();
     candidates.sort_by_key(|member| {
@@ -39,7 +39,7 @@ pub fn next(
 
 /// Whether its pod is there and nobody ends it yet.
 fn stays(member: &Member) -> bool {
-    member.pod.as_ref().is_some_and(|pod| !pod.leaving)
+    member.pod.as_ref().is_some_and(|pod| !pod.terminating)
 }
 
 /// Free ones first, those that may not be touched last.

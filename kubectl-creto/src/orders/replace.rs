@@ -9,7 +9,7 @@ use cretoai_crds::{
     LostVolume, MemberStatus,
     conditions::{lost_nodes, out_of_service_command},
 };
-use cretoai_roster::{account::History, membership::is_only_copy};
+use cretoai_roster::{membership::is_only_copy, report::History};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
 

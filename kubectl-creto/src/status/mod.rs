@@ -20,8 +20,8 @@ use cretoai_crds::{
     conditions::{Problem, Severity, problems},
 };
 use cretoai_roster::{
-    account::Account as Said,
     agree::{Head, Term, agree},
+    report::SelfReport,
 };
 use cretoai_types::{FaultModel, NodeId, Quorum, believed};
 use k8s_openapi::{
@@ -249,7 +249,7 @@ fn heard(seen: &Seen, status: &CretoClusterStatus) -> Heard {
         Some(_) => 1,
         None => Quorum::of_protocol(size, FaultModel::Byzantine, protocol).w,
     };
-    let accounts: BTreeMap<NodeId, Said> =
+    let accounts: BTreeMap<NodeId, SelfReport> =
         answers.iter().map(|(id, answer)| (*id, from_status(answer))).collect();
     let agreement = agree(&accounts.iter().map(|(id, said)| (*id, said)).collect(), w);
     // At least one of w nodes is honest, so that the chain is at least as new as all of them say.

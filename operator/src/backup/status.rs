@@ -98,7 +98,7 @@ fn record(
             status.archive_ids =
                 checked.archive.into_iter().flat_map(|archive| archive.ids).collect();
             let notes = checked.missing_records.into_iter().chain(created.warnings);
-            let notes = notes.chain(checked.pruned.trouble().or(kept));
+            let notes = notes.chain(checked.pruned.failure().or(kept));
             let notes = notes.chain(overdue);
             let notes = notes.reduce(|all, next| format!("{all}; {next}"));
             status.message = notes.as_deref().map(shorten);

@@ -5,12 +5,12 @@ use crate::{
     cluster::view::{GenesisFound, Newcomer, Pod, Report, StatefulSet, View},
 };
 use cretoai_control::account::from_status;
-pub use cretoai_roster::roll::{Member, MemberState, RollCall};
+pub use cretoai_roster::participation::{Member, MemberState, Participation};
 use cretoai_roster::{
-    account::{self, Account, Answer, History, PodFacts, Sighting},
     agree::Agreement,
     epoch::ProvenEpoch,
-    roll,
+    participation,
+    report::{self, History, MemberObservation, PodFacts, PollResponse, SelfReport},
     roster::Roster,
 };
 use cretoai_types::NodeId;
@@ -21,8 +21,8 @@ const LATE_MS: u64 = 60_000;
 /// Calls the roll. Before birth nobody takes part. A chain decides on while the operator waits for a
 /// person, so the roll does not depend on what it may do.
 #[must_use]
-pub fn roll_call(view: &View, now_ms: u64) -> RollCall {
-    let mut roll = match (&view.epoch, &view.genesis) {
+pub fn evaluate_participation(view: &View, now_ms: u64) -> Participation {
+    let mut participation = match (&view.epoch, &view.genesis) {
         (Some(epoch), _) => of_chain(view, epoch),
         // Nobody could be asked.
         (None, GenesisFound::Present { genesis, .. }) => {
@@ -30,7 +30,7 @@ pub fn roll_call(view: &View, now_ms: u64) -> RollCall {
         }
         _ => unborn(view),
     };
-    for member in &mut roll.members {
+    for member in &mut participation.members {
         let claim = member.ordinal.and_then(|ordinal| view.volumes.get(&ordinal));
         let mut told: Vec<String> = member.message.take().into_iter().collect();
         if let (None, Some(why)) = (&member.pod, &view.pods_refused) {
@@ -47,12 +47,12 @@ pub fn roll_call(view: &View, now_ms: u64) -> RollCall {
         }
         member.message = Some(told.join("; ")).filter(|message| !message.is_empty());
     }
-    roll
+    participation
 }
 
 /// How to go on if a pod that is being deleted stays: a finalizer keeps it, or its host is gone.
 fn kept(pod: &Pod, now_ms: u64) -> Option<String> {
-    if pod.leaving_ms? >= now_ms.saturating_sub(LATE_MS) {
+    if pod.deletion_deadline_ms? >= now_ms.saturating_sub(LATE_MS) {
         return None;
     }
     if !pod.finalizers.is_empty() {
@@ -69,13 +69,13 @@ fn kept(pod: &Pod, now_ms: u64) -> Option<String> {
     ))
 }
 
-fn of_chain(view: &View, epoch: &ProvenEpoch) -> RollCall {
+fn of_chain(view: &View, epoch: &ProvenEpoch) -> Participation {
     let names = &view.cluster.names;
     let roster = Roster::of_epoch(epoch.chain, &epoch.validators, |name| names.ordinal(name));
     let sightings = roster.validators.iter().filter_map(|validator| {
         Some((validator.id, sighting(view, validator.ordinal?, &validator.name)))
     });
-    roll::call(&roster, &sightings.collect())
+    participation::evaluate(&roster, &sightings.collect())
 }
 
 /// A pod that is to become a validator and is none yet.
@@ -97,26 +97,26 @@ pub struct Candidate {
 
 /// The pods that are to become validators of the living chain.
 #[must_use]
-pub fn candidates(view: &View, roll: &RollCall, now_ms: u64) -> Vec<Candidate> {
+pub fn candidates(view: &View, participation: &Participation, now_ms: u64) -> Vec<Candidate> {
     let pods = 0..view.cluster.replicas.min(view.places());
-    let missing = pods.filter(|ordinal| roll.at(*ordinal).is_none());
+    let missing = pods.filter(|ordinal| participation.at(*ordinal).is_none());
     let candidate = |ordinal: usize| {
         let name = view.cluster.names.pod(ordinal);
-        let newcomer = match view.reports.get(&ordinal) {
-            Some(Report::Newcomer(newcomer)) => Some(newcomer),
+        let joining_node = match view.reports.get(&ordinal) {
+            Some(Report::Newcomer(joining_node)) => Some(joining_node),
             _ => None,
         };
-        let (state, message) = match newcomer {
-            Some(newcomer) if view.is_spent(&newcomer.key) => {
+        let (state, message) = match joining_node {
+            Some(joining_node) if view.is_spent(&joining_node.key) => {
                 let why =
                     "its volume holds the key of a validator that left; it generates a new one";
                 (MemberState::Waiting, Some(why.to_string()))
             }
-            Some(newcomer) => {
-                let account = newcomer_account(newcomer);
-                let learns = account.role == account::Role::Learner;
+            Some(joining_node) => {
+                let self_report = joining_node_report(joining_node);
+                let learns = self_report.role == report::Role::Learner;
                 let state = if learns { MemberState::Learner } else { MemberState::Waiting };
-                (state, Some(account.waits_for))
+                (state, Some(self_report.waits_for))
             }
             None => without_status(view, ordinal, &sighting(view, ordinal, &name)),
         };
@@ -127,9 +127,10 @@ pub fn candidates(view: &View, roll: &RollCall, now_ms: u64) -> Vec<Candidate> {
         Candidate {
             state,
             message: fault.or(message),
-            fingerprint: newcomer.map(|newcomer| newcomer.key.fingerprint().to_string()),
-            sequence: newcomer.map(|newcomer| newcomer.status.sequence),
-            version: newcomer.map(|newcomer| newcomer.status.version.clone()),
+            fingerprint: joining_node
+                .map(|joining_node| joining_node.key.fingerprint().to_string()),
+            sequence: joining_node.map(|joining_node| joining_node.status.sequence),
+            version: joining_node.map(|joining_node| joining_node.status.version.clone()),
             name,
         }
     };
@@ -137,42 +138,42 @@ pub fn candidates(view: &View, roll: &RollCall, now_ms: u64) -> Vec<Candidate> {
 }
 
 /// The account of a node that is no validator, whatever it calls itself.
-fn newcomer_account(newcomer: &Newcomer) -> Account {
-    let learns = newcomer.status.chain_id.is_some();
+fn joining_node_report(joining_node: &Newcomer) -> SelfReport {
+    let learns = joining_node.status.chain_id.is_some();
     let does = if learns { "it is syncing the chain" } else { "it waiting for the genesis" };
-    Account {
-        role: if learns { account::Role::Learner } else { account::Role::Waiting },
+    SelfReport {
+        role: if learns { report::Role::Learner } else { report::Role::Waiting },
         storage_low: false,
         ready: false,
         waits_for: format!("its key is not a validator key yet; {does}"),
-        ..from_status(&newcomer.status)
+        ..from_status(&joining_node.status)
     }
 }
 
-fn sighting(view: &View, ordinal: usize, name: &str) -> Sighting {
+fn sighting(view: &View, ordinal: usize, name: &str) -> MemberObservation {
     let history = view.histories.get(&ordinal).copied().unwrap_or_default();
-    let answer = match view.reports.get(&ordinal) {
+    let response = match view.reports.get(&ordinal) {
         Some(Report::Status(status)) => {
-            Some(Answer::Account(Box::new(Account { history, ..from_status(status) })))
+            Some(PollResponse::Report(Box::new(SelfReport { history, ..from_status(status) })))
         }
-        Some(Report::Newcomer(newcomer)) => {
-            let mut account = Account { history, ..newcomer_account(newcomer) };
-            if view.is_spent(&newcomer.key) {
-                account.waits_for = "it starts again with its next key".to_string();
+        Some(Report::Newcomer(joining_node)) => {
+            let mut self_report = SelfReport { history, ..joining_node_report(joining_node) };
+            if view.is_spent(&joining_node.key) {
+                self_report.waits_for = "it starts again with its next key".to_string();
             }
-            Some(Answer::Account(Box::new(account)))
+            Some(PollResponse::Report(Box::new(self_report)))
         }
-        Some(Report::Silent(why)) => Some(Answer::Silent(why.clone())),
-        Some(Report::Unreviewed(failure)) => Some(Answer::Silent(failure.message.clone())),
-        Some(Report::NotServing(why)) => Some(Answer::NotServing(why.clone())),
-        Some(Report::Refused(why)) => Some(Answer::Refused(why.clone())),
+        Some(Report::Silent(why)) => Some(PollResponse::Silent(why.clone())),
+        Some(Report::Unreviewed(failure)) => Some(PollResponse::Silent(failure.message.clone())),
+        Some(Report::NotServing(why)) => Some(PollResponse::NotServing(why.clone())),
+        Some(Report::Refused(why)) => Some(PollResponse::Refused(why.clone())),
         Some(Report::Attested(_)) | None => None,
     };
     let status = &view.cluster.status;
     let before = status.members.iter().find(|member| member.name == name);
-    Sighting {
+    MemberObservation {
         pod: view.pods.get(&ordinal).map(|pod| facts(view, pod)),
-        answer,
+        response,
         absent_since_ms: before.and_then(|member| unix_ms(member.absent_since.as_ref()?)),
         last_history: before.map_or_else(History::default, |member| History {
             first: member.first_sequence.and_then(|first| first.try_into().ok()),
@@ -190,11 +191,11 @@ fn facts(view: &View, pod: &Pod) -> PodFacts {
     PodFacts {
         running: pod.running,
         ready: pod.ready,
-        leaving: pod.leaving,
-        leaving_ms: pod.leaving_ms,
-        trouble: pod.trouble.clone(),
+        terminating: pod.terminating,
+        deletion_deadline_ms: pod.deletion_deadline_ms,
+        failure: pod.failure.clone(),
         newest: view.revision().is_some_and(|newest| pod.revision.as_deref() == Some(newest)),
-        made_ms: pod.made_ms,
+        created_ms: pod.created_ms,
         template_ms: unproven.or_else(|| view.stateful_set().and_then(StatefulSet::changed_ms)),
         ready_since_ms: pod.ready_since_ms,
         restarts: pod.restarts,
@@ -202,18 +203,22 @@ fn facts(view: &View, pod: &Pod) -> PodFacts {
 }
 
 /// How a pod stands that is no validator and no newcomer.
-fn without_status(view: &View, ordinal: usize, seen: &Sighting) -> (MemberState, Option<String>) {
+fn without_status(
+    view: &View,
+    ordinal: usize,
+    seen: &MemberObservation,
+) -> (MemberState, Option<String>) {
     match view.reports.get(&ordinal) {
         Some(Report::Attested(_)) => {
             (MemberState::Waiting, Some("attested, waiting for the genesis".to_string()))
         }
         Some(Report::Status(_) | Report::Newcomer(_)) => (MemberState::Waiting, None),
         Some(Report::Refused(why)) => (MemberState::Foreign, Some(why.clone())),
-        _ => roll::without_account(seen.pod.as_ref(), seen.answer.as_ref()),
+        _ => participation::state_without_report(seen.pod.as_ref(), seen.response.as_ref()),
     }
 }
 
-fn unborn(view: &View) -> RollCall {
+fn unborn(view: &View) -> Participation {
     let members = (0..).map(NodeId).zip(0..view.cluster.replicas).map(|(id, ordinal)| {
         let name = view.cluster.names.pod(ordinal);
         let seen = sighting(view, ordinal, &name);
@@ -229,16 +234,16 @@ fn unborn(view: &View) -> RollCall {
             fingerprint: attested.map(|attested| attested.key.fingerprint().to_string()),
             state,
             message,
-            account: None,
+            report: None,
             history: History::default(),
             version: attested.map(|attested| attested.version.clone()),
             suspected: false,
-            heard: false,
+            is_connected: false,
             pod: seen.pod,
             absent_since_ms: seen.absent_since_ms,
         }
     });
-    RollCall {
+    Participation {
         members: members.collect(),
         agreement: Agreement::default(),
         quorum: view.cluster.quorum(),

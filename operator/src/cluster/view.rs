@@ -92,7 +92,7 @@ pub struct View {
     /// The nodes' reports of their volumes, by ordinal.
     pub storage: BTreeMap<usize, StorageStatus>,
     /// The older records of each node that responded.
-    pub histories: BTreeMap<usize, cretoai_roster::account::History>,
+    pub histories: BTreeMap<usize, cretoai_roster::report::History>,
     /// From the questions to the last answer, by the operator's clock, in Unix milliseconds.
     pub answered_ms: Range<u64>,
 }
@@ -214,17 +214,17 @@ pub struct Pod {
     /// Whether the kubelet says that it is ready.
     pub ready: bool,
     /// Whether it is being deleted.
-    pub leaving: bool,
+    pub terminating: bool,
     /// When it should be gone, if it is being deleted, in Unix milliseconds.
-    pub leaving_ms: Option<u64>,
+    pub deletion_deadline_ms: Option<u64>,
     /// What keeps it although it is being deleted.
     pub finalizers: Vec<String>,
     /// The sequence at which a person allows its node to rejoin from a snapshot.
     pub rejoin_at: Option<u64>,
     /// Its fault, as Kubernetes tells it.
-    pub trouble: Option<String>,
+    pub failure: Option<String>,
     /// When it was made, in Unix milliseconds.
-    pub made_ms: Option<u64>,
+    pub created_ms: Option<u64>,
     /// Since when it is ready, in Unix milliseconds.
     pub ready_since_ms: Option<u64>,
     /// How often its container was started again.
@@ -391,7 +391,7 @@ impl View {
     #[must_use]
     pub fn loses_volume(&self, ordinal: usize) -> bool {
         self.volumes.get(&ordinal).is_some_and(|volume| volume.departing)
-            && self.pods.get(&ordinal).is_some_and(|pod| !pod.leaving)
+            && self.pods.get(&ordinal).is_some_and(|pod| !pod.terminating)
     }
 
     /// How many of these validators a decision needs. Those that are no pods here are in the epoch

@@ -229,13 +229,13 @@ pub fn is_settled(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> bool {
         .is_none_or(|pods| pods.ready >= pods.replicas && is_rolled_out(cluster, live))
 }
 
-/// Why the gateway does not serve clients as the spec asks, if it does not. `trouble` is what
+/// Why the gateway does not serve clients as the spec asks, if it does not. `pod_failure` is what
 /// Kubernetes tells of one of its pods.
 #[must_use]
 pub fn unready(
     cluster: &Cluster,
     live: &BTreeMap<Key, Value>,
-    trouble: Option<&str>,
+    pod_failure: Option<&str>,
     now_ms: u64,
 ) -> Option<Unready> {
     let GatewayStatus { replicas, ready } = status(cluster, live)?;
@@ -257,7 +257,7 @@ pub fn unready(
     let failure = find("ReplicaFailure", "True").and_then(|failure| failure["message"].as_str());
     let failure = failure.map(|why| Failure::of_creation("the pod", why));
     let rejection = failure.clone().and_then(|it| it.context("the gateway").rejection());
-    let cause = trouble
+    let cause = pod_failure
         .or(failure.as_ref().map(|it| it.message.as_str()))
         .map(|why| format!(": {why}"))
         .unwrap_or_default();

@@ -7,7 +7,7 @@ use cretoai_types::{Change, FaultModel, Member, PublicKey, Quorum, Sequence};
 impl World {
     /// Voters that nobody is about to end.
     pub(crate) fn staying(&self) -> usize {
-        self.voters().iter().filter(|ordinal| self.pods[ordinal].leaving.is_none()).count()
+        self.voters().iter().filter(|ordinal| self.pods[ordinal].terminating.is_none()).count()
     }
 
     /// Whether the key on a volume is that of the pod's validator.

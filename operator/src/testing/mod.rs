@@ -178,13 +178,13 @@ pub(crate) struct Running {
     /// Ticks until it is up.
     pub(crate) starting: u32,
     /// When it was made.
-    pub(crate) made_ms: u64,
+    pub(crate) created_ms: u64,
     /// Since when the kubelet calls it ready.
     pub(crate) ready_since_ms: Option<u64>,
     /// How often its container was started again.
     pub(crate) restarts: u32,
     /// Ticks until it is gone, once it is being deleted; it answers and votes until then.
-    pub(crate) leaving: Option<u32>,
+    pub(crate) terminating: Option<u32>,
 }
 
 /// Everything outside the operator.

@@ -168,7 +168,7 @@ impl World {
                 }
                 let ticks = u32::try_from(self.fresh() % 4).unwrap();
                 if let Some(pod) = self.pods.get_mut(ordinal).filter(|pod| pod.uid == *uid) {
-                    pod.leaving.get_or_insert(ticks);
+                    pod.terminating.get_or_insert(ticks);
                     self.doomed.extend(volume.as_ref().map(|_| *ordinal));
                 }
             }
@@ -201,7 +201,7 @@ impl World {
     /// Whether the API server lets the pod be evicted: one that is not ready always, any other if
     /// as many ready pods stay as the PodDisruptionBudget asks.
     pub(crate) fn evictable(&self, ordinal: usize) -> bool {
-        let ready = |pod: &Running| pod.ready_since_ms.is_some() && pod.leaving.is_none();
+        let ready = |pod: &Running| pod.ready_since_ms.is_some() && pod.terminating.is_none();
         let stay = self.pods.iter().filter(|(at, pod)| **at != ordinal && ready(pod)).count();
         let key = Key { kind: Kind::PodDisruptionBudget, name: "prod".into() };
         let budget = self.live.get(&key).and_then(|object| object["spec"]["minAvailable"].as_u64());

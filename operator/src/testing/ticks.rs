@@ -68,15 +68,15 @@ impl World {
                         reachable: true,
                         isolated: false,
                         starting: 2,
-                        leaving: None,
-                        made_ms: self.now_ms,
+                        terminating: None,
+                        created_ms: self.now_ms,
                         ready_since_ms: None,
                         restarts: 0,
                     },
                 );
             }
         }
-        self.pods.retain(|ordinal, pod| *ordinal < replicas && pod.leaving != Some(0));
+        self.pods.retain(|ordinal, pod| *ordinal < replicas && pod.terminating != Some(0));
         let (pods, disks) = (&self.pods, &mut self.disks);
         self.doomed.retain(|ordinal| {
             let stays = pods.contains_key(ordinal);
@@ -86,7 +86,7 @@ impl World {
             stays
         });
         for pod in self.pods.values_mut() {
-            pod.leaving = pod.leaving.map(|ticks| ticks.saturating_sub(1));
+            pod.terminating = pod.terminating.map(|ticks| ticks.saturating_sub(1));
             if pod.starting > 0 {
                 pod.starting -= 1;
                 pod.up = pod.starting == 0;

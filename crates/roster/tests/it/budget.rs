@@ -1,11 +1,11 @@
 //! Each rule of the budget on its own.
 
 use cretoai_roster::{
-    account::{Account, Answer, Heard, PodFacts, Role, Sighting},
     budget::{Allowance, Budget, Denial, LEAST_AFTER_RESTART_MS, LEAST_MS, RETURN_LIMIT_MS},
     membership::too_few,
     mutants::{Mutant, is_caught},
-    roll::{self, MemberState, RollCall},
+    participation::{self, MemberState, Participation},
+    report::{MemberObservation, PeerConnection, PodFacts, PollResponse, Role, SelfReport},
     rollout,
     roster::{Roster, Validator},
 };
@@ -17,7 +17,7 @@ const NOW: u64 = 10_000_000;
 /// A chain whose members all take part for long, on pods of an older template.
 struct Chain {
     roster: Roster,
-    sightings: BTreeMap<NodeId, Sighting>,
+    observations: BTreeMap<NodeId, MemberObservation>,
     now: u64,
     known_head: u64,
     accepted: bool,
@@ -45,7 +45,7 @@ impl Chain {
             quorum: Quorum::of_protocol(n, FaultModel::Byzantine, protocol),
             protocol,
         };
-        let account = |own: usize| Account {
+        let report = |own: usize| SelfReport {
             role: Role::Validator,
             chain: Some(roster.chain.to_string()),
             epoch: 0,
@@ -55,13 +55,13 @@ impl Chain {
             chain_hash: "h-1000".into(),
             recent: vec![(999, "h-999".into()), (1_000, "h-1000".into())],
             suspected: Vec::new(),
-            hears: (0..n)
+            peers: (0..n)
                 .filter(|other| *other != own)
-                .map(|other| Heard {
+                .map(|other| PeerConnection {
                     name: format!("prod-{other}"),
                     connected: true,
                     sequence: 1_000,
-                    ago_ms: Some(100),
+                    last_seen_ms: Some(100),
                 })
                 .collect(),
             storage_low: false,
@@ -70,49 +70,49 @@ impl Chain {
             waits_for: String::new(),
             version: "1".into(),
         };
-        let sighting = |own: usize| Sighting {
+        let observation = |own: usize| MemberObservation {
             pod: Some(PodFacts {
                 running: true,
                 ready: true,
-                made_ms: Some(0),
+                created_ms: Some(0),
                 ready_since_ms: Some(1_000),
                 ..PodFacts::default()
             }),
-            answer: Some(Answer::Account(Box::new(account(own)))),
-            ..Sighting::default()
+            response: Some(PollResponse::Report(Box::new(report(own)))),
+            ..MemberObservation::default()
         };
-        let sightings = (0..n).map(|own| (id(own), sighting(own))).collect();
-        Self { sightings, roster, now: NOW, known_head: 1_000, accepted: false }
+        let observations = (0..n).map(|own| (id(own), observation(own))).collect();
+        Self { observations, roster, now: NOW, known_head: 1_000, accepted: false }
     }
 
-    fn account(&mut self, ordinal: usize) -> &mut Account {
-        match &mut self.sightings.get_mut(&id(ordinal)).unwrap().answer {
-            Some(Answer::Account(account)) => account,
+    fn report(&mut self, ordinal: usize) -> &mut SelfReport {
+        match &mut self.observations.get_mut(&id(ordinal)).unwrap().response {
+            Some(PollResponse::Report(report)) => report,
             other => panic!("{other:?}"),
         }
     }
 
     fn pod(&mut self, ordinal: usize) -> &mut PodFacts {
-        self.sightings.get_mut(&id(ordinal)).unwrap().pod.as_mut().unwrap()
+        self.observations.get_mut(&id(ordinal)).unwrap().pod.as_mut().unwrap()
     }
 
-    fn answers(&mut self, ordinal: usize, answer: Option<Answer>) {
-        self.sightings.get_mut(&id(ordinal)).unwrap().answer = answer;
+    fn responses(&mut self, ordinal: usize, response: Option<PollResponse>) {
+        self.observations.get_mut(&id(ordinal)).unwrap().response = response;
     }
 
     fn down(&mut self, ordinal: usize) {
-        self.answers(ordinal, None);
-        let made_ms = self.pod(ordinal).made_ms;
-        *self.pod(ordinal) = PodFacts { made_ms, ..PodFacts::default() };
+        self.responses(ordinal, None);
+        let created_ms = self.pod(ordinal).created_ms;
+        *self.pod(ordinal) = PodFacts { created_ms, ..PodFacts::default() };
     }
 
     /// Cuts the member off from its peers, and not from us.
     fn isolate(&mut self, ordinal: usize) {
         let name = format!("prod-{ordinal}");
         for own in 0..self.roster.validators.len() {
-            for heard in &mut self.account(own).hears {
+            for heard in &mut self.report(own).peers {
                 if own == ordinal || heard.name == name {
-                    heard.ago_ms = Some(5_000);
+                    heard.last_seen_ms = Some(5_000);
                 }
             }
         }
@@ -121,8 +121,8 @@ impl Chain {
     /// Lets one member no longer hear another one.
     fn deafen(&mut self, own: usize, to: usize) {
         let name = format!("prod-{to}");
-        let mut hears = self.account(own).hears.iter_mut();
-        hears.find(|heard| heard.name == name).unwrap().connected = false;
+        let mut peers = self.report(own).peers.iter_mut();
+        peers.find(|heard| heard.name == name).unwrap().connected = false;
     }
 
     fn disconnect(&mut self, one: usize, other: usize) {
@@ -132,28 +132,28 @@ impl Chain {
 
     fn suspect(&mut self, ordinal: usize) {
         for own in 0..self.roster.validators.len() {
-            self.account(own).suspected.push(format!("prod-{ordinal}"));
+            self.report(own).suspected.push(format!("prod-{ordinal}"));
         }
     }
 
-    fn roll(&self) -> RollCall {
-        roll::call(&self.roster, &self.sightings)
+    fn participation(&self) -> Participation {
+        participation::evaluate(&self.roster, &self.observations)
     }
 
     fn state(&self, ordinal: usize) -> MemberState {
-        self.roll().at(ordinal).unwrap().state
+        self.participation().at(ordinal).unwrap().state
     }
 
     fn allows(&self, ordinal: usize) -> Result<Allowance, Denial> {
-        let roll = self.roll();
-        self.budget(&roll).allows(id(ordinal))
+        let participation = self.participation();
+        self.budget(&participation).allows(id(ordinal))
     }
 
-    fn budget<'a>(&self, roll: &'a RollCall) -> Budget<'a> {
+    fn budget<'a>(&self, participation: &'a Participation) -> Budget<'a> {
         Budget {
             min_ready_ms: LEAST_MS,
-            roll,
-            born: true,
+            participation,
+            bootstrapped: true,
             now_ms: self.now,
             known_head: self.known_head,
             accepted: self.accepted,
@@ -161,9 +161,9 @@ impl Chain {
     }
 
     fn next(&self, outdated: &[usize]) -> Option<NodeId> {
-        let roll = self.roll();
+        let participation = self.participation();
         let ids: Vec<NodeId> = outdated.iter().map(|ordinal| id(*ordinal)).collect();
-        rollout::next(&self.budget(&roll), &ids).ok().flatten().map(|(id, _)| id)
+        rollout::next(&self.budget(&participation), &ids).ok().flatten().map(|(id, _)| id)
     }
 }
 
@@ -175,8 +175,8 @@ fn no_validator_of_six_goes_while_a_zone_is_away_but_those_of_the_zone_are_repla
     chain.down(1);
     assert!(matches!(chain.allows(2), Err(Denial::TooFewStay { stay: 3, needed: 4, .. })));
     assert_eq!(chain.allows(0), Ok(Allowance::Free));
-    assert_eq!(too_few(&chain.roll(), Some(id(0)), 1), None, "a replacement");
-    assert!(too_few(&chain.roll(), Some(id(2)), 0).is_some(), "a removal in another zone");
+    assert_eq!(too_few(&chain.participation(), Some(id(0)), 1), None, "a replacement");
+    assert!(too_few(&chain.participation(), Some(id(2)), 0).is_some(), "a removal in another zone");
 }
 
 #[test]
@@ -185,7 +185,11 @@ fn quorum_after_a_removal_is_that_of_the_protocol_in_force() {
         let mut chain = Chain::of_protocol(7, protocol);
         chain.down(0);
         chain.down(1);
-        assert_eq!(too_few(&chain.roll(), Some(id(6)), 0).is_none(), may_shrink, "{protocol}");
+        assert_eq!(
+            too_few(&chain.participation(), Some(id(6)), 0).is_none(),
+            may_shrink,
+            "{protocol}"
+        );
     }
 }
 
@@ -212,7 +216,7 @@ fn an_isolated_member_is_neither_counted_nor_free() {
     assert_eq!(chain.allows(1), Ok(Allowance::QuorumStays));
 
     let mut chain = Chain::of(4);
-    chain.account(1).ready = false;
+    chain.report(1).ready = false;
     assert_eq!(chain.state(1), MemberState::Isolated, "the others are ready");
     assert!(chain.allows(3).is_err());
     chain.down(0);
@@ -225,7 +229,7 @@ fn those_who_stay_have_to_hear_each_other() {
     chain.deafen(0, 1);
     assert_eq!(chain.allows(3), Ok(Allowance::QuorumStays), "one alone may lie");
     chain.deafen(1, 0);
-    assert!(chain.roll().members.iter().all(roll::Member::votes));
+    assert!(chain.participation().members.iter().all(participation::Member::votes));
     let denial = chain.allows(3).unwrap_err();
     let sentence = denial.to_string();
     assert!(denial.blocks() && sentence.starts_with("prod-0 and prod-1 are not"), "{sentence}");
@@ -249,12 +253,12 @@ fn those_who_stay_have_to_hear_each_other() {
 fn a_member_whose_disk_is_nearly_full_takes_part_and_is_not_counted_on() {
     let mut chain = Chain::of(4);
     for ordinal in [1, 2] {
-        let account = chain.account(ordinal);
-        (account.ready, account.storage_low) = (false, true);
-        account.waits_for = "9 MiB are free".into();
+        let report = chain.report(ordinal);
+        (report.ready, report.storage_low) = (false, true);
+        report.waits_for = "9 MiB are free".into();
     }
     assert_eq!(chain.state(1), MemberState::Participating);
-    assert_eq!((chain.roll().participating(), chain.roll().ready()), (4, 4));
+    assert_eq!((chain.participation().participating(), chain.participation().ready()), (4, 4));
     let denial = chain.allows(3).unwrap_err();
     assert!(denial.to_string().contains("prod-1 (Validator: 9 MiB are free)"), "{denial}");
 }
@@ -264,11 +268,11 @@ fn a_member_whose_disk_is_nearly_full_takes_part_and_is_not_counted_on() {
 fn a_validator_is_never_free_because_of_lag() {
     let mut chain = Chain::of(4);
     for ordinal in 0..3 {
-        let account = chain.account(ordinal);
-        (account.sequence, account.chain_hash) = (1_300, "h-1300".into());
+        let report = chain.report(ordinal);
+        (report.sequence, report.chain_hash) = (1_300, "h-1300".into());
     }
     assert_eq!(chain.state(3), MemberState::Participating, "it is caught up in its own words");
-    for heard in &mut chain.account(3).hears {
+    for heard in &mut chain.report(3).peers {
         heard.sequence = 1_300;
     }
     assert_eq!(chain.state(3), MemberState::CatchingUp);
@@ -277,8 +281,8 @@ fn a_validator_is_never_free_because_of_lag() {
 
     let mut liar = Chain::of(4);
     for ordinal in 0..3 {
-        let account = liar.account(ordinal);
-        (account.sequence, account.chain_hash) = (9_000, "h-9000".into());
+        let report = liar.report(ordinal);
+        (report.sequence, report.chain_hash) = (9_000, "h-9000".into());
     }
     assert_eq!(liar.state(3), MemberState::CatchingUp, "its own words count only so far");
 }
@@ -291,9 +295,9 @@ fn absent_members_count_against_what_the_chain_tolerates_and_no_more() {
     assert_eq!(chain.allows(2), Ok(Allowance::QuorumStays));
     // The dead one got the newest template first, and proves nothing about it.
     chain.pod(5).newest = true;
-    chain.pod(5).made_ms = Some(NOW - 10_000);
+    chain.pod(5).created_ms = Some(NOW - 10_000);
     assert!(chain.allows(2).is_err(), "as far as can be seen it was well before");
-    chain.sightings.get_mut(&id(5)).unwrap().absent_since_ms = Some(NOW - 3_600_000);
+    chain.observations.get_mut(&id(5)).unwrap().absent_since_ms = Some(NOW - 3_600_000);
     assert_eq!(chain.allows(2), Ok(Allowance::QuorumStays));
     chain.down(4);
     assert!(matches!(chain.allows(2), Err(Denial::TooFewStay { stay: 4, needed: 5, .. })));
@@ -312,7 +316,7 @@ fn an_accepted_disruption_takes_one_at_a_time() {
     assert_eq!(chain.allows(2), Ok(Allowance::Accepted));
     chain.down(1);
     chain.pod(1).newest = true;
-    chain.pod(1).made_ms = Some(NOW - 5_000);
+    chain.pod(1).created_ms = Some(NOW - 5_000);
     assert!(matches!(chain.allows(2), Err(Denial::Returning { .. })));
     // It may return with an older template, too.
     chain.pod(1).newest = false;
@@ -324,10 +328,12 @@ fn an_accepted_disruption_takes_one_at_a_time() {
 fn the_next_one_waits_until_the_last_one_took_part_for_long_enough() {
     let mut chain = Chain::of(7);
     let pod = chain.pod(6);
-    (pod.newest, pod.made_ms, pod.ready_since_ms) = (true, Some(NOW - 20_000), Some(NOW - 10_000));
+    (pod.newest, pod.created_ms, pod.ready_since_ms) =
+        (true, Some(NOW - 20_000), Some(NOW - 10_000));
     assert!(matches!(chain.allows(5), Err(Denial::Returning { .. })));
-    let roll = chain.roll();
-    let after = |min_ready_ms| Budget { min_ready_ms, ..chain.budget(&roll) }.allows(id(5));
+    let participation = chain.participation();
+    let after =
+        |min_ready_ms| Budget { min_ready_ms, ..chain.budget(&participation) }.allows(id(5));
     assert!(matches!(after(10_001), Err(Denial::Returning { min_ready_ms: 10_001, .. })));
     assert_eq!(after(10_000), Ok(Allowance::QuorumStays));
     chain.now = NOW - 10_000 + LEAST_MS;
@@ -356,7 +362,7 @@ fn a_template_that_never_comes_up_stalls_the_rollout() {
     let mut chain = Chain::of(7);
     chain.down(6);
     let pod = chain.pod(6);
-    (pod.newest, pod.made_ms, pod.trouble) =
+    (pod.newest, pod.created_ms, pod.failure) =
         (true, Some(NOW - 20_000), Some("ImagePullBackOff".into()));
     assert!(matches!(chain.allows(5), Err(Denial::Returning { .. })));
     chain.now = NOW + RETURN_LIMIT_MS;
@@ -369,9 +375,9 @@ fn a_template_that_never_comes_up_stalls_the_rollout() {
 fn a_bad_template_costs_one_member_although_somebody_deletes_its_pod() {
     let mut chain = Chain::of(7);
     chain.down(6);
-    chain.sightings.get_mut(&id(6)).unwrap().absent_since_ms = Some(NOW - 900_000);
+    chain.observations.get_mut(&id(6)).unwrap().absent_since_ms = Some(NOW - 900_000);
     let pod = chain.pod(6);
-    (pod.newest, pod.made_ms) = (true, Some(NOW - 700_000));
+    (pod.newest, pod.created_ms) = (true, Some(NOW - 700_000));
     pod.template_ms = Some(NOW - 901_000);
     let Err(denial) = chain.allows(5) else { panic!() };
     assert!(denial.stalls(), "{denial}");
@@ -385,15 +391,15 @@ fn a_wrong_correction_of_a_bad_template_costs_no_second_member() {
     let made = |chain: &mut Chain, time_ms: u64| {
         (0..7).for_each(|ordinal| chain.pod(ordinal).template_ms = Some(time_ms));
     };
-    let unproven = |chain: &Chain| chain.budget(&chain.roll()).unproven_since();
+    let unproven = |chain: &Chain| chain.budget(&chain.participation()).unproven_since();
     chain.down(6);
-    chain.sightings.get_mut(&id(6)).unwrap().absent_since_ms = Some(NOW - 1_000_000);
+    chain.observations.get_mut(&id(6)).unwrap().absent_since_ms = Some(NOW - 1_000_000);
     chain.pod(6).newest = true;
     made(&mut chain, NOW - 1_001_000);
     // The correction comes five minutes later, and goes to the same member first.
     let first = unproven(&chain);
     made(&mut chain, first.unwrap_or(NOW - 701_000));
-    chain.pod(6).made_ms = Some(NOW - 700_000);
+    chain.pod(6).created_ms = Some(NOW - 700_000);
     assert!(chain.allows(5).unwrap_err().stalls());
     chain.pod(5).newest = true;
     assert_eq!(unproven(&chain), None, "another one runs it well");
@@ -409,10 +415,10 @@ fn a_correction_reaches_the_broken_member_although_another_one_with_it_stays_awa
     }
     // The bad template isolates one. Later the host of another one is lost, and then the correction
     // comes.
-    chain.pod(6).made_ms = Some(NOW - 1_900_000);
-    chain.sightings.get_mut(&id(3)).unwrap().absent_since_ms = Some(NOW - 1_000_000);
+    chain.pod(6).created_ms = Some(NOW - 1_900_000);
+    chain.observations.get_mut(&id(3)).unwrap().absent_since_ms = Some(NOW - 1_000_000);
     let lost = chain.pod(3);
-    (lost.newest, lost.made_ms) = (true, Some(NOW - 20_000));
+    (lost.newest, lost.created_ms) = (true, Some(NOW - 20_000));
     assert!(matches!(chain.allows(6), Err(Denial::Returning { .. })));
     chain.now = NOW + RETURN_LIMIT_MS;
     assert_eq!(chain.allows(6), Ok(Allowance::QuorumStays));
@@ -427,7 +433,7 @@ fn a_template_that_all_members_run_stays_proven_although_none_takes_part() {
         let pod = chain.pod(ordinal);
         (pod.newest, pod.template_ms) = (true, Some(NOW - 900_000));
     }
-    let unproven = |chain: &Chain| chain.budget(&chain.roll()).unproven_since();
+    let unproven = |chain: &Chain| chain.budget(&chain.participation()).unproven_since();
     assert_eq!(unproven(&chain), None);
     chain.pod(0).newest = false;
     assert_eq!(unproven(&chain), Some(NOW - 900_000));
@@ -436,8 +442,8 @@ fn a_template_that_all_members_run_stays_proven_although_none_takes_part() {
 #[test]
 fn a_template_of_which_no_pod_is_made_costs_one_member() {
     let mut chain = Chain::of(7);
-    let sighting = chain.sightings.get_mut(&id(6)).unwrap();
-    *sighting = Sighting { absent_since_ms: Some(NOW), ..Sighting::default() };
+    let observation = chain.observations.get_mut(&id(6)).unwrap();
+    *observation = MemberObservation { absent_since_ms: Some(NOW), ..MemberObservation::default() };
     assert!(matches!(chain.allows(5), Err(Denial::Returning { .. })));
     chain.now = NOW + RETURN_LIMIT_MS;
     assert!(chain.allows(5).unwrap_err().stalls());
@@ -451,10 +457,10 @@ fn a_template_of_which_no_pod_is_made_costs_one_member() {
 #[test]
 fn a_template_with_which_a_member_contradicts_the_others_costs_one_member() {
     let mut chain = Chain::of(7);
-    let account = chain.account(6);
-    (account.chain_hash, account.recent) = ("x-1000".into(), Vec::new());
+    let report = chain.report(6);
+    (report.chain_hash, report.recent) = ("x-1000".into(), Vec::new());
     let pod = chain.pod(6);
-    (pod.newest, pod.made_ms) = (true, Some(NOW - 60_000));
+    (pod.newest, pod.created_ms) = (true, Some(NOW - 60_000));
     assert_eq!(chain.state(6), MemberState::Dissenting);
     assert!(matches!(chain.allows(5), Err(Denial::Returning { .. })));
     chain.now = NOW + RETURN_LIMIT_MS;
@@ -469,18 +475,18 @@ fn a_template_with_which_a_member_contradicts_the_others_costs_one_member() {
 fn a_volume_that_was_lost_before_says_nothing_about_the_template() {
     let mut chain = Chain::of(7);
     // It copies the chain for hours, and its pod got the newest template first.
-    chain.account(6).role = Role::Learner;
+    chain.report(6).role = Role::Learner;
     let pod = chain.pod(6);
-    (pod.newest, pod.made_ms) = (true, Some(NOW - 700_000));
+    (pod.newest, pod.created_ms) = (true, Some(NOW - 700_000));
     assert!(chain.allows(5).unwrap_err().stalls(), "the template may have taken its key");
-    chain.sightings.get_mut(&id(6)).unwrap().absent_since_ms = Some(NOW - 3_600_000);
+    chain.observations.get_mut(&id(6)).unwrap().absent_since_ms = Some(NOW - 3_600_000);
     assert_eq!(chain.allows(5), Ok(Allowance::QuorumStays));
 }
 
 #[test]
 fn a_volume_that_is_at_fault_says_nothing_about_the_template() {
     let mut chain = Chain::of(7);
-    chain.account(6).role = Role::Stale;
+    chain.report(6).role = Role::Stale;
     chain.pod(6).newest = true;
     assert_eq!(chain.state(6), MemberState::Stale);
     assert_eq!(chain.allows(5), Ok(Allowance::QuorumStays));
@@ -504,29 +510,29 @@ fn a_suspected_member_goes_first_and_does_not_count() {
 fn nobody_of_a_divided_chain_goes_and_no_evidence_either() {
     let mut chain = Chain::of(4);
     for ordinal in [0, 2] {
-        let account = chain.account(ordinal);
-        (account.chain_hash, account.recent) = ("x-1000".into(), Vec::new());
+        let report = chain.report(ordinal);
+        (report.chain_hash, report.recent) = ("x-1000".into(), Vec::new());
     }
     assert!(matches!(chain.allows(3), Err(Denial::Divided(1_000))));
     chain.accepted = true;
     assert!(chain.allows(3).is_err());
 
     let mut chain = Chain::of(4);
-    let account = chain.account(1);
-    (account.chain_hash, account.recent) = ("x-1000".into(), Vec::new());
+    let report = chain.report(1);
+    (report.chain_hash, report.recent) = ("x-1000".into(), Vec::new());
     chain.accepted = true;
     assert!(matches!(chain.allows(1), Err(Denial::Evidence(_))));
     let mut chain = Chain::of(4);
-    chain.answers(1, Some(Answer::Refused("another key".into())));
+    chain.responses(1, Some(PollResponse::Refused("another key".into())));
     assert!(matches!(chain.allows(1), Err(Denial::Evidence(_))));
 }
 
 #[test]
 fn a_member_that_contradicted_the_others_stays_evidence_while_it_does_not_answer() {
     let mut chain = Chain::of(4);
-    chain.answers(1, Some(Answer::Silent("no answer within 2 s".into())));
+    chain.responses(1, Some(PollResponse::Silent("no answer within 2 s".into())));
     assert_eq!(chain.allows(1), Ok(Allowance::QuorumStays));
-    chain.sightings.get_mut(&id(1)).unwrap().was_dissenting = true;
+    chain.observations.get_mut(&id(1)).unwrap().was_dissenting = true;
     let Err(Denial::Evidence(why)) = chain.allows(1) else { panic!() };
     assert!(why.contains("no answer within 2 s"), "{why}");
     // Its process is gone: it votes no more.
@@ -538,13 +544,13 @@ fn a_member_that_contradicted_the_others_stays_evidence_while_it_does_not_answer
 #[test]
 fn a_pod_that_refuses_connections_is_free_unless_the_kubelet_calls_it_ready() {
     let mut chain = Chain::of(1);
-    chain.answers(0, Some(Answer::NotServing("connection refused".into())));
+    chain.responses(0, Some(PollResponse::NotServing("connection refused".into())));
     chain.pod(0).ready = false;
     assert_eq!(chain.allows(0), Ok(Allowance::Free));
     chain.pod(0).ready = true;
     assert_eq!(chain.state(0), MemberState::Unreachable, "a policy may refuse our connection");
     assert!(chain.allows(0).is_err());
-    chain.answers(0, Some(Answer::Silent("no answer within 2 s".into())));
+    chain.responses(0, Some(PollResponse::Silent("no answer within 2 s".into())));
     chain.pod(0).ready = false;
     assert!(chain.allows(0).is_err(), "it may vote");
 }
@@ -555,15 +561,15 @@ fn the_leader_goes_last_and_an_absent_one_first() {
     assert_eq!(chain.next(&[0, 1]), Some(id(1)));
     chain.down(0);
     assert_eq!(chain.next(&[0, 1]), Some(id(0)));
-    chain.pod(0).leaving = true;
+    chain.pod(0).terminating = true;
     assert_eq!(chain.next(&[0]), None);
 }
 
 #[test]
 fn before_birth_every_pod_is_free() {
     let chain = Chain::of(4);
-    let roll = chain.roll();
-    let budget = Budget { born: false, ..chain.budget(&roll) };
+    let participation = chain.participation();
+    let budget = Budget { bootstrapped: false, ..chain.budget(&participation) };
     assert_eq!(budget.allows(id(0)), Ok(Allowance::Free));
 }
 

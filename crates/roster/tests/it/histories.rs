@@ -2,13 +2,13 @@
 //! templates. The world knows the truth, the budget only what it is shown; each planted breakage of
 //! a rule has to be caught.
 //!
-//! `make histories` is the long form.
+//! `make suite NAME=histories` is the long form.
 
 use cretoai_roster::{
-    account::{Account, Answer, Heard, PodFacts, Role, Sighting},
     budget::{Allowance, Budget, LEAST_MS, RETURN_LIMIT_MS},
     mutants::{Mutant, plant},
-    roll::{self, MemberState, RollCall},
+    participation::{self, MemberState, Participation},
+    report::{MemberObservation, PeerConnection, PodFacts, PollResponse, Role, SelfReport},
     rollout,
     roster::{Roster, Validator},
 };
@@ -53,7 +53,7 @@ struct Node {
     made: u64,
     phase: Phase,
     restarts: u32,
-    leaving: Option<u64>,
+    terminating: Option<u64>,
     ready_since: Option<u64>,
     // Faults.
     dead: bool,
@@ -90,7 +90,7 @@ struct World {
     suspects: BTreeSet<NodeId>,
     /// Those that contradicted the others when they were last heard.
     dissenters: BTreeSet<NodeId>,
-    before: BTreeMap<NodeId, Sighting>,
+    before: BTreeMap<NodeId, MemberObservation>,
     two_operators: bool,
     accepted: bool,
 }
@@ -118,7 +118,7 @@ impl World {
             made: 0,
             phase: Phase::Up(0),
             restarts: 0,
-            leaving: None,
+            terminating: None,
             ready_since: Some(0),
             dead: false,
             isolated: false,
@@ -177,26 +177,27 @@ impl World {
         self.connected(at) && !node.dissents && !node.suspected && !self.diverges(at)
     }
 
-    fn hears(&self, at: usize, other: usize) -> bool {
+    fn is_connected_to(&self, at: usize, other: usize) -> bool {
         let pair = Some((at.min(other), at.max(other)));
         self.connected(other) && !self.nodes[at].isolated && self.disconnected != pair
     }
 
     fn is_ready(&self, at: usize) -> bool {
-        let hears = (0..self.nodes.len()).filter(|other| self.hears(at, *other)).count();
-        self.connected(at) && hears >= self.roster.quorum.q
+        let peers = (0..self.nodes.len()).filter(|other| self.is_connected_to(at, *other)).count();
+        self.connected(at) && peers >= self.roster.quorum.q
     }
 
     /// Those of whom `which` is true and whom nobody ends, without `target`.
     fn stay(&self, target: usize, which: impl Fn(usize) -> bool) -> usize {
         (0..self.nodes.len())
-            .filter(|at| *at != target && self.nodes[*at].leaving.is_none() && which(*at))
+            .filter(|at| *at != target && self.nodes[*at].terminating.is_none() && which(*at))
             .count()
     }
 
     /// How many honest voters that hear each other stay without `target`.
     fn stay_together(&self, target: usize) -> usize {
-        let stays = |at: usize| at != target && self.nodes[at].leaving.is_none() && self.votes(at);
+        let stays =
+            |at: usize| at != target && self.nodes[at].terminating.is_none() && self.votes(at);
         let apart = self.disconnected.is_some_and(|(one, other)| stays(one) && stays(other));
         self.stay(target, |at| self.votes(at)) - usize::from(apart)
     }
@@ -208,7 +209,7 @@ impl World {
             let kind = self.templates[self.nodes[at].revision];
             let now = self.now;
             let node = &mut self.nodes[at];
-            if node.leaving.is_some_and(|time| time <= now) {
+            if node.terminating.is_some_and(|time| time <= now) {
                 self.uids += 1;
                 *node = Node {
                     uid: self.uids,
@@ -216,7 +217,7 @@ impl World {
                     made: now,
                     phase: Phase::Starting(now + 4_000),
                     restarts: 0,
-                    leaving: None,
+                    terminating: None,
                     ready_since: None,
                     ..node.clone()
                 };
@@ -257,7 +258,7 @@ impl World {
         self.nodes[at].dissents || (self.divided && at.is_multiple_of(2))
     }
 
-    fn account(&self, at: usize) -> Account {
+    fn report(&self, at: usize) -> SelfReport {
         let node = &self.nodes[at];
         let chain = if self.diverges(at) {
             at.to_string()
@@ -268,17 +269,17 @@ impl World {
         };
         let hash = |sequence: u64| format!("{chain}-{sequence}");
         let others = (0..self.nodes.len()).filter(|other| *other != at);
-        let hears = others.map(|other| {
-            let connected = self.hears(at, other);
-            Heard {
+        let peers = others.map(|other| {
+            let connected = self.is_connected_to(at, other);
+            PeerConnection {
                 name: format!("prod-{other}"),
                 connected,
                 sequence: if node.looks_behind { self.head + 200 } else { self.head },
-                ago_ms: Some(if connected { 100 } else { 5_000 }),
+                last_seen_ms: Some(if connected { 100 } else { 5_000 }),
             }
         });
         let suspects = self.roster.validators.iter().zip(&self.nodes);
-        Account {
+        SelfReport {
             role: if self.checks(at) { Role::Checking } else { Role::Validator },
             chain: Some(self.roster.chain.to_string()),
             epoch: 0,
@@ -291,7 +292,7 @@ impl World {
                 .filter(|(_, node)| node.suspected)
                 .map(|(validator, _)| validator.name.clone())
                 .collect(),
-            hears: hears.collect(),
+            peers: peers.collect(),
             storage_low: false,
             history: Default::default(),
             ready: self.is_ready(at) && !node.looks_behind,
@@ -300,33 +301,33 @@ impl World {
         }
     }
 
-    fn sighting(&self, at: usize) -> Sighting {
+    fn observation(&self, at: usize) -> MemberObservation {
         let (node, id) = (&self.nodes[at], self.roster.validators[at].id);
         let up = matches!(node.phase, Phase::Up(_));
-        let answer = if !up {
+        let response = if !up {
             None
         } else if node.unreachable {
-            Some(Answer::Silent("no answer within 2 s".into()))
+            Some(PollResponse::Silent("no answer within 2 s".into()))
         } else if !self.serves(at) {
-            Some(Answer::NotServing("connection refused".into()))
+            Some(PollResponse::NotServing("connection refused".into()))
         } else {
-            Some(Answer::Account(Box::new(self.account(at))))
+            Some(PollResponse::Report(Box::new(self.report(at))))
         };
-        Sighting {
+        MemberObservation {
             last_history: Default::default(),
             pod: Some(PodFacts {
                 running: up,
                 ready: node.ready_since.is_some(),
-                leaving: node.leaving.is_some(),
-                leaving_ms: node.leaving,
-                trouble: (!up && node.restarts > 0).then(|| "CrashLoopBackOff".to_string()),
+                terminating: node.terminating.is_some(),
+                deletion_deadline_ms: node.terminating,
+                failure: (!up && node.restarts > 0).then(|| "CrashLoopBackOff".to_string()),
                 newest: node.revision + 1 == self.templates.len(),
-                made_ms: Some(node.made),
+                created_ms: Some(node.made),
                 template_ms: self.unproven_since.or(Some(self.template_ms)),
                 ready_since_ms: node.ready_since,
                 restarts: node.restarts,
             }),
-            answer,
+            response,
             absent_since_ms: self.absent_since.get(&id).copied(),
             was_suspected: self.suspects.contains(&id),
             was_dissenting: self.dissenters.contains(&id),
@@ -334,23 +335,23 @@ impl World {
     }
 
     /// An operator's look, and those whose answers are no longer true.
-    fn look(&mut self) -> (RollCall, Vec<usize>) {
+    fn look(&mut self) -> (Participation, Vec<usize>) {
         let mut late = Vec::new();
-        let mut sightings = BTreeMap::new();
+        let mut observations = BTreeMap::new();
         for at in 0..self.nodes.len() {
             let id = self.roster.validators[at].id;
-            let mut sighting = self.sighting(at);
-            let old = self.before.insert(id, sighting.clone());
+            let mut observation = self.observation(at);
+            let old = self.before.insert(id, observation.clone());
             if let Some(old) = old.filter(|_| self.random.random_bool(0.1)) {
-                if old.answer != sighting.answer {
+                if old.response != observation.response {
                     late.push(at);
                 }
-                sighting.answer = old.answer;
+                observation.response = old.response;
             }
-            sightings.insert(id, sighting);
+            observations.insert(id, observation);
         }
-        let roll = roll::call(&self.roster, &sightings);
-        for member in &roll.members {
+        let participation = participation::evaluate(&self.roster, &observations);
+        for member in &participation.members {
             if member.state.cannot_vote() {
                 self.absent_since.entry(member.id).or_insert(self.now);
             } else {
@@ -363,19 +364,19 @@ impl World {
             }
             if member.state == MemberState::Dissenting {
                 self.dissenters.insert(member.id);
-            } else if member.account.is_some() || member.state.cannot_vote() {
+            } else if member.report.is_some() || member.state.cannot_vote() {
                 self.dissenters.remove(&member.id);
             }
         }
-        self.unproven_since = self.budget(&roll).unproven_since();
-        (roll, late)
+        self.unproven_since = self.budget(&participation).unproven_since();
+        (participation, late)
     }
 
-    fn budget<'a>(&self, roll: &'a RollCall) -> Budget<'a> {
+    fn budget<'a>(&self, participation: &'a Participation) -> Budget<'a> {
         Budget {
             min_ready_ms: LEAST_MS,
-            roll,
-            born: true,
+            participation,
+            bootstrapped: true,
             now_ms: self.now,
             known_head: self.known_head,
             accepted: self.accepted,
@@ -389,8 +390,12 @@ impl World {
     }
 
     /// An operator's decision after a look, with the UID of the pod.
-    fn decide(&self, roll: &RollCall, late: Vec<usize>) -> Result<Option<Removal>, Failure> {
-        let budget = self.budget(roll);
+    fn decide(
+        &self,
+        participation: &Participation,
+        late: Vec<usize>,
+    ) -> Result<Option<Removal>, Failure> {
+        let budget = self.budget(participation);
         let Ok(Some((id, allowance))) = rollout::next(&budget, &self.outdated()) else {
             return Ok(None);
         };
@@ -410,7 +415,7 @@ impl World {
     ) -> Result<(), Failure> {
         let needed = self.roster.quorum.q;
         let free = allowance == Allowance::Free;
-        if free && self.connected(at) && self.nodes[at].leaving.is_none() {
+        if free && self.connected(at) && self.nodes[at].terminating.is_none() {
             return Err(format!("prod-{at} votes and was called free"));
         }
         if (0..self.nodes.len()).filter(|at| self.lies(*at)).count() >= needed {
@@ -434,10 +439,11 @@ impl World {
             let outdated = self.outdated();
             let better = (0..self.nodes.len()).find(|other| {
                 let id = self.roster.validators[*other].id;
-                let (node, member) = (&self.nodes[*other], budget.roll.member(id).unwrap());
+                let (node, member) =
+                    (&self.nodes[*other], budget.participation.member(id).unwrap());
                 node.suspected
                     && member.suspected
-                    && node.leaving.is_none()
+                    && node.terminating.is_none()
                     && outdated.contains(&id)
                     && budget.allows(id).is_ok()
             });
@@ -461,14 +467,14 @@ impl World {
 
     fn end(&mut self, at: usize) {
         let after = self.random.random_range(0..4) * TICK_MS;
-        self.nodes[at].leaving.get_or_insert(self.now + after);
+        self.nodes[at].terminating.get_or_insert(self.now + after);
     }
 
     /// Does what was decided, perhaps from an older look.
     fn remove(&mut self, removal: &Removal) -> Result<(), Failure> {
         let Removal { at, uid, allowance, looked, ref late } = *removal;
         let node = &self.nodes[at];
-        if node.uid != uid || node.leaving.is_some() {
+        if node.uid != uid || node.terminating.is_some() {
             return Ok(());
         }
         let (voted, ready) = (self.connected(at), node.ready_since.is_some());
@@ -534,7 +540,7 @@ impl World {
         let all_settled = (0..self.nodes.len()).all(|at| {
             let node = &self.nodes[at];
             let since = node.ready_since.map_or(0, |since| self.now - since);
-            self.votes(at) && node.restarts == 0 && since >= LEAST_MS && node.leaving.is_none()
+            self.votes(at) && node.restarts == 0 && since >= LEAST_MS && node.terminating.is_none()
         });
         self.clean_start = all_settled && self.outdated().is_empty();
         // No operator takes evidence away. A person deletes the pod with the correction.
@@ -588,20 +594,21 @@ impl World {
     }
 
     fn turn(&mut self, other: &mut Option<Removal>) -> Result<(), Failure> {
-        let (roll, late) = self.look();
-        let removal = self.decide(&roll, late)?;
+        let (participation, late) = self.look();
+        let removal = self.decide(&participation, late)?;
         if let Some(old) = other.take().filter(|_| self.two_operators) {
             self.remove(&old)?;
         }
         if self.two_operators && self.random.random_bool(0.5) {
             // The other operator acts in the next turn, from what it sees now.
-            let (roll, late) = self.look();
-            *other = self.decide(&roll, late)?;
+            let (participation, late) = self.look();
+            *other = self.decide(&participation, late)?;
         }
         if let Some(removal) = removal {
             self.remove(&removal)?;
         }
-        self.known_head = roll.agreement.head.map_or(self.known_head, |head| head.sequence);
+        self.known_head =
+            participation.agreement.head.map_or(self.known_head, |head| head.sequence);
         Ok(())
     }
 }
@@ -653,8 +660,8 @@ fn live_through(seed: u64) -> Result<(), Failure> {
         let dead = tick > LAST_TICKS / 2 && world.nodes.iter().any(|node| node.dead);
         world.accepted = world.roster.quorum.f > 0 && (trusted <= world.roster.quorum.q || dead);
     }
-    let (roll, _) = world.look();
-    let denial = rollout::next(&world.budget(&roll), &world.outdated());
+    let (participation, _) = world.look();
+    let denial = rollout::next(&world.budget(&participation), &world.outdated());
     // With a chain that tolerates nobody, one that is away for good stops everything.
     let hopeless =
         world.roster.quorum.f == 0 && world.nodes.iter().any(|node| node.dead || node.suspected);

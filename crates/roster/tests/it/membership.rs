@@ -3,10 +3,13 @@
 //! be caught.
 
 use cretoai_roster::{
-    account::{Account, Answer, Heard, PodFacts, Role, Sighting},
-    membership::{Newcomer, Obstacle, Outlook, Task, Wanted, outlook},
+    membership::{
+        DesiredMembership, JoinCandidate, MembershipChange, PendingChanges, WaitReason,
+        pending_changes,
+    },
     mutants::{Mutant, plant},
-    roll,
+    participation,
+    report::{MemberObservation, PeerConnection, PodFacts, PollResponse, Role, SelfReport},
     roster::{Roster, Validator},
 };
 use cretoai_types::{FaultModel, Hash, NodeId, PublicKey, Quorum};
@@ -117,18 +120,19 @@ impl World {
         self.joined_voted |= joined.is_none_or(|voter| self.votes(voter));
     }
 
-    fn account(&self, voter: &Voter, pod: &Pod) -> Account {
+    fn report(&self, voter: &Voter, pod: &Pod) -> SelfReport {
         let votes = pod.key == voter.key;
         let hash = |sequence: u64| format!("h-{sequence}");
-        let hears =
-            self.validators.iter().filter(|other| other.id != voter.id).map(|other| Heard {
+        let peers = self.validators.iter().filter(|other| other.id != voter.id).map(|other| {
+            PeerConnection {
                 name: format!("prod-{}", other.ordinal),
                 connected: self.votes(other),
                 sequence: self.head,
-                ago_ms: Some(if self.votes(other) { 100 } else { 9_000 }),
-            });
+                last_seen_ms: Some(if self.votes(other) { 100 } else { 9_000 }),
+            }
+        });
         let suspected = self.validators.iter().filter(|other| other.suspected);
-        Account {
+        SelfReport {
             role: if votes { Role::Validator } else { Role::Learner },
             chain: Some(Hash::ZERO.to_string()),
             epoch: self.epoch,
@@ -140,7 +144,7 @@ impl World {
                 .map(|sequence| (sequence, hash(sequence)))
                 .collect(),
             suspected: suspected.map(|other| format!("prod-{}", other.ordinal)).collect(),
-            hears: hears.collect(),
+            peers: peers.collect(),
             storage_low: false,
             history: Default::default(),
             ready: votes && self.lives(),
@@ -149,7 +153,7 @@ impl World {
         }
     }
 
-    fn look(&self) -> Outlook {
+    fn look(&self) -> PendingChanges {
         let roster = Roster {
             chain: Hash::ZERO,
             validators: self
@@ -165,67 +169,75 @@ impl World {
             quorum: self.quorum(),
             protocol: cretoai_types::PROTOCOL_3,
         };
-        let sighting = |voter: &Voter| {
+        let observation = |voter: &Voter| {
             let pod = self.pods.get(&voter.ordinal);
             let up = pod.filter(|pod| pod.up);
             let facts =
                 PodFacts { running: up.is_some(), ready: up.is_some(), ..PodFacts::default() };
-            let answer = up.map(|pod| Answer::Account(Box::new(self.account(voter, pod))));
-            (voter.id, Sighting { pod: pod.map(|_| facts), answer, ..Sighting::default() })
+            let response = up.map(|pod| PollResponse::Report(Box::new(self.report(voter, pod))));
+            (
+                voter.id,
+                MemberObservation {
+                    pod: pod.map(|_| facts),
+                    response,
+                    ..MemberObservation::default()
+                },
+            )
         };
-        let roll = roll::call(&roster, &self.validators.iter().map(sighting).collect());
+        let participation =
+            participation::evaluate(&roster, &self.validators.iter().map(observation).collect());
         let known = |pod: &Pod| self.validators.iter().any(|voter| voter.key == pod.key);
-        let newcomers = self
+        let joining_nodes = self
             .pods
             .iter()
             .filter(|(_, pod)| pod.up && !known(pod))
             .map(|(ordinal, pod)| {
                 let epoch = (pod.sequence > 0).then_some(self.epoch);
-                (*ordinal, Newcomer { key: key(pod.key), epoch, sequence: pod.sequence })
+                (*ordinal, JoinCandidate { key: key(pod.key), epoch, sequence: pod.sequence })
             })
             .collect();
-        let wanted = Wanted {
+        let desired = DesiredMembership {
             count: self.count,
             epoch: self.epoch,
             joined: self.joined,
-            newcomers: &newcomers,
+            joining_nodes: &joining_nodes,
             replaces: self.replaces,
             replaces_suspects: false,
             signing: None,
             is_shared: false,
             expels: None,
         };
-        outlook(&roll, &wanted)
+        pending_changes(&participation, &desired)
     }
 
     /// The chain executes an order.
-    fn execute(&mut self, task: Task) {
+    fn execute(&mut self, task: MembershipChange) {
         self.epoch += 1;
         self.joined = None;
         self.joined_voted = true;
         match task {
-            Task::Add(ordinal) => {
+            MembershipChange::Add(ordinal) => {
                 let id = NodeId(self.next_id);
                 self.next_id += 1;
                 let key = self.pods[&ordinal].key;
                 self.validators.push(Voter { id, ordinal, key, suspected: false });
                 (self.joined, self.joined_voted) = (Some(id), false);
             }
-            Task::Replace(id, ordinal) => {
+            MembershipChange::Replace(id, ordinal) => {
                 let key = self.pods[&ordinal].key;
                 let voter = self.validators.iter_mut().find(|voter| voter.id == id).unwrap();
                 voter.key = key;
             }
-            Task::Remove(id) => self.validators.retain(|voter| voter.id != id),
+            MembershipChange::Remove(id) => self.validators.retain(|voter| voter.id != id),
         }
     }
 
     /// Compares an order with the truth that it was made from.
-    fn check(&self, task: Task) -> Result<(), Failure> {
+    fn check(&self, task: MembershipChange) -> Result<(), Failure> {
         let (goes, joins) = match task {
-            Task::Add(ordinal) => (None, Some(ordinal)),
-            Task::Replace(id, ordinal) => (Some(id), Some(ordinal)),
-            Task::Remove(id) => (Some(id), None),
+            MembershipChange::Add(ordinal) => (None, Some(ordinal)),
+            MembershipChange::Replace(id, ordinal) => (Some(id), Some(ordinal)),
+            MembershipChange::Remove(id) => (Some(id), None),
         };
         if let Some(ordinal) = joins {
             let pod = self.pods.get(&ordinal).filter(|pod| pod.up);
@@ -236,7 +248,7 @@ impl World {
         }
         let joined = self.validators.iter().find(|voter| Some(voter.id) == self.joined);
         let takes_part = self.joined_voted || joined.is_some_and(|voter| self.votes(voter));
-        if matches!(task, Task::Add(_)) && !takes_part {
+        if matches!(task, MembershipChange::Add(_)) && !takes_part {
             return Err(format!("{task:?} although {:?} has never voted", self.joined));
         }
         let stay = || self.validators.iter().filter(|voter| Some(voter.id) != goes);
@@ -292,7 +304,7 @@ fn live_through(seed: u64) -> Result<(), Failure> {
             if world.lives() {
                 world.execute(task);
                 // The newest validator may fail as it joins.
-                if let Task::Add(ordinal) = task
+                if let MembershipChange::Add(ordinal) = task
                     && random.random_bool(0.3)
                 {
                     world.pods.get_mut(&ordinal).unwrap().up = false;
@@ -346,19 +358,19 @@ fn each_planted_breakage_is_caught() {
 fn four_become_three_only_while_the_three_take_part() {
     let mut world = World::of(4);
     world.count = 3;
-    assert_eq!(world.look().order, Some(Task::Remove(NodeId(3))));
+    assert_eq!(world.look().order, Some(MembershipChange::Remove(NodeId(3))));
     world.pods.get_mut(&1).unwrap().up = false;
     let look = world.look();
     assert_eq!(look.order, None);
-    let (task, obstacle) = &look.waits[0];
-    assert_eq!(*task, Task::Remove(NodeId(3)));
-    assert!(obstacle.blocks(), "{obstacle}");
-    let told = obstacle.to_string();
+    let (task, wait_reason) = &look.waits[0];
+    assert_eq!(*task, MembershipChange::Remove(NodeId(3)));
+    assert!(wait_reason.blocks(), "{wait_reason}");
+    let told = wait_reason.to_string();
     assert!(told.contains("3 of 3") && told.contains("prod-1 (Down"), "{told}");
     // The one that leaves is the one that is away: nothing is lost.
     world.pods.get_mut(&1).unwrap().up = true;
     world.pods.get_mut(&3).unwrap().up = false;
-    assert_eq!(world.look().order, Some(Task::Remove(NodeId(3))));
+    assert_eq!(world.look().order, Some(MembershipChange::Remove(NodeId(3))));
 }
 
 #[test]
@@ -368,7 +380,7 @@ fn an_absent_surplus_validator_leaves_first_where_the_highest_one_cannot() {
     for ordinal in [4, 5] {
         world.pods.get_mut(&ordinal).unwrap().up = false;
     }
-    assert_eq!(world.look().order, Some(Task::Remove(NodeId(5))));
+    assert_eq!(world.look().order, Some(MembershipChange::Remove(NodeId(5))));
 }
 
 #[test]
@@ -378,11 +390,18 @@ fn a_lost_volume_is_replaced_first_and_only_where_that_is_allowed() {
     let (lost, new) = (world.fresh(), world.fresh());
     world.pods.insert(2, Pod { sequence: 1_000, ..lost });
     world.pods.insert(4, Pod { sequence: 1_000, ..new });
-    assert_eq!(world.look().order, Some(Task::Replace(NodeId(2), 2)));
+    assert_eq!(world.look().order, Some(MembershipChange::Replace(NodeId(2), 2)));
     world.replaces = false;
     let look = world.look();
-    assert_eq!(look.order, Some(Task::Add(4)), "three and the fifth are a quorum of five");
-    assert_eq!(look.waits, vec![(Task::Replace(NodeId(2), 2), Obstacle::ByHand)]);
+    assert_eq!(
+        look.order,
+        Some(MembershipChange::Add(4)),
+        "three and the fifth are a quorum of five"
+    );
+    assert_eq!(
+        look.waits,
+        vec![(MembershipChange::Replace(NodeId(2), 2), WaitReason::NeedsManualReplacement)]
+    );
 }
 
 #[test]
@@ -392,16 +411,19 @@ fn a_node_joins_once_it_follows_and_the_one_before_takes_part() {
     world.tick();
     let look = world.look();
     assert_eq!(look.order, None);
-    assert!(matches!(look.waits[0], (Task::Add(4), Obstacle::Behind { .. })), "{look:?}");
+    assert!(
+        matches!(look.waits[0], (MembershipChange::Add(4), WaitReason::Behind { .. })),
+        "{look:?}"
+    );
     for _ in 0..10 {
         world.tick();
     }
-    assert_eq!(world.look().order, Some(Task::Add(4)));
-    world.execute(Task::Add(4));
+    assert_eq!(world.look().order, Some(MembershipChange::Add(4)));
+    world.execute(MembershipChange::Add(4));
     world.pods.get_mut(&4).unwrap().up = false;
     let look = world.look();
     assert_eq!(look.order, None);
-    assert_eq!(look.waits, vec![(Task::Add(5), Obstacle::Joining("prod-4".into()))]);
+    assert_eq!(look.waits, vec![(MembershipChange::Add(5), WaitReason::Joining("prod-4".into()))]);
     world.pods.get_mut(&4).unwrap().up = true;
-    assert_eq!(world.look().order, Some(Task::Add(5)));
+    assert_eq!(world.look().order, Some(MembershipChange::Add(5)));
 }

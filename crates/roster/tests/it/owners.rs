@@ -2,11 +2,16 @@
 //! they hear from the others.
 
 use cretoai_roster::{
-    account::{Account, Answer, Heard, History, PodFacts, Role, Sighting},
     budget::{Allowance, Budget, Denial, LEAST_MS},
-    membership::{Newcomer, Obstacle, Outlook, Task, Wanted, backfilling, outlook},
+    membership::{
+        DesiredMembership, JoinCandidate, MembershipChange, PendingChanges, WaitReason,
+        backfilling, pending_changes,
+    },
     mutants::{Mutant, is_caught},
-    roll::{self, MemberState, RollCall},
+    participation::{self, MemberState, Participation},
+    report::{
+        History, MemberObservation, PeerConnection, PodFacts, PollResponse, Role, SelfReport,
+    },
     roster::Roster,
 };
 use cretoai_types::{AdminPolicy, Genesis, GenesisMember, NodeId, PublicKey, Signature};
@@ -25,7 +30,7 @@ fn since(first: u64) -> History {
 /// The owner alice, whose nodes hear all others.
 struct Alice {
     roster: Roster,
-    accounts: BTreeMap<NodeId, Account>,
+    reports: BTreeMap<NodeId, SelfReport>,
 }
 
 impl Alice {
@@ -40,7 +45,7 @@ impl Alice {
         let genesis = Genesis::new("trade", AdminPolicy::one(key(200)), members, 0);
         let ordinal = |name: &str| name.strip_prefix("alice-")?.parse().ok();
         let roster = Roster::of_epoch(genesis.chain_id(), &genesis.validators(), ordinal);
-        let account = |own: &str| Account {
+        let report = |own: &str| SelfReport {
             role: Role::Validator,
             chain: Some(roster.chain.to_string()),
             epoch: 0,
@@ -50,12 +55,12 @@ impl Alice {
             chain_hash: "h-100".into(),
             recent: vec![(100, "h-100".into())],
             suspected: Vec::new(),
-            hears: (roster.validators.iter().filter(|one| one.name != own))
-                .map(|one| Heard {
+            peers: (roster.validators.iter().filter(|one| one.name != own))
+                .map(|one| PeerConnection {
                     name: one.name.clone(),
                     connected: true,
                     sequence: 100,
-                    ago_ms: Some(100),
+                    last_seen_ms: Some(100),
                 })
                 .collect(),
             storage_low: false,
@@ -65,42 +70,42 @@ impl Alice {
             version: "1".into(),
         };
         let ours = roster.validators.iter().filter(|one| one.ordinal.is_some());
-        let accounts = ours.map(|one| (one.id, account(&one.name))).collect();
-        Self { roster, accounts }
+        let reports = ours.map(|one| (one.id, report(&one.name))).collect();
+        Self { roster, reports }
     }
 
     /// Makes this member silent for all of our nodes.
     fn lose(&mut self, name: &str) {
-        for heard in self.accounts.values_mut().flat_map(|account| &mut account.hears) {
+        for heard in self.reports.values_mut().flat_map(|report| &mut report.peers) {
             if heard.name == name {
-                heard.ago_ms = Some(5_000);
+                heard.last_seen_ms = Some(5_000);
             }
         }
     }
 
-    fn roll(&self) -> RollCall {
+    fn participation(&self) -> Participation {
         let pod = PodFacts {
             running: true,
             ready: true,
-            made_ms: Some(0),
+            created_ms: Some(0),
             ready_since_ms: Some(1_000),
             ..PodFacts::default()
         };
-        let sighting = |account: &Account| Sighting {
+        let observation = |report: &SelfReport| MemberObservation {
             pod: Some(pod.clone()),
-            answer: Some(Answer::Account(Box::new(account.clone()))),
-            ..Sighting::default()
+            response: Some(PollResponse::Report(Box::new(report.clone()))),
+            ..MemberObservation::default()
         };
-        let seen = self.accounts.iter().map(|(id, account)| (*id, sighting(account)));
-        roll::call(&self.roster, &seen.collect())
+        let seen = self.reports.iter().map(|(id, report)| (*id, observation(report)));
+        participation::evaluate(&self.roster, &seen.collect())
     }
 
     fn allows(&self, id: u32) -> Result<Allowance, Denial> {
-        let roll = self.roll();
+        let participation = self.participation();
         let (now_ms, known_head) = (NOW, 100);
         Budget {
-            roll: &roll,
-            born: true,
+            participation: &participation,
+            bootstrapped: true,
             now_ms,
             known_head,
             accepted: false,
@@ -112,15 +117,15 @@ impl Alice {
 
 const FOUR: [&str; 4] = ["alice-0", "bob-0", "carol-0", "dave-0"];
 
-static NOBODY: BTreeMap<usize, Newcomer> = BTreeMap::new();
+static NOBODY: BTreeMap<usize, JoinCandidate> = BTreeMap::new();
 
 /// So many validators of ours in a chain of several owners.
-fn ours(count: usize) -> Wanted<'static> {
-    Wanted {
+fn ours(count: usize) -> DesiredMembership<'static> {
+    DesiredMembership {
         count,
         epoch: 0,
         joined: None,
-        newcomers: &NOBODY,
+        joining_nodes: &NOBODY,
         replaces: true,
         replaces_suspects: true,
         signing: None,
@@ -132,22 +137,22 @@ fn ours(count: usize) -> Wanted<'static> {
 #[test]
 fn the_others_take_part_while_a_node_of_ours_hears_them() {
     let mut alice = Alice::of(&FOUR);
-    let roll = alice.roll();
-    assert_eq!((roll.participating(), roll.ours().count()), (4, 1));
-    assert_eq!(roll.agreement.head.as_ref().map(|head| head.sequence), Some(100));
-    assert!(roll.members.iter().all(roll::Member::votes));
+    let participation = alice.participation();
+    assert_eq!((participation.participating(), participation.ours().count()), (4, 1));
+    assert_eq!(participation.agreement.head.as_ref().map(|head| head.sequence), Some(100));
+    assert!(participation.members.iter().all(participation::Member::votes));
 
     alice.lose("dave-0");
-    let roll = alice.roll();
-    assert_eq!(roll.participating(), 3);
-    let dave = roll.member(NodeId(3)).unwrap();
+    let participation = alice.participation();
+    assert_eq!(participation.participating(), 3);
+    let dave = participation.member(NodeId(3)).unwrap();
     assert_eq!(dave.state, MemberState::Unreachable, "it may vote anyway");
-    assert!(roll.absent().join(", ").contains("dave-0 (Unreachable: it runs elsewhere"));
+    assert!(participation.absent().join(", ").contains("dave-0 (Unreachable: it runs elsewhere"));
 }
 
 #[test]
 fn one_node_alone_is_believed_only_where_ours_are_no_quorum() {
-    let needed = |members: &[&str]| Alice::of(members).roll().quorum.w;
+    let needed = |members: &[&str]| Alice::of(members).participation().quorum.w;
     assert_eq!(needed(&FOUR), 1);
     assert_eq!(needed(&["alice-0", "alice-1", "bob-0", "carol-0"]), 1);
     assert_eq!(needed(&["alice-0", "alice-1", "alice-2", "bob-0"]), 2);
@@ -167,57 +172,68 @@ fn our_pod_goes_only_while_the_others_are_a_quorum() {
 #[test]
 fn nobody_removes_the_members_of_another_owner_unless_that_one_is_to_leave() {
     let mut alice = Alice::of(&FOUR);
-    let outlook =
-        |alice: &Alice, expels: Option<&str>| outlook(&alice.roll(), &Wanted { expels, ..ours(1) });
-    assert_eq!(outlook(&alice, None), Outlook::default());
+    let pending_changes = |alice: &Alice, expels: Option<&str>| {
+        pending_changes(&alice.participation(), &DesiredMembership { expels, ..ours(1) })
+    };
+    assert_eq!(pending_changes(&alice, None), PendingChanges::default());
     alice.lose("dave-0");
-    let dave = Task::Remove(NodeId(3));
-    assert_eq!(outlook(&alice, Some("dave")).order, Some(dave));
+    let dave = MembershipChange::Remove(NodeId(3));
+    assert_eq!(pending_changes(&alice, Some("dave")).order, Some(dave));
     // Three validators all have to take part.
     alice.lose("carol-0");
-    let told = outlook(&alice, Some("dave"));
+    let told = pending_changes(&alice, Some("dave"));
     assert_eq!(told.order, None);
-    assert!(matches!(&told.waits[..], [(task, Obstacle::TooFew { .. })] if *task == dave));
+    assert!(matches!(&told.waits[..], [(task, WaitReason::TooFew { .. })] if *task == dave));
 }
 
 #[test]
 fn a_validator_of_somebody_else_leaves_the_chain_of_one_owner() {
     let alice = Alice::of(&["alice-0", "alice-1", "alice-2", "alice-3", "mallory-0"]);
-    let order = |is_shared: bool| outlook(&alice.roll(), &Wanted { is_shared, ..ours(4) }).order;
-    assert_eq!(order(false), Some(Task::Remove(NodeId(4))));
+    let order = |is_shared: bool| {
+        pending_changes(&alice.participation(), &DesiredMembership { is_shared, ..ours(4) }).order
+    };
+    assert_eq!(order(false), Some(MembershipChange::Remove(NodeId(4))));
     assert_eq!(order(true), None);
 }
 
 #[test]
 fn a_change_that_owners_are_signing_is_not_exchanged_for_another_one() {
-    let roll = Alice::of(&FOUR).roll();
-    let order = |signing: Option<Task>, second: u64| {
-        let newcomer = |ordinal, sequence| {
-            (ordinal, Newcomer { key: key(100 + ordinal), epoch: Some(0), sequence })
+    let participation = Alice::of(&FOUR).participation();
+    let order = |signing: Option<MembershipChange>, second: u64| {
+        let joining_node = |ordinal, sequence| {
+            (ordinal, JoinCandidate { key: key(100 + ordinal), epoch: Some(0), sequence })
         };
-        let newcomers = [newcomer(1, 100), newcomer(2, second)].into();
-        outlook(&roll, &Wanted { newcomers: &newcomers, signing, ..ours(3) }).order
+        let joining_nodes = [joining_node(1, 100), joining_node(2, second)].into();
+        pending_changes(
+            &participation,
+            &DesiredMembership { joining_nodes: &joining_nodes, signing, ..ours(3) },
+        )
+        .order
     };
-    assert_eq!(order(None, 100), Some(Task::Add(1)));
-    assert_eq!(order(Some(Task::Add(2)), 100), Some(Task::Add(2)));
-    assert_eq!(order(Some(Task::Add(2)), 1), None, "its node is behind for a moment");
-    assert_eq!(order(Some(Task::Add(3)), 100), Some(Task::Add(1)), "nobody wants that any more");
+    assert_eq!(order(None, 100), Some(MembershipChange::Add(1)));
+    assert_eq!(order(Some(MembershipChange::Add(2)), 100), Some(MembershipChange::Add(2)));
+    assert_eq!(order(Some(MembershipChange::Add(2)), 1), None, "its node is behind for a moment");
+    assert_eq!(
+        order(Some(MembershipChange::Add(3)), 100),
+        Some(MembershipChange::Add(1)),
+        "nobody wants that any more"
+    );
 }
 
 #[test]
 fn the_node_of_another_owner_makes_ours_neither_seem_behind_nor_gone() {
     let mut alice = Alice::of(&FOUR);
-    for heard in alice.accounts.values_mut().flat_map(|account| &mut account.hears) {
+    for heard in alice.reports.values_mut().flat_map(|report| &mut report.peers) {
         if heard.name == "bob-0" {
             heard.sequence = 1_000_000;
         }
     }
-    assert!(alice.roll().members.iter().all(roll::Member::votes));
+    assert!(alice.participation().members.iter().all(participation::Member::votes));
 }
 
 #[test]
 fn an_owner_with_more_members_than_may_be_faulty_is_named() {
-    let dominant = |members: &[&str]| Alice::of(members).roll().dominant();
+    let dominant = |members: &[&str]| Alice::of(members).participation().dominant();
     assert!(dominant(&FOUR).is_empty());
     assert_eq!(dominant(&["alice-0", "bob-0", "bob-1", "carol-0"]), ["bob with 2"]);
     let three = ["alice-0", "bob-0", "carol-0"];
@@ -233,13 +249,14 @@ fn no_validator_leaves_with_records_that_another_still_copies() {
         let leaves = |backfilling: &[u32], is_absent: bool| {
             let mut alice = Alice::of(&["alice-0", "alice-1", "alice-2", "alice-3", "alice-4"]);
             for id in backfilling {
-                alice.accounts.get_mut(&NodeId(*id)).unwrap().history.backfill_percent = Some(40);
+                alice.reports.get_mut(&NodeId(*id)).unwrap().history.backfill_percent = Some(40);
             }
             if is_absent {
-                alice.accounts.remove(&NodeId(4));
+                alice.reports.remove(&NodeId(4));
                 alice.lose("alice-4");
             }
-            outlook(&alice.roll(), &ours(4)).order == Some(Task::Remove(NodeId(4)))
+            pending_changes(&alice.participation(), &ours(4)).order
+                == Some(MembershipChange::Remove(NodeId(4)))
         };
         assert!(leaves(&[], false) && leaves(&[4], false));
         assert!(!leaves(&[1], false));
@@ -252,31 +269,36 @@ fn no_validator_leaves_with_records_that_another_still_copies() {
 
 #[test]
 fn only_an_absent_or_byzantine_validator_whose_records_stay_leaves_during_a_backfill() {
-    let leaves = |others_first: u64, change: fn(&mut roll::Member)| {
-        let mut roll = Alice::of(&["alice-0", "alice-1", "alice-2", "alice-3", "alice-4"]).roll();
-        roll.members.iter_mut().for_each(|member| member.history = since(others_first));
-        roll.members[1].history.backfill_percent = Some(40);
-        roll.members[4].history = since(10);
-        change(&mut roll.members[4]);
-        backfilling(&roll, NodeId(4)).is_none()
+    let leaves = |others_first: u64, change: fn(&mut participation::Member)| {
+        let mut participation =
+            Alice::of(&["alice-0", "alice-1", "alice-2", "alice-3", "alice-4"]).participation();
+        participation.members.iter_mut().for_each(|member| member.history = since(others_first));
+        participation.members[1].history.backfill_percent = Some(40);
+        participation.members[4].history = since(10);
+        change(&mut participation.members[4]);
+        backfilling(&participation, NodeId(4)).is_none()
     };
     for (others_first, expected) in [(10, true), (11, false)] {
         assert_eq!(leaves(others_first, |it| it.state = MemberState::Down), expected);
         assert_eq!(leaves(others_first, |it| it.suspected = true), expected);
     }
     assert!(!leaves(10, |it| {
-        let account = it.account.as_mut().unwrap();
-        (account.ready, account.storage_low) = (false, true);
+        let report = it.report.as_mut().unwrap();
+        (report.ready, report.storage_low) = (false, true);
     }));
 }
 
 #[test]
 fn validator_with_the_only_copy_of_missing_records_stays() {
-    let mut roll = Alice::of(&["alice-0", "alice-1", "alice-2", "alice-3", "alice-4"]).roll();
-    roll.members[..4].iter_mut().for_each(|member| member.history = since(10));
-    assert_eq!(backfilling(&roll, NodeId(4)), None, "the others have pruned them");
-    roll.members[1].history.is_truncated = true;
-    assert_eq!(backfilling(&roll, NodeId(4)), Some(Obstacle::OnlyCopy("alice-4".into())));
-    roll.members[2].history = since(1);
-    assert_eq!(backfilling(&roll, NodeId(4)), None);
+    let mut participation =
+        Alice::of(&["alice-0", "alice-1", "alice-2", "alice-3", "alice-4"]).participation();
+    participation.members[..4].iter_mut().for_each(|member| member.history = since(10));
+    assert_eq!(backfilling(&participation, NodeId(4)), None, "the others have pruned them");
+    participation.members[1].history.is_truncated = true;
+    assert_eq!(
+        backfilling(&participation, NodeId(4)),
+        Some(WaitReason::OnlyCopy("alice-4".into()))
+    );
+    participation.members[2].history = since(1);
+    assert_eq!(backfilling(&participation, NodeId(4)), None);
 }

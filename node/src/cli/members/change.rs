@@ -8,8 +8,8 @@ use super::survey::Survey;
 use anyhow::{Context, Result, bail, ensure};
 use cretoai_control::keys::SecretKey;
 use cretoai_roster::{
-    membership::{Newcomer, Obstacle, Task, Wanted, outlook},
-    roll::RollCall,
+    membership::{DesiredMembership, JoinCandidate, MembershipChange, WaitReason, pending_changes},
+    participation::Participation,
 };
 use cretoai_types::{Change, Hash};
 use std::{collections::BTreeMap, time::Duration};
@@ -53,7 +53,7 @@ struct Driver<'a> {
 }
 
 /// Why the chain cannot decide a change now.
-fn without_quorum(roll: &RollCall) -> Option<Progress> {
+fn without_quorum(roll: &Participation) -> Option<Progress> {
     let (votes, needed) = (roll.members.iter().filter(|one| one.votes()).count(), roll.quorum.q);
     let why = format!("only {votes} validators participate, and {needed} have to decide it");
     (votes < needed).then(|| Progress::Refused([vec![why], roll.absent()].concat().join("; ")))
@@ -69,31 +69,31 @@ impl Driver<'_> {
     fn obstacle(
         &self,
         survey: &Survey<'_>,
-        task: Task,
-        (count, newcomers): (usize, &BTreeMap<usize, Newcomer>),
+        task: MembershipChange,
+        (count, newcomers): (usize, &BTreeMap<usize, JoinCandidate>),
     ) -> Option<Progress> {
         let (roll, validators) = (survey.roll_call(self.name), &survey.epoch.validators);
         let joined = validators.members.iter().find(|member| member.since == validators.epoch);
-        let wanted = Wanted {
+        let wanted = DesiredMembership {
             count,
             epoch: validators.epoch.0,
             joined: joined.filter(|_| validators.epoch.0 > 0).map(|member| member.id),
-            newcomers,
+            joining_nodes: newcomers,
             replaces: true,
             replaces_suspects: true,
             signing: None,
             is_shared: false,
             expels: None,
         };
-        let outlook = outlook(&roll, &wanted);
-        let found = outlook.waits.into_iter().find(|(waiting, _)| *waiting == task);
+        let pending_changes = pending_changes(&roll, &wanted);
+        let found = pending_changes.waits.into_iter().find(|(waiting, _)| *waiting == task);
         without_quorum(&roll).or(match found.map(|(_, obstacle)| obstacle) {
-            Some(Obstacle::OnlyCopy(name)) => Some(Progress::Refused(format!(
+            Some(WaitReason::OnlyCopy(name)) => Some(Progress::Refused(format!(
                 "only {name} has the oldest records; first replace a validator that lacks them"
             ))),
             Some(obstacle) if obstacle.blocks() => Some(Progress::Refused(obstacle.to_string())),
             Some(obstacle) => Some(Progress::Waiting(obstacle.to_string())),
-            None if outlook.order == Some(task) => None,
+            None if pending_changes.order == Some(task) => None,
             None => Some(Progress::Waiting("another change comes first".into())),
         })
     }
@@ -138,11 +138,11 @@ impl Driver<'_> {
             "key {key} was used before, and never votes again"
         );
         let (task, ordinal) = match (self.goal, member) {
-            (Goal::Add(_), None) => (Task::Add(count), count),
+            (Goal::Add(_), None) => (MembershipChange::Add(count), count),
             (Goal::Add(_), Some(_)) => {
                 bail!("{name} is a validator with another key; use `replace`")
             }
-            (_, Some(member)) => (Task::Replace(member.id, count - 1), count - 1),
+            (_, Some(member)) => (MembershipChange::Replace(member.id, count - 1), count - 1),
             (_, None) => bail!("there is no validator {name}; use `add`, or see `members list`"),
         };
         let Some(node) = survey.node(key) else {
@@ -151,7 +151,7 @@ impl Driver<'_> {
         let status = &node.report.status;
         ensure!(status.name == name, "the node with key {key} has node.id {:?}", status.name);
         let epoch = status.chain_id.as_ref().map(|_| status.epoch);
-        let newcomer = Newcomer { key: node.key.clone(), epoch, sequence: status.sequence };
+        let newcomer = JoinCandidate { key: node.key.clone(), epoch, sequence: status.sequence };
         let obstacle = self.obstacle(survey, task, (ordinal + 1, &[(ordinal, newcomer)].into()));
         if let Some(refusal @ Progress::Refused(_)) = obstacle {
             return Ok(refusal);
@@ -164,7 +164,7 @@ impl Driver<'_> {
         }
         let (key, admin) = (node.key.clone(), self.admin);
         let change = match task {
-            Task::Replace(id, _) => Change::Replace { id, key },
+            MembershipChange::Replace(id, _) => Change::Replace { id, key },
             _ => Change::Add { name: name.to_owned(), key },
         };
         let submit = async || {
@@ -189,7 +189,9 @@ impl Driver<'_> {
         };
         ensure!(count > 1, "{name} is the last validator");
         let (id, nobody) = (member.id, BTreeMap::new());
-        if let Some(obstacle) = self.obstacle(survey, Task::Remove(id), (count - 1, &nobody)) {
+        if let Some(obstacle) =
+            self.obstacle(survey, MembershipChange::Remove(id), (count - 1, &nobody))
+        {
             return Ok(obstacle);
         }
         Ok(self

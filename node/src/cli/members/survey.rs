@@ -12,9 +12,9 @@ use cretoai_control::{
     report::NodeReport,
 };
 use cretoai_roster::{
-    account::{Account, Answer, PodFacts, Sighting},
     epoch::ProvenEpoch,
-    roll::{self, RollCall},
+    participation::{self, Participation},
+    report::{MemberObservation, PodFacts, PollResponse, SelfReport},
     roster::Roster,
 };
 use cretoai_types::{
@@ -94,7 +94,7 @@ impl<'a> Survey<'a> {
     }
 
     /// How each validator stands. The one named `last` has the highest ordinal.
-    pub(super) fn roll_call(&self, last: &str) -> RollCall {
+    pub(super) fn roll_call(&self, last: &str) -> Participation {
         let validators = &self.epoch.validators;
         let mut names: Vec<&str> = validators.members.iter().map(|member| &*member.name).collect();
         names.sort_by_key(|name| *name == last);
@@ -103,15 +103,21 @@ impl<'a> Survey<'a> {
             let answer = match self.node(member.key.fingerprint()) {
                 Some(Node { report, .. }) => {
                     let account =
-                        Account { history: history(report), ..from_status(&report.status) };
-                    Answer::Account(Box::new(account))
+                        SelfReport { history: history(report), ..from_status(&report.status) };
+                    PollResponse::Report(Box::new(account))
                 }
-                None => Answer::Silent("no node with its key responds".into()),
+                None => PollResponse::Silent("no node with its key responds".into()),
             };
             let pod = Some(PodFacts { running: true, ..PodFacts::default() });
-            (member.id, Sighting { pod, answer: Some(answer), ..Sighting::default() })
+            (
+                member.id,
+                MemberObservation { pod, response: Some(answer), ..MemberObservation::default() },
+            )
         });
-        roll::call(&Roster::of_epoch(self.epoch.chain, validators, ordinal), &sightings.collect())
+        participation::evaluate(
+            &Roster::of_epoch(self.epoch.chain, validators, ordinal),
+            &sightings.collect(),
+        )
     }
 
     /// Returns the only caller that most of the validators serve, unless they serve everybody.

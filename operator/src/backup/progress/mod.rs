@@ -107,7 +107,7 @@ pub struct Removed {
 impl Removed {
     /// A sentence for the status, if outdated backups stay.
     #[must_use]
-    pub fn trouble(&self) -> Option<String> {
+    pub fn failure(&self) -> Option<String> {
         let why = self.failure.as_ref().or(self.warning.as_ref())?;
         Some(shorten(&format!("the backup is verified, but outdated ones were not removed: {why}")))
     }

@@ -47,7 +47,7 @@ fn completed_means_verified() {
     let Next::Complete { checked, .. } = next(Some(Run::Succeeded(pruned.into()))) else {
         panic!("it is verified")
     };
-    assert_eq!((checked.pruned.trouble(), checked.pruned.backups), (None, vec!["old".to_owned()]));
+    assert_eq!((checked.pruned.failure(), checked.pruned.backups), (None, vec!["old".to_owned()]));
 }
 
 #[test]
@@ -60,7 +60,7 @@ fn a_bucket_that_lets_nobody_remove_backups_has_verified_ones() {
     else {
         panic!("it is verified")
     };
-    let told = checked.pruned.trouble().unwrap();
+    let told = checked.pruned.failure().unwrap();
     assert!(told.contains("verified") && told.contains("403"), "{told}");
 }
 

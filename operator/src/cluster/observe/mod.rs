@@ -46,7 +46,7 @@ use kube::{
     core::DeserializeGuard,
 };
 use nodes::{ask, regain};
-use objects::{read_admin_key, read_foreign_pod, read_pod, read_volume, trouble};
+use objects::{failure, read_admin_key, read_foreign_pod, read_pod, read_volume};
 use serde::de::DeserializeOwned;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -187,7 +187,7 @@ pub async fn observe(
     for pod in view.pods.values_mut() {
         let hindrance = told.remove(&pod.name);
         let told = hindrance.map(|why| format!("its container does not start: {why}"));
-        pod.trouble = pod.trouble.take().or(told);
+        pod.failure = pod.failure.take().or(told);
     }
     let waits = |at: &usize| view.volumes.get(at).is_some_and(|volume| volume.pending);
     if view.pods.iter().any(|(ordinal, pod)| !pod.running && waits(ordinal)) {
@@ -199,8 +199,8 @@ pub async fn observe(
             let Some(why) = told.remove(&volume.uid) else { continue };
             volume.provisioning_failure = Some(why.clone());
             let why = format!("its volume claim {} gets no volume: {why}", volume.name);
-            let all: Vec<String> = pod.trouble.take().into_iter().chain([why]).collect();
-            pod.trouble = Some(all.join("; "));
+            let all: Vec<String> = pod.failure.take().into_iter().chain([why]).collect();
+            pod.failure = Some(all.join("; "));
         }
     }
     if let Some(uid) = &stateful_set
@@ -331,7 +331,7 @@ async fn gateway_trouble(
     }
     let pods: Api<KubePod> = Api::namespaced(client.clone(), &names.namespace);
     let pods = pods.list(&labelled(&resources::gateway_selector(names))).await?.items;
-    let told = pods.iter().filter_map(|pod| Some((pod.name_any(), trouble(pod)?)));
+    let told = pods.iter().filter_map(|pod| Some((pod.name_any(), failure(pod)?)));
     let mut told: BTreeMap<String, String> = told.collect();
     if told.is_empty() {
         told = hindrances(client, &names.namespace, &pods, now).await;

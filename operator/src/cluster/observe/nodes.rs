@@ -16,8 +16,8 @@ use cretoai_control::{
     keys::MlDsa87,
     report::StorageStatus,
 };
-use cretoai_roster::account::History;
 use cretoai_roster::epoch::ProvenEpoch;
+use cretoai_roster::report::History;
 use cretoai_types::PublicKey;
 use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
 use k8s_openapi::{

@@ -235,13 +235,13 @@ pub(super) fn read_pod(
         revision: pod.labels().get("controller-revision-hash").cloned(),
         running,
         ready: ready.is_some(),
-        leaving: pod.metadata.deletion_timestamp.is_some(),
-        leaving_ms: pod.metadata.deletion_timestamp.as_ref().and_then(unix_ms),
+        terminating: pod.metadata.deletion_timestamp.is_some(),
+        deletion_deadline_ms: pod.metadata.deletion_timestamp.as_ref().and_then(unix_ms),
         finalizers: pod.finalizers().to_vec(),
         rejoin_at: pod.annotations().get(cretoai_crds::REJOIN_AT).and_then(|it| it.parse().ok()),
         // That of another container keeps no node from voting.
-        trouble: trouble(pod).filter(|_| !running || phase == Some("Failed")),
-        made_ms: pod.metadata.creation_timestamp.as_ref().and_then(unix_ms),
+        failure: failure(pod).filter(|_| !running || phase == Some("Failed")),
+        created_ms: pod.metadata.creation_timestamp.as_ref().and_then(unix_ms),
         ready_since_ms: ready.and_then(|ready| unix_ms(ready.last_transition_time.as_ref()?)),
         restarts: node.map_or(0, |node| u32::try_from(node.restart_count).unwrap_or_default()),
         host: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()),
@@ -281,7 +281,7 @@ fn ending(ended: &ContainerStateTerminated) -> String {
 }
 
 /// A pod's fault, as Kubernetes tells it: its container waits or ended, or no host takes it.
-pub(super) fn trouble(pod: &KubePod) -> Option<String> {
+pub(super) fn failure(pod: &KubePod) -> Option<String> {
     let status = pod.status.as_ref()?;
     let containers = status.container_statuses.as_deref().unwrap_or_default();
     let of_container = containers.iter().find_map(|container| {

@@ -1,6 +1,6 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-use super::{objects::trouble, *};
+use super::{objects::failure, *};
 use crate::{
     cluster::view::{GenesisFound, Pod},
     names::{CLUSTER_UID, GENESIS_KEY, SEED_KEY, VALIDATORS},
@@ -270,7 +270,7 @@ fn a_container_that_a_webhook_added_says_nothing_about_the_node() {
         });
         let pod = serde_json::from_value(pod).unwrap();
         let (_, pod) = read_pod(&pod, &cluster(json!({"replicas": 4})), None).unwrap();
-        (pod.running, pod.restarts, pod.trouble.is_some())
+        (pod.running, pod.restarts, pod.failure.is_some())
     };
     assert_eq!(read(&crashes, &runs), (true, 1, false), "it votes, and is not free to go");
     assert_eq!(read(&runs, &crashes), (false, 1, true));
@@ -291,7 +291,7 @@ fn what_is_wrong_with_a_pod_is_told_in_a_sentence() {
         json!({"waiting": {"reason": "CrashLoopBackOff", "message": "back-off"}}),
         json!({"terminated": {"exitCode": 137}}),
     ));
-    let told = trouble(&waiting).unwrap();
+    let told = failure(&waiting).unwrap();
     assert!(
         told.contains("CrashLoopBackOff")
             && told.contains("137")
@@ -300,20 +300,20 @@ fn what_is_wrong_with_a_pod_is_told_in_a_sentence() {
     );
     let damaged = json!({"terminated": {"exitCode": 1, "message": "the store is damaged\n"}});
     let again = json!({"waiting": {"reason": "CrashLoopBackOff"}});
-    let told = trouble(&pod(container(again, damaged.clone()))).unwrap();
+    let told = failure(&pod(container(again, damaged.clone()))).unwrap();
     assert!(told.contains("exit code 1: the store is damaged; see `kubectl logs"), "{told}");
-    let told = trouble(&pod(container(damaged, json!({})))).unwrap();
+    let told = failure(&pod(container(damaged, json!({})))).unwrap();
     assert!(told.ends_with("exit code 1: the store is damaged)"), "{told}");
     let creating = json!({"waiting": {"reason": "ContainerCreating"}});
     let creating = pod(container(creating, json!({})));
-    assert_eq!(trouble(&creating), None);
+    assert_eq!(failure(&creating), None);
     let pending = pod(json!({"conditions": [
         {"type": "PodScheduled", "status": "False", "message": "0/1 nodes are available"},
     ]}));
-    assert!(trouble(&pending).unwrap().contains("0/1 nodes"));
+    assert!(failure(&pending).unwrap().contains("0/1 nodes"));
     let low = "The node was low on resource: ephemeral-storage";
     let evicted = pod(json!({"phase": "Failed", "reason": "Evicted", "message": low}));
-    assert!(trouble(&evicted).unwrap().contains(&format!("Evicted: {low}")));
+    assert!(failure(&evicted).unwrap().contains(&format!("Evicted: {low}")));
 }
 
 #[test]

@@ -8,7 +8,7 @@ use super::{
 use crate::{
     cluster::{
         identity::{ChainIdentity, Refusal},
-        members::{self, RollCall},
+        members::{self, Participation},
         preflight::{Preflight, preflight},
         repair,
         validate::Settings,
@@ -79,8 +79,8 @@ pub struct Assessment {
     /// Which chain its pods belong to.
     pub identity: Option<ChainIdentity>,
     /// The members, and whether each takes part.
-    pub roll: RollCall,
-    /// Whether there was a later epoch than that of `roll`, with other validators or keys.
+    pub participation: Participation,
+    /// Whether there was a later epoch than that of `participation`, with other validators or keys.
     pub lacks_epochs: bool,
     /// For how many milliseconds payloads have waited without a decision.
     pub waiting_ms: u64,
@@ -192,9 +192,9 @@ pub struct Assessment {
 impl Assessment {
     /// Whether a member's disk is below its reserve. One that has fallen behind for that reason
     /// does not say `storageLow`, so only the report of its volume shows it.
-    pub(crate) fn is_full(&self, member: &cretoai_roster::roll::Member) -> bool {
+    pub(crate) fn is_full(&self, member: &cretoai_roster::participation::Member) -> bool {
         let has_no_space = member.ordinal.is_some_and(|it| self.full_volumes.contains(&it));
-        member.account.as_ref().is_some_and(|it| it.storage_low || (!it.ready && has_no_space))
+        member.report.as_ref().is_some_and(|it| it.storage_low || (!it.ready && has_no_space))
     }
 
     /// The facts that do not depend on the steps. Planning adds the others.
@@ -205,13 +205,13 @@ impl Assessment {
         taken: Option<Refusal>,
         now_ms: u64,
     ) -> Self {
-        let roll = members::roll_call(view, now_ms);
-        let voters = roll.members.iter().filter(|member| member.votes());
+        let participation = members::evaluate_participation(view, now_ms);
+        let voters = participation.members.iter().filter(|member| member.votes());
         let drain = drain::assess(view, voters.map(|member| member.name.as_str()), now_ms);
         Self {
             stage: Stage::Bootstrapped,
             identity,
-            roll,
+            participation,
             lacks_epochs: view.lacks_epochs(),
             waiting_ms: view.waiting_ms(),
             time_ahead_ms: view.time_ahead_ms(),

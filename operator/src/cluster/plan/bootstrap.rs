@@ -4,7 +4,7 @@ use super::step::Step;
 use crate::{
     cluster::{
         identity::ChainIdentity,
-        members::RollCall,
+        members::Participation,
         preflight::Preflight,
         validate::control_address,
         view::{AdminKey, Attested, Report, View},
@@ -62,7 +62,7 @@ pub(super) enum Unborn {
 pub(super) fn attested(
     view: &View,
     identity: &ChainIdentity,
-    roll: &RollCall,
+    participation: &Participation,
     current: bool,
     preflight: Option<&Preflight>,
 ) -> Result<(PublicKey, Vec<GenesisMember>), Unborn> {
@@ -76,7 +76,7 @@ pub(super) fn attested(
         let volume_is_ours = view.volumes.get(&ordinal).is_some_and(|volume| {
             volume.cluster_uid.as_deref() == Some(identity.cluster_uid.as_str())
         });
-        let pod_is_current = view.pods.get(&ordinal).is_some_and(|pod| !pod.leaving);
+        let pod_is_current = view.pods.get(&ordinal).is_some_and(|pod| !pod.terminating);
         match view.reports.get(&ordinal) {
             Some(Report::Attested(Attested { key, possession, chain_id: None, .. }))
                 if volume_is_ours && pod_is_current =>
@@ -84,7 +84,7 @@ pub(super) fn attested(
                 members.push(GenesisMember { name, key: key.clone(), proof: possession.clone() });
             }
             _ => {
-                let why = roll
+                let why = participation
                     .at(ordinal)
                     .and_then(|member| member.message.as_ref())
                     .map(|why| format!(" ({why})"))

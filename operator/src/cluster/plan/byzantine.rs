@@ -12,8 +12,8 @@ use cretoai_crds::Byzantine;
 use cretoai_roster::{
     budget::{Allowance, Budget, Denial},
     epoch::ProvenEpoch,
-    membership::{Obstacle, backfilling},
-    roll::Member,
+    membership::{WaitReason, backfilling},
+    participation::Member,
 };
 
 /// Why a validator that broke the protocol is not replaced now.
@@ -24,7 +24,7 @@ enum Waits {
     Denied(#[from] Denial),
     /// Its volume may hold records that another validator has not copied yet.
     #[error(transparent)]
-    History(Obstacle),
+    History(WaitReason),
     /// The pods of two members are never away at once.
     #[error("waiting until {0} has participated for long enough")]
     Returning(String),
@@ -69,8 +69,10 @@ pub(super) fn replacement(
         return None;
     }
     let mut waits = None;
-    let w = budget.roll.quorum.w;
-    for member in budget.roll.members.iter().filter(|member| is_proven(view, epoch, member, w)) {
+    let w = budget.participation.quorum.w;
+    for member in
+        budget.participation.members.iter().filter(|member| is_proven(view, epoch, member, w))
+    {
         const PROOF: &str = "because the chain holds proof that it violated the protocol";
         match may_go(budget, member) {
             Ok(()) => {
@@ -103,12 +105,12 @@ fn is_proven(view: &View, epoch: &ProvenEpoch, member: &Member, w: usize) -> boo
 }
 
 fn may_go(budget: &Budget<'_>, member: &Member) -> Result<(), Waits> {
-    let mut others = budget.roll.members.iter().filter(|other| other.id != member.id);
+    let mut others = budget.participation.members.iter().filter(|other| other.id != member.id);
     if let Some(other) = others.find(|other| budget.is_returning(other)) {
         return Err(Waits::Returning(other.name.clone()));
     }
-    if let Some(obstacle) = backfilling(budget.roll, member.id) {
-        return Err(Waits::History(obstacle));
+    if let Some(wait_reason) = backfilling(budget.participation, member.id) {
+        return Err(Waits::History(wait_reason));
     }
     match budget.allows(member.id)? {
         Allowance::QuorumStays => Ok(()),
@@ -119,7 +121,7 @@ fn may_go(budget: &Budget<'_>, member: &Member) -> Result<(), Waits> {
 
 fn step(view: &View, member: &Member) -> Option<Step> {
     let ordinal = member.ordinal?;
-    let pod = view.pods.get(&ordinal).filter(|pod| !pod.leaving)?;
+    let pod = view.pods.get(&ordinal).filter(|pod| !pod.terminating)?;
     let volume = view.volumes.get(&ordinal)?;
     Some(Step::ReplacePod {
         ordinal,

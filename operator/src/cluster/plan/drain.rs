@@ -50,8 +50,8 @@ pub(super) fn assess<'a>(
     if !cluster.drains() {
         return None;
     }
-    if let Some(obstacle) = unmet_precondition(view) {
-        return Some(Drain::Waiting(obstacle));
+    if let Some(wait_reason) = unmet_precondition(view) {
+        return Some(Drain::Waiting(wait_reason));
     }
     let archived = cluster.status.archive.as_ref().and_then(|archive| archive.sequence);
     let archived = archived.map_or(0, i64::unsigned_abs);

@@ -11,14 +11,14 @@
 use super::step::{Order, Ordered};
 use crate::{
     cluster::{
-        members::{Candidate, MemberState, RollCall},
+        members::{Candidate, MemberState, Participation},
         view::{Report, View},
     },
     nodes::Contact,
 };
 use cretoai_roster::{
     epoch::ProvenEpoch,
-    membership::{Obstacle, backfilling, too_few},
+    membership::{WaitReason, backfilling, too_few},
 };
 use cretoai_types::{Change, GenesisMember, Member, NodeId, PublicKey};
 
@@ -111,7 +111,7 @@ fn leaves(takers: Vec<Contact>, member: &Member) -> Wanted {
 pub(super) fn next(
     view: &View,
     epoch: &ProvenEpoch,
-    roll: &RollCall,
+    participation: &Participation,
     takers: &[Contact],
     joined: Option<NodeId>,
 ) -> Next {
@@ -152,11 +152,14 @@ pub(super) fn next(
         };
         // One that has to join again does not wait for itself.
         let last = joined.filter(|id| joins > 0 && goes != Some(*id));
-        let last = last.and_then(|id| roll.member(id)).filter(|last| !last.votes());
-        let joining = last.map(|last| Obstacle::Joining(last.name.clone()));
-        let history = || backfilling(roll, goes.filter(|_| joins == 0)?);
+        let last = last.and_then(|id| participation.member(id)).filter(|last| !last.votes());
+        let joining = last.map(|last| WaitReason::Joining(last.name.clone()));
+        let history = || backfilling(participation, goes.filter(|_| joins == 0)?);
         let lacks = || {
-            joining.or_else(|| too_few(roll, goes, joins)).or_else(history).map(|it| it.to_string())
+            joining
+                .or_else(|| too_few(participation, goes, joins))
+                .or_else(history)
+                .map(|it| it.to_string())
         };
         if let Some(why) = waits.or_else(lacks) {
             if next.waits.is_empty() {

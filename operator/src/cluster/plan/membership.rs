@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     cluster::{
-        members::{Candidate, MemberState, RollCall, candidates},
+        members::{Candidate, MemberState, Participation, candidates},
         validate::control_address,
         view::{AdminKey, GenesisFound, Newcomer, Report, View},
     },
@@ -27,7 +27,7 @@ use cretoai_crds::{Byzantine, LostVolume};
 use cretoai_roster::{
     budget::Budget,
     epoch::ProvenEpoch,
-    membership::{self, Obstacle, Outlook, Task, Wanted},
+    membership::{self, DesiredMembership, MembershipChange, PendingChanges, WaitReason},
 };
 use cretoai_types::{Change, Member, NodeId, SignedGenesis};
 use std::{collections::BTreeMap, sync::Arc};
@@ -68,30 +68,31 @@ pub(super) fn steps(
     genesis: &Arc<SignedGenesis>,
     budget: &Budget<'_>,
 ) -> (Vec<Step>, Membership) {
-    let (roll, now_ms) = (budget.roll, budget.now_ms);
+    let (participation, now_ms) = (budget.participation, budget.now_ms);
     let Some(epoch) = view.epoch.as_deref() else { return Default::default() };
     let mut steps = marks(view, epoch);
     let marked = steps.is_empty();
     steps.extend(rejoin::steps(view, &validators(view, epoch)));
-    let newcomers = newcomers(view);
+    let joining_nodes = joining_nodes(view);
     let remediation = &view.cluster.spec.remediation;
     let replaces = remediation.lost_volume == LostVolume::Replace;
     let replaces_suspects = remediation.byzantine == Byzantine::Replace;
     // Where a person decides, a new volume stays as it is. One whose key was a validator's is not
     // new: its node was away, and has to learn that its epoch ended.
-    let taught = newcomers.iter().filter(|(ordinal, (_, newcomer))| {
-        let member = roll.at(**ordinal);
+    let taught = joining_nodes.iter().filter(|(ordinal, (_, joining_node))| {
+        let member = participation.at(**ordinal);
         replaces
-            || view.is_spent(&newcomer.key)
+            || view.is_spent(&joining_node.key)
             || member.is_none_or(|member| replaces_suspects && member.suspected)
     });
-    steps.extend(teach(view, epoch, genesis, taught.map(|(_, newcomer)| newcomer), now_ms));
+    steps.extend(teach(view, epoch, genesis, taught.map(|(_, joining_node)| joining_node), now_ms));
     let number = epoch.validators.epoch;
-    let fresh = newcomers.iter().filter(|(_, (_, newcomer))| !view.is_spent(&newcomer.key));
-    let facts = fresh.map(|(ordinal, (_, newcomer))| {
-        let status = &newcomer.status;
-        let facts = membership::Newcomer {
-            key: newcomer.key.clone(),
+    let fresh =
+        joining_nodes.iter().filter(|(_, (_, joining_node))| !view.is_spent(&joining_node.key));
+    let facts = fresh.map(|(ordinal, (_, joining_node))| {
+        let status = &joining_node.status;
+        let facts = membership::JoinCandidate {
+            key: joining_node.key.clone(),
             epoch: status.chain_id.as_ref().map(|_| status.epoch),
             sequence: status.sequence,
         };
@@ -100,14 +101,14 @@ pub(super) fn steps(
     let opened_for = epoch.validators.members.iter().find(|member| member.since == number);
     let joined = opened_for.filter(|_| number.0 > 0).map(|member| member.id);
     let signing = orders::signing(view, epoch, now_ms);
-    let first = first_validator(view, epoch, &newcomers, replaces, signing);
+    let first = first_validator(view, epoch, &joining_nodes, replaces, signing);
     let is_first = first.is_some();
-    let mut outlook = first.unwrap_or_else(|| {
-        let wanted = Wanted {
+    let mut pending_changes = first.unwrap_or_else(|| {
+        let wanted = DesiredMembership {
             count: view.cluster.replicas,
             epoch: number.0,
             joined,
-            newcomers: &facts.collect(),
+            joining_nodes: &facts.collect(),
             replaces,
             replaces_suspects,
             signing,
@@ -115,27 +116,30 @@ pub(super) fn steps(
             is_shared: view.cluster.spec.members.is_some(),
             expels: owners::expelled(view, epoch),
         };
-        membership::outlook(roll, &wanted)
+        membership::pending_changes(participation, &wanted)
     });
     // A volume of somebody else holds up only the pods that would get it, and no other change.
     let places = view.places();
-    outlook.waits.retain(|(task, _)| !matches!(task, Task::Add(at) if *at >= places));
-    let candidates = candidates(view, roll, now_ms);
+    pending_changes
+        .waits
+        .retain(|(task, _)| !matches!(task, MembershipChange::Add(at) if *at >= places));
+    let candidates = candidates(view, participation, now_ms);
     let mut membership = Membership {
-        progress: progress(view, epoch, &candidates, &outlook),
-        blocked: outlook.order.is_none() && outlook.waits.iter().any(|(_, why)| why.blocks()),
+        progress: progress(view, epoch, &candidates, &pending_changes),
+        blocked: pending_changes.order.is_none()
+            && pending_changes.waits.iter().any(|(_, why)| why.blocks()),
         lost: false,
         candidates,
         asked: None,
         protocol: protocol::offer(view, epoch),
     };
-    if let Some(why) = loss(view, roll) {
+    if let Some(why) = loss(view, participation) {
         (membership.progress, membership.blocked, membership.lost) = (why, true, true);
         return (steps, membership);
     }
     // Its vote may be what the chain needs to decide. Then it comes before any order.
-    let renewal = renewal(view, number.0, roll, replaces);
-    let lives = decides(roll, epoch);
+    let renewal = renewal(view, number.0, participation, replaces);
+    let lives = decides(participation, epoch);
     if let Some(order) = new_admin(view, epoch) {
         membership.progress.clone_from(&order.told);
         membership.blocked = false;
@@ -149,13 +153,13 @@ pub(super) fn steps(
     }
     // The volume of one that left is marked before the next one leaves.
     let mut ordered = false;
-    if let Some(task) = outlook.order.filter(|_| marked && (lives || renewal.is_none())) {
-        let order = order(view, epoch, &newcomers, task);
+    if let Some(task) = pending_changes.order.filter(|_| marked && (lives || renewal.is_none())) {
+        let order = order(view, epoch, &joining_nodes, task);
         let (step, waits) = order.map_or((None, None), |it| orders::give(view, epoch, it, now_ms));
         ordered = waits.is_none();
         membership.wait(waits);
         // The others sign while the new node still copies the chain.
-        let copies = behind(&newcomers, epoch, budget.known_head, task).filter(|_| is_first);
+        let copies = behind(&joining_nodes, epoch, budget.known_head, task).filter(|_| is_first);
         if matches!(step, Some(Step::Reconfigure(_)))
             && let Some(copies) = copies
         {
@@ -167,14 +171,16 @@ pub(super) fn steps(
     steps.extend(renewal.filter(|_| !ordered || view.unordered));
     let quiet = |steps: &[Step]| !steps.iter().any(|it| matches!(it, Step::ReplacePod { .. }));
     // A pod that is to join may wait for weeks, for a host or a quota, and holds up nothing else.
-    let joins = outlook.waits.iter().all(|(task, _)| matches!(task, Task::Add(_)));
-    let is_patient = outlook.order.is_none() && joins && view.cluster.spec.owners().is_none();
+    let joins =
+        pending_changes.waits.iter().all(|(task, _)| matches!(task, MembershipChange::Add(_)));
+    let is_patient =
+        pending_changes.order.is_none() && joins && view.cluster.spec.owners().is_none();
     let pods_blocked = membership.blocked;
     let pods = if is_patient { std::mem::take(&mut membership.progress) } else { String::new() };
-    let outside = external::next(view, epoch, roll, &validators(view, epoch), joined);
+    let outside = external::next(view, epoch, participation, &validators(view, epoch), joined);
     membership.candidates.extend(outside.candidates);
     // Pods come first. If these wait, perhaps a machine has to leave before they can go on.
-    let is_next = outlook.order.is_none() && lives;
+    let is_next = pending_changes.order.is_none() && lives;
     if let Some(order) = outside.order.filter(|_| is_next) {
         (membership.progress, membership.blocked) = (order.told.clone(), false);
         if marked && quiet(&steps) {
@@ -268,7 +274,7 @@ fn change(
         }
     };
     membership.progress.clone_from(&told);
-    if !decides(budget.roll, epoch) {
+    if !decides(budget.participation, epoch) {
         membership.progress.push_str(", once the chain decides");
         return None;
     }
@@ -289,21 +295,23 @@ fn change(
 
 /// Whether the chain can decide and no newer epoch has begun. While an order waits, no pod is
 /// replaced, so an order that the chain cannot execute would block the repair of the chain.
-fn decides(roll: &RollCall, epoch: &ProvenEpoch) -> bool {
-    let term = roll.agreement.term.as_ref();
-    roll.agreement.divided_at.is_none()
+fn decides(participation: &Participation, epoch: &ProvenEpoch) -> bool {
+    let term = participation.agreement.term.as_ref();
+    participation.agreement.divided_at.is_none()
         && term.is_some_and(|term| term.epoch == epoch.validators.epoch.0)
-        && roll.members.iter().filter(|member| member.votes()).count() >= roll.quorum.q
+        && participation.members.iter().filter(|member| member.votes()).count()
+            >= participation.quorum.q
 }
 
 /// The reason why no order can ever give new keys to the validators that lost theirs, if the others
 /// are no quorum.
-fn loss(view: &View, roll: &RollCall) -> Option<String> {
+fn loss(view: &View, participation: &Participation) -> Option<String> {
     let is_lost = |ordinal: usize, state: MemberState| match view.reports.get(&ordinal) {
-        Some(Report::Newcomer(newcomer)) => !view.is_spent(&newcomer.key),
+        Some(Report::Newcomer(joining_node)) => !view.is_spent(&joining_node.key),
         _ => state == MemberState::Stale,
     };
-    let lost = roll.ours().filter(|one| one.ordinal.is_some_and(|at| is_lost(at, one.state)));
+    let lost =
+        participation.ours().filter(|one| one.ordinal.is_some_and(|at| is_lost(at, one.state)));
     let lost: Vec<&str> = lost.map(|member| member.name.as_str()).collect();
     // In a later epoch they may have other keys, and the chain more validators. One of several
     // owners hears of it from its own validators alone.
@@ -313,12 +321,12 @@ fn loss(view: &View, roll: &RollCall) -> Option<String> {
     let spec = &view.cluster.spec;
     let way_out = if spec.members.is_none() && spec.backup.is_some() {
         "run `kubectl creto restore --lost-quorum`"
-    } else if lost.len() < roll.members.len() {
+    } else if lost.len() < participation.members.len() {
         "make a backup of what the others have, and run `kubectl creto restore` and `resubmit`"
     } else {
         "restore a backup (`kubectl creto restore`)"
     };
-    (is_known && roll.members.len() < roll.quorum.q + lost.len()).then(|| {
+    (is_known && participation.members.len() < participation.quorum.q + lost.len()).then(|| {
         format!(
             "the volumes of {} are new or older copies, so that their keys are lost, and without a \
              quorum nobody can replace these: restore the original volumes, or {way_out}",
@@ -334,52 +342,55 @@ fn loss(view: &View, roll: &RollCall) -> Option<String> {
 fn first_validator(
     view: &View,
     epoch: &ProvenEpoch,
-    newcomers: &BTreeMap<usize, (Contact, &Newcomer)>,
+    joining_nodes: &BTreeMap<usize, (Contact, &Newcomer)>,
     replaces: bool,
-    signing: Option<Task>,
-) -> Option<Outlook> {
+    signing: Option<MembershipChange>,
+) -> Option<PendingChanges> {
     if view.cluster.spec.owners().is_none() || !validators(view, epoch).is_empty() {
         return None;
     }
     let members = &epoch.validators.members;
     let is_new = members.iter().all(|one| view.cluster.names.ordinal(&one.name).is_none());
-    let fresh = newcomers.iter().filter(|(_, (_, newcomer))| !view.is_spent(&newcomer.key));
+    let fresh =
+        joining_nodes.iter().filter(|(_, (_, joining_node))| !view.is_spent(&joining_node.key));
     let tasks = fresh.filter_map(|(ordinal, (contact, _))| {
         let lost = members.iter().find(|member| member.name == contact.pod);
-        let replaced = lost.map(|lost| Task::Replace(lost.id, *ordinal));
-        replaced.or_else(|| is_new.then_some(Task::Add(*ordinal)))
+        let replaced = lost.map(|lost| MembershipChange::Replace(lost.id, *ordinal));
+        replaced.or_else(|| is_new.then_some(MembershipChange::Add(*ordinal)))
     });
-    let tasks: Vec<Task> = tasks.collect();
+    let tasks: Vec<MembershipChange> = tasks.collect();
     let next = *tasks.first()?;
     let signing = signing.filter(|task| match task {
-        Task::Replace(_, ordinal) => *ordinal < view.cluster.replicas,
-        Task::Add(ordinal) => is_new && *ordinal < view.cluster.replicas,
-        Task::Remove(_) => false,
+        MembershipChange::Replace(_, ordinal) => *ordinal < view.cluster.replicas,
+        MembershipChange::Add(ordinal) => is_new && *ordinal < view.cluster.replicas,
+        MembershipChange::Remove(_) => false,
     });
     let task = signing.unwrap_or(next);
-    let obstacle = if !tasks.contains(&task) {
-        Obstacle::NotAttested
+    let wait_reason = if !tasks.contains(&task) {
+        WaitReason::NotAttested
     } else if replaces || is_new {
-        return Some(Outlook { order: Some(task), waits: Vec::new() });
+        return Some(PendingChanges { order: Some(task), waits: Vec::new() });
     } else {
-        Obstacle::ByHand
+        WaitReason::NeedsManualReplacement
     };
-    Some(Outlook { order: None, waits: vec![(task, obstacle)] })
+    Some(PendingChanges { order: None, waits: vec![(task, wait_reason)] })
 }
 
 /// What a new node lacks of the chain, as far as this owner knew it.
 fn behind(
-    newcomers: &BTreeMap<usize, (Contact, &Newcomer)>,
+    joining_nodes: &BTreeMap<usize, (Contact, &Newcomer)>,
     epoch: &ProvenEpoch,
     head: u64,
-    task: Task,
-) -> Option<Obstacle> {
-    let (Task::Add(ordinal) | Task::Replace(_, ordinal)) = task else { return None };
-    let status = &newcomers.get(&ordinal)?.1.status;
+    task: MembershipChange,
+) -> Option<WaitReason> {
+    let (MembershipChange::Add(ordinal) | MembershipChange::Replace(_, ordinal)) = task else {
+        return None;
+    };
+    let status = &joining_nodes.get(&ordinal)?.1.status;
     let follows = status.chain_id.is_some()
         && status.epoch == epoch.validators.epoch.0
         && status.sequence >= head;
-    (!follows).then_some(Obstacle::Behind { at: status.sequence, head })
+    (!follows).then_some(WaitReason::Behind { at: status.sequence, head })
 }
 
 /// How far the rotation of keys is.
@@ -394,12 +405,13 @@ struct NextKey {
 
 /// Chooses the next validator that gets a new key.
 fn rotate(view: &View, epoch: &ProvenEpoch, budget: &Budget<'_>, due: &[NodeId]) -> NextKey {
-    let left = format!("{} of {} keys are to be rotated", due.len(), budget.roll.ours().count());
+    let left =
+        format!("{} of {} keys are to be rotated", due.len(), budget.participation.ours().count());
     let waits = |progress, blocked| NextKey { order: None, progress, blocked };
     let id = match rotation::next(view, budget, due) {
         Ok(Some(id)) => id,
         Ok(None) => {
-            let members = due.iter().filter_map(|id| budget.roll.member(*id));
+            let members = due.iter().filter_map(|id| budget.participation.member(*id));
             let names: Vec<&str> = members.map(|member| member.name.as_str()).collect();
             return waits(format!("{left}; missing: {}", names.join(", ")), false);
         }
@@ -420,18 +432,18 @@ fn rotate(view: &View, epoch: &ProvenEpoch, budget: &Budget<'_>, due: &[NodeId])
 }
 
 /// Attested nodes that are no validators, where the spec asks for one.
-fn newcomers(view: &View) -> BTreeMap<usize, (Contact, &Newcomer)> {
+fn joining_nodes(view: &View) -> BTreeMap<usize, (Contact, &Newcomer)> {
     let wanted = view.reports.iter().filter(|(ordinal, _)| **ordinal < view.cluster.replicas);
     wanted
         .filter_map(|(ordinal, report)| {
-            let Report::Newcomer(newcomer) = report else { return None };
-            let pod = view.pods.get(ordinal).filter(|pod| !pod.leaving)?;
+            let Report::Newcomer(joining_node) = report else { return None };
+            let pod = view.pods.get(ordinal).filter(|pod| !pod.terminating)?;
             let contact = Contact {
                 pod: pod.name.clone(),
                 address: control_address(pod.ip?),
-                key: newcomer.key.clone(),
+                key: joining_node.key.clone(),
             };
-            Some((*ordinal, (contact, newcomer.as_ref())))
+            Some((*ordinal, (contact, joining_node.as_ref())))
         })
         .collect()
 }
@@ -455,12 +467,12 @@ fn teach<'a>(
     view: &View,
     epoch: &ProvenEpoch,
     genesis: &Arc<SignedGenesis>,
-    newcomers: impl Iterator<Item = &'a (Contact, &'a Newcomer)>,
+    joining_nodes: impl Iterator<Item = &'a (Contact, &'a Newcomer)>,
     now_ms: u64,
 ) -> Vec<Step> {
     let (mut steps, mut learners) = (Vec::new(), Vec::new());
-    for (contact, newcomer) in newcomers.take(LEARNERS) {
-        if newcomer.status.chain_id.is_none() {
+    for (contact, joining_node) in joining_nodes.take(LEARNERS) {
+        if joining_node.status.chain_id.is_none() {
             steps.push(Step::PushGenesis {
                 to: contact.clone(),
                 genesis: Arc::clone(genesis),
@@ -511,20 +523,21 @@ fn marks(view: &View, epoch: &ProvenEpoch) -> Vec<Step> {
 
 /// The restart of the next node whose key can never vote again. The node takes its next key when it
 /// starts, or else a fresh one. It is free to be taken away, also if its validator is to leave.
-fn renewal(view: &View, epoch: u64, roll: &RollCall, replaces: bool) -> Option<Step> {
-    if roll.agreement.divided_at.is_some() {
+fn renewal(view: &View, epoch: u64, participation: &Participation, replaces: bool) -> Option<Step> {
+    if participation.agreement.divided_at.is_some() {
         return None;
     }
     let is_spent = |report: &Report| match report {
-        Report::Newcomer(newcomer) => {
-            newcomer.status.epoch == epoch && view.is_spent(&newcomer.key)
+        Report::Newcomer(joining_node) => {
+            joining_node.status.epoch == epoch && view.is_spent(&joining_node.key)
         }
         _ => false,
     };
     let spent = view.reports.iter().filter(|(_, report)| is_spent(report)).map(|(at, _)| *at);
-    let stale = roll.members.iter().filter(|one| replaces && one.state == MemberState::Stale);
+    let stale =
+        participation.members.iter().filter(|one| replaces && one.state == MemberState::Stale);
     let mut ordinals = spent.chain(stale.filter_map(|one| one.ordinal));
-    let stays = |at: usize| Some((at, view.pods.get(&at).filter(|pod| !pod.leaving)?));
+    let stays = |at: usize| Some((at, view.pods.get(&at).filter(|pod| !pod.terminating)?));
     let (ordinal, pod) = ordinals.find_map(stays)?;
     Some(Step::ReplacePod {
         ordinal,
@@ -539,20 +552,20 @@ fn renewal(view: &View, epoch: u64, roll: &RollCall, replaces: bool) -> Option<S
 fn order(
     view: &View,
     epoch: &ProvenEpoch,
-    newcomers: &BTreeMap<usize, (Contact, &Newcomer)>,
-    task: Task,
+    joining_nodes: &BTreeMap<usize, (Contact, &Newcomer)>,
+    task: MembershipChange,
 ) -> Option<Order> {
     let change = match task {
-        Task::Add(ordinal) => {
-            let (contact, _) = newcomers.get(&ordinal)?;
+        MembershipChange::Add(ordinal) => {
+            let (contact, _) = joining_nodes.get(&ordinal)?;
             let change = Change::Add { name: contact.pod.clone(), key: contact.key.clone() };
             Ordered::Joins(change, contact.clone())
         }
-        Task::Replace(id, ordinal) => {
-            let (contact, _) = newcomers.get(&ordinal)?;
+        MembershipChange::Replace(id, ordinal) => {
+            let (contact, _) = joining_nodes.get(&ordinal)?;
             Ordered::Joins(Change::Replace { id, key: contact.key.clone() }, contact.clone())
         }
-        Task::Remove(id) => Ordered::Change(Change::Remove { id }),
+        MembershipChange::Remove(id) => Ordered::Change(Change::Remove { id }),
     };
     let mut takers = validators(view, epoch);
     // An owner without a validator has the new node hand the order in.
@@ -569,15 +582,17 @@ fn order(
 }
 
 /// The effect of a change, for people.
-fn told(view: &View, epoch: &ProvenEpoch, task: Task) -> String {
+fn told(view: &View, epoch: &ProvenEpoch, task: MembershipChange) -> String {
     let name =
         |id| epoch.validators.member(id).map_or("a validator", |member| member.name.as_str());
     match task {
-        Task::Add(ordinal) => format!("{} becomes a validator", view.cluster.names.pod(ordinal)),
-        Task::Replace(id, _) => {
+        MembershipChange::Add(ordinal) => {
+            format!("{} becomes a validator", view.cluster.names.pod(ordinal))
+        }
+        MembershipChange::Replace(id, _) => {
             format!("{} gets a new key, and its old one never votes again", name(id))
         }
-        Task::Remove(id) => format!("{} leaves the validators", name(id)),
+        MembershipChange::Remove(id) => format!("{} leaves the validators", name(id)),
     }
 }
 
@@ -586,7 +601,7 @@ fn progress(
     view: &View,
     epoch: &ProvenEpoch,
     candidates: &[Candidate],
-    outlook: &Outlook,
+    pending_changes: &PendingChanges,
 ) -> String {
     let asked = view.cluster.replicas;
     // A pod that is no validator in an earlier epoch may be one by now.
@@ -606,14 +621,16 @@ fn progress(
     } else {
         format!("scaling from {now} to {asked} validators; ")
     };
-    if let Some(task) = outlook.order {
+    if let Some(task) = pending_changes.order {
         return format!("{count}{}", told(view, epoch, task));
     }
     // An obstacle that blocks is told before one that passes by itself.
-    let blocking = outlook.waits.iter().find(|(_, obstacle)| obstacle.blocks());
-    let Some((task, obstacle)) = blocking.or(outlook.waits.first()) else { return String::new() };
-    let why = match (task, obstacle) {
-        (Task::Add(ordinal), Obstacle::NotAttested) => {
+    let blocking = pending_changes.waits.iter().find(|(_, wait_reason)| wait_reason.blocks());
+    let Some((task, wait_reason)) = blocking.or(pending_changes.waits.first()) else {
+        return String::new();
+    };
+    let why = match (task, wait_reason) {
+        (MembershipChange::Add(ordinal), WaitReason::NotAttested) => {
             let name = view.cluster.names.pod(*ordinal);
             candidates
                 .iter()
@@ -622,6 +639,6 @@ fn progress(
         }
         _ => None,
     };
-    let why = why.unwrap_or_else(|| obstacle.to_string());
+    let why = why.unwrap_or_else(|| wait_reason.to_string());
     format!("{count}before {}: {why}", told(view, epoch, *task))
 }

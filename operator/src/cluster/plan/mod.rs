@@ -193,8 +193,13 @@ fn with_identity(
     let released =
         !retention.iter().any(|step| matches!(step, Step::SetRetention { goes: false, .. }));
     plan.steps.extend(retention);
-    let others =
-        plan.assessment.roll.members.iter().filter(|one| !one.is_ours() && one.votes()).count();
+    let others = plan
+        .assessment
+        .participation
+        .members
+        .iter()
+        .filter(|one| !one.is_ours() && one.votes())
+        .count();
     let closed = window::closed(&view.cluster.spec, now_ms);
     // An earlier image may require tokens as soon as there are any, which would cut off writers.
     let api = view.cluster.spec.api.as_ref();
@@ -216,7 +221,7 @@ fn with_identity(
             plan.assessment.hibernation = Some(view.pods.len() + gateways);
             // Without nodes only the first epoch may be known. Later members stay in the status.
             plan.assessment.membership.candidates =
-                members::candidates(view, &plan.assessment.roll, now_ms);
+                members::candidates(view, &plan.assessment.participation, now_ms);
             plan.steps.extend(applied);
             return;
         }
@@ -258,8 +263,8 @@ fn with_identity(
         outdated.iter().map(|ordinal| view.cluster.names.pod(*ordinal)).collect();
     let known = view.cluster.status.sequence.unwrap_or_default();
     let budget = Budget {
-        roll: &plan.assessment.roll,
-        born: identity.born.is_some(),
+        participation: &plan.assessment.participation,
+        bootstrapped: identity.born.is_some(),
         now_ms,
         known_head: u64::try_from(known).unwrap_or_default(),
         accepted: view.cluster.accepts_disruption,
@@ -275,9 +280,9 @@ fn with_identity(
         .values()
         .any(|pod| pod.restarts > 0 && plan.assessment.returning.contains(&pod.name));
     plan.assessment.shared_hosts =
-        shared(view, plan.assessment.roll.quorum, "on host", |pod| &pod.host);
+        shared(view, plan.assessment.participation.quorum, "on host", |pod| &pod.host);
     plan.assessment.shared_zones =
-        shared(view, plan.assessment.roll.quorum, "in zone", |pod| &pod.zone);
+        shared(view, plan.assessment.participation.quorum, "in zone", |pod| &pod.zone);
     let (mut changes, mut membership) = match &identity.born {
         Some(genesis) if released => membership::steps(view, genesis, &budget),
         _ => Default::default(),
@@ -336,7 +341,7 @@ fn with_identity(
             return;
         }
         plan.assessment.stage =
-            match attested(view, identity, &plan.assessment.roll, current, preflight) {
+            match attested(view, identity, &plan.assessment.participation, current, preflight) {
                 Ok((admin, members)) if view.cluster.spec.owners().is_some() => {
                     let (step, waits) = ceremony::next(view, admin, members, now_ms);
                     plan.steps.extend(step);

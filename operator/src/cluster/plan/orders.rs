@@ -13,7 +13,7 @@ use super::{
 };
 use crate::cluster::view::{AdminKey, View};
 use cretoai_control::keys::MlDsa87;
-use cretoai_roster::{epoch::ProvenEpoch, membership::Task};
+use cretoai_roster::{epoch::ProvenEpoch, membership::MembershipChange};
 use cretoai_types::{
     AdminPolicy, Change, Hash, MAX_ADMINS, Member, NodeId, ORDER_VALID_MS, PublicKey, Reconfig,
     Signature, SignedReconfig, Verifier,
@@ -35,14 +35,14 @@ fn own<'a>(view: &'a View, epoch: &ProvenEpoch, now_ms: u64) -> Option<&'a Signe
 }
 
 /// The task of that order, if it adds, removes or replaces a validator.
-pub(super) fn signing(view: &View, epoch: &ProvenEpoch, now_ms: u64) -> Option<Task> {
+pub(super) fn signing(view: &View, epoch: &ProvenEpoch, now_ms: u64) -> Option<MembershipChange> {
     let ordinal = |name: &str| view.cluster.names.ordinal(name);
     match &own(view, epoch, now_ms)?.reconfig.change {
-        Change::Add { name, .. } => ordinal(name).map(Task::Add),
-        Change::Remove { id } => Some(Task::Remove(*id)),
+        Change::Add { name, .. } => ordinal(name).map(MembershipChange::Add),
+        Change::Remove { id } => Some(MembershipChange::Remove(*id)),
         Change::Replace { id, .. } => {
             let member = epoch.validators.member(*id)?;
-            ordinal(&member.name).map(|ordinal| Task::Replace(*id, ordinal))
+            ordinal(&member.name).map(|ordinal| MembershipChange::Replace(*id, ordinal))
         }
         _ => None,
     }
@@ -234,7 +234,8 @@ pub(super) fn asked(
             continue;
         }
         let Some(effect) = effect(view, epoch, &order.reconfig.change) else { continue };
-        if let Some(why) = upgrade.and_then(|protocol| protocol::obstacle(view, epoch, protocol)) {
+        if let Some(why) = upgrade.and_then(|protocol| protocol::wait_reason(view, epoch, protocol))
+        {
             asks.push(format!("{file} asks for the signature of this owner, but {why}"));
             continue;
         }

@@ -31,7 +31,7 @@ fn spoken<'a>(
 }
 
 /// The reason why the chain cannot adopt a protocol version yet.
-pub(super) fn obstacle(view: &View, epoch: &ProvenEpoch, protocol: u32) -> Option<String> {
+pub(super) fn wait_reason(view: &View, epoch: &ProvenEpoch, protocol: u32) -> Option<String> {
     let missing = spoken(view, epoch).filter(|(_, newest)| *newest < Some(protocol));
     let missing: Vec<&str> = missing.map(|(name, _)| name).collect();
     if !missing.is_empty() {
@@ -84,7 +84,7 @@ pub(super) fn wanted(
     // Nobody has asked for this raise, so a validator that is away or too old is no fault.
     let is_raised_unasked = decides
         && view.cluster.spec.owners().is_none()
-        && obstacle(view, epoch, DEFAULT_PROTOCOL).is_none();
+        && wait_reason(view, epoch, DEFAULT_PROTOCOL).is_none();
     let wanted = view.cluster.protocol.or(is_raised_unasked.then_some(DEFAULT_PROTOCOL));
     let Some(protocol) = wanted.filter(|wanted| *wanted > epoch.validators.protocol) else {
         return Ok(None);
@@ -95,7 +95,7 @@ pub(super) fn wanted(
     if !view.pods.values().all(is_newest) {
         return Ok(None);
     }
-    if let Some(why) = obstacle(view, epoch, protocol) {
+    if let Some(why) = wait_reason(view, epoch, protocol) {
         return Err(format!("{why}, or remove the annotation {PROTOCOL_VERSION}"));
     }
     Ok(Some((told(protocol), Ordered::Change(Change::Upgrade { protocol }))))

@@ -35,17 +35,18 @@ pub(super) fn next_replacement(
     // nodes may know an early epoch alone, and a later one has more validators. One of several
     // owners may have nobody to ask. Then its nodes go one at a time, and only if the kubelet says
     // that they do not vote, or a person accepts it.
-    let stays = |pod: &Pod| pod.running && !pod.leaving;
+    let stays = |pod: &Pod| pod.running && !pod.terminating;
     let is_known = view.confirms_epoch(false);
     let one_may_go = view.cluster.spec.owners().is_some()
         && view.pods.len() >= view.cluster.replicas
         && view.pods.values().all(stays);
     let is_free = |pod: &Pod| !pod.running || one_may_go && (!pod.ready || budget.accepted);
-    let learns = |at: &&usize| **at < view.cluster.replicas && budget.roll.at(**at).is_none();
-    let learners = outdated.iter().filter(learns).filter(|_| budget.born);
+    let learns =
+        |at: &&usize| **at < view.cluster.replicas && budget.participation.at(**at).is_none();
+    let learners = outdated.iter().filter(learns).filter(|_| budget.bootstrapped);
     let learner = learners
         .filter_map(|at| Some((*at, view.pods.get(at)?)))
-        .find(|(_, pod)| !pod.leaving && (is_known || is_free(pod)));
+        .find(|(_, pod)| !pod.terminating && (is_known || is_free(pod)));
     if let Some((ordinal, pod)) = learner {
         return Ok(Some(Step::ReplacePod {
             ordinal,
@@ -56,16 +57,16 @@ pub(super) fn next_replacement(
             volume: None,
         }));
     }
-    let (kept, ids): (Vec<&Member>, Vec<&Member>) = outdated
-        .iter()
-        .filter_map(|at| budget.roll.at(*at))
-        .partition(|member| budget.born && member.ordinal.is_some_and(|at| view.loses_volume(at)));
+    let (kept, ids): (Vec<&Member>, Vec<&Member>) =
+        outdated.iter().filter_map(|at| budget.participation.at(*at)).partition(|member| {
+            budget.bootstrapped && member.ordinal.is_some_and(|at| view.loses_volume(at))
+        });
     let ids: Vec<NodeId> = ids.into_iter().map(|member| member.id).collect();
     let Some((id, allowance)) = rollout::next(budget, &ids)? else {
         let kept = kept.first().map(|member| Denial::VolumeGoes(member.name.clone()));
         return kept.map_or(Ok(None), Err);
     };
-    let ordinal = budget.roll.member(id).and_then(|member| member.ordinal);
+    let ordinal = budget.participation.member(id).and_then(|member| member.ordinal);
     let Some((ordinal, pod)) = ordinal.and_then(|at| Some((at, view.pods.get(&at)?))) else {
         return Ok(None);
     };
@@ -94,11 +95,14 @@ pub(super) fn next_full(
     budget: &Budget<'_>,
     assessment: &Assessment,
 ) -> Option<Step> {
-    let roll = budget.roll;
-    if roll.agreement.divided_at.is_some() || roll.ours().any(|it| budget.is_returning(it)) {
+    let participation = budget.participation;
+    if participation.agreement.divided_at.is_some()
+        || participation.ours().any(|it| budget.is_returning(it))
+    {
         return None;
     }
-    let is_full = |ordinal: usize| roll.at(ordinal).is_some_and(|it| assessment.is_full(it));
+    let is_full =
+        |ordinal: usize| participation.at(ordinal).is_some_and(|it| assessment.is_full(it));
     let ordinal = resizing.iter().copied().find(|it| is_full(*it) && !view.loses_volume(*it))?;
     let pod = view.pods.get(&ordinal)?;
     let (uid, pod) = (pod.uid.clone(), pod.name.clone());
@@ -108,7 +112,7 @@ pub(super) fn next_full(
 /// Members whose pod is not there, or was made a short while ago and has not taken part for long
 /// enough.
 pub(super) fn returning(view: &View, budget: &Budget<'_>) -> Vec<String> {
-    let members = budget.roll.ours();
+    let members = budget.participation.ours();
     let returns = |member: &&Member| {
         let pod = member.ordinal.and_then(|ordinal| view.pods.get(&ordinal));
         pod.is_none() || budget.is_returning(member)

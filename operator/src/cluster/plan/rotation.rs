@@ -9,7 +9,7 @@ use cretoai_crds::{MemberStatus, Rotation};
 use cretoai_roster::{
     budget::{Allowance, Budget, Denial},
     epoch::ProvenEpoch,
-    roll::Member,
+    participation::Member,
 };
 use cretoai_types::NodeId;
 use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
@@ -71,8 +71,9 @@ pub(super) fn due(view: &View, budget: &Budget<'_>) -> Vec<NodeId> {
         let since = of(member).and_then(|known| known.key_since.as_ref());
         since.is_some_and(|since| is_due(&rotation, &member.name, since, budget.now_ms))
     };
-    let leader = budget.roll.agreement.term.as_ref().and_then(|term| term.leader.as_deref());
-    let mut due: Vec<&Member> = budget.roll.ours().filter(is_old).collect();
+    let leader =
+        budget.participation.agreement.term.as_ref().and_then(|term| term.leader.as_deref());
+    let mut due: Vec<&Member> = budget.participation.ours().filter(is_old).collect();
     due.sort_by_key(|member| (leader == Some(member.name.as_str()), std::cmp::Reverse(member.id)));
     due.into_iter().map(|member| member.id).collect()
 }
@@ -89,7 +90,7 @@ pub(super) fn next(
     let mut denial = None;
     for id in due {
         // Only who votes can sign with its old key.
-        let Some(member) = budget.roll.member(*id).filter(|member| member.votes()) else {
+        let Some(member) = budget.participation.member(*id).filter(|member| member.votes()) else {
             continue;
         };
         // The next key is on the volume.

@@ -211,7 +211,7 @@ pub(super) fn awaiting_restart(view: &View, now_ms: u64) -> Vec<usize> {
     let awaiting = view.pods.iter().filter_map(|(ordinal, pod)| {
         let since_ms = view.volumes.get(ordinal)?.resize_pending_ms?;
         let has_lasted = now_ms.saturating_sub(since_ms) >= ONLINE_RESIZE_MS;
-        (has_lasted && pod.made_ms? <= since_ms).then_some(*ordinal)
+        (has_lasted && pod.created_ms? <= since_ms).then_some(*ordinal)
     });
     awaiting.collect()
 }

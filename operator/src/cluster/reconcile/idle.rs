@@ -13,7 +13,7 @@ use crate::{
     nodes::NodeClient,
 };
 use cretoai_control::api::NodeStatus;
-use cretoai_roster::roll::HEARD_WITHIN_MS;
+use cretoai_roster::participation::CONNECTED_WITHIN_MS;
 use cretoai_types::Hash;
 use futures::future::join_all;
 use std::{
@@ -106,7 +106,7 @@ fn digest(mut answers: Vec<NodeStatus>) -> Option<Hash> {
     for answer in &mut answers {
         answer.clock_ms = None;
         for peer in &mut answer.peers {
-            peer.last_seen_ms = peer.last_seen_ms.filter(|ago| *ago > HEARD_WITHIN_MS);
+            peer.last_seen_ms = peer.last_seen_ms.filter(|ago| *ago > CONNECTED_WITHIN_MS);
         }
     }
     Some(Hash::of_bytes(&serde_json::to_vec(&answers).ok()?))

@@ -370,7 +370,9 @@ impl Round {
             Stage::Refused(_) => Action::requeue(timing.reconcile),
             _ if !is_changing && assessment.hibernation == Some(0) => Action::requeue(SLOW_REQUEUE),
             _ if !is_changing && assessment.is_standing_by => Action::requeue(timing.reconcile),
-            _ if is_changing || assessment.roll.participating() < assessment.roll.quorum.n => {
+            _ if is_changing
+                || assessment.participation.participating() < assessment.participation.quorum.n =>
+            {
                 Action::requeue(timing.reconcile_changing)
             }
             _ => Action::requeue(timing.reconcile),

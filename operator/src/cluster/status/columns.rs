@@ -5,7 +5,7 @@ use super::{
     conditions::{find, sentence},
     reason::{Reason, condition},
 };
-use crate::cluster::members::RollCall;
+use crate::cluster::members::Participation;
 use cretoai_crds::{CretoClusterStatus, QuorumStatus, Summary};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
@@ -13,11 +13,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 pub(super) fn summary(
     status: &CretoClusterStatus,
     quorum: &QuorumStatus,
-    roll: &RollCall,
+    participation: &Participation,
 ) -> Summary {
     let count = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
     // A suspected validator may stop at any moment.
-    let suspected = roll
+    let suspected = participation
         .members
         .iter()
         .filter(|member| member.votes() && status.suspected.contains(&member.name));
@@ -41,7 +41,7 @@ pub(super) fn summary(
         }
         (Some("True"), _) => columns(quorum.participating, spare),
         // These validators respond, but only those that are ready are connected to the others.
-        (Some("False"), _) if is_enough => columns(count(roll.ready()), 0),
+        (Some("False"), _) if is_enough => columns(count(participation.ready()), 0),
         _ => columns(quorum.participating, 0),
     };
     Summary {

@@ -23,7 +23,7 @@ const TIME_AHEAD_MS: u64 = 15_000;
 pub(super) fn suspicion(assessment: &Assessment, suspected: &[String]) -> Finding {
     let finding =
         |status, reason, message| Finding { kind: condition::BYZANTINE, status, reason, message };
-    let quorum = assessment.roll.quorum;
+    let quorum = assessment.participation.quorum;
     if suspected.is_empty() {
         return finding(
             "False",
@@ -53,22 +53,22 @@ pub(super) fn degraded(
 ) -> Finding {
     let finding =
         |status, reason, message| Finding { kind: condition::DEGRADED, status, reason, message };
-    let roll = &assessment.roll;
+    let participation = &assessment.participation;
     if let Stage::Refused(refusal) = &assessment.stage {
         return finding("True", Reason::Refused(refusal.reason), refusal.message.clone());
     }
-    if let Some(sequence) = roll.agreement.divided_at {
+    if let Some(sequence) = participation.agreement.divided_at {
         return finding(
             "True",
             Reason::ChainDivided,
             format!("validators report conflicting chain hashes at sequence {sequence}"),
         );
     }
-    if !roll.agreement.dissenters.is_empty() {
+    if !participation.agreement.dissenters.is_empty() {
         let message = format!(
             "{} reports another chain hash than {} others; keep its volume as evidence",
-            roll.dissenters().join(", "),
-            roll.quorum.w
+            participation.dissenters().join(", "),
+            participation.quorum.w
         );
         return finding("True", Reason::MemberDissents, message);
     }
@@ -111,16 +111,17 @@ pub(super) fn degraded(
     }
     let gateway = assessment.unready.as_ref().filter(|gateway| gateway.stalls || gateway.is_closed);
     // Without a quorum the gateway has nothing to follow, and is not the cause.
-    let decides = assessment.stage == Stage::Bootstrapped && roll.participating() >= roll.quorum.q;
+    let decides = assessment.stage == Stage::Bootstrapped
+        && participation.participating() >= participation.quorum.q;
     if let Some(Unready { why, .. }) = gateway.filter(|_| decides) {
         return finding("True", Reason::GatewayNotReady, why.clone());
     }
-    let absent = roll.absent();
+    let absent = participation.absent();
     // A full node falls behind, and its disk is then the cause to report.
-    let has_other_cause = (roll.members.iter())
+    let has_other_cause = (participation.members.iter())
         .any(|member| member.state != MemberState::Participating && !assessment.is_full(member));
     if assessment.stage == Stage::Bootstrapped && has_other_cause {
-        return finding("True", Reason::MembersAbsent, takes_part(roll, &absent));
+        return finding("True", Reason::MembersAbsent, takes_part(participation, &absent));
     }
     if let Some(low) = storage_low(assessment) {
         return finding("True", Reason::StorageLow, low);

@@ -24,8 +24,8 @@ pub(super) fn failure_domains(cluster: &Cluster, assessment: &Assessment) -> Fin
             return finding("Unknown", Reason::NotBorn, message);
         }
     }
-    let quorum = assessment.roll.quorum;
-    let dominant = assessment.roll.dominant();
+    let quorum = assessment.participation.quorum;
+    let dominant = assessment.participation.dominant();
     if cluster.spec.owners().is_some() && !dominant.is_empty() {
         let message = format!(
             "the chain tolerates {} faulty validators, and these owners have more, so that each of \

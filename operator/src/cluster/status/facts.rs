@@ -1,7 +1,7 @@
 //! Facts that `w` nodes agree on, and the state of each member.
 
 use super::cut;
-use crate::cluster::members::{Candidate, Member, MemberState, RollCall};
+use crate::cluster::members::{Candidate, Member, MemberState, Participation};
 use cretoai_crds::{CretoClusterStatus, MemberStatus, Restored};
 use cretoai_types::{Origin, REMEMBERED_MS};
 use k8s_openapi::{
@@ -15,21 +15,25 @@ pub(super) const LAST_SEEN_STEP: SignedDuration = SignedDuration::from_secs(30);
 
 /// Puts the facts that `w` nodes agree on in the place of older ones. A sequence never goes back,
 /// because nodes that are behind may be the only ones that answer.
-pub(super) fn take_facts(status: &mut CretoClusterStatus, roll: &RollCall, now: Timestamp) {
+pub(super) fn take_facts(
+    status: &mut CretoClusterStatus,
+    participation: &Participation,
+    now: Timestamp,
+) {
     let number = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
-    if let Some(head) = &roll.agreement.head {
+    if let Some(head) = &participation.agreement.head {
         status.sequence = Some(number(head.sequence).max(status.sequence.unwrap_or_default()));
         status.agreed_at = Some(Time(now));
     }
-    if let Some(term) = &roll.agreement.term {
+    if let Some(term) = &participation.agreement.term {
         status.epoch = Some(number(term.epoch));
         status.view = Some(number(term.view));
         status.leader.clone_from(&term.leader);
     }
-    let suspected = roll.members.iter().filter(|member| member.suspected);
+    let suspected = participation.members.iter().filter(|member| member.suspected);
     status.suspected = suspected.map(|member| member.name.clone()).collect();
     let mut versions: Vec<&str> =
-        roll.members.iter().filter_map(|member| member.version.as_deref()).collect();
+        participation.members.iter().filter_map(|member| member.version.as_deref()).collect();
     versions.sort_unstable();
     versions.dedup();
     if !versions.is_empty() {
@@ -38,8 +42,9 @@ pub(super) fn take_facts(status: &mut CretoClusterStatus, roll: &RollCall, now: 
 }
 
 /// The version of the image that all our nodes run: the median, so that no faulty node decides it.
-pub(super) fn image_version(roll: &RollCall) -> Option<String> {
-    let mut versions: Vec<&str> = roll.ours().filter_map(|it| it.version.as_deref()).collect();
+pub(super) fn image_version(participation: &Participation) -> Option<String> {
+    let mut versions: Vec<&str> =
+        participation.ours().filter_map(|it| it.version.as_deref()).collect();
     versions.sort_unstable();
     versions.get(versions.len() / 2).map(|version| cut(version, 256))
 }
@@ -62,7 +67,7 @@ pub(super) fn member_status(
     now: Timestamp,
 ) -> MemberStatus {
     let before = previous.members.iter().find(|before| before.name == member.name);
-    let answered = member.account.is_some() || member.state == MemberState::Waiting;
+    let answered = member.report.is_some() || member.state == MemberState::Waiting;
     let seen_before = before.and_then(|before| before.last_seen.clone());
     let last_seen = match seen_before {
         Some(Time(time)) if !answered || now.duration_since(time) < LAST_SEEN_STEP => {
@@ -71,7 +76,7 @@ pub(super) fn member_status(
         _ if answered => Some(Time(now)),
         _ => None,
     };
-    let sequence = match &member.account {
+    let sequence = match &member.report {
         Some(account) => Some(i64::try_from(account.sequence).unwrap_or(i64::MAX)),
         None => before.and_then(|before| before.sequence),
     };

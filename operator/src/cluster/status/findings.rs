@@ -27,7 +27,7 @@ pub(super) fn findings(
     after: &CretoClusterStatus,
     now: Timestamp,
 ) -> Vec<Finding> {
-    let quorum = steady(quorum(assessment), &assessment.roll, &cluster.status, now);
+    let quorum = steady(quorum(assessment), &assessment.participation, &cluster.status, now);
     let fenced = fenced(cluster, assessment, after);
     let ready = fenced.clone().unwrap_or_else(|| ready(assessment, &quorum));
     let ready = safeguards::hold_ready(cluster, assessment, ready);

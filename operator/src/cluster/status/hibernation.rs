@@ -53,11 +53,11 @@ fn is_overdue(cluster: &Cluster, now: Timestamp) -> bool {
 }
 
 /// Says what the drain waits for, with the command that shows why.
-fn describe(cluster: &Cluster, obstacle: DrainObstacle) -> String {
+fn describe(cluster: &Cluster, wait_reason: DrainObstacle) -> String {
     let (name, namespace) = (&cluster.names.cluster, &cluster.names.namespace);
     let status = format!("kubectl creto status {name}");
     let archiver = format!("kubectl logs deployment/{}", cluster.names.archiver());
-    let (cause, command) = match obstacle {
+    let (cause, command) = match wait_reason {
         DrainObstacle::Clients => {
             ("the gateways have stopped and the nodes refuse clients", status)
         }
@@ -113,8 +113,8 @@ pub(super) fn finding(cluster: &Cluster, assessment: &Assessment) -> Finding {
             Reason::HibernatingWithoutEnd,
             "hibernating: too few validators respond to confirm the last record".to_owned(),
         ),
-        (None, Some(Drain::Waiting(obstacle))) => {
-            (Reason::WaitingForArchive, describe(cluster, obstacle))
+        (None, Some(Drain::Waiting(wait_reason))) => {
+            (Reason::WaitingForArchive, describe(cluster, wait_reason))
         }
         (None, None) if cluster.spec.hibernate => (
             Reason::Running,

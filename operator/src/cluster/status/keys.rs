@@ -48,8 +48,11 @@ pub(super) fn keys(
         return finding("False", reason, error.to_string());
     }
     let is_listed = |name: &str| cluster.external.iter().any(|one| one.name == name);
-    let strangers =
-        assessment.roll.members.iter().filter(|one| !one.is_ours() && !is_listed(&one.name));
+    let strangers = assessment
+        .participation
+        .members
+        .iter()
+        .filter(|one| !one.is_ours() && !is_listed(&one.name));
     let strangers: Vec<&str> = strangers.map(|member| member.name.as_str()).collect();
     if cluster.spec.owners().is_none() && !strangers.is_empty() {
         let message = format!(
@@ -61,7 +64,7 @@ pub(super) fn keys(
         return finding("False", Reason::MemberUnknown, message);
     }
     let foreign: Vec<String> = assessment
-        .roll
+        .participation
         .members
         .iter()
         .filter(|member| member.state == MemberState::Foreign)

@@ -104,7 +104,7 @@ pub fn derive(
     now: Timestamp,
 ) -> CretoClusterStatus {
     let previous = &cluster.status;
-    let roll = &assessment.roll;
+    let participation = &assessment.participation;
     let born = assessment.identity.as_ref().and_then(|identity| identity.born.as_deref());
     let mut status = previous.clone();
     status.observed_generation = Some(cluster.generation);
@@ -118,20 +118,20 @@ pub fn derive(
     if status.bootstrapped {
         status.safeguards = Some(cluster.safeguards.clone());
     }
-    take_facts(&mut status, roll, now);
+    take_facts(&mut status, participation, now);
     let count = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
     let mut quorum = QuorumStatus {
-        size: count(roll.quorum.n),
-        required: count(roll.quorum.q),
-        participating: count(roll.participating()),
-        fault_tolerance: count(roll.quorum.f),
+        size: count(participation.quorum.n),
+        required: count(participation.quorum.q),
+        participating: count(participation.participating()),
+        fault_tolerance: count(participation.quorum.f),
     };
     // An operator that was started again and hears no node knows the first validators alone.
     let known = previous.quorum.as_ref().filter(|_| assessment.lacks_epochs);
     if let Some(known) = known {
         quorum = QuorumStatus { participating: quorum.participating, ..known.clone() };
     }
-    status.members = roll
+    status.members = participation
         .members
         .iter()
         .map(|member| member_status(member, previous, status.sequence, now))
@@ -146,7 +146,7 @@ pub fn derive(
         keep_keys(&mut status.members, &previous.members);
         status.suspected.clone_from(&previous.suspected);
     } else {
-        status.replicas = Some(count(roll.ours().count()));
+        status.replicas = Some(count(participation.ours().count()));
     }
     if assessment.hibernation.is_some() {
         status.suspected.clone_from(&previous.suspected);
@@ -158,7 +158,7 @@ pub fn derive(
     status.owners.clone_from(&assessment.owners);
     status.selector = Some(label_selector(&cluster.names.selector()));
     // The image that all nodes run. A cluster that names no image keeps it.
-    let all_take_part = roll.ours().all(|one| one.state == MemberState::Participating);
+    let all_take_part = participation.ours().all(|one| one.state == MemberState::Participating);
     if assessment.stage == Stage::Bootstrapped
         && all_take_part
         && assessment.outdated.is_empty()
@@ -166,7 +166,7 @@ pub fn derive(
         && let Some(image) = &assessment.settled_image
     {
         status.image = Some(image.clone());
-        status.image_version = facts::image_version(roll);
+        status.image_version = facts::image_version(participation);
     }
     if let Some((image, protocol)) =
         assessment.settled_image.as_ref().zip(assessment.supported_protocol)
@@ -210,7 +210,7 @@ pub fn derive(
     set(&mut status, condition::HISTORY_COMPLETE, history, now);
     set(&mut status, condition::SEARCH, storage::search(&assessment.storage), now);
     set(&mut status, condition::FILLING, storage::filling(cluster, &assessment.storage), now);
-    status.summary = Some(columns::summary(&status, &quorum, roll));
+    status.summary = Some(columns::summary(&status, &quorum, participation));
     status.quorum = Some(quorum);
     status
 }

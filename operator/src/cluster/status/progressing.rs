@@ -45,7 +45,11 @@ fn is_birth_late(cluster: &Cluster, assessment: &Assessment, now: Timestamp) -> 
     {
         return false;
     }
-    let pods = assessment.roll.members.iter().filter_map(|member| member.pod.as_ref()?.made_ms);
+    let pods = assessment
+        .participation
+        .members
+        .iter()
+        .filter_map(|member| member.pod.as_ref()?.created_ms);
     let newest = pods.max().and_then(time);
     let before = find(&cluster.status.conditions, condition::PROGRESSING).filter(|before| {
         before.reason == Reason::Attesting.as_str()
@@ -286,7 +290,7 @@ pub(super) fn rollout(
         let message = format!("the gateway still runs an earlier default image; {window}");
         return ("False", Reason::WaitingForWindow, message);
     }
-    let absent = assessment.roll.absent();
+    let absent = assessment.participation.absent();
     let message = if absent.is_empty() {
         "all pods run the newest template and are participating".to_string()
     } else {

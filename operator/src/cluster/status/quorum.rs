@@ -6,12 +6,12 @@
 
 use super::reason::{Finding, Reason, condition};
 use crate::cluster::{
-    members::{MemberState, RollCall},
+    members::{MemberState, Participation},
     plan::{Assessment, Stage},
 };
 use cretoai_roster::{
-    account::{Account, Heard, Role},
-    roll::{HEARD_WITHIN_MS, Member},
+    participation::{CONNECTED_WITHIN_MS, Member},
+    report::{PeerConnection, Role, SelfReport},
 };
 
 /// A connected peer that has been silent for less than this may only be slow. For example, a busy
@@ -19,44 +19,47 @@ use cretoai_roster::{
 const PEER_TIMEOUT_MS: u64 = 10_000;
 
 /// Whether enough validators report that they have no quorum.
-fn is_loss_reported(roll: &RollCall) -> bool {
-    let may_vote = |peer: &&Heard| {
-        let member = roll.members.iter().find(|member| member.name == peer.name);
+fn is_loss_reported(participation: &Participation) -> bool {
+    let may_vote = |peer: &&PeerConnection| {
+        let member = participation.members.iter().find(|member| member.name == peer.name);
         peer.connected
-            && peer.ago_ms.is_some_and(|ago| ago <= PEER_TIMEOUT_MS)
+            && peer.last_seen_ms.is_some_and(|ago| ago <= PEER_TIMEOUT_MS)
             && member.is_some_and(|member| !member.state.cannot_vote())
     };
-    let is_slow = |peer: &Heard| peer.ago_ms.is_some_and(|ago| ago > HEARD_WITHIN_MS);
-    let reports_loss = |name: &str, account: &Account| {
-        let mut peers = account.hears.iter().filter(|peer| peer.name != name).filter(may_vote);
-        let hears_quorum = peers.clone().count() + 1 >= roll.quorum.q;
+    let is_slow =
+        |peer: &PeerConnection| peer.last_seen_ms.is_some_and(|ago| ago > CONNECTED_WITHIN_MS);
+    let reports_loss = |name: &str, report: &SelfReport| {
+        let mut peers = report.peers.iter().filter(|peer| peer.name != name).filter(may_vote);
+        let hears_quorum = peers.clone().count() + 1 >= participation.quorum.q;
         // A node also hears peers that cannot sign. If it is not ready although no peer is slow,
         // then the peers that the operator cannot ask are of that kind.
-        let may_recover = roll.participating() >= roll.quorum.q || peers.any(is_slow);
-        let is_ready = account.ready || account.storage_low;
-        account.role == Role::Validator && !is_ready && !(hears_quorum && may_recover)
+        let may_recover =
+            participation.participating() >= participation.quorum.q || peers.any(is_slow);
+        let is_ready = report.ready || report.storage_low;
+        report.role == Role::Validator && !is_ready && !(hears_quorum && may_recover)
     };
     let reports = |member: &&Member| {
-        member.account.as_ref().is_some_and(|account| reports_loss(&member.name, account))
+        member.report.as_ref().is_some_and(|report| reports_loss(&member.name, report))
     };
     // A validator that surely casts no vote is as good as one that reports.
     let outside =
-        roll.members.iter().filter(|member| reports(member) || member.state.cannot_vote());
-    if outside.count() < roll.quorum.proves_absence() {
+        participation.members.iter().filter(|member| reports(member) || member.state.cannot_vote());
+    if outside.count() < participation.quorum.proves_absence() {
         return false;
     }
-    let reporting = roll.members.iter().filter(reports);
+    let reporting = participation.members.iter().filter(reports);
     // In a chain of several owners, `w` counts only ours, and the others may decide without them.
-    roll.ready() < roll.quorum.w && reporting.count() >= roll.quorum.w.max(roll.quorum.f + 1)
+    participation.ready() < participation.quorum.w
+        && reporting.count() >= participation.quorum.w.max(participation.quorum.f + 1)
 }
 
 pub(super) fn quorum(assessment: &Assessment) -> Finding {
     let finding =
         |status, reason, message| Finding { kind: condition::QUORUM, status, reason, message };
-    let roll = &assessment.roll;
+    let participation = &assessment.participation;
     match &assessment.stage {
         // A chain that decides is told as it is, whatever a person has to decide.
-        Stage::Refused(refusal) if roll.participating() < roll.quorum.q => {
+        Stage::Refused(refusal) if participation.participating() < participation.quorum.q => {
             return finding("Unknown", Reason::Refused(refusal.reason), refusal.message.clone());
         }
         Stage::Departing(what) => {
@@ -74,10 +77,10 @@ pub(super) fn quorum(assessment: &Assessment) -> Finding {
         }
         Stage::Refused(_) | Stage::Bootstrapped => {}
     }
-    if let Some(sequence) = roll.agreement.divided_at {
+    if let Some(sequence) = participation.agreement.divided_at {
         // In a chain of several owners, this operator only compares the nodes of its own owner.
-        let faulty = if roll.ours().count() == roll.members.len() {
-            format!("more than {} are faulty", roll.quorum.f)
+        let faulty = if participation.ours().count() == participation.members.len() {
+            format!("more than {} are faulty", participation.quorum.f)
         } else {
             "a local validator is faulty".to_string()
         };
@@ -87,11 +90,11 @@ pub(super) fn quorum(assessment: &Assessment) -> Finding {
         );
         return finding("Unknown", Reason::ChainDivided, message);
     }
-    let (participating, needed) = (roll.participating(), roll.quorum.q);
-    let absent = roll.absent();
+    let (participating, needed) = (participation.participating(), participation.quorum.q);
+    let absent = participation.absent();
     if participating >= needed {
-        if roll.ready() < roll.quorum.w {
-            let waits: Vec<String> = roll
+        if participation.ready() < participation.quorum.w {
+            let waits: Vec<String> = participation
                 .members
                 .iter()
                 .filter_map(|member| {
@@ -102,19 +105,22 @@ pub(super) fn quorum(assessment: &Assessment) -> Finding {
                 "{participating} validators respond, but they do not form a quorum yet: {}",
                 waits.join(", ")
             );
-            let reason =
-                if is_loss_reported(roll) { Reason::QuorumLost } else { Reason::NotConnected };
+            let reason = if is_loss_reported(participation) {
+                Reason::QuorumLost
+            } else {
+                Reason::NotConnected
+            };
             return finding("False", reason, message);
         }
         return finding(
             "True",
             Reason::QuorumParticipates,
-            format!("{}{}", takes_part(roll, &absent), tolerance(roll)),
+            format!("{}{}", takes_part(participation, &absent), tolerance(participation)),
         );
     }
     let progress = &assessment.membership.progress;
     if assessment.membership.lost {
-        let size = roll.quorum.n;
+        let size = participation.quorum.n;
         let message = format!(
             "{progress}; {participating} of {size} validators are participating, {needed} are \
              needed"
@@ -122,8 +128,8 @@ pub(super) fn quorum(assessment: &Assessment) -> Finding {
         return finding("False", Reason::QuorumLost, message);
     }
     // An owner without a validator hears nobody, and the others may decide on.
-    let is_shared = roll.ours().count() < roll.members.len();
-    if is_shared && roll.agreement.head.is_none() && !progress.is_empty() {
+    let is_shared = participation.ours().count() < participation.members.len();
+    if is_shared && participation.agreement.head.is_none() && !progress.is_empty() {
         let message = format!(
             "no validator of this owner is participating, so it is not known here whether the \
              others decide; {progress}"
@@ -138,7 +144,7 @@ pub(super) fn quorum(assessment: &Assessment) -> Finding {
         );
         // Validators of a later epoch are among the candidates.
         let candidates = assessment.membership.candidates.iter().map(|one| one.state);
-        let mut states = roll.members.iter().map(|member| member.state).chain(candidates);
+        let mut states = participation.members.iter().map(|member| member.state).chain(candidates);
         if states.all(MemberState::cannot_vote) {
             return finding("False", Reason::QuorumLost, message);
         }
@@ -146,15 +152,15 @@ pub(super) fn quorum(assessment: &Assessment) -> Finding {
     }
     // A container that runs and does not answer us may vote.
     let unknown = |state| matches!(state, MemberState::Unreachable | MemberState::Silent);
-    let unreachable = roll.members.iter().filter(|member| unknown(member.state)).count();
+    let unreachable = participation.members.iter().filter(|member| unknown(member.state)).count();
     // In a chain of several owners, this operator cannot see whether the others' nodes decide.
     // Nor can it if it reaches only one zone.
-    let is_unknown = participating + unreachable >= needed && !is_loss_reported(roll);
+    let is_unknown = participating + unreachable >= needed && !is_loss_reported(participation);
     let whole = if is_shared || is_unknown { "as seen from here, " } else { "" };
     let message = format!(
         "{participating} of {} validators are participating, {needed} are needed; missing: {}; \
         {whole}nothing is finalized until they are back",
-        roll.quorum.n,
+        participation.quorum.n,
         absent.join(", ")
     );
     if is_unknown {
@@ -163,24 +169,24 @@ pub(super) fn quorum(assessment: &Assessment) -> Finding {
     finding("False", Reason::QuorumLost, message)
 }
 
-pub(super) fn takes_part(roll: &RollCall, absent: &[String]) -> String {
+pub(super) fn takes_part(participation: &Participation, absent: &[String]) -> String {
     let all = format!(
         "{} of {} validators are participating, {} are needed",
-        roll.participating(),
-        roll.quorum.n,
-        roll.quorum.q
+        participation.participating(),
+        participation.quorum.n,
+        participation.quorum.q
     );
     if absent.is_empty() { all } else { format!("{all}; missing: {}", absent.join(", ")) }
 }
 
 /// The faults that the number of validators tolerates, where these are not what people think.
-fn tolerance(roll: &RollCall) -> String {
-    let (n, f) = (roll.quorum.n, roll.quorum.f);
+fn tolerance(participation: &Participation) -> String {
+    let (n, f) = (participation.quorum.n, participation.quorum.f);
     let least = 3 * f + 1;
     if f == 0 {
         "; no fault tolerance (tolerating one fault takes 4 validators)".to_owned()
-    } else if roll.quorum.tolerates_extra_absence() {
-        let absent = roll.quorum.may_be_absent();
+    } else if participation.quorum.tolerates_extra_absence() {
+        let absent = participation.quorum.may_be_absent();
         format!("; {absent} may be absent or faulty, of which {f} may be Byzantine")
     } else if n == least {
         String::new()

@@ -6,7 +6,7 @@ use super::{
     reason::{Finding, Reason, condition},
 };
 use crate::cluster::{
-    members::{Member, MemberState, RollCall},
+    members::{Member, MemberState, Participation},
     plan::{Assessment, Stage},
     validate::Cluster,
 };
@@ -29,7 +29,7 @@ const STALLED_MS: u64 = 60_000;
 /// Whether the chain takes payloads: it decides, a quorum has disk space, and clients have a way
 /// in.
 pub(super) fn ready(assessment: &Assessment, quorum: &Finding) -> Finding {
-    let roll = &assessment.roll;
+    let participation = &assessment.participation;
     let decides = quorum.status == "True";
     if let Some(message) = stalled(assessment).filter(|_| decides) {
         let (kind, reason) = (condition::READY, Reason::ConsensusStalled);
@@ -37,7 +37,10 @@ pub(super) fn ready(assessment: &Assessment, quorum: &Finding) -> Finding {
     }
     let closed = assessment.unready.as_ref().filter(|it| it.is_closed && decides);
     let (status, reason, message) = match (storage_low(assessment), closed) {
-        (Some(low), _) if roll.participating() >= roll.quorum.q && !has_space(assessment) => {
+        (Some(low), _)
+            if participation.participating() >= participation.quorum.q
+                && !has_space(assessment) =>
+        {
             ("False", Reason::StorageLow, low)
         }
         (_, Some(gateway)) => ("False", Reason::GatewayNotReady, gateway.why.clone()),
@@ -76,8 +79,9 @@ pub(super) fn fenced(
 
 /// How long payloads have waited although the validators hear each other, if that is too long.
 pub(super) fn stalled(assessment: &Assessment) -> Option<String> {
-    let roll = &assessment.roll;
-    let is_connected = roll.participating() >= roll.quorum.q && roll.ready() >= roll.quorum.w;
+    let participation = &assessment.participation;
+    let is_connected = participation.participating() >= participation.quorum.q
+        && participation.ready() >= participation.quorum.w;
     (is_connected && assessment.waiting_ms >= STALLED_MS).then(|| {
         format!(
             "a quorum is available, but payloads have waited for {} min, and nothing is finalized; \
@@ -91,15 +95,15 @@ pub(super) fn stalled(assessment: &Assessment) -> Option<String> {
 /// Whether a quorum has disk space. The nodes refuse payloads by the same rule.
 fn has_space(assessment: &Assessment) -> bool {
     let with_space =
-        assessment.roll.members.iter().filter(|member| {
+        assessment.participation.members.iter().filter(|member| {
             member.state == MemberState::Participating && !assessment.is_full(member)
         });
-    with_space.count() >= assessment.roll.quorum.q
+    with_space.count() >= assessment.participation.quorum.q
 }
 
 /// The nodes whose disks are nearly full, if there are any, with the fix.
 pub(super) fn storage_low(assessment: &Assessment) -> Option<String> {
-    let low = assessment.roll.members.iter().filter(|member| assessment.is_full(member));
+    let low = assessment.participation.members.iter().filter(|member| assessment.is_full(member));
     let names: Vec<&str> = low.map(|member| member.name.as_str()).collect();
     // They may have been asked to grow already.
     let fix = ungrown(assessment).unwrap_or_else(|| "raise spec.storage.size".to_string());
@@ -109,7 +113,7 @@ pub(super) fn storage_low(assessment: &Assessment) -> Option<String> {
             {} validators that do; {fix}, or make a backup and then let nodes keep less \
             (spec.storage.records)",
             names.join(", "),
-            assessment.roll.quorum.q
+            assessment.participation.quorum.q
         )
     })
 }
@@ -137,7 +141,7 @@ pub(super) fn ungrown(assessment: &Assessment) -> Option<String> {
 /// response, two validators that still respond would extend it for ever.
 pub(super) fn steady(
     quorum: Finding,
-    roll: &RollCall,
+    participation: &Participation,
     before: &CretoClusterStatus,
     now: Timestamp,
 ) -> Finding {
@@ -150,11 +154,12 @@ pub(super) fn steady(
         matches!(member.state, MemberState::Unreachable | MemberState::Silent)
             && is_within(last_seen, LAST_SEEN_STEP + QUORUM_STAYS)
     };
-    let recent = roll.participating() + roll.members.iter().filter(responded_lately).count();
+    let recent = participation.participating()
+        + participation.members.iter().filter(responded_lately).count();
     let stays = quorum.reason == Reason::NodesUnreachable
         && has(&before.conditions, condition::QUORUM, "True")
         && is_within(before.agreed_at.as_ref(), QUORUM_STAYS)
-        && recent >= roll.quorum.q;
+        && recent >= participation.quorum.q;
     if !stays {
         return quorum;
     }

@@ -11,7 +11,7 @@ use super::step::Step;
 use crate::cluster::view::{AdminKey, View};
 use cretoai_control::keys::MlDsa87;
 use cretoai_crds::ceremony::{GENESIS, SIGNATURE};
-use cretoai_roster::{roll, roster::Roster};
+use cretoai_roster::{participation, roster::Roster};
 use cretoai_types::{
     Genesis, GenesisMember, Hash, Offer, PublicKey, Signature, SignedGenesis, Validators, Version,
 };
@@ -114,7 +114,7 @@ fn owners(view: &View) -> Vec<&str> {
 /// The warning about owners who could stop a chain of these validators alone.
 pub(super) fn warning(view: &View, chain: Hash, validators: &Validators) -> String {
     let roster = Roster::of_epoch(chain, validators, |name| view.cluster.names.ordinal(name));
-    let dominant = roll::call(&roster, &BTreeMap::new()).dominant();
+    let dominant = participation::evaluate(&roster, &BTreeMap::new()).dominant();
     if dominant.is_empty() {
         return String::new();
     }

@@ -46,7 +46,7 @@ fn no_genesis_without_every_attestation_in_this_pass() {
     view.reports.insert(2, Report::Refused("its token is of another pod".into()));
     assert!(!creates(&view), "one is refused");
     let mut view = full.clone();
-    view.pods.get_mut(&2).unwrap().leaving = true;
+    view.pods.get_mut(&2).unwrap().terminating = true;
     assert!(!creates(&view), "one is leaving");
     let mut view = full.clone();
     view.pods.get_mut(&2).unwrap().revision = Some("older".into());

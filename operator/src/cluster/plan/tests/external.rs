@@ -165,6 +165,6 @@ fn one_pod_alone_is_believed_only_where_the_pods_are_no_quorum() {
         let spec = json!({ "replicas": 3, "members": listed(&machines[..count]) });
         let mut world = World::new(spec);
         world.settle(60);
-        assert_eq!(world.plan().assessment.roll.quorum.w, believed, "{count} machines");
+        assert_eq!(world.plan().assessment.participation.quorum.w, believed, "{count} machines");
     }
 }

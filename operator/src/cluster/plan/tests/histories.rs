@@ -54,7 +54,7 @@ fn live_through(seed: u64, mut replicas: usize) {
             let ordinal = random.random_range(0..replicas);
             let granted = world.genesis.is_some() && world.evictable(ordinal);
             if let Some(pod) = world.pods.get_mut(&ordinal).filter(|_| granted) {
-                pod.leaving.get_or_insert(2);
+                pod.terminating.get_or_insert(2);
             }
         }
         if random.random_bool(0.04) {

@@ -279,7 +279,7 @@ fn rejoin_annotation_applies_only_to_an_unready_node_at_its_sequence() {
 
 #[test]
 fn backfill_guard_holds_while_the_node_misses_a_poll_or_opens_its_store() {
-    use crate::cluster::members::roll_call;
+    use crate::cluster::members::evaluate_participation;
     let world = World::alive(5);
     let mut view = world.view();
     view.cluster.status.members = vec![cretoai_crds::MemberStatus {
@@ -292,8 +292,9 @@ fn backfill_guard_holds_while_the_node_misses_a_poll_or_opens_its_store() {
         [(Report::Silent("timeout".into()), true), (opening, true), (complete, false)]
     {
         view.reports.insert(2, report);
-        let roll = roll_call(&view, world.now_ms);
-        let obstacle = cretoai_roster::membership::backfilling(&roll, roll.members[4].id);
-        assert_eq!(obstacle.is_some(), waits);
+        let participation = evaluate_participation(&view, world.now_ms);
+        let wait_reason =
+            cretoai_roster::membership::backfilling(&participation, participation.members[4].id);
+        assert_eq!(wait_reason.is_some(), waits);
     }
 }

@@ -217,11 +217,11 @@ fn a_correction_arrives_by_itself_although_a_host_is_lost_during_the_bad_rollout
 fn a_bad_template_costs_no_second_pod_although_somebody_deletes_the_first() {
     let mut world = World::alive(7);
     apply_template(&mut world, "bad");
-    let (revision, made_ms) = (world.view().revision().unwrap().to_string(), world.now_ms);
+    let (revision, created_ms) = (world.view().revision().unwrap().to_string(), world.now_ms);
     let pod = world.pods.get_mut(&6).unwrap();
     (pod.revision, pod.up) = (revision, false);
     world.remember();
-    world.pods.get_mut(&6).unwrap().made_ms = made_ms + 180_000;
+    world.pods.get_mut(&6).unwrap().created_ms = created_ms + 180_000;
     world.now_ms += 900_000;
     let plan = world.plan();
     assert_eq!(replaced(&plan), Vec::<usize>::new());
@@ -258,7 +258,7 @@ fn a_member_that_its_peers_do_not_hear_stops_the_rollout() {
     assert_eq!(replaced(&world.plan()), vec![1], "a quorum stays without it");
     let newest = world.view().revision().unwrap().to_string();
     let pod = world.pods.get_mut(&1).unwrap();
-    (pod.revision, pod.made_ms) = (newest, 0);
+    (pod.revision, pod.created_ms) = (newest, 0);
     assert_eq!(replaced(&world.plan()), Vec::<usize>::new(), "three hear each other, no more");
     let pod = world.pods.get_mut(&1).unwrap();
     pod.isolated = false;
@@ -302,7 +302,7 @@ fn a_person_may_accept_for_one_generation_that_the_chain_pauses() {
         world.take(&step);
     }
     world.pods.get_mut(&0).unwrap().revision = world.view().revision().unwrap().to_string();
-    world.pods.get_mut(&0).unwrap().made_ms = 0;
+    world.pods.get_mut(&0).unwrap().created_ms = 0;
     assert_eq!(replaced(&world.plan()), Vec::<usize>::new());
     let denial = world.plan().assessment.rollout_waits.unwrap().to_string();
     assert!(denial.contains("cretoai.io/accept-disruption"), "{denial}");
@@ -322,13 +322,13 @@ fn a_learner_on_a_lost_host_holds_no_rollout_up() {
     scale(&mut world, 5);
     world.settle(1);
     let pod = world.pods.get_mut(&4).unwrap();
-    (pod.starting, pod.up, pod.leaving) = (0, false, Some(u32::MAX));
+    (pod.starting, pod.up, pod.terminating) = (0, false, Some(u32::MAX));
     change_template(&mut world, "1");
     world.settle(100);
     assert_eq!(world.plan().assessment.outdated, ["prod-4"]);
 
     let mut view = world.view();
-    view.pods.get_mut(&4).unwrap().leaving_ms = Some(world.now_ms - 90_000);
+    view.pods.get_mut(&4).unwrap().deletion_deadline_ms = Some(world.now_ms - 90_000);
     let plan = super::plan(&view, &settings(), world.now_ms);
     let told = plan.assessment.membership.candidates[0].message.as_ref().unwrap();
     assert!(told.contains("kubectl delete pod prod-4 --force"), "{told}");

@@ -402,7 +402,7 @@ async fn a_validator_of_an_epoch_that_no_node_has_proven_is_not_free_to_be_taken
     for busy in [true, false] {
         nodes.busy = busy;
         let (_, _, plan) = planned(&context(&server, &nodes), &resource).await;
-        let state = plan.assessment.roll.at(0).unwrap().state;
+        let state = plan.assessment.participation.at(0).unwrap().state;
         assert_eq!(state.as_str(), if busy { "Unreachable" } else { "Validator" });
         assert!(!state.cannot_vote());
     }
@@ -415,7 +415,7 @@ async fn a_volume_of_another_chain_is_named_whatever_epoch_that_chain_is_in() {
     nodes.busy = true;
     nodes.chains.lock().unwrap().insert(0, "f00d".into());
     let (_, _, plan) = planned(&context(&server, &nodes), &resource).await;
-    let member = plan.assessment.roll.at(0).unwrap();
+    let member = plan.assessment.participation.at(0).unwrap();
     assert_eq!(member.state.as_str(), "Foreign", "{:?}", member.message);
 }
 

@@ -121,11 +121,11 @@ fn nobody_waits_for_ever_for_a_node_that_does_not_start_before_birth() {
     assert_eq!([0, 9].map(|minutes| told(&mut world, minutes)), [waits; 2]);
     // The template is corrected, in vain.
     world.resource.metadata.generation = Some(2);
-    world.pods.get_mut(&2).unwrap().made_ms = world.now_ms;
+    world.pods.get_mut(&2).unwrap().created_ms = world.now_ms;
     let later = [0, 9, 1, 60].map(|minutes| told(&mut world, minutes));
     assert_eq!(later, [waits, waits, stalls, stalls]);
     // A quota is raised, and the pod is made.
-    world.pods.get_mut(&2).unwrap().made_ms = world.now_ms;
+    world.pods.get_mut(&2).unwrap().created_ms = world.now_ms;
     assert_eq!([0, 9, 1].map(|minutes| told(&mut world, minutes)), [waits, waits, stalls]);
     world.resource.metadata.generation = Some(3);
     assert_eq!(told(&mut world, 0), waits);

@@ -111,7 +111,7 @@ fn a_pod_that_stays_on_a_lost_host_is_told_with_the_way_out() {
     let mut view = world.view();
     let mut told = |seconds: u64| {
         let pod = view.pods.get_mut(&2).unwrap();
-        (pod.leaving, pod.leaving_ms) = (true, Some(world.now_ms - seconds * 1_000));
+        (pod.terminating, pod.deletion_deadline_ms) = (true, Some(world.now_ms - seconds * 1_000));
         status_of(&view, &[], world.now()).members[2].message.clone().unwrap()
     };
     assert_eq!(told(5), "its pod is being deleted");
@@ -126,7 +126,7 @@ fn a_finalizer_that_keeps_a_pod_or_its_claim_is_told_and_no_host_is_blamed() {
     let world = World::alive(4);
     let mut view = world.view();
     let pod = view.pods.get_mut(&2).unwrap();
-    (pod.leaving, pod.leaving_ms) = (true, Some(world.now_ms - 90_000));
+    (pod.terminating, pod.deletion_deadline_ms) = (true, Some(world.now_ms - 90_000));
     pod.finalizers = vec!["example.com/audit".into()];
     view.pods.remove(&1);
     view.reports.remove(&1);

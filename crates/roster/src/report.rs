@@ -1,4 +1,4 @@
-//! One node's account of itself, and Kubernetes' account of its pod.
+//! What one node reports about itself, and what Kubernetes reports about its pod.
 
 /// A node's part in the chain, in its own words.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,9 +15,9 @@ pub enum Role {
     Stale,
 }
 
-/// A node's account of itself, from the holder of its key.
+/// What a node reports about itself, from the holder of its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Account {
+pub struct SelfReport {
     /// Its part in the chain.
     pub role: Role,
     /// The chain that it is on, 64 hexadecimal digits.
@@ -37,7 +37,7 @@ pub struct Account {
     /// The names of the members against whom evidence counted.
     pub suspected: Vec<String>,
     /// Its connections to the other members.
-    pub hears: Vec<Heard>,
+    pub peers: Vec<PeerConnection>,
     /// Whether it would be ready, but takes no payloads because little disk space is left.
     pub storage_low: bool,
     /// The older records that it holds.
@@ -50,7 +50,7 @@ pub struct Account {
     pub version: String,
 }
 
-impl Account {
+impl SelfReport {
     /// Whether it is a validator that hears a quorum and has caught up.
     pub(crate) const fn has_caught_up(&self) -> bool {
         self.ready || self.storage_low
@@ -70,7 +70,7 @@ pub struct History {
 
 /// A node's connection to another member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Heard {
+pub struct PeerConnection {
     /// Its name.
     pub name: String,
     /// Whether there are connections in both directions.
@@ -78,10 +78,10 @@ pub struct Heard {
     /// The newest sequence that it reported.
     pub sequence: u64,
     /// Milliseconds since it was last heard.
-    pub ago_ms: Option<u64>,
+    pub last_seen_ms: Option<u64>,
 }
 
-/// Kubernetes' account of a pod.
+/// What Kubernetes reports about a pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PodFacts {
     /// Whether its container runs.
@@ -89,15 +89,15 @@ pub struct PodFacts {
     /// Whether the kubelet says that it is ready.
     pub ready: bool,
     /// Whether it is being deleted.
-    pub leaving: bool,
+    pub terminating: bool,
     /// When it should be gone, if it is being deleted, in Unix milliseconds.
-    pub leaving_ms: Option<u64>,
+    pub deletion_deadline_ms: Option<u64>,
     /// Its fault, as Kubernetes tells it.
-    pub trouble: Option<String>,
+    pub failure: Option<String>,
     /// Whether it was made from the newest template.
     pub newest: bool,
     /// When it was made, in Unix milliseconds.
-    pub made_ms: Option<u64>,
+    pub created_ms: Option<u64>,
     /// When the first template since the last one that proved itself was made, at the latest, in Unix
     /// milliseconds.
     pub template_ms: Option<u64>,
@@ -109,9 +109,9 @@ pub struct PodFacts {
 
 /// The result of a question to a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
-    /// Its account.
-    Account(Box<Account>),
+pub enum PollResponse {
+    /// Its report.
+    Report(Box<SelfReport>),
     /// Its pod refused the connection: no process serves there, and one that does not serve does
     /// not vote, because a node opens its ports before it speaks to its peers.
     NotServing(String),
@@ -123,12 +123,12 @@ pub enum Answer {
 
 /// All that is seen of a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Sighting {
+pub struct MemberObservation {
     /// Its pod.
     pub pod: Option<PodFacts>,
     /// Its answer, if it was asked.
-    pub answer: Option<Answer>,
-    /// Since when it surely casts no vote, as the look before this one knew, in Unix milliseconds.
+    pub response: Option<PollResponse>,
+    /// Since when it surely casts no vote, as the previous poll knew, in Unix milliseconds.
     pub absent_since_ms: Option<u64>,
     /// Whether proof of violations of it was agreed on before.
     pub was_suspected: bool,

@@ -1,12 +1,14 @@
-//! How each member stands: the roll call of one look, from accounts and pods.
+//! The state of each member, derived from one poll of the nodes and from their pods.
 //!
 //! A node is believed only about its own state, and only against its interest: that it takes part
 //! is confirmed by the members that hear it.
 
 use crate::{
-    account::{Account, Answer, Heard, History, PodFacts, Role, Sighting},
     agree::{self, Agreement},
     planted,
+    report::{
+        History, MemberObservation, PeerConnection, PodFacts, PollResponse, Role, SelfReport,
+    },
     roster::{Roster, Validator},
 };
 use cretoai_types::{NodeId, Quorum, believed, owner_of};
@@ -15,11 +17,11 @@ use std::collections::BTreeMap;
 /// A validator that is further behind than this does not vote now. As many records as a node
 /// reports.
 pub(crate) const MAX_LAG: u64 = 64;
-/// Accounts of one look are up to two seconds apart, and hundreds of decisions fit between them: a
+/// Reports of one poll are up to two seconds apart, and hundreds of decisions fit between them: a
 /// node that claims to be caught up is contradicted only beyond this.
 const MAX_SKEW: u64 = 4096;
 /// A peer that was not heard for so long is not heard, as the nodes count it.
-pub const HEARD_WITHIN_MS: u64 = 1_000;
+pub const CONNECTED_WITHIN_MS: u64 = 1_000;
 
 /// How a validator stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,8 +104,8 @@ pub struct Member {
     pub state: MemberState,
     /// The reason why it waits, or its fault.
     pub message: Option<String>,
-    /// Its account.
-    pub account: Option<Account>,
+    /// Its report.
+    pub report: Option<SelfReport>,
     /// The history that it reported last, in this poll or an earlier one.
     pub history: History,
     /// Its version.
@@ -111,10 +113,10 @@ pub struct Member {
     /// Whether the chain holds proof of violations of it, as `w` nodes said last.
     pub suspected: bool,
     /// Whether as many members hear it as prove that it is connected.
-    pub heard: bool,
+    pub is_connected: bool,
     /// Its pod.
     pub pod: Option<PodFacts>,
-    /// Since when it surely casts no vote, as the look before this one knew, in Unix milliseconds.
+    /// Since when it surely casts no vote, as the previous poll knew, in Unix milliseconds.
     pub absent_since_ms: Option<u64>,
 }
 
@@ -127,8 +129,8 @@ impl Member {
 
     /// Whether peers can surely fetch records from it. A nearly full disk does not prevent that.
     pub(crate) fn serves_history(&self) -> bool {
-        let is_full = self.account.as_ref().is_some_and(|account| account.storage_low);
-        self.votes() || (is_full && self.heard && self.state == MemberState::Participating)
+        let is_full = self.report.as_ref().is_some_and(|report| report.storage_low);
+        self.votes() || (is_full && self.is_connected && self.state == MemberState::Participating)
     }
 
     /// Whether the member surely votes. Both the member itself and the members that hear it must
@@ -136,16 +138,16 @@ impl Member {
     /// suffice. A member whose disk is nearly full votes, but nobody may count on it.
     #[must_use]
     pub fn votes(&self) -> bool {
-        let says = !self.is_ours() || self.account.as_ref().is_some_and(|account| account.ready);
+        let says = !self.is_ours() || self.report.as_ref().is_some_and(|report| report.ready);
         self.state == MemberState::Participating
             && (says || planted!(UnreadyCounts))
-            && (self.heard || planted!(IsolatedCounts))
+            && (self.is_connected || planted!(IsolatedCounts))
     }
 }
 
 /// All validators.
 #[derive(Clone, Debug, PartialEq)]
-pub struct RollCall {
+pub struct Participation {
     /// In the order of their ids.
     pub members: Vec<Member>,
     /// The facts that `w` of them agree on.
@@ -156,7 +158,7 @@ pub struct RollCall {
     pub protocol: u32,
 }
 
-impl RollCall {
+impl Participation {
     /// How many take part.
     #[must_use]
     pub fn participating(&self) -> usize {
@@ -166,7 +168,8 @@ impl RollCall {
     /// How many say that they hear a quorum and have caught up.
     #[must_use]
     pub fn ready(&self) -> usize {
-        let ready = |member: &&Member| member.account.as_ref().is_some_and(Account::has_caught_up);
+        let ready =
+            |member: &&Member| member.report.as_ref().is_some_and(SelfReport::has_caught_up);
         self.members.iter().filter(ready).count()
     }
 
@@ -225,44 +228,48 @@ pub(crate) fn described(member: &Member) -> String {
     format!("{} ({}{colon}{why})", member.name, member.state.as_str())
 }
 
-/// Calls the roll of a chain.
+/// Derives the state of each validator from the observations.
 #[must_use]
-pub fn call(roster: &Roster, sightings: &BTreeMap<NodeId, Sighting>) -> RollCall {
-    let none = Sighting::default();
-    let seen = |id: NodeId| sightings.get(&id).unwrap_or(&none);
+pub fn evaluate(
+    roster: &Roster,
+    observations: &BTreeMap<NodeId, MemberObservation>,
+) -> Participation {
+    let none = MemberObservation::default();
+    let seen = |id: NodeId| observations.get(&id).unwrap_or(&none);
     let chain = roster.chain.to_string();
     let quorum = roster.quorum;
-    let accounts: BTreeMap<NodeId, &Account> = roster
+    let reports: BTreeMap<NodeId, &SelfReport> = roster
         .validators
         .iter()
-        .filter_map(|validator| match &seen(validator.id).answer {
-            Some(Answer::Account(account))
-                if account.role == Role::Validator
-                    && account.chain.as_deref() == Some(chain.as_str()) =>
+        .filter_map(|validator| match &seen(validator.id).response {
+            Some(PollResponse::Report(report))
+                if report.role == Role::Validator
+                    && report.chain.as_deref() == Some(chain.as_str()) =>
             {
-                Some((validator.id, account.as_ref()))
+                Some((validator.id, report.as_ref()))
             }
             _ => None,
         })
         .collect();
-    let agreement = agree::agree(&accounts, quorum.w);
-    let judge = Judge { roster, chain: &chain, accounts: &accounts, agreement: &agreement };
+    let agreement = agree::agree(&reports, quorum.w);
+    let evaluator = Evaluator { roster, chain: &chain, reports: &reports, agreement: &agreement };
     let members = roster.validators.iter().map(|validator| {
-        let sighting = seen(validator.id);
-        let account = match &sighting.answer {
-            Some(Answer::Account(account)) => Some(account.as_ref().clone()),
+        let observation = seen(validator.id);
+        let report = match &observation.response {
+            Some(PollResponse::Report(report)) => Some(report.as_ref().clone()),
             _ => None,
         };
-        let leaving = sighting.pod.as_ref().is_some_and(|pod| pod.leaving);
-        let (state, message) = match (&account, &sighting.answer) {
-            _ if validator.ordinal.is_none() => judge.other_owners_member(validator),
+        let terminating = observation.pod.as_ref().is_some_and(|pod| pod.terminating);
+        let (state, message) = match (&report, &observation.response) {
+            _ if validator.ordinal.is_none() => evaluator.other_owners_member(validator),
             // It may answer until its process ends, but nobody may count on it any more.
-            (Some(_), _) if leaving => without_account(sighting.pod.as_ref(), None),
-            (Some(account), _) => judge.state(validator, account),
-            (None, Some(Answer::Refused(why))) => (MemberState::Foreign, Some(why.clone())),
-            (None, answer) => {
-                let (state, why) = without_account(sighting.pod.as_ref(), answer.as_ref());
-                let is_evidence = sighting.was_dissenting && !planted!(DissentForgotten);
+            (Some(_), _) if terminating => state_without_report(observation.pod.as_ref(), None),
+            (Some(report), _) => evaluator.state(validator, report),
+            (None, Some(PollResponse::Refused(why))) => (MemberState::Foreign, Some(why.clone())),
+            (None, response) => {
+                let (state, why) =
+                    state_without_report(observation.pod.as_ref(), response.as_ref());
+                let is_evidence = observation.was_dissenting && !planted!(DissentForgotten);
                 if is_evidence && !state.cannot_vote() {
                     still_dissenting(&why.unwrap_or_default())
                 } else {
@@ -270,10 +277,10 @@ pub fn call(roster: &Roster, sightings: &BTreeMap<NodeId, Sighting>) -> RollCall
                 }
             }
         };
-        let told = agree::suspects(&accounts, quorum, &validator.name)
+        let told = agree::suspects(&reports, quorum, &validator.name)
             .filter(|_| agreement.divided_at.is_none());
         // A node that is still opening its store reports no history.
-        let running = account.as_ref().filter(|account| account.role != Role::Waiting);
+        let running = report.as_ref().filter(|report| report.role != Role::Waiting);
         Member {
             id: validator.id,
             ordinal: validator.ordinal,
@@ -281,17 +288,17 @@ pub fn call(roster: &Roster, sightings: &BTreeMap<NodeId, Sighting>) -> RollCall
             fingerprint: Some(validator.key.fingerprint().to_string()),
             state,
             message,
-            version: account.as_ref().map(|account| account.version.clone()),
-            suspected: told.unwrap_or(sighting.was_suspected),
-            heard: judge.hearing(validator).0 >= judge.needed()
-                || account.as_ref().is_some_and(|account| judge.hears_others(account)),
-            history: running.map_or(sighting.last_history, |account| account.history),
-            account,
-            pod: sighting.pod.clone(),
-            absent_since_ms: sighting.absent_since_ms,
+            version: report.as_ref().map(|report| report.version.clone()),
+            suspected: told.unwrap_or(observation.was_suspected),
+            is_connected: evaluator.hearing(validator).0 >= evaluator.needed()
+                || report.as_ref().is_some_and(|report| evaluator.hears_others(report)),
+            history: running.map_or(observation.last_history, |report| report.history),
+            report,
+            pod: observation.pod.clone(),
+            absent_since_ms: observation.absent_since_ms,
         }
     });
-    RollCall {
+    Participation {
         members: members.collect(),
         agreement: agreement.clone(),
         quorum,
@@ -309,24 +316,24 @@ fn still_dissenting(why: &str) -> (MemberState, Option<String>) {
 }
 
 /// Whether a node is connected to a member in both directions and heard it a moment ago.
-fn is_fresh(heard: &Heard) -> bool {
-    heard.connected && heard.ago_ms.is_some_and(|ago| ago <= HEARD_WITHIN_MS)
+fn is_fresh(heard: &PeerConnection) -> bool {
+    heard.connected && heard.last_seen_ms.is_some_and(|ago| ago <= CONNECTED_WITHIN_MS)
 }
 
 /// Whether a node hears the member of this name.
-pub(crate) fn hears(account: &Account, name: &str) -> bool {
-    account.hears.iter().any(|heard| heard.name == name && is_fresh(heard))
+pub(crate) fn is_connected_to(report: &SelfReport, name: &str) -> bool {
+    report.peers.iter().any(|heard| heard.name == name && is_fresh(heard))
 }
 
-/// Compares the accounts of one look with each other.
-struct Judge<'a> {
+/// Compares the reports of one poll with each other.
+struct Evaluator<'a> {
     roster: &'a Roster,
     chain: &'a str,
-    accounts: &'a BTreeMap<NodeId, &'a Account>,
+    reports: &'a BTreeMap<NodeId, &'a SelfReport>,
     agreement: &'a Agreement,
 }
 
-impl Judge<'_> {
+impl Evaluator<'_> {
     /// How many others have to hear a member: `w`, of which one is honest.
     fn needed(&self) -> usize {
         self.roster.quorum.w.min(self.roster.quorum.n.saturating_sub(1))
@@ -334,25 +341,22 @@ impl Judge<'_> {
 
     /// How many others hear the member, and how many say that they do not.
     fn hearing(&self, of: &Validator) -> (usize, usize) {
-        let others = self.accounts.iter().filter(|(id, _)| **id != of.id);
-        others.fold(
-            (0, 0),
-            |(yes, no), (_, account)| {
-                if hears(account, &of.name) { (yes + 1, no) } else { (yes, no + 1) }
-            },
-        )
+        let others = self.reports.iter().filter(|(id, _)| **id != of.id);
+        others.fold((0, 0), |(yes, no), (_, report)| {
+            if is_connected_to(report, &of.name) { (yes + 1, no) } else { (yes, no + 1) }
+        })
     }
 
     /// Whether the node is connected to a member of another owner. We cannot ask that member, so we
     /// believe our own node.
-    fn hears_others(&self, account: &Account) -> bool {
+    fn hears_others(&self, report: &SelfReport) -> bool {
         let mut others = self.roster.validators.iter().filter(|one| one.ordinal.is_none());
-        others.any(|other| hears(account, &other.name))
+        others.any(|other| is_connected_to(report, &other.name))
     }
 
     /// Judges a member of another owner by what our nodes hear from it.
     fn other_owners_member(&self, of: &Validator) -> (MemberState, Option<String>) {
-        let heard = self.accounts.values().flat_map(|account| &account.hears);
+        let heard = self.reports.values().flat_map(|report| &report.peers);
         let heard = heard.filter(|heard| heard.name == of.name && is_fresh(heard));
         let head = self.agreement.head.as_ref().map_or(0, |head| head.sequence);
         match heard.map(|heard| heard.sequence).max() {
@@ -370,21 +374,21 @@ impl Judge<'_> {
 
     /// How far a validator is behind the sequences that it hears of. What counts is a weak quorum
     /// of all members, of whatever owner, so that one liar makes no validator seem behind.
-    fn lag(&self, account: &Account) -> u64 {
-        let heard = account.hears.iter().map(|heard| heard.sequence);
+    fn lag(&self, report: &SelfReport) -> u64 {
+        let heard = report.peers.iter().map(|heard| heard.sequence);
         let Quorum { n, q, .. } = self.roster.quorum;
         let weak = (2 * q).saturating_sub(n).min(n.saturating_sub(1));
-        believed(heard, weak).unwrap_or_default().saturating_sub(account.sequence)
+        believed(heard, weak).unwrap_or_default().saturating_sub(report.sequence)
     }
 
-    fn state(&self, of: &Validator, account: &Account) -> (MemberState, Option<String>) {
-        let says = || Some(account.waits_for.clone()).filter(|text| !text.is_empty());
-        let chain = account.chain.as_deref();
+    fn state(&self, of: &Validator, report: &SelfReport) -> (MemberState, Option<String>) {
+        let says = || Some(report.waits_for.clone()).filter(|text| !text.is_empty());
+        let chain = report.chain.as_deref();
         if self.agreement.dissenters.contains(&of.id) {
             let message = format!(
                 "its chain hash at sequence {} or before is not the one that {} others report; \
                 keep its volume as evidence",
-                account.sequence, self.roster.quorum.w
+                report.sequence, self.roster.quorum.w
             );
             return (MemberState::Dissenting, Some(message));
         }
@@ -392,7 +396,7 @@ impl Judge<'_> {
             let message = format!("its volume holds chain {held}, not {}", self.chain);
             return (MemberState::Foreign, Some(message));
         }
-        match account.role {
+        match report.role {
             Role::Waiting => return (MemberState::Waiting, says()),
             Role::Learner => return (MemberState::Learner, says()),
             Role::Checking => return (MemberState::Checking, says()),
@@ -400,7 +404,7 @@ impl Judge<'_> {
             Role::Validator => {}
         }
         let head = self.agreement.head.as_ref().map_or(0, |head| head.sequence);
-        if self.lag(account) > MAX_LAG || account.sequence.saturating_add(MAX_SKEW) < head {
+        if self.lag(report) > MAX_LAG || report.sequence.saturating_add(MAX_SKEW) < head {
             return (MemberState::CatchingUp, says());
         }
         let (heard, deaf) = self.hearing(of);
@@ -414,37 +418,37 @@ impl Judge<'_> {
             );
             return (MemberState::Isolated, Some(message));
         }
-        let others = self.accounts.iter().filter(|(id, _)| **id != of.id);
+        let others = self.reports.iter().filter(|(id, _)| **id != of.id);
         let quorum_elsewhere =
-            others.filter(|(_, account)| account.has_caught_up()).count() >= self.roster.quorum.w;
-        if !account.has_caught_up() && quorum_elsewhere && !planted!(UnreadyCounts) {
+            others.filter(|(_, report)| report.has_caught_up()).count() >= self.roster.quorum.w;
+        if !report.has_caught_up() && quorum_elsewhere && !planted!(UnreadyCounts) {
             return (MemberState::Isolated, says());
         }
-        (MemberState::Participating, says().filter(|_| !account.ready))
+        (MemberState::Participating, says().filter(|_| !report.ready))
     }
 }
 
-/// A pod without an account: does it run, and we do not reach it, or does it not?
+/// A pod without a report: does it run, and we do not reach it, or does it not?
 #[must_use]
-pub fn without_account(
+pub fn state_without_report(
     pod: Option<&PodFacts>,
-    answer: Option<&Answer>,
+    response: Option<&PollResponse>,
 ) -> (MemberState, Option<String>) {
     let no_address = || Some("it has no address yet".to_string());
-    let silence = match answer {
-        Some(Answer::Silent(why) | Answer::NotServing(why)) => Some(why.clone()),
+    let silence = match response {
+        Some(PollResponse::Silent(why) | PollResponse::NotServing(why)) => Some(why.clone()),
         _ => None,
     };
-    match (pod, answer) {
+    match (pod, response) {
         (None, _) => (MemberState::Down, Some("its pod does not exist yet".to_string())),
-        (Some(pod), _) if pod.leaving => {
+        (Some(pod), _) if pod.terminating => {
             (MemberState::Down, Some("its pod is being deleted".to_string()))
         }
-        (Some(PodFacts { trouble: Some(trouble), .. }), _) => {
-            (MemberState::Down, Some(trouble.clone()))
+        (Some(PodFacts { failure: Some(failure), .. }), _) => {
+            (MemberState::Down, Some(failure.clone()))
         }
         // Some networks refuse connections that a policy forbids, so the kubelet has to agree.
-        (Some(pod), Some(Answer::NotServing(_))) if pod.running && !pod.ready => {
+        (Some(pod), Some(PollResponse::NotServing(_))) if pod.running && !pod.ready => {
             (MemberState::NotServing, silence)
         }
         (Some(pod), _) if pod.ready => (MemberState::Unreachable, silence.or_else(no_address)),
