@@ -2,7 +2,7 @@
 
 use crate::{
     Cancellation, Field, Mapping,
-    document::{ATTRIBUTES, Leaf},
+    content::document::{ATTRIBUTES, Leaf},
     event::Event,
 };
 use cretoai_entry::{EntryView, clip_subject};

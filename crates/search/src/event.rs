@@ -3,13 +3,15 @@
 use crate::{
     Field, Fields, Mapping,
     budget::{Budget, Cancellation},
-    document::{ATTRIBUTES, Leaf, readable},
+    content::{
+        document::{ATTRIBUTES, Leaf, readable},
+        view::View,
+        words,
+    },
     fields::Input,
+    index::terms::{has_subject_prefix, is_related},
     language::{Expr, Number, Predicate, Test, Wildcard, address, lowercase, selects_text, tokens},
-    terms::{has_subject_prefix, is_related},
     time::{rfc3339, utc_ms},
-    view::View,
-    words,
 };
 use cretoai_entry::EntryView;
 use cretoai_intake::decoded;

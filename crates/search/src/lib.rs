@@ -7,73 +7,59 @@
 //! A [`Query`] and a count need a [`Scan`], whose pages are larger and equally deterministic. Both
 //! kinds of page test an entry with the same expression, against the view of its event.
 
-mod batches;
-mod bloom;
 mod budget;
-mod builder;
 mod columnar;
 mod columns;
-mod decode;
-mod derive;
-mod document;
+mod content;
 mod encoding;
 mod event;
 mod fields;
 mod flags;
-mod keys;
+mod index;
 mod language;
 mod large;
-mod layers;
 mod listed;
 mod notice;
-mod packed_set;
 mod pager;
-mod part;
+mod payload;
 mod pool;
 mod query;
 mod remap;
-mod repeats;
-mod respelled;
-mod row_group;
-mod rows;
 mod scan;
-mod scope;
-mod shape;
-mod sources;
+mod selection;
 pub mod spreadsheet;
-mod summary;
 mod table;
-mod terms;
 mod time;
 mod value_text;
 mod values;
-mod view;
-mod words;
 
 pub use budget::{Cancellation, footprint};
-pub use builder::{Builder, IndexedRecord};
 pub use columnar::{MAX_COLUMN_BYTES, TopicColumns};
 pub use columns::column_values;
-pub use document::readable;
+pub use content::{document::readable, words::word_term};
 pub use fields::{FIELDS_VERSION, Fields, Mapping, REVISION};
-pub use keys::records_with_key;
+pub use index::{
+    builder::{Builder, IndexedRecord},
+    keys::records_with_key,
+    packed_set::PackedSet,
+    part::{Extent, Part},
+    row_group::{EncodedGroup, GroupHead, RowFields},
+    sources::Census,
+    summary::{EARLIER_SUMMARY_FORMATS, ReadAt, SUMMARY_FORMAT, SUMMARY_IDENTITY, Summary},
+    terms::unindexed_hash,
+};
 pub use language::{Field, Query, QueryClock, Syntax, SyntaxError, WantedTopic};
 pub use large::Reassembly;
 pub use listed::{ListedEntry, Listing, ViewBuffer};
 pub use notice::Notice;
-pub use packed_set::PackedSet;
 pub use pager::{Found, Pager, assemble};
-pub use part::{Extent, Part};
+pub use payload::{PackedPayload, PayloadBuffer, PayloadForm, ScanPayload};
 pub use query::{EventFilter, Search};
-pub use row_group::{EncodedGroup, GroupHead, RowFields};
 pub use scan::{
-    Demand, Goal, Grouping, PackedPayload, PayloadBuffer, PayloadForm, Plan, ReadRecord,
-    RecordMatches, Scan, ScanPager, ScanPayload, Scanned, Scanner, Selection, SortKey, Task,
+    Demand, Goal, Grouping, Plan, ReadRecord, RecordMatches, Scan, ScanPager, Scanned, Scanner,
+    SortKey, Task,
 };
-pub use sources::Census;
-pub use summary::{EARLIER_SUMMARY_FORMATS, ReadAt, SUMMARY_FORMAT, SUMMARY_IDENTITY, Summary};
+pub use selection::Selection;
 pub use table::{Table, TableFormat};
-pub use terms::unindexed_hash;
 pub use time::rfc3339;
 pub use value_text::{event_text, order_text};
-pub use words::word_term;

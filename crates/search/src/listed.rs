@@ -2,7 +2,7 @@
 //!
 //! Invariant: equal lists have equal encodings, so that a node can vouch for a page by its hash.
 
-use crate::{Field, PayloadBuffer, PayloadForm, ScanPayload, values::is_indexed};
+use crate::{Field, PayloadBuffer, PayloadForm, ScanPayload, columnar::column_name};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::{Bytes, BytesMut};
@@ -14,6 +14,15 @@ const BUFFER_BYTES: usize = 64 << 10;
 /// The most columns of [`Listing::Values`], and the size of their names, which a header carries.
 const MAX_COLUMNS: usize = 24;
 const MAX_NAME_BYTES: usize = 1 << 10;
+
+/// Whether an index may have the values of a column.
+pub(crate) fn is_indexed(column: &Field) -> bool {
+    use Field::{Action, Actor, EventTime, Outcome, RecordTime, Result, Sender, Topic};
+    match column {
+        Topic | Sender | RecordTime | Actor | Action | Outcome | Result | EventTime => true,
+        _ => !matches!(column.name(), "id" | "event") && column_name(column).is_some(),
+    }
+}
 
 /// What the pages of a scan may hold. A server that knows only [`Self::Plain`] satisfies all.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -7,9 +7,11 @@
 use crate::{
     EventFilter, Fields, GroupHead, Mapping, Part, RowFields, Search,
     event::Event,
+    index::{
+        part::MAX_PREFETCHED,
+        terms::{Clause, Term, clauses, remapped, terms},
+    },
     language::{Expr, Test},
-    part::MAX_PREFETCHED,
-    terms::{Clause, Term, clauses, remapped, terms},
 };
 use cretoai_entry::{Content, Cursor, EntryView, MAX_EVENT_BYTES, Stored, read, sha256};
 use cretoai_intake::Field;

@@ -2,7 +2,7 @@
 
 use crate::{
     FIELDS_VERSION, Field, Listing, Query, REVISION, Selection, budget::Cancellation,
-    document::ATTRIBUTES,
+    content::document::ATTRIBUTES,
 };
 use cretoai_entry::Cursor;
 use cretoai_intake::{FieldRule, profile::Profile};

@@ -5,11 +5,10 @@
 
 use crate::{
     Cancellation, Field, Fields, Mapping,
-    columnar::column_name,
-    derive::result_of,
-    document::{Leaf, Visit, readable},
+    content::document::{Leaf, Visit, readable},
     encoding::{damaged, put_varint, take, varint},
     event::Event,
+    fields::result_of,
     value_text::{Value, event_value, write_value},
 };
 use cretoai_entry::{EntryDetails, EntryView, MAX_SUBJECT_BYTES, json};
@@ -23,15 +22,6 @@ const INCOMPLETE: &str = "(incomplete)";
 pub(crate) const CURSOR: &str = "cursor";
 /// An entry whose encoded values are larger is listed with its event instead.
 pub(crate) const MAX_ENCODED_BYTES: usize = 4 << 10;
-
-/// Whether an index may have the values of a column.
-pub(crate) fn is_indexed(column: &Field) -> bool {
-    use Field::{Action, Actor, EventTime, Outcome, RecordTime, Result, Sender, Topic};
-    match column {
-        Topic | Sender | RecordTime | Actor | Action | Outcome | Result | EventTime => true,
-        _ => !matches!(column.name(), "id" | "event") && column_name(column).is_some(),
-    }
-}
 
 /// Passes the value of each column to `visit`. The derived fields of the entry must be assigned.
 pub(crate) fn each_value(

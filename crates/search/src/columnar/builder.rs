@@ -8,7 +8,7 @@ use super::{
     extract::{PendingRow, RecordCells},
     topic::{TopicColumns, TopicDirectory, encode_records},
 };
-use crate::document::Leaf;
+use crate::content::document::Leaf;
 use foldhash::fast::RandomState;
 use std::collections::{BTreeMap, HashMap};
 

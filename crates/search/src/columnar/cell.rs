@@ -2,7 +2,7 @@
 
 use crate::{
     Field,
-    document::Leaf,
+    content::document::Leaf,
     encoding::{put_varint, take, varint},
 };
 

@@ -3,8 +3,10 @@
 use super::cell::{Cell, MAX_NAME_BYTES, SKIPPED};
 use crate::{
     Field, Fields,
-    document::{ATTRIBUTES, Leaf, MAX_DEPTH, Parser},
-    view::View,
+    content::{
+        document::{ATTRIBUTES, Leaf, MAX_DEPTH, Parser},
+        view::View,
+    },
 };
 use cretoai_entry::EntryView;
 use std::ops::Range;

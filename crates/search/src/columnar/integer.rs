@@ -7,7 +7,7 @@
 //! Invariant: a value is split only if its notation writes it back byte for byte.
 
 use super::cell::Cell;
-use crate::{document::Leaf, encoding::damaged};
+use crate::{content::document::Leaf, encoding::damaged};
 use borsh::{BorshDeserialize, BorshSerialize};
 use std::{
     io::{self, Write},

@@ -3,11 +3,10 @@
 use crate::{
     Field,
     columnar::Cell,
-    derive::result_of,
-    document::Leaf,
-    fields::rule_value,
+    content::document::Leaf,
+    fields::{result_of, rule_value},
+    index::row_group::{Kind, RowGroup},
     language::Test,
-    row_group::{Kind, RowGroup},
 };
 use cretoai_entry::clip_subject;
 use std::borrow::Cow;

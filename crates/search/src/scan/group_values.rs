@@ -14,8 +14,8 @@ use super::{
 };
 use crate::{
     Field, TopicColumns,
+    index::row_group::{Kind, RecordHead, RowGroup},
     language::{Expr, Test},
-    row_group::{Kind, RecordHead, RowGroup},
     time::utc_ms,
 };
 use cretoai_entry::Groups;

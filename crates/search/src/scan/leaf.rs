@@ -3,10 +3,12 @@
 use super::prefilter::needle;
 use crate::{
     Field,
-    document::ATTRIBUTES,
+    content::{
+        document::ATTRIBUTES,
+        words::{address_hash, required_hashes},
+    },
+    index::row_group::Kind,
     language::{Number, Predicate, Test},
-    row_group::Kind,
-    words::{address_hash, required_hashes},
 };
 use memchr::memmem::Finder;
 

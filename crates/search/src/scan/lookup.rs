@@ -11,10 +11,12 @@
 use super::{Scanner, leaf::Leaf, rules_of, task::positions};
 use crate::{
     Field, Part,
+    content::words::required_hashes,
+    index::{
+        part::MAX_PREFETCHED,
+        terms::{Term, subject_terms},
+    },
     language::{Expr, Predicate, Test},
-    part::MAX_PREFETCHED,
-    terms::{Term, subject_terms},
-    words::required_hashes,
 };
 use cretoai_entry::{Cursor, MAX_SUBJECT_BYTES};
 use cretoai_intake::profile::Profile;

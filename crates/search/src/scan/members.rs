@@ -4,7 +4,7 @@ use super::coded::{Coded, Value};
 use crate::{
     TopicColumns,
     columnar::{Column, Lookup, SKIPPED},
-    row_group::{Kind, RowGroup},
+    index::row_group::{Kind, RowGroup},
 };
 use foldhash::fast::RandomState;
 use std::{

@@ -16,7 +16,6 @@ mod matches;
 mod members;
 mod near_miss;
 mod page;
-mod payload;
 mod plan;
 mod prefilter;
 mod projection;
@@ -32,15 +31,14 @@ mod worker;
 pub use demand::Demand;
 pub use matches::RecordMatches;
 pub use page::ScanPager;
-pub use payload::{PackedPayload, PayloadBuffer, PayloadForm, ScanPayload};
 pub(crate) use projection::rules_of;
 pub use scanner::Scanner;
-pub use selection::{Selection, SortKey};
+pub use selection::SortKey;
 pub use task::{Plan, Task};
 pub use worker::ReadRecord;
 
 use crate::{
-    FIELDS_VERSION, Field, ListedEntry, Search,
+    FIELDS_VERSION, Field, ListedEntry, Search, Selection,
     language::{Expr, Predicate, Test},
 };
 use cretoai_entry::{Counts, Cursor};

@@ -128,7 +128,7 @@ fn escaped(text: &str) -> String {
 }
 
 impl Search {
-    /// Whether a scan for [`super::Selection::NearMisses`] can find any.
+    /// Whether a scan for [`crate::Selection::NearMisses`] can find any.
     #[must_use]
     pub fn may_have_near_misses(&self) -> bool {
         self.expr().near_misses().is_some()
@@ -145,7 +145,7 @@ impl Search {
         })
     }
 
-    /// Says why KQL judges an entry otherwise, given one of [`super::Selection::KqlDifferences`].
+    /// Says why KQL judges an entry otherwise, given one of [`crate::Selection::KqlDifferences`].
     #[must_use]
     pub fn explain_kql_difference(&self, entry: &EntryView, bytes: Option<&[u8]>) -> Notice {
         let (at, expr) = (entry.cursor(), self.expr());

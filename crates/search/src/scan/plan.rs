@@ -9,9 +9,8 @@ use super::{
 };
 use crate::{
     Field, Part, RowFields,
+    index::{row_group::GroupHead, terms::Term},
     language::{Predicate, Test},
-    row_group::GroupHead,
-    terms::Term,
 };
 use std::{collections::BTreeSet, io, ops::RangeInclusive};
 

@@ -7,8 +7,8 @@ use super::{
 use crate::{
     Field,
     columnar::Cell,
-    document::Leaf,
-    row_group::RecordHead,
+    content::document::Leaf,
+    index::row_group::RecordHead,
     time::rfc3339,
     values::{self, CURSOR, MAX_ENCODED_BYTES},
 };

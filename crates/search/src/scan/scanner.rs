@@ -4,8 +4,8 @@ use super::{Goal, Grouping, Plan, Scan, leaf::Leaf, projection::Projection};
 use crate::{
     Field, Mapping,
     event::Event,
+    index::row_group::{Kind, RowGroup},
     language::{Expr, Predicate, Test},
-    row_group::{Kind, RowGroup},
 };
 use cretoai_intake::profile::Profile;
 use std::{

@@ -175,7 +175,7 @@ fn could_match(expr: &Expr<Test>, opposed: Option<&Field>) -> Expr<Test> {
     })
 }
 
-/// Returns the expression of [`super::Selection::Unrecognized`] for that of a search.
+/// Returns the expression of [`crate::Selection::Unrecognized`] for that of a search.
 pub(super) fn select(
     expr: &Expr<Test>,
     event: &EventFilter,

@@ -1,8 +1,7 @@
 //! Finds the matches in the records of one task.
 
 use super::{
-    Goal, PackedPayload, PayloadBuffer, PayloadForm, Plan, RecordMatches, Scan, ScanPayload,
-    Scanner, Task,
+    Goal, Plan, RecordMatches, Scan, Scanner, Task,
     group_values::{GroupValues, Verdict},
     leaf::Leaf,
     prefilter::Haystack,
@@ -10,11 +9,14 @@ use super::{
     task::Work,
 };
 use crate::{
+    PackedPayload, PayloadBuffer, PayloadForm, ScanPayload,
     event::Event,
+    index::{
+        row_group::{Kind, RecordHead},
+        rows::weight,
+    },
     listed::{ListedEntry, Lister},
     pager::PAGE_BYTES,
-    row_group::{Kind, RecordHead},
-    rows::weight,
     values,
 };
 use cretoai_entry::{EntryView, Head};

@@ -1,6 +1,9 @@
 //! What a search asks of a part of an index, whether that is stored or still in memory.
 
-use crate::{Census, EncodedGroup, GroupHead, RowFields, TopicColumns, sources::Origin};
+use crate::{
+    Census, EncodedGroup, GroupHead, RowFields, TopicColumns,
+    index::sources::{Count, Origin},
+};
 use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_entry::Cursor;
 use cretoai_types::Hash;
@@ -156,4 +159,19 @@ pub trait Part {
 pub(crate) fn supported(is_supported: bool) -> io::Result<()> {
     let why = "the summary has the fields of another release";
     if is_supported { Ok(()) } else { Err(io::Error::new(io::ErrorKind::Unsupported, why)) }
+}
+
+impl Census<'_> {
+    /// Adds the entries in some records of a part.
+    ///
+    /// # Errors
+    /// The part cannot be read, or lacks the event times.
+    pub fn add_part(&mut self, part: &dyn Part, records: &RangeInclusive<u64>) -> io::Result<()> {
+        match self.search.event.period() {
+            Some(period) => part.event_times(records, &period, &mut |origin, _, time_ms| {
+                self.add(origin, Count::at(time_ms, 1, None));
+            }),
+            None => part.count(records, self),
+        }
+    }
 }

@@ -1,19 +1,24 @@
 //! Who did what, with which outcome, and when.
 
+mod batches;
+mod derive;
+mod respelled;
+mod scope;
+mod shape;
+
+pub(crate) use derive::result_of;
+pub(crate) use scope::Layer;
+
 use crate::{
     budget::{Budget, Cancellation},
-    derive::{Derivation, result_of},
-    document::Leaf,
-    layers::Layers,
-    respelled::FieldSet,
-    scope::Layer,
+    content::{document::Leaf, generic_names::FieldSet, layers::Layers, view::View},
     time::utc_ms,
-    view::View,
 };
 use cretoai_entry::{
     EntryDetails, EntryView, MAX_SUBJECT_BYTES, clip_subject, is_file_entry, json,
 };
 use cretoai_intake::{Field, FieldRule, decoded, profile::Profile};
+use derive::Derivation;
 use std::{
     borrow::Cow,
     cell::{Cell, RefCell},

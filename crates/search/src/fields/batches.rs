@@ -3,7 +3,7 @@
 use crate::{
     Cancellation, Fields, Mapping,
     budget::Budget,
-    scope::{Layer, Scope},
+    fields::scope::{Layer, Scope},
 };
 use cretoai_entry::json;
 use cretoai_intake::{

@@ -3,18 +3,22 @@
 use crate::{
     Cancellation, Census, EncodedGroup, Extent, Field, Fields, GroupHead, PackedSet, Part,
     RowFields, TopicColumns,
-    bloom::Filters,
     columnar::{ColumnBuilder, RecordCells},
-    document::{Leaf, Parser},
+    content::{
+        document::{Leaf, Parser},
+        view::View,
+        words::{address_hash, event_hashes, listed_bits, text_hashes},
+    },
+    fields::Layer,
+    index::{
+        bloom::Filters,
+        rows::{RecordRows, encode_groups},
+        sources::{Count, Origin},
+        summary,
+        terms::{Term, terms},
+    },
     language::address,
     pool,
-    rows::{RecordRows, encode_groups},
-    scope::Layer,
-    sources::{Count, Origin},
-    summary,
-    terms::{Term, terms},
-    view::View,
-    words::{address_hash, event_hashes, listed_bits, text_hashes},
 };
 use cretoai_entry::{Cursor, EntryView, Tape, Tokens};
 use cretoai_intake::decoded;
@@ -125,7 +129,7 @@ pub struct IndexedRecord {
 impl IndexedRecord {
     /// Adds a key by which [`crate::records_with_key`] finds the record.
     pub fn add_key(&mut self, key: &[u8]) {
-        self.postings.push((crate::keys::hash(&self.seed, key), 0));
+        self.postings.push((crate::index::keys::hash(&self.seed, key), 0));
     }
 
     /// Adds an entry.

@@ -1,9 +1,9 @@
 //! Counts of entries by topic, sender and time.
 
-use crate::{Fields, Mapping, Part, Search};
+use crate::{Fields, Mapping, Search};
 use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_entry::{Bucket, EntryView, Source, SourceList};
-use std::{collections::BTreeMap, io, num::NonZeroU64, ops::RangeInclusive};
+use std::{collections::BTreeMap, num::NonZeroU64};
 
 /// The most sources, and the most buckets, in a result.
 const MAX_ROWS: usize = 1_000;
@@ -42,7 +42,7 @@ impl Count {
 ///
 /// If the search has a period of event times, all times in the result are those of events.
 pub struct Census<'a> {
-    search: &'a Search,
+    pub(crate) search: &'a Search,
     interval_ms: Option<NonZeroU64>,
     sources: BTreeMap<Origin, Count>,
     buckets: BTreeMap<u64, u64>,
@@ -100,19 +100,6 @@ impl<'a> Census<'a> {
             // The index has no sizes by event time, and a count must not depend on what is indexed.
             let bytes = self.search.event.period().is_none().then_some(entry.size.unwrap_or(0));
             self.add(&(entry.topic, entry.sender), Count::at(time_ms, 1, bytes));
-        }
-    }
-
-    /// Adds the entries in some records of a part.
-    ///
-    /// # Errors
-    /// The part cannot be read, or lacks the event times.
-    pub fn add_part(&mut self, part: &dyn Part, records: &RangeInclusive<u64>) -> io::Result<()> {
-        match self.search.event.period() {
-            Some(period) => part.event_times(records, &period, &mut |origin, _, time_ms| {
-                self.add(origin, Count::at(time_ms, 1, None));
-            }),
-            None => part.count(records, self),
         }
     }
 

@@ -1,12 +1,12 @@
 //! A row for each entry, with the fields that most queries and counts name. These need no record.
 //!
-//! This module collects rows and encodes them in groups, whose format [`crate::row_group`] describes.
+//! This module collects rows and encodes them in groups, whose format [`crate::index::row_group`] describes.
 
 use crate::{
     Fields,
+    content::layers::Layers,
     encoding::{compress, pack, put_delta, put_varint},
-    layers::Layers,
-    row_group::{Dictionaries, Dictionary, EncodedGroup, GroupHead, Kind, RowFields},
+    index::row_group::{Dictionaries, Dictionary, EncodedGroup, GroupHead, Kind, RowFields},
 };
 use borsh::BorshSerialize;
 use cretoai_entry::EntryView;

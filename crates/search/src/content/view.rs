@@ -9,11 +9,13 @@
 
 use crate::{
     budget::{Budget, Cancellation},
-    decode::byte_arrays,
-    document::{Document, Visit, VisitNamed},
+    content::{
+        decode::byte_arrays,
+        document::{Document, Visit, VisitNamed},
+        layers::{Content, Layers, Omissions, Precedence},
+        words,
+    },
     language::Phrase,
-    layers::{Content, Layers, Omissions, Precedence},
-    words,
 };
 use std::{
     cell::{Cell, OnceCell},

@@ -20,14 +20,16 @@
 
 use crate::{
     Census, EncodedGroup, Extent, GroupHead, PackedSet, Part, RowFields, TopicColumns,
-    bloom::{BUCKET_BYTES, Filters, Reach, bucket_of, passing, stored_has},
     columnar::TopicDirectory,
+    content::words::UNLISTED_BITS,
     encoding::{MAX_BLOCK_BYTES, compress, damaged, decompress, varint},
-    part::supported,
-    row_group::{Dictionaries, Dictionary},
-    sources::{Count, Origin},
-    terms::unindexed_hash,
-    words::UNLISTED_BITS,
+    index::{
+        bloom::{BUCKET_BYTES, Filters, Reach, bucket_of, passing, stored_has},
+        part::supported,
+        row_group::{Dictionaries, Dictionary},
+        sources::{Count, Origin},
+        terms::unindexed_hash,
+    },
 };
 use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_entry::Cursor;

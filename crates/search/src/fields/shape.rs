@@ -4,9 +4,9 @@
 //! Invariant: a shape skips only work that would find nothing, and none that a limited budget pays
 //! for. Fields thus never depend on the cache.
 
-use crate::{
+use crate::content::{
     document::{Document, after},
-    respelled::FieldSet,
+    generic_names::FieldSet,
 };
 use cretoai_intake::profile::{Path, Pattern, Profile, Test, shipped_profiles};
 use foldhash::fast::RandomState;

@@ -7,9 +7,9 @@ use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde_json::json;
 
 const SAMPLES: [&str; 3] = [
-    include_str!("../../tests/it/samples/cloud.txt"),
-    include_str!("../../tests/it/samples/services.txt"),
-    include_str!("../../tests/it/samples/hosts.txt"),
+    include_str!("../../../tests/it/samples/cloud.txt"),
+    include_str!("../../../tests/it/samples/services.txt"),
+    include_str!("../../../tests/it/samples/hosts.txt"),
 ];
 /// The second makes the shipped profiles spend its budget.
 const OWN: [&str; 2] =

@@ -1,6 +1,6 @@
 //! The values by which entries are indexed.
 
-use crate::{EventFilter, Fields, Search, language::is_network, row_group};
+use crate::{EventFilter, Fields, Search, index::row_group, language::is_network};
 use cretoai_entry::EntryView;
 use cretoai_intake::{Field, canonical_object};
 use siphasher::sip::SipHasher13;

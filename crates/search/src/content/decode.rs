@@ -1,7 +1,7 @@
 //! Decodes the text that a log source has encoded, such as a command line that auditd writes in
 //! hexadecimal. Each decoder takes linear time.
 
-use crate::document::readable;
+use crate::content::document::readable;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use cretoai_entry::json;
 use cretoai_intake::profile::TextEncoding;

@@ -4,12 +4,14 @@ mod decoding;
 
 use crate::{
     budget::{Budget, MAX_TEXT_BYTES},
-    decode::without_lone_surrogates,
-    document::{Document, ITEM_STEPS, Leaf, Parser, strip_colours},
-    layers::Omissions,
+    content::{
+        decode::without_lone_surrogates,
+        document::{Document, ITEM_STEPS, Leaf, Parser, strip_colours},
+        layers::Omissions,
+        repeats::keep_last,
+    },
+    fields::shape::Shape,
     pool,
-    repeats::keep_last,
-    shape::Shape,
 };
 use cretoai_entry::json;
 use cretoai_intake::otlp::PROTOBUF;

@@ -1,7 +1,7 @@
 //! Applies the decodings of a profile, and passes what it has found in an event to the layers.
 
 use super::{Captured, REST, Scope};
-use crate::{
+use crate::content::{
     decode::{byte_arrays, decode},
     layers::{Layers, Precedence},
 };

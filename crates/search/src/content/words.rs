@@ -5,9 +5,11 @@
 //! [`crate::SUMMARY_FORMAT`].
 
 use crate::{
-    document::{Document, Parser, readable, strip_colours},
+    content::{
+        document::{Document, Parser, readable, strip_colours},
+        layers::Layers,
+    },
     language::{Number, Phrase, Wildcard, is_word, lowercase},
-    layers::Layers,
 };
 use cretoai_entry::json;
 use cretoai_intake::otlp::PROTOBUF;

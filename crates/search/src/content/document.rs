@@ -2,11 +2,13 @@
 
 use crate::{
     budget::Budget,
-    repeats::{
-        MAX_MEMBERS, Member, USUAL_MEMBERS, distinct_members, keep_last, may_be_repeated,
-        take_distinct,
+    content::{
+        generic_names::is_generic_name,
+        repeats::{
+            MAX_MEMBERS, Member, USUAL_MEMBERS, distinct_members, keep_last, may_be_repeated,
+            take_distinct,
+        },
     },
-    respelled::is_generic_name,
 };
 use cretoai_entry::{Tokens, json};
 use cretoai_intake::{

@@ -5,10 +5,14 @@
 use crate::{
     Field, Fields,
     budget::{Budget, footprint},
-    layers::{Layers, Precedence},
-    respelled::FieldSet,
-    scope::{Layer, Scope, is_structured},
-    shape::Shape,
+    content::{
+        generic_names::FieldSet,
+        layers::{Layers, Precedence},
+    },
+    fields::{
+        scope::{Layer, Scope, is_structured},
+        shape::Shape,
+    },
     time::Reader,
 };
 use cretoai_entry::clip_subject;
@@ -89,7 +93,7 @@ struct Time {
 #[derive(Default)]
 struct Derived {
     fields: Fields,
-    /// The values for those that remain empty. See [`crate::respelled`].
+    /// The values for those that remain empty. See [`super::respelled`].
     respelled: Option<Box<Fields>>,
     /// The same for the message. An index lacks it, so it must not decide which other values exist.
     respelled_message: Option<String>,
