@@ -11,7 +11,7 @@ use prometheus::{
     Encoder, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts,
     Registry, TextEncoder,
 };
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 /// Answers: 1 ms to 10 s.
 const SECONDS: &[f64] =
@@ -40,7 +40,7 @@ pub struct Metrics {
     pub(crate) query_overflow: IntGaugeVec,
     pub(crate) query_missing: IntGaugeVec,
     pub(crate) query_advice: IntGaugeVec,
-    pub(crate) intake: IntakeMetrics,
+    pub(crate) intake: Arc<IntakeMetrics>,
     /// Whether clients are served.
     pub(crate) ready: IntGauge,
     /// Whether the fence refuses writes.
@@ -250,7 +250,7 @@ impl Metrics {
                 "cretoai_api_history_available",
                 "1 while a history reader responds with an archive that joins the live chain",
             )?,
-            intake: IntakeMetrics::register(&registry)?,
+            intake: Arc::new(IntakeMetrics::register(&registry)?),
             registry,
         })
     }

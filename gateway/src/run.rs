@@ -313,7 +313,7 @@ async fn serve(
     metrics: Arc<Metrics>,
     closing: watch::Receiver<bool>,
 ) {
-    let service = move |request: Request<Arriving>| hosts.answer(&router, request.map(Body::new));
+    let service = move |request: Request<Arriving>| hosts.handle(&router, request.map(Body::new));
     listener.serve(service, Arc::new(Counted(metrics, port)), closing).await;
 }
 
@@ -554,9 +554,10 @@ pub async fn run_until(
         let queries = NamedQueries::open(queries, state_file).context("--state-dir")?;
         tasks.spawn(queries.run(open, metrics));
     }
-    let mut api = api_router(open, arguments.wait_ms, description);
+    let intake_metrics = Some(Arc::clone(&metrics.intake));
+    let mut api = api_router(open, arguments.wait_ms, description, intake_metrics);
     if let Some(queries) = queries {
-        api = api.within(move |api, request| api.answer(queries.attach(request)));
+        api = api.within(move |api, request| api.handle(queries.attach(request)));
     }
     let api = api.within(move |api, request| guard(Arc::clone(&state), api, request));
     let probes = Arc::new(Probes {

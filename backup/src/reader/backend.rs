@@ -11,8 +11,8 @@ use cretoai_entry::SourceList;
 use cretoai_erasure::Masks;
 use cretoai_history::{Catalog, ReadError, Scan};
 use cretoai_http_api::{
-    Answer, ApiError, EPOCHS_BYTES, Found, LinkedVertex, Located, Lookup, ReadBackend, Search,
-    cancel_on_drop, epoch_page, unknown_payload,
+    ApiError, BackendFuture, EPOCHS_BYTES, Found, LinkedVertex, Located, Lookup, ReadBackend,
+    Search, cancel_on_drop, epoch_page, unknown_payload,
 };
 use cretoai_ledger::{Receipted, RecordData, is_hidden};
 use cretoai_search::Scanned;
@@ -69,7 +69,7 @@ impl BucketBackend {
     fn read<T: Send + 'static>(
         &self,
         read: impl Fn(Scan<'_>) -> Result<T, ReadError> + Send + Sync + 'static,
-    ) -> Answer<'_, T> {
+    ) -> BackendFuture<'_, T> {
         async move {
             // A gateway closes its connection only if it no longer waits.
             drop_after_half_close(Duration::ZERO);
@@ -126,7 +126,7 @@ impl BucketBackend {
 }
 
 impl ReadBackend for BucketBackend {
-    fn search(&self, mut search: Search) -> Answer<'_, Found> {
+    fn search(&self, mut search: Search) -> BackendFuture<'_, Found> {
         async move {
             let _cancel = cancel_on_drop(&mut search);
             self.read(move |scan| cretoai_ledger::search(&scan.by_blocks(), &search)).await
@@ -134,7 +134,7 @@ impl ReadBackend for BucketBackend {
         .boxed()
     }
 
-    fn scan(&self, mut request: cretoai_search::Scan) -> Answer<'_, Scanned> {
+    fn scan(&self, mut request: cretoai_search::Scan) -> BackendFuture<'_, Scanned> {
         async move {
             let _cancel = cancel_on_drop(&mut request.search);
             self.read(move |scan| cretoai_ledger::scan(&scan.by_blocks(), &request)).await
@@ -150,7 +150,7 @@ impl ReadBackend for BucketBackend {
         &self,
         mut search: Search,
         interval_ms: Option<NonZeroU64>,
-    ) -> Answer<'_, SourceList> {
+    ) -> BackendFuture<'_, SourceList> {
         async move {
             let _cancel = cancel_on_drop(&mut search);
             self.read(move |scan| cretoai_ledger::count_sources(&scan, &search, interval_ms)).await
@@ -158,7 +158,7 @@ impl ReadBackend for BucketBackend {
         .boxed()
     }
 
-    fn lookup(&self, id: Hash, valid_until_ms: Option<u64>) -> Answer<'_, Located> {
+    fn lookup(&self, id: Hash, valid_until_ms: Option<u64>) -> BackendFuture<'_, Located> {
         let validity = valid_until_ms.or(self.valid_until_ms);
         async move {
             let found = self.read(move |scan| {
@@ -181,11 +181,11 @@ impl ReadBackend for BucketBackend {
         .boxed()
     }
 
-    fn masks(&self, _: Sequence) -> Answer<'_, Arc<Masks>> {
+    fn masks(&self, _: Sequence) -> BackendFuture<'_, Arc<Masks>> {
         ready(self.catalog().map(|catalog| Arc::clone(&catalog.masks))).boxed()
     }
 
-    fn receipt(&self, id: Hash) -> Answer<'_, Box<Receipt>> {
+    fn receipt(&self, id: Hash) -> BackendFuture<'_, Box<Receipt>> {
         let receipt = self.read(move |scan| match cretoai_ledger::receipt(&scan, &id)? {
             Receipted::Ready(receipt) => Ok(Some(receipt)),
             Receipted::Unknown => Ok(None),
@@ -194,22 +194,26 @@ impl ReadBackend for BucketBackend {
         async move { receipt.await?.ok_or_else(|| ApiError::unknown_payload(&id)) }.boxed()
     }
 
-    fn proposal(&self, sequence: Sequence) -> Answer<'_, Option<Proposal>> {
+    fn proposal(&self, sequence: Sequence) -> BackendFuture<'_, Option<Proposal>> {
         self.read(move |scan| Ok(Some(scan.read(sequence.0)?.head().record.proposal.clone())))
     }
 
-    fn extract_page(&self, scope: Scope, cursor: Cursor) -> Answer<'_, Page> {
+    fn extract_page(&self, scope: Scope, cursor: Cursor) -> BackendFuture<'_, Page> {
         self.read(move |scan| {
             let page = cretoai_ledger::extract_page(&scan, scan.masks(), &scope, cursor)?;
             page.ok_or(ReadError::OutOfRange(cursor.sequence.0))
         })
     }
 
-    fn older_genesis(&self, chain_id: Hash) -> Answer<'_, Option<SignedGenesis>> {
+    fn older_genesis(&self, chain_id: Hash) -> BackendFuture<'_, Option<SignedGenesis>> {
         ready(self.catalog().map(|catalog| Some(catalog.chain(chain_id)?.genesis.clone()))).boxed()
     }
 
-    fn older_epochs(&self, chain_id: Hash, from: Epoch) -> Answer<'_, Option<Vec<EpochStep>>> {
+    fn older_epochs(
+        &self,
+        chain_id: Hash,
+        from: Epoch,
+    ) -> BackendFuture<'_, Option<Vec<EpochStep>>> {
         let page = self.catalog().map(|catalog| {
             Some(epoch_page(catalog.chain(chain_id)?.epochs.iter(), from, EPOCHS_BYTES))
         });
@@ -220,7 +224,7 @@ impl ReadBackend for BucketBackend {
         &self,
         chain_id: Hash,
         end: CheckpointState,
-    ) -> Answer<'_, Option<RecordHeader>> {
+    ) -> BackendFuture<'_, Option<RecordHeader>> {
         async move {
             let (catalog, epoch, sequence) = (self.catalog()?, end.epoch, end.sequence);
             let headers = if sequence.0 >= catalog.range.first {
@@ -237,7 +241,7 @@ impl ReadBackend for BucketBackend {
         .boxed()
     }
 
-    fn epochs(&self, from: Epoch) -> Answer<'_, Vec<EpochStep>> {
+    fn epochs(&self, from: Epoch) -> BackendFuture<'_, Vec<EpochStep>> {
         let page = self.catalog().map(|catalog| {
             epoch_page(
                 catalog.lineage.0.last().into_iter().flat_map(|chain| &chain.epochs),
@@ -253,15 +257,15 @@ impl ReadBackend for BucketBackend {
         from: Sequence,
         limit: usize,
         topic: Option<Topic>,
-    ) -> Answer<'_, RecordPage> {
+    ) -> BackendFuture<'_, RecordPage> {
         self.read(move |scan| scan.records(from, limit, topic.as_ref()))
     }
 
-    fn first_since(&self, from: Sequence, time_ms: u64) -> Answer<'_, Sequence> {
+    fn first_since(&self, from: Sequence, time_ms: u64) -> BackendFuture<'_, Sequence> {
         self.read(move |scan| Ok(scan.by_blocks().first_since(time_ms)?.max(from)))
     }
 
-    fn ordered(&self, lane: NodeId, height: Height) -> Answer<'_, Sequence> {
+    fn ordered(&self, lane: NodeId, height: Height) -> BackendFuture<'_, Sequence> {
         async move {
             let end = self.catalog()?.range.last + 1;
             Ok(Sequence(self.vertex(lane, height).await?.map_or(end, |vertex| vertex.sequence)))
@@ -269,13 +273,17 @@ impl ReadBackend for BucketBackend {
         .boxed()
     }
 
-    fn vertex(&self, lane: NodeId, height: Height) -> Answer<'_, Option<VertexView>> {
+    fn vertex(&self, lane: NodeId, height: Height) -> BackendFuture<'_, Option<VertexView>> {
         self.read(move |scan| {
             Ok(scan.vertex(lane, height)?.map(|found| found.into_view(lane, height)))
         })
     }
 
-    fn linked_vertex(&self, lane: NodeId, height: Height) -> Answer<'_, Option<LinkedVertex>> {
+    fn linked_vertex(
+        &self,
+        lane: NodeId,
+        height: Height,
+    ) -> BackendFuture<'_, Option<LinkedVertex>> {
         self.read(move |scan| {
             Ok(scan.vertex(lane, height)?.map(|found| LinkedVertex::new(found, lane, height)))
         })

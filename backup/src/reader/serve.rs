@@ -72,7 +72,7 @@ async fn respond(reader: Arc<Reader>, api: Layered, mut request: Request) -> Res
                 pinned: Some(catalog),
                 valid_until_ms,
             });
-            (range, orders, api.answer(request).await).into_response()
+            (range, orders, api.handle(request).await).into_response()
         }
         Err(error) => error.into_response(),
     }
@@ -122,6 +122,6 @@ async fn metrics(State(reader): State<Arc<Reader>>) -> String {
 }
 
 async fn listen(listener: Listener, routes: Layered, closing: watch::Receiver<bool>) {
-    let service = move |request: Request<Arriving>| routes.answer(request.map(Body::new));
+    let service = move |request: Request<Arriving>| routes.handle(request.map(Body::new));
     listener.serve(service, Arc::new(Unwatched), closing).await;
 }

@@ -1,15 +1,33 @@
 //! The router of port 8080: all paths together, with their document.
 
 use crate::{
-    ApiError, Backends, Description, Layered, ReadBackend, anchor_log, anchors, batch,
-    caching::marked,
-    chains, continuity, counts, dag, entry_stream, epochs, erasures, event, evidence, export,
-    extracts, freshness, intake, is_intake_path, lookup, named_queries, openapi, page,
-    posted_read::{self, is_posted_read},
-    proposals, receipts, records,
-    request::{Api, OpenBackends, Shared, WriteApi},
-    scan, search, sources, status, submit,
-    topic_path::{self, restore_topic_path},
+    backend::{
+        context::{OpenBackends, SharedState},
+        continuity, freshness,
+        openapi::{self, Description},
+        posted_read::{self, is_posted_read},
+        traits::{Backends, ReadBackend},
+    },
+    chain::{
+        anchor_log, anchors, chains, dag, epochs, erasures, event, evidence, extracts, lookup,
+        proposals, receipts, records, status,
+    },
+    explorer::assets,
+    http::{
+        caching::with_response_headers,
+        error::ApiError,
+        layer::Layered,
+        topic_path::{self, restore_topic_path},
+    },
+    query::{counts, entry_stream, export, named_queries, scan, search, sources},
+    write::{
+        batch,
+        context::{WriteApi, WriteRouterState},
+        intake,
+        metrics::IntakeMetrics,
+        shipper::is_intake_path,
+        submit,
+    },
 };
 use axum::{
     Router,
@@ -37,18 +55,22 @@ const PATHS: &str = "POST /v1/payloads, POST /v1/payloads:batch, GET /v1/payload
 /// it says otherwise.
 ///
 /// `open` returns the backends for a request, whose extensions name its caller. Streamed bodies
-/// call it with empty extensions.
+/// call it with empty extensions. The intake counts its events and rejections in `metrics`.
 pub fn api_router(
     open: impl Fn(&Extensions) -> Backends + Send + Sync + 'static,
     default_wait_ms: u64,
     description: Description,
+    metrics: Option<Arc<IntakeMetrics>>,
 ) -> Layered {
-    let paths = openapi::with_documents(documented(), description).merge(page::router());
     let open: OpenBackends = Box::new(move |request| {
         let Backends { reads, writes } = open(request);
         (reads, Some(writes))
     });
-    layered(paths, Shared::new(open, default_wait_ms))
+    let shared = Arc::new(SharedState::new(open, default_wait_ms));
+    let writes = Arc::new(WriteRouterState::new(Arc::clone(&shared), metrics));
+
+    let paths = openapi::with_documents(api_routes(&writes), description).merge(assets::router());
+    layered(paths, shared, writes)
 }
 
 /// As [`api_router`], for a history reader. Routes that need a [`crate::WriteBackend`] return 404.
@@ -60,48 +82,54 @@ pub fn read_router(
 
 /// Leaves out the explorer and Swagger UI, which add over 4 MB to a binary.
 pub(crate) fn undocumented_router(open: OpenBackends) -> Layered {
-    layered(documented().into(), Shared::new(open, 0))
+    let shared = Arc::new(SharedState::new(open, 0));
+    let writes = Arc::new(WriteRouterState::new(Arc::clone(&shared), None));
+    layered(api_routes(&writes).into(), shared, writes)
 }
 
-fn documented() -> OpenApiRouter<Arc<Shared>> {
+fn api_routes(writes: &Arc<WriteRouterState>) -> OpenApiRouter<Arc<SharedState>> {
     OpenApiRouter::new()
-        .merge(submit::documented())
-        .merge(batch::documented())
-        .merge(lookup::documented())
-        .merge(receipts::documented())
-        .merge(proposals::documented())
-        .merge(extracts::documented())
-        .merge(anchors::documented())
-        .merge(anchor_log::documented())
-        .merge(records::documented())
-        .merge(dag::documented())
-        .merge(intake::documented())
-        .merge(search::documented())
-        .merge(sources::documented())
-        .merge(counts::documented())
-        .merge(named_queries::documented())
-        .merge(export::documented())
-        .merge(scan::documented())
-        .merge(event::documented())
-        .merge(entry_stream::documented())
-        .merge(evidence::documented())
-        .merge(epochs::documented())
-        .merge(chains::documented())
-        .merge(erasures::documented())
-        .merge(status::documented())
+        .merge(submit::router().with_state(Arc::clone(writes)))
+        .merge(batch::router().with_state(Arc::clone(writes)))
+        .merge(lookup::router())
+        .merge(receipts::router())
+        .merge(proposals::router())
+        .merge(extracts::router())
+        .merge(anchors::router())
+        .merge(anchor_log::router())
+        .merge(records::router())
+        .merge(dag::router())
+        .merge(intake::router().with_state(Arc::clone(writes)))
+        .merge(search::router())
+        .merge(sources::router())
+        .merge(counts::router())
+        .merge(named_queries::router())
+        .merge(export::router())
+        .merge(scan::router())
+        .merge(event::router())
+        .merge(entry_stream::router())
+        .merge(evidence::router())
+        .merge(epochs::router())
+        .merge(chains::router())
+        .merge(erasures::router())
+        .merge(status::router())
 }
 
-fn layered(paths: Router<Arc<Shared>>, shared: Shared) -> Layered {
-    let shared = Arc::new(shared);
+fn layered(
+    paths: Router<Arc<SharedState>>,
+    shared: Arc<SharedState>,
+    writes: Arc<WriteRouterState>,
+) -> Layered {
+    let fallback = |error_for: fn(&str) -> ApiError| {
+        let writes = Arc::clone(&writes);
+        move |request: Request| {
+            let error = error_for(request.uri().path());
+            ready(unrouted(writes.intake_metrics(), &request, error))
+        }
+    };
     let paths = paths
-        .fallback(async |api, request: Request| {
-            let error = no_such_path(request.uri().path());
-            unrouted(api, request, error)
-        })
-        .method_not_allowed_fallback(async |api, request: Request| {
-            let error = wrong_method(request.uri().path());
-            unrouted(api, request, error)
-        })
+        .fallback(fallback(no_such_path))
+        .method_not_allowed_fallback(fallback(wrong_method))
         .with_state(Arc::clone(&shared));
     let check_freshness = {
         let shared = Arc::clone(&shared);
@@ -112,13 +140,13 @@ fn layered(paths: Router<Arc<Shared>>, shared: Shared) -> Layered {
         move |router, request| continuity::guard(Arc::clone(&shared), router, request)
     };
     // Single submissions are most requests, and need nothing of axum's routing and extractors.
-    let submit = move |request: Request| match WriteApi::open(&shared, request.extensions()) {
+    let submit = move |request: Request| match WriteApi::open(&writes, request.extensions()) {
         Ok(api) => submit::submit(api, request).left_future(),
         Err(error) => ready(error.into_response()).right_future(),
     };
     let route = |paths, mut request| {
         restore_topic_path(&mut request);
-        marked(paths, request)
+        with_response_headers(paths, request)
     };
     let guarded = Layered::from(paths).within(check_freshness).within(check_position);
     let is_posted = |request: &Request| is_posted_read(request.method(), request.uri().path());
@@ -148,10 +176,9 @@ fn no_such_path(path: &str) -> ApiError {
 }
 
 /// A shipper with a wrong URL or method loses its events too.
-fn unrouted(api: Api, request: Request, error: ApiError) -> Response {
-    let metrics = api.writes.as_ref().and_then(|writes| writes.intake_metrics());
+fn unrouted(metrics: Option<&IntakeMetrics>, request: &Request, error: ApiError) -> Response {
     match metrics.filter(|_| is_intake_path(request.uri().path())) {
-        Some(metrics) => metrics.refuse(&request, error),
+        Some(metrics) => metrics.reject(request, error),
         None => error.into_response(),
     }
 }

@@ -21,9 +21,9 @@ use cretoai_client::api::{EvidenceList, NodeStatus, RecordPage, VertexView};
 use cretoai_control::api::encode_base64;
 use cretoai_entry::{ANONYMOUS, EntryView, Metadata, SourceList};
 use cretoai_http_api::{
-    ACCEPT_UNEVALUATED, Answer, ApiError, AuthenticatedGateway, Backends, Description, Found,
-    IntakeMetrics, Layered, Located, Lookup, Progress, RELAYED, ReadBackend, Search, Submitted,
-    TopicGrant, WriteBackend, api_router, cancel_on_drop, unknown_payload,
+    ACCEPT_UNEVALUATED, ApiError, AuthenticatedGateway, BackendFuture, Backends, Description,
+    Found, Layered, Located, Lookup, Progress, RELAYED, ReadBackend, Search, Submitted, TopicGrant,
+    WriteBackend, api_router, cancel_on_drop, unknown_payload,
 };
 use cretoai_intake::Rules;
 use cretoai_search::Cancellation;
@@ -87,7 +87,7 @@ struct Backend {
     chains: Vec<SignedGenesis>,
 }
 
-fn ok<'a, T: Send + 'a>(value: T) -> Answer<'a, T> {
+fn ok<'a, T: Send + 'a>(value: T) -> BackendFuture<'a, T> {
     ready(Ok(value)).boxed()
 }
 
@@ -98,7 +98,7 @@ impl Backend {
 }
 
 impl Backend {
-    fn find(&self, id: Hash) -> Answer<'_, Option<Lookup>> {
+    fn find(&self, id: Hash) -> BackendFuture<'_, Option<Lookup>> {
         if self.fails_lookups {
             return ready(Err(ApiError::overloaded("it is busy"))).boxed();
         }
@@ -116,11 +116,11 @@ impl WriteBackend for Backend {
         self.accepts_relays
     }
 
-    fn is_too_late(&self, payload: Payload) -> Answer<'_, bool> {
+    fn is_too_late(&self, payload: Payload) -> BackendFuture<'_, bool> {
         ok(self.chain().is_none_or(|chain| chain.is_too_late(&payload)))
     }
 
-    fn submit(&self, payload: Payload, _: Duration) -> Answer<'_, Submitted> {
+    fn submit(&self, payload: Payload, _: Duration) -> BackendFuture<'_, Submitted> {
         let id = payload.id(Hash::ZERO);
         if let Some(mut chain) = self.chain() {
             if chain.refuses() {
@@ -132,7 +132,7 @@ impl WriteBackend for Backend {
         ok(Submitted { id, progress: Progress::Pending })
     }
 
-    fn evidence(&self, _: usize, _: usize) -> Answer<'_, EvidenceList> {
+    fn evidence(&self, _: usize, _: usize) -> BackendFuture<'_, EvidenceList> {
         ok(EvidenceList { chain_id: String::new(), total: 0, items: Vec::new(), next: None })
     }
 
@@ -140,36 +140,32 @@ impl WriteBackend for Backend {
         None
     }
 
-    fn intake_metrics(&self) -> Option<&IntakeMetrics> {
-        None
-    }
-
-    fn older_id<'a>(&'a self, _: &'a Payload) -> Answer<'a, Option<Hash>> {
+    fn older_id<'a>(&'a self, _: &'a Payload) -> BackendFuture<'a, Option<Hash>> {
         ok(None)
     }
 }
 
 impl ReadBackend for Backend {
-    fn lookup(&self, id: Hash, _: Option<u64>) -> Answer<'_, Located> {
+    fn lookup(&self, id: Hash, _: Option<u64>) -> BackendFuture<'_, Located> {
         let found = self.find(id);
         let absent = move || Located::Absent(unknown_payload(self, &id));
         async move { Ok(found.await?.map_or_else(absent, Located::Found)) }.boxed()
     }
 
-    fn sources(&self, _: Search, _: Option<NonZeroU64>) -> Answer<'_, SourceList> {
+    fn sources(&self, _: Search, _: Option<NonZeroU64>) -> BackendFuture<'_, SourceList> {
         ready(Err(ApiError::not_ready("it has no index"))).boxed()
     }
 
-    fn extract_page(&self, _: Scope, _: Cursor) -> Answer<'_, Page> {
+    fn extract_page(&self, _: Scope, _: Cursor) -> BackendFuture<'_, Page> {
         ready(Err(ApiError::not_ready("it makes no extracts"))).boxed()
     }
 
-    fn receipt(&self, id: Hash) -> Answer<'_, Box<Receipt>> {
+    fn receipt(&self, id: Hash) -> BackendFuture<'_, Box<Receipt>> {
         let receipt = self.receipt.as_ref().map(|(receipt, _)| Box::new(receipt.clone()));
         ready(receipt.ok_or_else(|| unknown_payload(self, &id))).boxed()
     }
 
-    fn search(&self, mut search: Search) -> Answer<'_, Found> {
+    fn search(&self, mut search: Search) -> BackendFuture<'_, Found> {
         if let Some(ledger) = &self.ledger {
             return ledger.search(search).map(Ok).boxed();
         }
@@ -186,19 +182,19 @@ impl ReadBackend for Backend {
         ready(self.found.clone().ok_or_else(|| ApiError::not_ready("it has no index"))).boxed()
     }
 
-    fn records(&self, from: Sequence, _: usize, _: Option<Topic>) -> Answer<'_, RecordPage> {
+    fn records(&self, from: Sequence, _: usize, _: Option<Topic>) -> BackendFuture<'_, RecordPage> {
         ok(RecordPage { records: Vec::new(), next: from.0, newest: None })
     }
 
     /// One record each millisecond.
-    fn first_since(&self, _: Sequence, time_ms: u64) -> Answer<'_, Sequence> {
+    fn first_since(&self, _: Sequence, time_ms: u64) -> BackendFuture<'_, Sequence> {
         if self.refuses_times {
             return ready(Err(ApiError::pruned("time", Sequence(9)))).boxed();
         }
         ok(Sequence(time_ms))
     }
 
-    fn proposal(&self, sequence: Sequence) -> Answer<'_, Option<Proposal>> {
+    fn proposal(&self, sequence: Sequence) -> BackendFuture<'_, Option<Proposal>> {
         ok(Some(Proposal {
             sequence,
             prev: Hash::ZERO,
@@ -208,11 +204,11 @@ impl ReadBackend for Backend {
         }))
     }
 
-    fn ordered(&self, _: NodeId, _: Height) -> Answer<'_, Sequence> {
+    fn ordered(&self, _: NodeId, _: Height) -> BackendFuture<'_, Sequence> {
         ok(Sequence(1))
     }
 
-    fn vertex(&self, _: NodeId, _: Height) -> Answer<'_, Option<VertexView>> {
+    fn vertex(&self, _: NodeId, _: Height) -> BackendFuture<'_, Option<VertexView>> {
         ok(None)
     }
 
@@ -220,11 +216,11 @@ impl ReadBackend for Backend {
         Ok(self.chains.last().map(SignedGenesis::encode).unwrap_or_default())
     }
 
-    fn older_genesis(&self, chain_id: Hash) -> Answer<'_, Option<SignedGenesis>> {
+    fn older_genesis(&self, chain_id: Hash) -> BackendFuture<'_, Option<SignedGenesis>> {
         ok(self.chains.iter().find(|chain| chain.genesis.chain_id() == chain_id).cloned())
     }
 
-    fn epochs(&self, from: Epoch) -> Answer<'_, Vec<EpochStep>> {
+    fn epochs(&self, from: Epoch) -> BackendFuture<'_, Vec<EpochStep>> {
         self.epoch_reads.fetch_add(1, Ordering::Relaxed);
         let mut steps: Vec<_> = self.receipt.iter().map(|(_, step)| step.clone()).collect();
         steps.iter_mut().for_each(|step| step.validators.epoch = from.next());
@@ -247,7 +243,7 @@ impl ReadBackend for Backend {
 
 fn router(backend: Arc<Backend>, default_wait_ms: u64, description: Description) -> Layered {
     let backends = Backends { reads: backend.clone(), writes: backend };
-    api_router(move |_| backends.clone(), default_wait_ms, description)
+    api_router(move |_| backends.clone(), default_wait_ms, description, None)
 }
 
 struct Reply {
@@ -276,7 +272,7 @@ impl Api {
     async fn send(&self, request: Request<Body>) -> Reply {
         let description = Description { title: "CretoAI node", tokens: false, rates: false };
         let (head, body) =
-            router(self.0.clone(), 0, description).answer(request).await.into_parts();
+            router(self.0.clone(), 0, description).handle(request).await.into_parts();
         let text = String::from_utf8_lossy(&body.collect().await.unwrap().to_bytes()).into_owned();
         let json = serde_json::from_str(&text).unwrap_or_default();
         Reply { status: head.status.as_u16(), headers: head.headers, text, json }
@@ -323,7 +319,7 @@ async fn oversized_long_receipt_is_refused_for_good_and_the_short_one_reads_no_e
         ("?form=long", 400, "receipt_too_large", 64),
     ] {
         let request = Request::get(format!("{path}{query}")).body(Body::empty()).unwrap();
-        let (head, body) = router.answer(request).await.into_parts();
+        let (head, body) = router.handle(request).await.into_parts();
         let body = body.collect().await.unwrap().to_bytes();
         assert!(String::from_utf8_lossy(&body).contains(words), "{query}");
         assert!(!head.headers.contains_key("retry-after"));
@@ -588,7 +584,7 @@ async fn seventeenth_unread_export_is_refused_with_a_status_and_delays_no_search
     let entry = EntryView { data: Some(encode_base64(&[b'x'; 100_000])), ..EntryView::default() };
     let description = Description { title: "", tokens: false, rates: false };
     let router = router(finding(vec![entry; 6], 0).0, 0, description);
-    let get = |path| router.answer(Request::get(path).body(Body::empty()).unwrap());
+    let get = |path| router.handle(Request::get(path).body(Body::empty()).unwrap());
     let mut unread = Vec::new();
     for _ in 0..16 {
         let (head, mut body) = get("/v1/export").await.into_parts();
@@ -659,7 +655,7 @@ async fn search_is_cancelled_after_its_client_closes_the_connection() {
     let router = router(Arc::new(backend), 0, description);
     let listener = Listener::bind(([127, 0, 0, 1], 0).into(), "api", Limits::new(8)).await.unwrap();
     let (address, (_open, closing)) = (listener.local_addr().unwrap(), watch::channel(false));
-    let service = move |request: Request<Arriving>| router.answer(request.map(Body::new));
+    let service = move |request: Request<Arriving>| router.handle(request.map(Body::new));
     tokio::spawn(async move { listener.serve(service, Arc::new(Unwatched), closing).await });
     for path in ["/v1/entries", "/v1/export"] {
         let mut client = TcpStream::connect(address).await.unwrap();
@@ -721,7 +717,7 @@ async fn export_is_aborted_if_only_a_later_page_is_of_another_release() {
     };
     let description = Description { title: "", tokens: false, rates: false };
     let request = Request::get("/v1/export?actor=ada").body(Body::empty()).unwrap();
-    let response = router(Arc::new(backend), 0, description).answer(request).await;
+    let response = router(Arc::new(backend), 0, description).handle(request).await;
     let error = response.into_body().collect().await.unwrap_err();
     assert!(error.to_string().contains("another release"), "{error}");
 }

@@ -26,8 +26,8 @@ use axum::{
 };
 use cretoai_control::api::decode_base64;
 use cretoai_http_api::{
-    ACCEPT_BEHIND, ApiError, Layered, PartlyAccepted, ReservedTopics, Rights, Sender,
-    SignInProviders, Tally, TopicGrant, WritingClients, history::HistoryRange, is_hec_probe,
+    ACCEPT_BEHIND, AccessCheck, ApiError, Layered, PartlyAccepted, RequestCounter, ReservedTopics,
+    Sender, SignInProviders, TopicGrant, WritingClients, history::HistoryRange, is_hec_probe,
     is_intake_path, is_posted_read, restore_topic_path, rewrite_posted_read,
 };
 use cretoai_serve::{Caller, PeerCertificate};
@@ -229,7 +229,7 @@ impl Guard {
         rates.take(&who, is_read, now).map_err(exceeded)?;
         let charge = Arc::new(BatchCharge::new(Arc::clone(rates), who));
         request.extensions_mut().insert(Arc::clone(&charge));
-        request.extensions_mut().insert(Tally(Arc::new(move |more| charge.add(more))));
+        request.extensions_mut().insert(RequestCounter(Arc::new(move |more| charge.add(more))));
         Ok(())
     }
 
@@ -289,7 +289,7 @@ impl Guard {
         // Only streams check their rights again, and writes are most requests.
         if role != Role::Submit {
             let (guard, topics) = (Arc::clone(self), holder.topics.clone());
-            request.extensions_mut().insert(Rights(Arc::new(move || {
+            request.extensions_mut().insert(AccessCheck(Arc::new(move || {
                 let now = guard.holder(&shown);
                 now.is_ok_and(|now| now.roles.contains(&role) && now.topics == topics)
             })));
@@ -338,11 +338,11 @@ async fn admit_and_serve(
     let write = recorded.filter(|(_, access)| refusal.is_none() && access.is_write());
     let write = write.map(|(record, access)| record.begin_write(access));
     let mut response = match refusal {
-        None => api.answer(request).await,
+        None => api.handle(request).await,
         Some(error) => {
             let error = uncached(error);
             if is_intake_path(request.uri().path()) {
-                guard.metrics.intake.refuse(&request, error)
+                guard.metrics.intake.reject(&request, error)
             } else {
                 error.into_response()
             }

@@ -15,7 +15,7 @@ use cretoai_client::{
 use cretoai_entry::SourceList;
 use cretoai_erasure::Masks;
 use cretoai_http_api::{
-    Answer, ApiError, Found, LinkedVertex, Located, ReadBackend, Search, StaleRead,
+    ApiError, BackendFuture, Found, LinkedVertex, Located, ReadBackend, Search, StaleRead,
     history::records_lost, unknown_payload,
 };
 use cretoai_search::{Pager, Scan, Scanned};
@@ -129,13 +129,13 @@ impl TieredBackend {
 }
 
 impl ReadBackend for TieredBackend {
-    fn search(&self, search: Search) -> Answer<'_, Found> {
+    fn search(&self, search: Search) -> BackendFuture<'_, Found> {
         let from = *Pager::new(&search).records().start();
         async move { self.route(from, |boundary| self.find_entries(&search, boundary.0)).await }
             .boxed()
     }
 
-    fn scan(&self, scan: Scan) -> Answer<'_, Scanned> {
+    fn scan(&self, scan: Scan) -> BackendFuture<'_, Scanned> {
         let from = *Pager::new(&scan.search).records().start();
         async move { self.route(from, |boundary| self.scan_page(&scan, boundary.0)).await }.boxed()
     }
@@ -157,7 +157,11 @@ impl ReadBackend for TieredBackend {
         self.live.stale_read()
     }
 
-    fn sources(&self, search: Search, interval_ms: Option<NonZeroU64>) -> Answer<'_, SourceList> {
+    fn sources(
+        &self,
+        search: Search,
+        interval_ms: Option<NonZeroU64>,
+    ) -> BackendFuture<'_, SourceList> {
         async move {
             self.route(search.from, |boundary| self.count_sources(&search, interval_ms, boundary.0))
                 .await
@@ -165,7 +169,7 @@ impl ReadBackend for TieredBackend {
         .boxed()
     }
 
-    fn lookup(&self, id: Hash, valid_until_ms: Option<u64>) -> Answer<'_, Located> {
+    fn lookup(&self, id: Hash, valid_until_ms: Option<u64>) -> BackendFuture<'_, Located> {
         async move {
             let found = self.find_payload(id, valid_until_ms).await?;
             Ok(found.map_or_else(|| Located::Absent(self.absent(&id)), Located::Found))
@@ -186,7 +190,7 @@ impl ReadBackend for TieredBackend {
         .boxed()
     }
 
-    fn masks(&self, from: Sequence) -> Answer<'_, Arc<Masks>> {
+    fn masks(&self, from: Sequence) -> BackendFuture<'_, Arc<Masks>> {
         self.route(from.0, move |boundary| async move {
             let live = self.live.masks(from.max(boundary)).await?;
             if from >= boundary {
@@ -198,11 +202,11 @@ impl ReadBackend for TieredBackend {
         .boxed()
     }
 
-    fn receipt(&self, id: Hash) -> Answer<'_, Box<Receipt>> {
+    fn receipt(&self, id: Hash) -> BackendFuture<'_, Box<Receipt>> {
         self.find_receipt(id).boxed()
     }
 
-    fn proposal(&self, sequence: Sequence) -> Answer<'_, Option<Proposal>> {
+    fn proposal(&self, sequence: Sequence) -> BackendFuture<'_, Option<Proposal>> {
         self.route(sequence.0, move |boundary| async move {
             if sequence >= boundary {
                 return self.live.proposal(sequence).await;
@@ -213,7 +217,7 @@ impl ReadBackend for TieredBackend {
         .boxed()
     }
 
-    fn extract_page(&self, scope: Scope, cursor: Cursor) -> Answer<'_, Page> {
+    fn extract_page(&self, scope: Scope, cursor: Cursor) -> BackendFuture<'_, Page> {
         self.route(cursor.sequence.0, move |boundary| {
             let scope = scope.clone();
             async move {
@@ -231,7 +235,7 @@ impl ReadBackend for TieredBackend {
         .boxed()
     }
 
-    fn older_genesis(&self, chain_id: Hash) -> Answer<'_, Option<SignedGenesis>> {
+    fn older_genesis(&self, chain_id: Hash) -> BackendFuture<'_, Option<SignedGenesis>> {
         async move {
             let live = self.live.older_genesis(chain_id).await;
             if matches!(live, Ok(Some(_))) {
@@ -248,7 +252,11 @@ impl ReadBackend for TieredBackend {
         .boxed()
     }
 
-    fn older_epochs(&self, chain_id: Hash, from: Epoch) -> Answer<'_, Option<Vec<EpochStep>>> {
+    fn older_epochs(
+        &self,
+        chain_id: Hash,
+        from: Epoch,
+    ) -> BackendFuture<'_, Option<Vec<EpochStep>>> {
         async move {
             let live = self.live.older_epochs(chain_id, from).await;
             if matches!(live, Ok(Some(_))) || self.live.chain.genesis.origin.is_none() {
@@ -267,7 +275,7 @@ impl ReadBackend for TieredBackend {
         &self,
         chain_id: Hash,
         end: CheckpointState,
-    ) -> Answer<'_, Option<RecordHeader>> {
+    ) -> BackendFuture<'_, Option<RecordHeader>> {
         async move {
             let live = self.live.epoch_end_record(chain_id, end.clone()).await;
             if matches!(live, Ok(Some(_))) {
@@ -289,7 +297,7 @@ impl ReadBackend for TieredBackend {
         from: Sequence,
         limit: usize,
         topic: Option<Topic>,
-    ) -> Answer<'_, RecordPage> {
+    ) -> BackendFuture<'_, RecordPage> {
         self.route(from.0, move |boundary| {
             let topic = topic.clone();
             async move {
@@ -310,7 +318,7 @@ impl ReadBackend for TieredBackend {
         .boxed()
     }
 
-    fn first_since(&self, from: Sequence, time_ms: u64) -> Answer<'_, Sequence> {
+    fn first_since(&self, from: Sequence, time_ms: u64) -> BackendFuture<'_, Sequence> {
         async move {
             match self.live.first_since(from, time_ms).await {
                 Ok(found) if found == from || found > self.live.first()? => return Ok(found),
@@ -338,7 +346,7 @@ impl ReadBackend for TieredBackend {
         .boxed()
     }
 
-    fn ordered(&self, lane: NodeId, height: Height) -> Answer<'_, Sequence> {
+    fn ordered(&self, lane: NodeId, height: Height) -> BackendFuture<'_, Sequence> {
         async move {
             match self.live.ordered(lane, height).await {
                 Err(error) if error.code() == "pruned" => {
@@ -350,11 +358,15 @@ impl ReadBackend for TieredBackend {
         .boxed()
     }
 
-    fn vertex(&self, lane: NodeId, height: Height) -> Answer<'_, Option<VertexView>> {
+    fn vertex(&self, lane: NodeId, height: Height) -> BackendFuture<'_, Option<VertexView>> {
         self.linked_vertex(lane, height).map(|found| Ok(found?.map(|vertex| vertex.view))).boxed()
     }
 
-    fn linked_vertex(&self, lane: NodeId, height: Height) -> Answer<'_, Option<LinkedVertex>> {
+    fn linked_vertex(
+        &self,
+        lane: NodeId,
+        height: Height,
+    ) -> BackendFuture<'_, Option<LinkedVertex>> {
         async move {
             match self.live.linked_vertex(lane, height).await {
                 Err(error) if error.code() == "pruned" => {
@@ -377,7 +389,7 @@ impl ReadBackend for TieredBackend {
         match self.history.range() {
             Some(mut range) => {
                 range.first = first.0;
-                range.refusal(field)
+                range.out_of_range(field)
             }
             None => ApiError::pruned(field, first),
         }
@@ -399,7 +411,7 @@ impl ReadBackend for TieredBackend {
         self.live.genesis()
     }
 
-    fn epochs(&self, from: Epoch) -> Answer<'_, Vec<EpochStep>> {
+    fn epochs(&self, from: Epoch) -> BackendFuture<'_, Vec<EpochStep>> {
         self.live.epochs(from)
     }
 

@@ -202,7 +202,7 @@ impl HistoryClient {
                 Err(error.fix("read the records before or after them"))
             }
             Some(it) if ["pruned", "records_expired"].contains(&&*it.code) => {
-                Err(range.refusal("from"))
+                Err(range.out_of_range("from"))
             }
             _ => Ok(response),
         }

@@ -25,7 +25,7 @@ use cretoai_control::api::{QuorumStatus, Role};
 use cretoai_entry::SourceList;
 use cretoai_erasure::Masks;
 use cretoai_http_api::{
-    Answer, ApiError, Demand, EPOCHS_BYTES, Found, IntakeMetrics, LinkedVertex, Located, Lookup,
+    ApiError, BackendFuture, Demand, EPOCHS_BYTES, Found, LinkedVertex, Located, Lookup,
     PAGE_PAYLOADS, Permit, ReadBackend, Search, StaleRead, Submitted, WriteBackend,
 };
 use cretoai_intake::Rules;
@@ -68,7 +68,6 @@ pub(super) fn queue_full() -> ApiError {
 #[derive(Clone)]
 pub(crate) struct QuorumBackend {
     pub(crate) chain: Arc<Chain>,
-    pub(super) metrics: Arc<Metrics>,
     settings: Arc<Settings>,
     turn: Arc<AtomicUsize>,
     pub(crate) relay: Arc<Relay>,
@@ -117,12 +116,11 @@ pub(crate) struct Settings {
 impl QuorumBackend {
     pub(crate) fn new(chain: Arc<Chain>, metrics: Arc<Metrics>, settings: Settings) -> Self {
         let permitted = settings.clear_topics.clone();
-        let clear_text = ClearText::new(settings.rules.clone(), permitted, Arc::clone(&metrics));
+        let clear_text = ClearText::new(settings.rules.clone(), permitted, metrics);
         let clear_text = Arc::new(clear_text);
         let (settings, relay) = (Arc::new(settings), Arc::new(Relay::new()));
         Self {
             chain,
-            metrics,
             settings,
             relay,
             clear_text,
@@ -153,7 +151,7 @@ impl QuorumBackend {
             return error;
         }
         let (unknown, since) = (ApiError::unknown_payload(id), since.max(self.chain.first()));
-        if since > Sequence(1) { unknown.for_want_of_records(since) } else { unknown }
+        if since > Sequence(1) { unknown.possibly_pruned(since) } else { unknown }
     }
 
     /// The nodes in the order in which this request asks them. The next one begins elsewhere.
@@ -178,11 +176,11 @@ impl WriteBackend for QuorumBackend {
         Ok(self.chain.head().map_or(0, |head| head.time_ms).max(self.chain.clock.time_ms()))
     }
 
-    fn is_too_late(&self, payload: Payload) -> Answer<'_, bool> {
+    fn is_too_late(&self, payload: Payload) -> BackendFuture<'_, bool> {
         self.never_executes(payload).boxed()
     }
 
-    fn submit(&self, payload: Payload, wait: Duration) -> Answer<'_, Submitted> {
+    fn submit(&self, payload: Payload, wait: Duration) -> BackendFuture<'_, Submitted> {
         async move {
             if let Some(topic) = &payload.topic {
                 self.admit_clear_text(topic).await?;
@@ -210,7 +208,7 @@ impl WriteBackend for QuorumBackend {
         if is_admitted { Ok(()) } else { Err(ApiError::overloaded(QUEUE_FULL)) }
     }
 
-    fn admit_request(&self, demand: Demand) -> Answer<'_, Option<Box<dyn Permit>>> {
+    fn admit_request(&self, demand: Demand) -> BackendFuture<'_, Option<Box<dyn Permit>>> {
         async move { Ok(Some(Box::new(self.permit(demand).await?) as Box<dyn Permit>)) }.boxed()
     }
 
@@ -218,7 +216,11 @@ impl WriteBackend for QuorumBackend {
         self.settings.linger.get(topic).copied().unwrap_or_default()
     }
 
-    fn commit<'a>(&'a self, payloads: &'a [Payload], timeout: Duration) -> Answer<'a, Vec<Hash>> {
+    fn commit<'a>(
+        &'a self,
+        payloads: &'a [Payload],
+        timeout: Duration,
+    ) -> BackendFuture<'a, Vec<Hash>> {
         async move { self.submit_own(payloads.to_vec(), timeout).await?.executed(timeout).await }
             .boxed()
     }
@@ -227,17 +229,13 @@ impl WriteBackend for QuorumBackend {
         Some(self.settings.rules.clone())
     }
 
-    fn intake_metrics(&self) -> Option<&IntakeMetrics> {
-        Some(&self.metrics.intake)
-    }
-
     fn overhead(&self) -> usize {
         OVERHEAD
     }
 
     /// The genesis names the newest of the older chains alone. So a payload that any of them
     /// ordered has the id in its record.
-    fn older_id<'a>(&'a self, payload: &'a Payload) -> Answer<'a, Option<Hash>> {
+    fn older_id<'a>(&'a self, payload: &'a Payload) -> BackendFuture<'a, Option<Hash>> {
         async move {
             let is_older = |origin: &&Origin| payload.valid_until_ms < origin.time_ms;
             let Some(origin) = self.chain.genesis.origin.as_ref().filter(is_older) else {
@@ -249,7 +247,7 @@ impl WriteBackend for QuorumBackend {
         .boxed()
     }
 
-    fn evidence(&self, first: usize, count: usize) -> Answer<'_, EvidenceList> {
+    fn evidence(&self, first: usize, count: usize) -> BackendFuture<'_, EvidenceList> {
         async move {
             let path = format!("/v1/evidence?from={first}");
             let mut list: EvidenceList = self.read(&path, |list, _| Some(list)).await?;
@@ -265,11 +263,11 @@ impl WriteBackend for QuorumBackend {
 }
 
 impl ReadBackend for QuorumBackend {
-    fn search(&self, search: Search) -> Answer<'_, Found> {
+    fn search(&self, search: Search) -> BackendFuture<'_, Found> {
         spans::search(search, |span| self.find_entries(span)).boxed()
     }
 
-    fn scan(&self, scan: Scan) -> Answer<'_, Scanned> {
+    fn scan(&self, scan: Scan) -> BackendFuture<'_, Scanned> {
         self.scan_page(scan).boxed()
     }
 
@@ -286,12 +284,16 @@ impl ReadBackend for QuorumBackend {
         self.chain.stale_read()
     }
 
-    fn sources(&self, search: Search, interval_ms: Option<NonZeroU64>) -> Answer<'_, SourceList> {
+    fn sources(
+        &self,
+        search: Search,
+        interval_ms: Option<NonZeroU64>,
+    ) -> BackendFuture<'_, SourceList> {
         spans::sources(search, interval_ms, move |span| self.count_sources(span, interval_ms))
             .boxed()
     }
 
-    fn lookup(&self, id: Hash, valid_until_ms: Option<u64>) -> Answer<'_, Located> {
+    fn lookup(&self, id: Hash, valid_until_ms: Option<u64>) -> BackendFuture<'_, Located> {
         async move {
             let Searched { found, since, .. } = self.find_payload(id, valid_until_ms).await?;
             Ok(found.map_or_else(|| Located::Absent(self.absent(&id, since)), Located::Found))
@@ -310,15 +312,15 @@ impl ReadBackend for QuorumBackend {
         .boxed()
     }
 
-    fn masks(&self, from: Sequence) -> Answer<'_, Arc<Masks>> {
+    fn masks(&self, from: Sequence) -> BackendFuture<'_, Arc<Masks>> {
         self.agreed_masks(from).boxed()
     }
 
-    fn has_hidden_entries<'a>(&'a self, topic: &'a Topic) -> Answer<'a, bool> {
+    fn has_hidden_entries<'a>(&'a self, topic: &'a Topic) -> BackendFuture<'a, bool> {
         self.is_topic_hidden(topic).boxed()
     }
 
-    fn receipt(&self, id: Hash) -> Answer<'_, Box<Receipt>> {
+    fn receipt(&self, id: Hash) -> BackendFuture<'_, Box<Receipt>> {
         async move {
             match self.proof(id).await? {
                 Proved::Receipt(receipt) => Ok(receipt),
@@ -328,7 +330,7 @@ impl ReadBackend for QuorumBackend {
         .boxed()
     }
 
-    fn proposal(&self, sequence: Sequence) -> Answer<'_, Option<Proposal>> {
+    fn proposal(&self, sequence: Sequence) -> BackendFuture<'_, Option<Proposal>> {
         async move {
             let path = format!("/v1/records/{sequence}/proposal");
             let parse = |response: cretoai_client::Answer| decode(&response.octets().ok()?).ok();
@@ -337,15 +339,19 @@ impl ReadBackend for QuorumBackend {
         .boxed()
     }
 
-    fn extract_page(&self, scope: Scope, cursor: Cursor) -> Answer<'_, Page> {
+    fn extract_page(&self, scope: Scope, cursor: Cursor) -> BackendFuture<'_, Page> {
         self.agreed_page(scope, cursor).boxed()
     }
 
-    fn older_genesis(&self, chain_id: Hash) -> Answer<'_, Option<SignedGenesis>> {
+    fn older_genesis(&self, chain_id: Hash) -> BackendFuture<'_, Option<SignedGenesis>> {
         self.find_genesis(chain_id).boxed()
     }
 
-    fn older_epochs(&self, chain_id: Hash, from: Epoch) -> Answer<'_, Option<Vec<EpochStep>>> {
+    fn older_epochs(
+        &self,
+        chain_id: Hash,
+        from: Epoch,
+    ) -> BackendFuture<'_, Option<Vec<EpochStep>>> {
         self.agreed_older_epochs(chain_id, from).boxed()
     }
 
@@ -353,7 +359,7 @@ impl ReadBackend for QuorumBackend {
         &self,
         chain_id: Hash,
         end: cretoai_types::CheckpointState,
-    ) -> Answer<'_, Option<cretoai_verify::anchor::RecordHeader>> {
+    ) -> BackendFuture<'_, Option<cretoai_verify::anchor::RecordHeader>> {
         self.find_epoch_end(chain_id, end).boxed()
     }
 
@@ -362,7 +368,7 @@ impl ReadBackend for QuorumBackend {
         from: Sequence,
         limit: usize,
         topic: Option<Topic>,
-    ) -> Answer<'_, RecordPage> {
+    ) -> BackendFuture<'_, RecordPage> {
         async move {
             self.ready()?;
             let (mut page, first) = self.chain.recent(from.0, limit, topic.as_ref());
@@ -392,7 +398,7 @@ impl ReadBackend for QuorumBackend {
         .boxed()
     }
 
-    fn first_since(&self, from: Sequence, time_ms: u64) -> Answer<'_, Sequence> {
+    fn first_since(&self, from: Sequence, time_ms: u64) -> BackendFuture<'_, Sequence> {
         async move {
             self.ready()?;
             // Nodes may not all have the newest record yet, so answer from what this gateway
@@ -411,7 +417,7 @@ impl ReadBackend for QuorumBackend {
         .boxed()
     }
 
-    fn ordered(&self, lane: NodeId, height: Height) -> Answer<'_, Sequence> {
+    fn ordered(&self, lane: NodeId, height: Height) -> BackendFuture<'_, Sequence> {
         async move {
             self.ready()?;
             // Nodes may not all have the newest record yet, so answer from what this gateway
@@ -441,7 +447,7 @@ impl ReadBackend for QuorumBackend {
         .boxed()
     }
 
-    fn vertex(&self, lane: NodeId, height: Height) -> Answer<'_, Option<VertexView>> {
+    fn vertex(&self, lane: NodeId, height: Height) -> BackendFuture<'_, Option<VertexView>> {
         async move {
             let path = format!("/v1/vertices/{lane}/{height}");
             self.read::<VertexView>(&path, |vertex, _| Some(vertex)).await.map(Some)
@@ -449,7 +455,11 @@ impl ReadBackend for QuorumBackend {
         .boxed()
     }
 
-    fn linked_vertex(&self, lane: NodeId, height: Height) -> Answer<'_, Option<LinkedVertex>> {
+    fn linked_vertex(
+        &self,
+        lane: NodeId,
+        height: Height,
+    ) -> BackendFuture<'_, Option<LinkedVertex>> {
         async move {
             let path = format!("/v1/vertices/{lane}/{height}");
             self.read::<LinkedVertex>(&path, |vertex, _| Some(vertex)).await.map(Some)
@@ -461,7 +471,7 @@ impl ReadBackend for QuorumBackend {
         Ok(self.settings.genesis.clone())
     }
 
-    fn epochs(&self, from: Epoch) -> Answer<'_, Vec<EpochStep>> {
+    fn epochs(&self, from: Epoch) -> BackendFuture<'_, Vec<EpochStep>> {
         std::future::ready(Ok(self.chain.epochs(from, EPOCHS_BYTES))).boxed()
     }
 

@@ -42,7 +42,7 @@ fn progress(verdict: Verdict) -> Result<Progress, ApiError> {
     match verdict {
         Verdict::Ordered(place) => Ok(Progress::Ordered(place)),
         Verdict::Pending => Ok(Progress::Pending),
-        Verdict::Unknown => Ok(Progress::GivenUp),
+        Verdict::Unknown => Ok(Progress::Abandoned),
         Verdict::NotSent => Err(queue_full()),
         Verdict::Refused(refusal) => Err(match refusal.status {
             429 => ApiError::full(&describe(&refusal), 1_000),
@@ -79,7 +79,7 @@ pub(super) struct RelayPermit {
     chain: Arc<Chain>,
     clear_text: Arc<ClearText>,
     client: Option<IpAddr>,
-    is_named: bool,
+    is_idempotent: bool,
 }
 
 impl Permit for RelayPermit {
@@ -95,7 +95,7 @@ impl Permit for RelayPermit {
             valid_until_ms,
             expires_at: now + Duration::from_millis(valid_until_ms.saturating_sub(time_ms)),
             linger: Linger::aligned(now, time_ms, linger),
-            is_named: self.is_named,
+            is_idempotent: self.is_idempotent,
         });
         let ids = Payload::ids(&payloads, self.chain.id);
         self.clear_text.note(&payloads, &ids, self.chain.sequence());
@@ -178,10 +178,10 @@ impl QuorumBackend {
             self.admit_clear_text(topic).await?;
         }
 
-        let (is_named, account) = (demand.is_named, self.account.clone());
+        let (is_idempotent, account) = (demand.is_idempotent, self.account.clone());
         let ticket = self.relay.admit(demand, account, self.chain.has_quorum()).await?;
         let (chain, clear_text) = (Arc::clone(&self.chain), Arc::clone(&self.clear_text));
-        Ok(RelayPermit { ticket, chain, clear_text, client: self.client, is_named })
+        Ok(RelayPermit { ticket, chain, clear_text, client: self.client, is_idempotent })
     }
 
     /// Submits one window of the gateway's own entries, if it is admitted within `timeout`.
@@ -198,8 +198,8 @@ impl QuorumBackend {
             entries: payloads.len(),
             bytes,
             memory: bytes,
-            is_begun: false,
-            is_named: false,
+            is_resumed: false,
+            is_idempotent: false,
             timeout,
         };
         Ok(self.permit(demand).await?.submit(payloads, Duration::ZERO))

@@ -160,7 +160,7 @@ async fn with_archive(world: &World, held: RangeInclusive<u64>) -> (Gateway, wat
             (number("from=").max(number("time=")).unwrap_or(first), number("to=").unwrap_or(last));
         let header = [(HistoryRange::HEADER, range.to_string())];
         if number("from=").is_some_and(|from| from < first) {
-            return (header, range.refusal("from")).into_response();
+            return (header, range.out_of_range("from")).into_response();
         }
         if let Some(record) = uri.path().strip_suffix("/proposal") {
             let time_ms = record.rsplit_once('/').unwrap().1.parse().unwrap();

@@ -23,7 +23,7 @@ use cretoai_entry::{EntryView, SourceList};
 use cretoai_erasure::{Order, OrderList, Reason, RecordedOrder, Target, Verb};
 use cretoai_gateway::{Arguments, Listening, run_until};
 use cretoai_http_api::{
-    Answer, ApiError, Backends, Description, Found, IntakeMetrics, Located, Lookup, PAGE_PAYLOADS,
+    ApiError, BackendFuture, Backends, Description, Found, Located, Lookup, PAGE_PAYLOADS,
     Progress, ReadBackend, Search, Submitted, WriteBackend, api_router, unix_ms, unknown_payload,
 };
 use cretoai_intake::Rules;
@@ -294,19 +294,19 @@ impl Node {
     }
 }
 
-fn ready<'a, T: Send + 'a>(value: Result<T, ApiError>) -> Answer<'a, T> {
+fn ready<'a, T: Send + 'a>(value: Result<T, ApiError>) -> BackendFuture<'a, T> {
     std::future::ready(value).boxed()
 }
 
 impl Node {
-    fn find(&self, id: Hash) -> Answer<'_, Option<Lookup>> {
+    fn find(&self, id: Hash) -> BackendFuture<'_, Option<Lookup>> {
         if self.manner == Manner::LacksIds {
             return async { Err(ApiError::not_ready("a file of ids is missing")) }.boxed();
         }
         self.find_retry(id, u64::MAX)
     }
 
-    fn find_retry(&self, id: Hash, _: u64) -> Answer<'_, Option<Lookup>> {
+    fn find_retry(&self, id: Hash, _: u64) -> BackendFuture<'_, Option<Lookup>> {
         let found = self.decided(id).map(|decided| {
             let mut place = decided.view.place(&decided.view.payloads[0]).unwrap();
             if self.lies() {
@@ -337,17 +337,17 @@ impl WriteBackend for Node {
         true
     }
 
-    fn is_too_late(&self, _: Payload) -> Answer<'_, bool> {
+    fn is_too_late(&self, _: Payload) -> BackendFuture<'_, bool> {
         ready(Ok(!self.shared.lacks_quorum.load(Ordering::SeqCst)))
     }
 
-    fn older_id<'a>(&'a self, payload: &'a Payload) -> Answer<'a, Option<Hash>> {
+    fn older_id<'a>(&'a self, payload: &'a Payload) -> BackendFuture<'a, Option<Hash>> {
         let mut origins = self.shared.origins.iter();
         let origin = origins.find(|origin| payload.valid_until_ms < origin.time_ms);
         ready(Ok(origin.map(|origin| payload.id(origin.chain_id))))
     }
 
-    fn submit(&self, payload: Payload, wait: Duration) -> Answer<'_, Submitted> {
+    fn submit(&self, payload: Payload, wait: Duration) -> BackendFuture<'_, Submitted> {
         let id = payload.id(self.shared.genesis.chain_id());
         let is_first = self.shared.chosen.lock().unwrap().insert(self.index);
         async move {
@@ -391,7 +391,7 @@ impl WriteBackend for Node {
         .boxed()
     }
 
-    fn evidence(&self, _: usize, _: usize) -> Answer<'_, EvidenceList> {
+    fn evidence(&self, _: usize, _: usize) -> BackendFuture<'_, EvidenceList> {
         let chain_id = self.shared.genesis.chain_id().to_string();
         let total = if self.lies() { 5 } else { 0 };
         ready(Ok(EvidenceList { chain_id, total, items: Vec::new(), next: None }))
@@ -400,28 +400,24 @@ impl WriteBackend for Node {
     fn intake_rules(&self) -> Option<Rules> {
         None
     }
-
-    fn intake_metrics(&self) -> Option<&IntakeMetrics> {
-        None
-    }
 }
 
 impl ReadBackend for Node {
-    fn lookup(&self, id: Hash, valid_until_ms: Option<u64>) -> Answer<'_, Located> {
+    fn lookup(&self, id: Hash, valid_until_ms: Option<u64>) -> BackendFuture<'_, Located> {
         let found = valid_until_ms.map_or_else(|| self.find(id), |end| self.find_retry(id, end));
         let absent = move || Located::Absent(unknown_payload(self, &id));
         async move { Ok(found.await?.map_or_else(absent, Located::Found)) }.boxed()
     }
 
-    fn sources(&self, _: Search, _: Option<std::num::NonZeroU64>) -> Answer<'_, SourceList> {
+    fn sources(&self, _: Search, _: Option<std::num::NonZeroU64>) -> BackendFuture<'_, SourceList> {
         ready(Err(ApiError::not_ready("it lists no sources")))
     }
 
-    fn older_genesis(&self, _: Hash) -> Answer<'_, Option<SignedGenesis>> {
+    fn older_genesis(&self, _: Hash) -> BackendFuture<'_, Option<SignedGenesis>> {
         ready(Ok(None))
     }
 
-    fn receipt(&self, id: Hash) -> Answer<'_, Box<Receipt>> {
+    fn receipt(&self, id: Hash) -> BackendFuture<'_, Box<Receipt>> {
         if self.manner == Manner::Withholds {
             return std::future::pending().boxed();
         }
@@ -443,19 +439,19 @@ impl ReadBackend for Node {
     }
 
     /// The topic, in place of frames.
-    fn proposal(&self, sequence: Sequence) -> Answer<'_, Option<Proposal>> {
+    fn proposal(&self, sequence: Sequence) -> BackendFuture<'_, Option<Proposal>> {
         let time_ms = if self.lies() { 0 } else { sequence.0 };
         let (prev, origin_view, cut) = (Hash::ZERO, View(0), Vec::new());
         ready(Ok(Some(Proposal { sequence, prev, time_ms, origin_view, cut })))
     }
 
-    fn extract_page(&self, scope: Scope, _: Cursor) -> Answer<'_, Page> {
+    fn extract_page(&self, scope: Scope, _: Cursor) -> BackendFuture<'_, Page> {
         let bytes = if self.lies() { "forged" } else { scope.topic.as_str() }.into();
         ready(Ok(Page { bytes, next: None }))
     }
 
     /// One entry for each record of the range, in ascending pages.
-    fn search(&self, search: Search) -> Answer<'_, Found> {
+    fn search(&self, search: Search) -> BackendFuture<'_, Found> {
         let sender = Some(if self.manner == Manner::Lies { "forged" } else { "true" }.to_owned());
         let entry = |sequence| EntryView { sequence, sender: sender.clone(), ..Default::default() };
         let first = search.cursor.map_or(search.from, |after| after.sequence + 1);
@@ -470,7 +466,7 @@ impl ReadBackend for Node {
         from: Sequence,
         limit: usize,
         topic: Option<Topic>,
-    ) -> Answer<'_, RecordPage> {
+    ) -> BackendFuture<'_, RecordPage> {
         if let Ok(Some(first)) = self.pruned()
             && from < first
         {
@@ -510,13 +506,13 @@ impl ReadBackend for Node {
     }
 
     /// The time of a record is its sequence.
-    fn first_since(&self, from: Sequence, time_ms: u64) -> Answer<'_, Sequence> {
+    fn first_since(&self, from: Sequence, time_ms: u64) -> BackendFuture<'_, Sequence> {
         let newest = self.shared.chain.lock().unwrap().len() as u64;
         ready(Ok(from.max(Sequence(time_ms.min(newest + 1)))))
     }
 
     /// Each record orders one vertex of each lane.
-    fn ordered(&self, _: NodeId, height: Height) -> Answer<'_, Sequence> {
+    fn ordered(&self, _: NodeId, height: Height) -> BackendFuture<'_, Sequence> {
         if self.shared.older.load(Ordering::SeqCst) {
             return ready(self.first());
         }
@@ -524,7 +520,7 @@ impl ReadBackend for Node {
         ready(Ok(Sequence(height.0.min(newest + 1))))
     }
 
-    fn vertex(&self, lane: NodeId, height: Height) -> Answer<'_, Option<VertexView>> {
+    fn vertex(&self, lane: NodeId, height: Height) -> BackendFuture<'_, Option<VertexView>> {
         let chain = self.shared.chain.lock().unwrap();
         let found = chain.iter().find(|decided| decided.view.sequence == height.0);
         ready(Ok(found.map(|decided| VertexView {
@@ -541,7 +537,7 @@ impl ReadBackend for Node {
         Err(ApiError::not_ready("a gateway has its own genesis"))
     }
 
-    fn epochs(&self, from: Epoch) -> Answer<'_, Vec<EpochStep>> {
+    fn epochs(&self, from: Epoch) -> BackendFuture<'_, Vec<EpochStep>> {
         let ends = self.shared.ends.lock().unwrap();
         // One at a time, as if they were long.
         ready(Ok(ends.iter().skip(usize::try_from(from.0).unwrap()).take(1).cloned().collect()))
@@ -753,7 +749,7 @@ impl World {
             let description = Description { title: "node", tokens: false, rates: false };
             let dated = from_fn_with_state(Arc::clone(&shared), dated);
             let backends = Backends::of(node);
-            let node = api_router(move |_| backends.clone(), 5_000, description);
+            let node = api_router(move |_| backends.clone(), 5_000, description, None);
             let (state, own_genesis) = (Arc::clone(&shared), signed.encode());
             let answer = move |request: Request<Body>| match &*state.scans.lock().unwrap() {
                 Some(handler) if request.uri().path() == "/v1/scan" => {
@@ -790,17 +786,17 @@ impl World {
                 _ if request.uri().path() == "/v1/stream" => {
                     let accept = request.headers().get("accept").map(|own| own.to_str().unwrap());
                     state.stream_requests.lock().unwrap().extend(accept.map(String::from));
-                    node.answer(request).boxed()
+                    node.handle(request).boxed()
                 }
                 _ if request.uri().path() == "/v1/status"
                     && state.first_stream.lock().unwrap().is_some_and(|first| first != index)
                     && state.stream_requests.lock().unwrap().is_empty() =>
                 {
                     // A gateway asks a node for its status before it chooses the form of its stream.
-                    let response = node.answer(request);
+                    let response = node.handle(request);
                     tokio::time::sleep(Duration::from_millis(500)).then(|()| response).boxed()
                 }
-                _ => node.answer(request).boxed(),
+                _ => node.handle(request).boxed(),
             };
             let api = Router::new().fallback(answer).layer(dated);
             if let Some(gateway) = gateway.clone() {

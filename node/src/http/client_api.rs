@@ -12,9 +12,9 @@ use cretoai_control::report::NodeReport;
 use cretoai_entry::SourceList;
 use cretoai_erasure::Masks;
 use cretoai_http_api::{
-    Answer, Backends, BinaryRecord, Description, EPOCHS_BYTES, Found, IntakeMetrics, Layered,
-    LinkedVertex, Located, Progress, ReadBackend, Search, StaleRead, Submitted, WriteBackend,
-    api_router, cancel_on_drop, unknown_payload,
+    BackendFuture, Backends, BinaryRecord, Description, EPOCHS_BYTES, Found, Layered, LinkedVertex,
+    Located, Progress, ReadBackend, Search, StaleRead, Submitted, WriteBackend, api_router,
+    cancel_on_drop, unknown_payload,
 };
 use cretoai_intake::Rules;
 use cretoai_ledger::{Receipted, RecordPager};
@@ -76,7 +76,8 @@ pub fn router_with(
     let open = move |request: &Extensions| {
         Backends::of(LocalBackend { caller: request.get().copied(), ..own.clone() })
     };
-    let api = api_router(open, default_wait_ms, description);
+    let intake_metrics = Some(Arc::clone(&server.metrics.intake));
+    let api = api_router(open, default_wait_ms, description, intake_metrics);
     api.within(move |api, request| door::guard(Arc::clone(&server), api, request))
 }
 
@@ -157,14 +158,14 @@ impl LocalBackend {
         let SubmitTicket { id, mut outcome } = ticket.map_err(refused)?;
         let progress = match outcome.try_recv() {
             Ok(place) => Progress::Ordered(place),
-            Err(TryRecvError::Closed) => Progress::GivenUp,
+            Err(TryRecvError::Closed) => Progress::Abandoned,
             // A timer would take a millisecond.
             Err(TryRecvError::Empty) if tokio::time::Instant::now() >= deadline => {
                 Progress::Pending
             }
             Err(TryRecvError::Empty) => match timeout_at(deadline, outcome).await {
                 Some(Ok(place)) => Progress::Ordered(place),
-                Some(Err(_)) => Progress::GivenUp,
+                Some(Err(_)) => Progress::Abandoned,
                 None => Progress::Pending,
             },
         };
@@ -189,7 +190,7 @@ impl WriteBackend for LocalBackend {
 
     /// Only the chain's time tells, because a proposal keeps its time however long it waits for a
     /// quorum. On a chain without traffic it stands still, so the question leads to a decision.
-    fn is_too_late(&self, payload: Payload) -> Answer<'_, bool> {
+    fn is_too_late(&self, payload: Payload) -> BackendFuture<'_, bool> {
         let valid_until_ms = payload.valid_until_ms;
         async move {
             let ledger = self.ledger()?;
@@ -206,7 +207,7 @@ impl WriteBackend for LocalBackend {
         .boxed()
     }
 
-    fn submit(&self, payload: Payload, wait: Duration) -> Answer<'_, Submitted> {
+    fn submit(&self, payload: Payload, wait: Duration) -> BackendFuture<'_, Submitted> {
         async move {
             let ticket = self.ledger()?.submit(payload, self.caller);
             self.server.metrics.payloads_accepted.inc_by(ticket.is_ok().into());
@@ -241,19 +242,15 @@ impl WriteBackend for LocalBackend {
         self.rules.as_deref().cloned()
     }
 
-    fn intake_metrics(&self) -> Option<&IntakeMetrics> {
-        Some(&self.server.metrics.intake)
-    }
-
     fn accepts_relayed_entries(&self) -> bool {
         self.rules.is_none()
     }
 
-    fn count_refusal(&self) {
+    fn count_rejection(&self) {
         self.server.metrics.payloads_refused.inc();
     }
 
-    fn older_id<'a>(&'a self, payload: &'a Payload) -> Answer<'a, Option<Hash>> {
+    fn older_id<'a>(&'a self, payload: &'a Payload) -> BackendFuture<'a, Option<Hash>> {
         async move {
             let mut origins = self.read(|ledger| ledger.origins()).await?.into_iter();
             let origin = origins.find(|origin| payload.valid_until_ms < origin.time_ms);
@@ -262,13 +259,13 @@ impl WriteBackend for LocalBackend {
         .boxed()
     }
 
-    fn evidence(&self, first: usize, count: usize) -> Answer<'_, EvidenceList> {
+    fn evidence(&self, first: usize, count: usize) -> BackendFuture<'_, EvidenceList> {
         self.read(move |ledger| ledger.evidence(first, count)).boxed()
     }
 }
 
 impl ReadBackend for LocalBackend {
-    fn search(&self, mut search: Search) -> Answer<'_, Found> {
+    fn search(&self, mut search: Search) -> BackendFuture<'_, Found> {
         async move {
             let _cancel = cancel_on_drop(&mut search);
             let index = self.index_for(&search).await?;
@@ -282,7 +279,7 @@ impl ReadBackend for LocalBackend {
         .boxed()
     }
 
-    fn scan(&self, mut scan: Scan) -> Answer<'_, Scanned> {
+    fn scan(&self, mut scan: Scan) -> BackendFuture<'_, Scanned> {
         async move {
             let _cancel = cancel_on_drop(&mut scan.search);
             let index = self.index_for(&scan.search).await?;
@@ -296,7 +293,7 @@ impl ReadBackend for LocalBackend {
         &self,
         mut search: Search,
         interval_ms: Option<NonZeroU64>,
-    ) -> Answer<'_, SourceList> {
+    ) -> BackendFuture<'_, SourceList> {
         async move {
             let _cancel = cancel_on_drop(&mut search);
             let index = self.index_for(&search).await?;
@@ -305,7 +302,7 @@ impl ReadBackend for LocalBackend {
         .boxed()
     }
 
-    fn lookup(&self, id: Hash, valid_until_ms: Option<u64>) -> Answer<'_, Located> {
+    fn lookup(&self, id: Hash, valid_until_ms: Option<u64>) -> BackendFuture<'_, Located> {
         async move {
             let found = self.read(move |ledger| match valid_until_ms {
                 // The verdict on a late retry waits for a record after its validity.
@@ -318,11 +315,11 @@ impl ReadBackend for LocalBackend {
         .boxed()
     }
 
-    fn masks(&self, _: Sequence) -> Answer<'_, Arc<Masks>> {
+    fn masks(&self, _: Sequence) -> BackendFuture<'_, Arc<Masks>> {
         self.read(|ledger| ledger.masks()).boxed()
     }
 
-    fn receipt(&self, id: Hash) -> Answer<'_, Box<Receipt>> {
+    fn receipt(&self, id: Hash) -> BackendFuture<'_, Box<Receipt>> {
         async move {
             let start = Instant::now();
             loop {
@@ -343,11 +340,11 @@ impl ReadBackend for LocalBackend {
         .boxed()
     }
 
-    fn proposal(&self, sequence: Sequence) -> Answer<'_, Option<Proposal>> {
+    fn proposal(&self, sequence: Sequence) -> BackendFuture<'_, Option<Proposal>> {
         self.read(move |ledger| ledger.proposal(sequence)).boxed()
     }
 
-    fn extract_page(&self, scope: Scope, at: Cursor) -> Answer<'_, Page> {
+    fn extract_page(&self, scope: Scope, at: Cursor) -> BackendFuture<'_, Page> {
         async move {
             let page = self.read(move |ledger| ledger.extract_page(&scope, at)).await?;
             let first = self.ledger()?.first();
@@ -361,11 +358,15 @@ impl ReadBackend for LocalBackend {
         .boxed()
     }
 
-    fn older_genesis(&self, chain_id: Hash) -> Answer<'_, Option<SignedGenesis>> {
+    fn older_genesis(&self, chain_id: Hash) -> BackendFuture<'_, Option<SignedGenesis>> {
         self.read(move |ledger| ledger.older_genesis(chain_id)).boxed()
     }
 
-    fn older_epochs(&self, chain_id: Hash, from: Epoch) -> Answer<'_, Option<Vec<EpochStep>>> {
+    fn older_epochs(
+        &self,
+        chain_id: Hash,
+        from: Epoch,
+    ) -> BackendFuture<'_, Option<Vec<EpochStep>>> {
         self.read(move |ledger| ledger.older_epochs(chain_id, from)).boxed()
     }
 
@@ -373,7 +374,7 @@ impl ReadBackend for LocalBackend {
         &self,
         chain_id: Hash,
         end: CheckpointState,
-    ) -> Answer<'_, Option<RecordHeader>> {
+    ) -> BackendFuture<'_, Option<RecordHeader>> {
         self.read(move |ledger| ledger.epoch_end_record(chain_id, &end)).boxed()
     }
 
@@ -382,7 +383,7 @@ impl ReadBackend for LocalBackend {
         from: Sequence,
         limit: usize,
         topic: Option<Topic>,
-    ) -> Answer<'_, RecordPage> {
+    ) -> BackendFuture<'_, RecordPage> {
         async move {
             let page = self.read(move |ledger| {
                 // The search passes over nothing that is decided from here on.
@@ -411,7 +412,7 @@ impl ReadBackend for LocalBackend {
         .boxed()
     }
 
-    fn binary_records(&self, from: Sequence, limit: usize) -> Answer<'_, Vec<BinaryRecord>> {
+    fn binary_records(&self, from: Sequence, limit: usize) -> BackendFuture<'_, Vec<BinaryRecord>> {
         async move {
             let read = self.read(move |ledger| {
                 let (mut pager, mut records) = (RecordPager::new(from, limit), Vec::new());
@@ -431,7 +432,7 @@ impl ReadBackend for LocalBackend {
         .boxed()
     }
 
-    fn first_since(&self, from: Sequence, time_ms: u64) -> Answer<'_, Sequence> {
+    fn first_since(&self, from: Sequence, time_ms: u64) -> BackendFuture<'_, Sequence> {
         self.read(move |ledger| {
             // A node that stops names no newest record.
             let newest = *ledger.newest().borrow();
@@ -458,7 +459,7 @@ impl ReadBackend for LocalBackend {
         .boxed()
     }
 
-    fn ordered(&self, lane: NodeId, height: Height) -> Answer<'_, Sequence> {
+    fn ordered(&self, lane: NodeId, height: Height) -> BackendFuture<'_, Sequence> {
         async move {
             let (ordered, newest) = self
                 .read(move |ledger| {
@@ -472,11 +473,15 @@ impl ReadBackend for LocalBackend {
         .boxed()
     }
 
-    fn vertex(&self, lane: NodeId, height: Height) -> Answer<'_, Option<VertexView>> {
+    fn vertex(&self, lane: NodeId, height: Height) -> BackendFuture<'_, Option<VertexView>> {
         self.linked_vertex(lane, height).map(|found| Ok(found?.map(|vertex| vertex.view))).boxed()
     }
 
-    fn linked_vertex(&self, lane: NodeId, height: Height) -> Answer<'_, Option<LinkedVertex>> {
+    fn linked_vertex(
+        &self,
+        lane: NodeId,
+        height: Height,
+    ) -> BackendFuture<'_, Option<LinkedVertex>> {
         self.read(move |ledger| {
             let found = ledger.vertex(lane, height)?;
             Ok(found.map(|vertex| LinkedVertex::new(vertex, lane, height)))
@@ -489,7 +494,7 @@ impl ReadBackend for LocalBackend {
         genesis.ok_or_else(|| ApiError::not_ready("this node has no genesis yet"))
     }
 
-    fn epochs(&self, from: Epoch) -> Answer<'_, Vec<EpochStep>> {
+    fn epochs(&self, from: Epoch) -> BackendFuture<'_, Vec<EpochStep>> {
         self.read(move |ledger| ledger.epoch_ends(from, EPOCHS_BYTES)).boxed()
     }
 

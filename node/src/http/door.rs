@@ -13,7 +13,7 @@ use axum::{
 };
 use cretoai_client::CLIENT_ADDRESS;
 use cretoai_control::tls::{TlsError, peer_key, server_config};
-use cretoai_http_api::{AuthenticatedGateway, Layered, Rights, is_posted_read};
+use cretoai_http_api::{AccessCheck, AuthenticatedGateway, Layered, is_posted_read};
 use cretoai_serve::{Caller, PeerCertificate};
 use cretoai_types::{Hash, PublicKey};
 use std::{
@@ -142,9 +142,9 @@ pub(super) async fn guard(
     if is_admitted() || request.uri().path() == "/v1/status" {
         // A stream that began before there was a gateway ends.
         if !submits {
-            request.extensions_mut().insert(Rights(Arc::new(is_admitted)));
+            request.extensions_mut().insert(AccessCheck(Arc::new(is_admitted)));
         }
-        let mut answer = api.answer(request).await;
+        let mut answer = api.handle(request).await;
         // This connection always leads here, and the client's next one may lead to another node. A
         // gateway chooses its nodes itself.
         let helps_nobody = match answer.status() {

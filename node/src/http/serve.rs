@@ -100,7 +100,7 @@ impl Listening {
         let counted = Counted { metrics, port: self.port };
         let (hosts, router) = (self.hosts, router.into());
         let service =
-            move |request: Request<Arriving>| hosts.answer(&router, request.map(Body::new));
+            move |request: Request<Arriving>| hosts.handle(&router, request.map(Body::new));
         self.listener.serve(service, Arc::new(counted), closing).await;
     }
 }

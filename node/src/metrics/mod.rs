@@ -22,13 +22,13 @@ use prometheus::{
 pub use scrub::ScrubMetrics;
 pub use segments::SegmentMetrics;
 pub use sizes::SizeMetrics;
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 /// All counters of a node. Their fields are public, so that the code that sees an event counts it.
 pub struct Metrics {
     registry: Registry,
     store: StoreMetrics,
-    pub(crate) intake: IntakeMetrics,
+    pub(crate) intake: Arc<IntakeMetrics>,
     /// Vertices that a decision ordered.
     pub vertices_finalized: IntCounter,
     /// Vertices written to the database.
@@ -430,7 +430,7 @@ impl Metrics {
                 "cretoai_log_lines_dropped_total",
                 "Log lines dropped because they could not be written",
             )?,
-            intake: IntakeMetrics::register(r)?,
+            intake: Arc::new(IntakeMetrics::register(r)?),
             registry,
         })
     }

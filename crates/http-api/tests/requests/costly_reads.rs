@@ -95,7 +95,7 @@ async fn export_has_all_lines_and_tells_of_an_unevaluated_event_on_any_page() {
         let description = Description { title: "", tokens: false, rates: false };
         let router = router(ledger.serve().0, 0, description);
         let request = Request::get("/v1/export?actor=ada&column=id").body(Body::empty()).unwrap();
-        let (head, body) = router.answer(request).await.into_parts();
+        let (head, body) = router.handle(request).await.into_parts();
 
         let chunks: Vec<_> = body.into_data_stream().collect().await;
         let text: Vec<u8> = chunks.iter().flatten().flatten().copied().collect();

@@ -5,7 +5,7 @@ use axum::{body::Body, http::Request};
 use cretoai_client::api::{NodeStatus, RecordPage, VertexView};
 use cretoai_entry::SourceList;
 use cretoai_http_api::{
-    Answer, ApiError, Found, Located, ReadBackend, Search, cancel_on_drop, read_router,
+    ApiError, BackendFuture, Found, Located, ReadBackend, Search, cancel_on_drop, read_router,
 };
 use cretoai_search::{Cancellation, Scan, Scanned};
 use cretoai_serve::{Arriving, Limits, Listener};
@@ -34,12 +34,12 @@ struct EndlessScans {
     scans: mpsc::UnboundedSender<(Cancellation, oneshot::Receiver<()>)>,
 }
 
-fn refuse<'a, T: Send + 'a>() -> Answer<'a, T> {
+fn refuse<'a, T: Send + 'a>() -> BackendFuture<'a, T> {
     ready(Err(ApiError::internal("this backend only scans"))).boxed()
 }
 
 impl ReadBackend for EndlessScans {
-    fn scan(&self, mut scan: Scan) -> Answer<'_, Scanned> {
+    fn scan(&self, mut scan: Scan) -> BackendFuture<'_, Scanned> {
         async move {
             // Locals are dropped in reverse order, so the channel closes after the cancellation.
             let (_running, dropped) = oneshot::channel();
@@ -61,40 +61,40 @@ impl ReadBackend for EndlessScans {
     fn genesis(&self) -> Result<Vec<u8>, ApiError> {
         Ok(Vec::new())
     }
-    fn lookup(&self, _: Hash, _: Option<u64>) -> Answer<'_, Located> {
+    fn lookup(&self, _: Hash, _: Option<u64>) -> BackendFuture<'_, Located> {
         refuse()
     }
-    fn search(&self, _: Search) -> Answer<'_, Found> {
+    fn search(&self, _: Search) -> BackendFuture<'_, Found> {
         refuse()
     }
-    fn sources(&self, _: Search, _: Option<NonZeroU64>) -> Answer<'_, SourceList> {
+    fn sources(&self, _: Search, _: Option<NonZeroU64>) -> BackendFuture<'_, SourceList> {
         refuse()
     }
-    fn receipt(&self, _: Hash) -> Answer<'_, Box<Receipt>> {
+    fn receipt(&self, _: Hash) -> BackendFuture<'_, Box<Receipt>> {
         refuse()
     }
-    fn proposal(&self, _: Sequence) -> Answer<'_, Option<Proposal>> {
+    fn proposal(&self, _: Sequence) -> BackendFuture<'_, Option<Proposal>> {
         refuse()
     }
-    fn extract_page(&self, _: Scope, _: Cursor) -> Answer<'_, Page> {
+    fn extract_page(&self, _: Scope, _: Cursor) -> BackendFuture<'_, Page> {
         refuse()
     }
-    fn older_genesis(&self, _: Hash) -> Answer<'_, Option<SignedGenesis>> {
+    fn older_genesis(&self, _: Hash) -> BackendFuture<'_, Option<SignedGenesis>> {
         refuse()
     }
-    fn records(&self, _: Sequence, _: usize, _: Option<Topic>) -> Answer<'_, RecordPage> {
+    fn records(&self, _: Sequence, _: usize, _: Option<Topic>) -> BackendFuture<'_, RecordPage> {
         refuse()
     }
-    fn first_since(&self, _: Sequence, _: u64) -> Answer<'_, Sequence> {
+    fn first_since(&self, _: Sequence, _: u64) -> BackendFuture<'_, Sequence> {
         refuse()
     }
-    fn ordered(&self, _: NodeId, _: Height) -> Answer<'_, Sequence> {
+    fn ordered(&self, _: NodeId, _: Height) -> BackendFuture<'_, Sequence> {
         refuse()
     }
-    fn vertex(&self, _: NodeId, _: Height) -> Answer<'_, Option<VertexView>> {
+    fn vertex(&self, _: NodeId, _: Height) -> BackendFuture<'_, Option<VertexView>> {
         refuse()
     }
-    fn epochs(&self, _: Epoch) -> Answer<'_, Vec<EpochStep>> {
+    fn epochs(&self, _: Epoch) -> BackendFuture<'_, Vec<EpochStep>> {
         refuse()
     }
 }
@@ -105,7 +105,7 @@ async fn assert_departure_cancels_scan(path: &str) {
     let router = read_router(move |_| Arc::clone(&backend));
     let listener = Listener::bind(([127, 0, 0, 1], 0).into(), "api", Limits::new(8)).await.unwrap();
     let (address, (_open, closing)) = (listener.local_addr().unwrap(), watch::channel(false));
-    let service = move |request: Request<Arriving>| router.answer(request.map(Body::new));
+    let service = move |request: Request<Arriving>| router.handle(request.map(Body::new));
     tokio::spawn(async move { listener.serve(service, Arc::new(Unwatched), closing).await });
 
     let mut client = TcpStream::connect(address).await.unwrap();

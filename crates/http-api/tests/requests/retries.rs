@@ -107,7 +107,7 @@ impl Server {
     }
 
     async fn send(&self, request: Request<Body>) -> (u16, Value) {
-        let (head, body) = self.router.answer(request).await.into_parts();
+        let (head, body) = self.router.handle(request).await.into_parts();
         let body = body.collect().await.unwrap().to_bytes();
         (head.status.as_u16(), serde_json::from_slice(&body).unwrap_or_default())
     }
@@ -297,7 +297,7 @@ async fn half_closed_request(server: &Server, wait: Duration) -> (TcpStream, wat
     let any = "127.0.0.1:0".parse().unwrap();
     let listener = Listener::bind(any, "", Limits::new(8)).await.unwrap();
     let (address, router) = (listener.local_addr().unwrap(), server.router.clone());
-    let service = move |request: Request<Arriving>| router.answer(request.map(Body::new));
+    let service = move |request: Request<Arriving>| router.handle(request.map(Body::new));
     let (open, closing) = watch::channel(false);
     tokio::spawn(listener.serve(service, Arc::new(Unwatched), closing));
 

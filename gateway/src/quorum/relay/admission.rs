@@ -330,7 +330,7 @@ impl Admission {
     /// sender's backlog and older requests, so the senders take turns.
     fn order(&self) -> Vec<TicketId> {
         let mut waiters: Vec<_> = self.waiters.iter().collect();
-        waiters.sort_by_key(|(_, waiter)| (!waiter.demand.is_begun, waiter.since));
+        waiters.sort_by_key(|(_, waiter)| (!waiter.demand.is_resumed, waiter.since));
         let mut shares: HashMap<&str, usize> = HashMap::new();
         let mut order = Vec::with_capacity(waiters.len());
         for (id, Waiter { ticket, .. }) in waiters {

@@ -39,7 +39,7 @@ pub(crate) struct Entries {
     pub(crate) linger: Option<Linger>,
     /// Named entries end with their request instead. They may have executed before this write, and
     /// a node reports an expired repeat without a record, so the relay would wait for ever.
-    pub(crate) is_named: bool,
+    pub(crate) is_idempotent: bool,
 }
 
 impl Write {
@@ -111,6 +111,6 @@ impl Request {
 
     /// The terms of entries that have been sent, and are followed to their outcome.
     pub(super) fn followed_entries(&self) -> Option<Entries> {
-        self.write.entries.filter(|entries| self.batch.is_some() && !entries.is_named)
+        self.write.entries.filter(|entries| self.batch.is_some() && !entries.is_idempotent)
     }
 }

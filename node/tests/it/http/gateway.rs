@@ -139,7 +139,7 @@ async fn node_with_its_own_intake_accepts_no_relayed_entry() {
             .header(cretoai_http_api::RELAYED, "1")
             .body(metadata.inline(b"paid").unwrap().into());
         let router = client_api::router_with(Arc::clone(&ports.server), 0, rules, None);
-        let status = router.answer(request.unwrap()).await.status();
+        let status = router.handle(request.unwrap()).await.status();
         assert_eq!((status == 400, status.is_success()), (is_refused, !is_refused));
     }
 }

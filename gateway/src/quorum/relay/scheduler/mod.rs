@@ -398,7 +398,7 @@ impl Scheduler {
             request.batch = Some(self.last_id);
             request.observer.iter().for_each(|observer| observer.sent(now));
             if let Some(entries) = request.write.entries {
-                request.deadline = entries.is_named.then(|| now + request.write.wait);
+                request.deadline = entries.is_idempotent.then(|| now + request.write.wait);
             } else if !self.is_stopping {
                 // After a long time in the queue, it would be called pending before any reply.
                 request.deadline = request.deadline.max(Some(now + ACCEPT_TIMEOUT));

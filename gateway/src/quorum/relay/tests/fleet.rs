@@ -136,8 +136,8 @@ impl Fleet {
             entries: missing.len(),
             bytes: 512 * missing.len(),
             memory: 512 * plan.events,
-            is_begun: missing.len() < plan.events,
-            is_named: false,
+            is_resumed: missing.len() < plan.events,
+            is_idempotent: false,
             timeout: Duration::from_millis(deadline_ms.saturating_sub(self.world.now_ms)),
         };
         let (now, has_quorum) = (self.world.now(), self.world.reports_quorum());

@@ -158,7 +158,7 @@ impl World {
             valid_until_ms: self.now_ms + VALIDITY_MS,
             expires_at,
             linger,
-            is_named: false,
+            is_idempotent: false,
         }
     }
 
@@ -481,7 +481,7 @@ fn entry_that_a_node_may_hold_is_followed_although_all_nodes_then_refuse_it() {
 #[test]
 fn named_repeat_that_gets_no_record_ends_with_its_request() {
     let mut world = World::new(0, &[Drops; 4]);
-    let named = Entries { is_named: true, ..world.terms(0, None) };
+    let named = Entries { is_idempotent: true, ..world.terms(0, None) };
     world.enqueue(0, 1, 5_000, Some(named));
     world.pass(5_100);
     assert!(world.scheduler.is_idle());

@@ -1,0 +1,221 @@
+//! The state of port 8080 that all paths share, and the caller of a request.
+
+use crate::{
+    backend::{
+        parameters::number,
+        stale_read::StaleRead,
+        streams::Streams,
+        traits::{ReadBackend, WriteBackend},
+    },
+    http::error::ApiError,
+};
+use axum::{
+    Extension,
+    body::Body,
+    extract::FromRequestParts,
+    http::{Extensions, HeaderValue, header, request::Parts},
+    response::{IntoResponse, Response},
+};
+use cretoai_client::LARGEST_ANSWER;
+pub use cretoai_control::clock::unix_ms;
+use cretoai_serve::{Budget, Caller};
+use cretoai_types::{Genesis, Hash, SignedGenesis};
+use serde::Serialize;
+use std::{
+    convert::Infallible,
+    net::{IpAddr, Ipv4Addr},
+    ops::Deref,
+    sync::{Arc, OnceLock, atomic::AtomicU64},
+    time::Duration,
+};
+use tokio::sync::Semaphore;
+
+/// The longest that a request waits for an outcome.
+const MAX_WAIT_MS: u64 = 60_000;
+/// Bytes of bodies that are being received at one time, all clients together.
+const RECEIVING: usize = 64 << 20;
+/// Bytes of payloads whose clients wait for the outcome. A node has a lower limit of its own. A
+/// gateway has none, and a node that hangs may keep its clients waiting.
+const WAITING: usize = 256 << 20;
+/// Bytes of answers that their readers have not read yet. The largest answer has room.
+const ANSWERING: usize = LARGEST_ANSWER;
+/// Bytes that exports reserve for their chunks. Slow exports thus delay no other read.
+const EXPORTING: usize = 64 << 20;
+/// The number of requests that derive costly fields at a time.
+const EVALUATORS: usize = 4;
+
+/// Returns the backends for a request with these extensions. A history reader has none for writes.
+pub(crate) type OpenBackends =
+    Box<dyn Fn(&Extensions) -> (Arc<dyn ReadBackend>, Option<Arc<dyn WriteBackend>>) + Send + Sync>;
+
+/// The context of one request: its backends, and the state that all requests share.
+#[derive(Clone)]
+pub(crate) struct Api {
+    shared: Arc<SharedState>,
+    pub(crate) ledger: Arc<dyn ReadBackend>,
+    pub(crate) writes: Option<Arc<dyn WriteBackend>>,
+    /// Whether a page of a search is exactly the backend's page, and so never ends by time.
+    pub(crate) is_unpaced: bool,
+    /// The state that the request reads, if it is a stale read.
+    pub(crate) stale: Option<StaleRead>,
+}
+
+impl Api {
+    pub(crate) fn open(shared: &Arc<SharedState>, request: &Extensions) -> Self {
+        let (ledger, writes) = (shared.open)(request);
+        let stale = request.get().copied();
+        Self { shared: Arc::clone(shared), ledger, writes, is_unpaced: false, stale }
+    }
+
+    /// Returns the context for a streamed body, which outlives its request. All streams count as
+    /// one caller, and see the archive as it grows.
+    pub(crate) fn detached(&self) -> Self {
+        let mut extensions = Extensions::new();
+        if let Some(stale) = self.stale {
+            extensions.insert(stale);
+        }
+        Self { is_unpaced: self.is_unpaced, ..Self::open(&self.shared, &extensions) }
+    }
+}
+
+impl Deref for Api {
+    type Target = SharedState;
+
+    fn deref(&self) -> &SharedState {
+        &self.shared
+    }
+}
+
+impl FromRequestParts<Arc<SharedState>> for Api {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(
+        parts: &mut Parts,
+        shared: &Arc<SharedState>,
+    ) -> Result<Self, Infallible> {
+        Ok(Self::open(shared, &parts.extensions))
+    }
+}
+
+/// The context of a request that needs the running chain.
+pub(crate) struct LiveApi {
+    api: Api,
+    pub(crate) live: Arc<dyn WriteBackend>,
+}
+
+impl LiveApi {
+    pub(crate) fn open(shared: &Arc<SharedState>, request: &Extensions) -> Result<Self, ApiError> {
+        let api = Api::open(shared, request);
+        let live = api
+            .writes
+            .clone()
+            .ok_or_else(|| ApiError::no_such_path("reads of archived records"))?;
+        Ok(Self { api, live })
+    }
+}
+
+impl Deref for LiveApi {
+    type Target = Api;
+
+    fn deref(&self) -> &Api {
+        &self.api
+    }
+}
+
+impl FromRequestParts<Arc<SharedState>> for LiveApi {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(
+        parts: &mut Parts,
+        shared: &Arc<SharedState>,
+    ) -> Result<Self, ApiError> {
+        Self::open(shared, &parts.extensions)
+    }
+}
+
+/// The state of port 8080.
+pub(crate) struct SharedState {
+    open: OpenBackends,
+    default_wait_ms: u64,
+    pub(crate) receiving: Arc<Budget>,
+    pub(crate) waiting: Arc<Budget>,
+    pub(crate) responding: Arc<Budget>,
+    pub(crate) exporting: Arc<Budget>,
+    pub(crate) evaluators: Arc<Semaphore>,
+    pub(crate) streams: Arc<Streams>,
+    /// From this epoch on, the epochs alone are known to exceed the size limit of a receipt.
+    pub(crate) oversized_epoch: AtomicU64,
+    /// When the next marker may close a period.
+    pub(crate) next_marker: tokio::sync::Mutex<tokio::time::Instant>,
+    /// Until this time the backend is taken to know no scans, Unix milliseconds.
+    pub(crate) without_scans_ms: AtomicU64,
+    /// Whether a monitor has requested an anchor.
+    pub(crate) is_monitored: std::sync::atomic::AtomicBool,
+    /// The ID of the server's chain, once a request has needed it.
+    pub(crate) chain_id: OnceLock<Hash>,
+}
+
+impl SharedState {
+    pub(crate) fn new(open: OpenBackends, default_wait_ms: u64) -> Self {
+        Self {
+            open,
+            default_wait_ms: default_wait_ms.min(MAX_WAIT_MS),
+            receiving: Budget::new(RECEIVING),
+            waiting: Budget::new(WAITING),
+            responding: Budget::new(ANSWERING),
+            exporting: Budget::new(EXPORTING),
+            evaluators: Arc::new(Semaphore::new(EVALUATORS)),
+            streams: Arc::default(),
+            oversized_epoch: AtomicU64::new(u64::MAX),
+            next_marker: tokio::time::Instant::now().into(),
+            without_scans_ms: AtomicU64::new(0),
+            is_monitored: false.into(),
+            chain_id: OnceLock::new(),
+        }
+    }
+
+    /// How long a request waits for outcomes.
+    pub(crate) fn wait(&self, text: Option<&str>) -> Result<Duration, ApiError> {
+        let ms = text.map(|text| number("wait", text, 0..=MAX_WAIT_MS)).transpose()?;
+        Ok(Duration::from_millis(ms.unwrap_or(self.default_wait_ms)))
+    }
+
+    /// A body that is charged to its reader until it has been read.
+    pub(crate) fn charged_body(
+        &self,
+        caller: Option<Extension<Caller>>,
+        data: Vec<u8>,
+    ) -> Result<Body, ApiError> {
+        let mut charge = self.responding.charge(caller_of(caller));
+        if charge.grow(data.len()) {
+            return Ok(Body::from(charge.hold(data)));
+        }
+        Err(ApiError::overloaded(
+            "this server has reached its limit of bytes that clients have not read yet",
+        ))
+    }
+
+    /// JSON that is charged to its reader until it has been read.
+    pub(crate) fn json(
+        &self,
+        caller: Option<Extension<Caller>>,
+        value: &impl Serialize,
+    ) -> Result<Response, ApiError> {
+        let json = serde_json::to_vec(value)
+            .map_err(|e| ApiError::internal(format!("the response: {e}")))?;
+        let kind = [(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))];
+        Ok((kind, self.charged_body(caller, json)?).into_response())
+    }
+}
+
+/// The genesis of the server's chain.
+pub(crate) fn own_genesis(api: &Api) -> Result<Genesis, ApiError> {
+    let signed = SignedGenesis::decode(&api.ledger.genesis()?);
+    Ok(signed.map_err(|e| ApiError::internal(format!("the genesis: {e}")))?.genesis)
+}
+
+/// The address that a request is charged to. Only a router without a port has none.
+pub(crate) fn caller_of(caller: Option<Extension<Caller>>) -> Caller {
+    caller
+        .map_or_else(|| Caller::from(IpAddr::V4(Ipv4Addr::UNSPECIFIED)), |Extension(caller)| caller)
+}

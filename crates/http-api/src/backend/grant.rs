@@ -1,0 +1,183 @@
+//! The topics that a caller may use.
+
+use crate::http::json::abridged;
+use cretoai_search::{Query, Search, WantedTopic};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, OnceLock},
+};
+
+/// The topics that a caller may use. A layer before the router adds it to the extensions of a
+/// request. Without it a caller may use every topic, and payloads without a topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TopicGrant {
+    /// The topics that have one of the names, or begin with one of the prefixes.
+    Only {
+        /// Whole names.
+        names: Arc<BTreeSet<String>>,
+        /// Beginnings of names. None may be empty.
+        prefixes: Arc<BTreeSet<String>>,
+    },
+    /// Every other topic, and payloads without a topic.
+    AllExcept(&'static [&'static str]),
+}
+
+impl TopicGrant {
+    /// Whether the caller may use payloads with this topic, or without one.
+    #[must_use]
+    pub fn permits(&self, topic: Option<&str>) -> bool {
+        match self {
+            Self::Only { names, prefixes } => topic.is_some_and(|topic| {
+                names.contains(topic) || prefixes.iter().any(|prefix| topic.starts_with(prefix))
+            }),
+            Self::AllExcept(excluded) => topic.is_none_or(|topic| !excluded.contains(&topic)),
+        }
+    }
+
+    /// The topic, if exactly one is granted.
+    pub(crate) fn single_topic(&self) -> Option<&String> {
+        match self {
+            Self::Only { names, prefixes } if names.len() == 1 && prefixes.is_empty() => {
+                names.first()
+            }
+            _ => None,
+        }
+    }
+
+    /// Whether no granted topic has a name, or matches a pattern.
+    fn forbids(&self, wanted: &WantedTopic<'_>) -> bool {
+        match self {
+            _ if wanted.is_exact => !self.permits(Some(wanted.start)),
+            Self::Only { names, prefixes } => {
+                let overlaps =
+                    |own: &String| own.starts_with(wanted.start) || wanted.start.starts_with(own);
+                !names.iter().any(|name| wanted.matches(name)) && !prefixes.iter().any(overlaps)
+            }
+            Self::AllExcept(_) => false,
+        }
+    }
+
+    /// Describes the topics that a query asks for in vain, if there are any. That is an error if
+    /// the query can match no other.
+    pub(crate) fn check(&self, query: &Query) -> Result<Option<String>, String> {
+        let mut forbidden = query.wanted_topics();
+        forbidden.retain(|wanted| self.forbids(wanted));
+        if forbidden.is_empty() {
+            return Ok(None);
+        }
+        let names: Vec<String> = forbidden.iter().map(ToString::to_string).collect();
+        let names = format!("topic {}", abridged(&names.join(", ")));
+        if query.may_match_outside(&forbidden) { Ok(Some(names)) } else { Err(names) }
+    }
+
+    /// Whether a query can match a granted topic.
+    pub(crate) fn may_match(&self, query: &Query) -> bool {
+        match self {
+            Self::Only { names, prefixes } if prefixes.is_empty() => {
+                names.iter().any(|name| query.may_match_topic(name))
+            }
+            _ => self.check(query).is_ok(),
+        }
+    }
+
+    /// Narrows the topics of a search to those that are granted.
+    pub fn restrict(&self, search: &mut Search) {
+        let (names, prefixes) = match self {
+            Self::Only { names, prefixes } => (names, prefixes),
+            Self::AllExcept(excluded) => {
+                // A search that names other topics stays one that older nodes understand.
+                let selected = excluded.iter().filter(|topic| search.has_topic(topic));
+                let selected: Vec<_> = selected.map(ToString::to_string).collect();
+                return search.excluded_topics.extend(selected);
+            }
+        };
+        let wanted = search.topics.iter().flatten().filter(|topic| self.permits(Some(topic)));
+        let granted = names.iter().filter(|topic| search.has_topic(topic));
+        let topics = wanted.chain(granted).cloned().collect();
+        search.topic_prefixes = if search.topics.is_none() {
+            BTreeSet::clone(prefixes)
+        } else {
+            // Two prefixes have topics in common only if one begins with the other.
+            let within = |inner: &BTreeSet<String>, outer: &BTreeSet<String>| {
+                let is_within = |own: &&String| outer.iter().any(|other| own.starts_with(other));
+                inner.iter().filter(is_within).cloned().collect::<BTreeSet<_>>()
+            };
+            &within(prefixes, &search.topic_prefixes) | &within(&search.topic_prefixes, prefixes)
+        };
+        search.topics = Some(topics);
+    }
+}
+
+/// The topic of the payload that a request names by id. A layer before the router adds it to the
+/// extensions of a request, and reads it after the response.
+#[derive(Clone, Debug, Default)]
+pub struct ResolvedTopic(Arc<OnceLock<Option<String>>>);
+
+impl ResolvedTopic {
+    /// `None` if no payload was found, and `Some(None)` for one without a topic.
+    #[must_use]
+    pub fn get(&self) -> Option<Option<&str>> {
+        self.0.get().map(Option::as_deref)
+    }
+}
+
+/// As [`allowed`], and reports the topic to the layer that asks for it.
+pub(crate) fn allowed_by_id(
+    grant: Option<&TopicGrant>,
+    resolved: Option<&ResolvedTopic>,
+    topic: Option<&str>,
+) -> bool {
+    if let Some(ResolvedTopic(slot)) = resolved {
+        slot.get_or_init(|| topic.map(str::to_owned));
+    }
+    allowed(grant, topic)
+}
+
+/// Whether a caller may use a topic.
+pub(crate) fn allowed(grant: Option<&TopicGrant>, topic: Option<&str>) -> bool {
+    grant.is_none_or(|grant| grant.permits(topic))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const WORDS: [&str; 5] = ["a", "ab", "abc", "ac", "b"];
+
+    /// The words whose bits are set in the mask.
+    fn subset(mask: usize) -> BTreeSet<String> {
+        let chosen = WORDS.iter().enumerate().filter(|(bit, _)| mask >> bit & 1 == 1);
+        chosen.map(|(_, word)| (*word).to_owned()).collect()
+    }
+
+    #[test]
+    fn restricted_search_has_exactly_the_topics_that_are_selected_and_granted() {
+        let pairs = || [0, 1, 6, 24].into_iter().flat_map(|names| (0..32).map(move |n| (names, n)));
+        let only = |(names, prefixes)| TopicGrant::Only {
+            names: subset(names).into(),
+            prefixes: subset(prefixes).into(),
+        };
+        let selecting = |(names, prefixes)| Search {
+            topics: Some(subset(names)),
+            topic_prefixes: subset(prefixes),
+            ..Search::default()
+        };
+        let excluding = Search { excluded_topics: subset(2), ..Search::default() };
+        let searches: Vec<_> =
+            pairs().map(selecting).chain([Search::default(), excluding]).collect();
+        for grant in pairs().map(only).chain([TopicGrant::AllExcept(&["ab"])]) {
+            for search in &searches {
+                let mut restricted = search.clone();
+                grant.restrict(&mut restricted);
+                for topic in WORDS.into_iter().chain(["abcd", "abd", "c"]) {
+                    let expected = search.has_topic(topic) && grant.permits(Some(topic));
+                    assert_eq!(
+                        restricted.has_topic(topic),
+                        expected,
+                        "{topic} {grant:?} {search:?}"
+                    );
+                }
+            }
+        }
+    }
+}

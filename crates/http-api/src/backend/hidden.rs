@@ -1,0 +1,46 @@
+//! Finds out whether erasure orders hide entries of the topics and records that a request covers.
+
+use crate::{backend::context::Api, http::error::ApiError};
+use cretoai_search::{Notice, Search};
+use cretoai_types::{Sequence, Topic};
+use std::ops::Range;
+
+const HIDDEN_WARNING: &str = "the period holds hidden entries, which no search returns or counts";
+const UNKNOWN_WARNING: &str =
+    "the erasure orders cannot be read, so the period may hold hidden entries";
+
+impl Api {
+    /// Whether some records have a hidden payload of a topic.
+    pub(crate) async fn has_hidden(
+        &self,
+        topic: &Topic,
+        records: Range<Sequence>,
+    ) -> Result<bool, ApiError> {
+        let masks = self.ledger.masks(records.start).await?;
+        let last = records.end.0.saturating_sub(1);
+        if masks.topics(records.start.0..=last).all(|hidden| hidden != topic.as_str()) {
+            return Ok(false);
+        }
+        // A span begins and ends with a payload, but the records may lie between two.
+        let page = self.ledger.records(records.start, 1, Some(topic.clone())).await?;
+        Ok(page.records.first().map_or(page.next, |record| record.sequence) <= last)
+    }
+
+    /// Whether an order hides an entry of a topic, or the orders cannot be read.
+    pub(crate) async fn may_have_hidden(&self, topic: &Topic) -> bool {
+        !matches!(self.ledger.has_hidden_entries(topic).await, Ok(false))
+    }
+
+    /// Warns if the topics and records of a search have hidden entries. It must not depend on any
+    /// other filter, or it would confirm a guess.
+    pub(crate) async fn hidden_warning(&self, search: &Search) -> Option<Notice> {
+        if search.is_empty() {
+            return None;
+        }
+        let Ok(masks) = self.ledger.masks(Sequence(search.from)).await else {
+            return Some(Notice::new("orders_unreadable", UNKNOWN_WARNING));
+        };
+        let has_hidden = masks.topics(search.from..=search.to).any(|it| search.may_match_topic(it));
+        has_hidden.then(|| Notice::new("hidden_entries", HIDDEN_WARNING))
+    }
+}

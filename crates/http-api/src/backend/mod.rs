@@ -1,0 +1,26 @@
+//! The traits behind the routes, and what several groups of routes share.
+//!
+//! A server implements [`traits::ReadBackend`] and [`traits::WriteBackend`], and a handler reaches
+//! them through [`context::Api`]. `freshness` and `continuity` check every read before its handler
+//! runs.
+
+pub(crate) mod binary_record;
+pub(crate) mod body;
+pub(crate) mod context;
+pub(crate) mod continuity;
+pub(crate) mod extensions;
+pub(crate) mod freshness;
+pub(crate) mod grant;
+mod hidden;
+pub(crate) mod linked_vertex;
+pub(crate) mod openapi;
+pub(crate) mod outcomes;
+pub(crate) mod parameters;
+pub(crate) mod parts;
+pub(crate) mod permit;
+pub(crate) mod posted_read;
+pub(crate) mod stale_read;
+pub(crate) mod streams;
+pub(crate) mod submission;
+pub(crate) mod traits;
+pub(crate) mod validity;

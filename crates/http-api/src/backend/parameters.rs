@@ -1,0 +1,266 @@
+//! Parameters of a request, in its path and its query.
+//!
+//! The rule: a refusal names the parameter, shows a bounded part of its value, and says what to
+//! send instead.
+
+use crate::{
+    backend::grant::{TopicGrant, allowed},
+    http::{error::ApiError, json::abridged},
+};
+use axum::{
+    extract::rejection::{PathRejection, QueryRejection},
+    http::StatusCode,
+};
+use cretoai_control::clock::unix_ms;
+use cretoai_types::{Hash, Height, NodeId, Sequence, Topic};
+use cretoai_verify::time::parse_in;
+use jiff::tz::TimeZone;
+use std::ops::RangeInclusive;
+
+/// The largest number that a client may name: the largest of the format `int64` in
+/// `docs/openapi.json`.
+pub(crate) const MAX_INTEGER: u64 = i64::MAX.unsigned_abs();
+
+/// Whether a route takes a position in the ledger.
+pub(crate) fn takes_position(path: &str) -> bool {
+    let routes = [
+        "/v1/counts",
+        "/v1/entries",
+        "/v1/erasures",
+        "/v1/export",
+        "/v1/records",
+        "/v1/scan",
+        "/v1/sources",
+        "/v1/stream",
+        "/v1/stream/entries",
+    ];
+    routes.contains(&path) || path.starts_with("/v1/extracts")
+}
+
+pub(crate) fn bad_query(rejection: QueryRejection) -> ApiError {
+    let detail = format!("the query cannot be read: {}", abridged(&rejection.body_text()));
+    ApiError::new(StatusCode::BAD_REQUEST, "bad_query", detail)
+        .field("query")
+        .fix("send each parameter of /openapi.json at most once, percent-encoded")
+}
+
+pub(crate) fn bad_path(rejection: PathRejection) -> ApiError {
+    let detail = format!("the path cannot be read: {}", abridged(&rejection.body_text()));
+    ApiError::new(StatusCode::BAD_REQUEST, "bad_path", detail)
+        .field("path")
+        .fix("percent-encode UTF-8 in the path")
+}
+
+pub(crate) fn bad(field: &'static str, text: &str, wanted: &str) -> ApiError {
+    let shown: String = text.chars().take(80).collect();
+    let detail = format!("{field}={shown:?} is not {wanted}");
+    ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", detail)
+        .field(field)
+        .fix(format!("send {wanted}, or leave it out"))
+}
+
+/// A whole number within a range.
+pub(crate) fn number(
+    field: &'static str,
+    text: &str,
+    range: RangeInclusive<u64>,
+) -> Result<u64, ApiError> {
+    text.parse().ok().filter(|number| range.contains(number)).ok_or_else(|| {
+        let (first, last) = (range.start(), range.end());
+        let wanted = if *last == MAX_INTEGER {
+            format!("a whole number of at least {first}")
+        } else {
+            format!("a whole number from {first} to {last}")
+        };
+        bad(field, text, &wanted)
+    })
+}
+
+/// Unix milliseconds, given as such or in RFC 3339. The error completes a sentence about the text.
+pub(crate) fn timestamp(text: &str) -> Result<u64, &'static str> {
+    // As milliseconds these are in early 1970; as seconds they are the years 2001 to 2286.
+    const SECONDS: std::ops::Range<u64> = 1_000_000_000..10_000_000_000;
+    match text.parse() {
+        Ok(number) if SECONDS.contains(&number) => Err("looks like seconds, not milliseconds"),
+        Ok(number) if number <= MAX_INTEGER => Ok(number),
+        // A query turns the unescaped plus sign of an offset into a space.
+        _ => (text.parse().or_else(|_| text.replace(' ', "+").parse()).ok())
+            .and_then(|time: jiff::Timestamp| u64::try_from(time.as_millisecond()).ok())
+            .ok_or("is neither Unix milliseconds nor an RFC 3339 time with a zone"),
+    }
+}
+
+/// The start and the exclusive end of a period, each given with its parameter's name.
+pub(crate) fn period(
+    ends: [(&'static str, Option<&str>); 2],
+    now_ms: u64,
+) -> Result<[Option<u64>; 2], ApiError> {
+    period_in(ends, now_ms, &TimeZone::UTC)
+}
+
+/// As [`period`], with the zone of a date that names none.
+pub(crate) fn period_in(
+    ends: [(&'static str, Option<&str>); 2],
+    now_ms: u64,
+    zone: &TimeZone,
+) -> Result<[Option<u64>; 2], ApiError> {
+    match plausible_times(ends, now_ms, zone)? {
+        [Some(since), Some(until)] if until <= since => Err(bad_time(
+            ends[1],
+            "is not after the start, so the period is empty",
+            "the end is exclusive: for one day, name the next day",
+        )),
+        period => Ok(period),
+    }
+}
+
+/// As [`period`], but the two ends may be equal.
+pub(crate) fn period_or_instant(
+    ends: [(&'static str, Option<&str>); 2],
+    now_ms: u64,
+) -> Result<[Option<u64>; 2], ApiError> {
+    match plausible_times(ends, now_ms, &TimeZone::UTC)? {
+        [Some(since), Some(until)] if until < since => {
+            Err(bad_time(ends[1], "is before the start", "send the earlier time as the start"))
+        }
+        period => Ok(period),
+    }
+}
+
+fn bad_time((field, text): (&'static str, Option<&str>), why: &str, fix: &str) -> ApiError {
+    let detail = format!("{field}={:?} {why}", abridged(text.unwrap_or_default()));
+    ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", detail).field(field).fix(fix)
+}
+
+fn plausible_times(
+    ends: [(&'static str, Option<&str>); 2],
+    now_ms: u64,
+    zone: &TimeZone,
+) -> Result<[Option<u64>; 2], ApiError> {
+    /// The years 2000 and 10000.
+    const PLAUSIBLE: std::ops::Range<u64> = 946_684_800_000..253_402_300_800_000;
+    let [since, until] = ends.map(|end| {
+        end.1
+            .map(|text| typed_time(text, now_ms, zone))
+            .transpose()
+            .map_err(|fix| bad_time(end, "is not a time", &fix))
+    });
+    let fix = "send a date such as 2026-03-01; a number means Unix milliseconds";
+    match [since?, until?] {
+        [Some(since), _] if since >= PLAUSIBLE.end => {
+            Err(bad_time(ends[0], "is after the year 9999", fix))
+        }
+        [_, Some(until)] if until < PLAUSIBLE.start => {
+            Err(bad_time(ends[1], "is before the year 2000", fix))
+        }
+        period => Ok(period),
+    }
+}
+
+fn typed_time(text: &str, now_ms: u64, zone: &TimeZone) -> Result<u64, String> {
+    // A query turns the unescaped plus sign of an offset into a space.
+    parse_in(text, now_ms, zone).or_else(|fix| {
+        let restored = text.rsplit_once(' ').filter(|(time, _)| time.contains(':'));
+        restored
+            .and_then(|(time, offset)| parse_in(&format!("{time}+{offset}"), now_ms, zone).ok())
+            .ok_or(fix)
+    })
+}
+
+/// A parameter that names a point in time.
+pub(crate) fn time(field: &'static str, text: &str) -> Result<u64, ApiError> {
+    timestamp(text)
+        .or_else(|why| typed_time(text, unix_ms(), &TimeZone::UTC).map_err(|_| why))
+        .map_err(|why| {
+            let shown: String = text.chars().take(80).collect();
+            ApiError::new(
+                StatusCode::BAD_REQUEST,
+                "bad_parameter",
+                format!("{field}={shown:?} {why}"),
+            )
+            .field(field)
+            .fix("send Unix milliseconds, or a time such as 2026-01-01T00:00:00Z, yesterday or 1h")
+        })
+}
+
+/// A sequence, if the client names one. Sequence 0 is the genesis, which is no record.
+pub(crate) fn sequence(
+    field: &'static str,
+    text: Option<&str>,
+) -> Result<Option<Sequence>, ApiError> {
+    text.map(|text| number(field, text, 1..=MAX_INTEGER).map(Sequence)).transpose()
+}
+
+/// The place of a vertex: its lane, and its height there.
+pub(crate) fn vertex(text: &str) -> Result<(NodeId, Height), ApiError> {
+    let is_number =
+        |text: &str, most| text.len() <= most && text.bytes().all(|byte| byte.is_ascii_digit());
+    let read = |(lane, height): (&str, &str)| {
+        let fits = is_number(lane, 9) && is_number(height, 18) && !height.starts_with('0');
+        fits.then_some((NodeId(lane.parse().ok()?), Height(height.parse().ok()?)))
+    };
+    text.split_once('/').and_then(read).ok_or_else(|| {
+        bad("vertex", text, "the id of a validator and a height from 1 on, such as 2/77")
+    })
+}
+
+/// A topic, if the client names one.
+pub(crate) fn topic(text: Option<&str>) -> Result<Option<Topic>, ApiError> {
+    let read = |text: &str| {
+        let most = Topic::MAX_BYTES;
+        let wanted = format!("a topic: 1 to {most} bytes of UTF-8 without control characters");
+        // This character stands for bytes of the query that are not UTF-8. Topics in another
+        // encoding would all become the same one.
+        let is_whole = !text.contains(char::REPLACEMENT_CHARACTER);
+        Topic::new(text).ok().filter(|_| is_whole).ok_or_else(|| bad("topic", text, &wanted))
+    };
+    text.map(read).transpose()
+}
+
+/// The topic under which a caller submits.
+pub(crate) fn permitted_topic(
+    text: Option<&str>,
+    topics: Option<&TopicGrant>,
+) -> Result<Option<Topic>, ApiError> {
+    let topic = topic(text)?;
+    if allowed(topics, topic.as_ref().map(Topic::as_str)) {
+        return Ok(topic);
+    }
+    let detail = match topic {
+        Some(topic) => format!("this token may not submit under topic={:?}", topic.as_str()),
+        None => {
+            "this token may submit only under its topics, but the request names none".to_owned()
+        }
+    };
+    Err(forbidden_topic(detail))
+}
+
+/// The topic that a caller wants to read, if it names one. Even a list without payloads would tell
+/// others when the topic is used.
+pub(crate) fn readable_topic(
+    text: Option<&str>,
+    topics: Option<&TopicGrant>,
+) -> Result<Option<Topic>, ApiError> {
+    let topic = topic(text)?;
+    if let Some(topic) = topic.as_ref().map(Topic::as_str)
+        && !allowed(topics, Some(topic))
+    {
+        return Err(forbidden_topic(format!("this token may not read topic={topic:?}")));
+    }
+    Ok(topic)
+}
+
+fn forbidden_topic(detail: String) -> ApiError {
+    ApiError::new(StatusCode::FORBIDDEN, "forbidden_topic", detail)
+        .field("topic")
+        .fix("name one of the topics that the token was given, as ?topic=")
+}
+
+/// The id of a payload.
+pub(crate) fn payload_id(text: &str) -> Result<Hash, ApiError> {
+    text.parse().map_err(|e| {
+        ApiError::new(StatusCode::BAD_REQUEST, "bad_id", abridged(&format!("{e}")))
+            .field("id")
+            .fix("use the id from the response to the submission: 64 hexadecimal digits")
+    })
+}

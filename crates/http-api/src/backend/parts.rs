@@ -1,0 +1,94 @@
+//! Reassembles the events that are stored in parts.
+//!
+//! An entry is written after its parts, so retention, a snapshot or a late restore can leave it
+//! without them. Such an event is *incomplete* for good, and fails only itself. That is different
+//! from a part that cannot be read just now, which is an error.
+
+use crate::{
+    backend::{context::Api, traits::Lookup},
+    http::error::ApiError,
+};
+use cretoai_entry::{Content, Entry, EntryView, MAX_EVENT_BYTES, Stored, read, sha256};
+use cretoai_types::{Hash, Outcome};
+use futures::{StreamExt, stream};
+
+const PART_READS: usize = 8;
+
+/// Whether a lookup failed because its record is pruned, expired, or given up as lost.
+pub(crate) fn is_gone(error: &ApiError) -> bool {
+    error.is_before_first() || error.code() == "records_lost"
+}
+
+impl Api {
+    /// The event of an entry in parts, if all of them can be read now.
+    pub(crate) async fn assemble(&self, view: &EntryView) -> Option<Vec<u8>> {
+        self.read_parts(view).await.ok().flatten()
+    }
+
+    /// The event of an entry in parts, or `None` if it is incomplete.
+    pub(crate) async fn read_parts(&self, view: &EntryView) -> Result<Option<Vec<u8>>, ApiError> {
+        let Some(Entry { content: Content::Parts { size, ids }, digest, .. }) =
+            self.entry_of(view).await?
+        else {
+            return Ok(None);
+        };
+        let reads = stream::iter(ids).map(|id| self.stored_in(&view.topic, id));
+        let mut parts = reads.buffered(PART_READS).boxed();
+        let mut event = Vec::with_capacity(MAX_EVENT_BYTES.min(size));
+        while let Some(part) = parts.next().await {
+            match part? {
+                Some(Stored::Part(part)) if event.len() + part.data.len() <= size => {
+                    event.extend(part.data)
+                }
+                _ => return Ok(None),
+            }
+        }
+        Ok((event.len() == size && sha256(&event) == digest).then_some(event))
+    }
+
+    /// Whether the oldest part of an event is still here. Retention deletes that one first.
+    pub(crate) async fn has_first_part(&self, view: &EntryView) -> Result<bool, ApiError> {
+        let Some(Entry { content: Content::Parts { ids, .. }, .. }) = self.entry_of(view).await?
+        else {
+            return Ok(false);
+        };
+        let Some(&first) = ids.first() else { return Ok(false) };
+        Ok(matches!(self.stored_in(&view.topic, first).await?, Some(Stored::Part(_))))
+    }
+
+    async fn entry_of(&self, view: &EntryView) -> Result<Option<Entry>, ApiError> {
+        let Ok(id) = view.id.parse() else { return Ok(None) };
+        Ok(match self.stored_in(&view.topic, id).await? {
+            Some(Stored::Entry(entry)) => Some(entry),
+            _ => None,
+        })
+    }
+
+    /// Fails while a node copies older records, because a part that it lacks may yet arrive.
+    pub(crate) fn check_backfill(&self) -> Result<(), ApiError> {
+        match self.ledger.report().backfill {
+            Some(_) => Err(ApiError::not_ready("this node is still copying older records")),
+            None => Ok(()),
+        }
+    }
+
+    /// An executed payload of a topic. The caller may have no right to read others.
+    async fn stored_in(&self, topic: &str, id: Hash) -> Result<Option<Stored>, ApiError> {
+        let found = match self.ledger.lookup(id, None).await {
+            Err(error) if is_gone(&error) => None,
+            located => located?.found(),
+        };
+        if found.is_none() {
+            self.check_backfill()?;
+        }
+        Ok(match found {
+            Some(Lookup::Final { place, payload })
+                if place.outcome == Outcome::Executed
+                    && payload.topic.as_ref().is_some_and(|own| own.as_str() == topic) =>
+            {
+                read(&payload.data)
+            }
+            _ => None,
+        })
+    }
+}

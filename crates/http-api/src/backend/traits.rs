@@ -1,0 +1,489 @@
+//! The interface of port 8080 to the ledger behind it.
+
+use crate::{
+    backend::{
+        binary_record::BinaryRecord,
+        linked_vertex::LinkedVertex,
+        permit::{Demand, Permit},
+        stale_read::StaleRead,
+        submission::not_final,
+    },
+    http::error::ApiError,
+};
+use axum::http::StatusCode;
+use cretoai_client::api::{EvidenceList, NodeStatus, Place, RecordPage, VertexView};
+use cretoai_control::report::NodeReport;
+use cretoai_entry::SourceList;
+use cretoai_erasure::Masks;
+use cretoai_intake::Rules;
+use cretoai_search::{Found, Scan, Scanned, Search};
+use cretoai_types::{
+    CheckpointState, Epoch, EpochStep, Hash, Height, NodeId, Outcome, Payload, Proposal, Receipt,
+    Sequence, SignedGenesis, Topic, encode,
+};
+use cretoai_verify::anchor::RecordHeader;
+use cretoai_verify::extract::{Cursor, Page, Scope};
+use futures::{
+    FutureExt,
+    future::{BoxFuture, join_all, ready},
+};
+use std::{num::NonZeroU64, sync::Arc, time::Duration};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
+
+/// The future that a method of a backend returns.
+pub type BackendFuture<'a, T> = BoxFuture<'a, Result<T, ApiError>>;
+
+/// The decided records as one request sees them: from a node's store, a weak quorum or a bucket.
+pub trait ReadBackend: Send + Sync {
+    /// Looks a payload up. With the end of its validity window, other records may be skipped.
+    fn lookup(&self, id: Hash, valid_until_ms: Option<u64>) -> BackendFuture<'_, Located>;
+
+    /// Returns the refusal for a payload that the caller may not read. It must equal that of
+    /// [`Located::Absent`], so that the caller does not learn that the payload exists.
+    fn hidden_payload(&self, id: Hash) -> BoxFuture<'_, ApiError> {
+        ready(unknown_payload(self, &id)).boxed()
+    }
+
+    /// Searches the whole range of a search, or fails.
+    fn search(&self, search: Search) -> BackendFuture<'_, Found>;
+
+    /// Returns one page of a scan.
+    fn scan(&self, _scan: Scan) -> BackendFuture<'_, Scanned> {
+        ready(Err(ApiError::no_such_path("searches without q"))).boxed()
+    }
+
+    /// Whether a search may be served by scans where that is faster. A node must not do that,
+    /// because gateways of 0.3 compare the pages of its searches.
+    fn prefers_scans(&self) -> bool {
+        false
+    }
+
+    /// The records before this one come from a bucket. Their pages end on a timer, and cost several
+    /// round trips however few entries they have, so they are not asked for in small steps.
+    fn archived_before(&self) -> u64 {
+        0
+    }
+
+    /// Whether the backend may lack a record that a weak quorum had two seconds ago.
+    ///
+    /// # Errors
+    /// The backend is not ready.
+    fn is_catching_up(&self) -> Result<bool, ApiError> {
+        Ok(false)
+    }
+
+    /// The state from which the backend would serve a stale read now. By default, that is as old as
+    /// its newest record.
+    ///
+    /// # Errors
+    /// The read could return an entry that the server knows to be hidden.
+    fn stale_read(&self) -> Result<StaleRead, ApiError> {
+        let status = self.status();
+        Ok(StaleRead { sequence: status.sequence, since_ms: status.time_ms })
+    }
+
+    /// Counts the entries in the range, the topics and the sender of a search.
+    fn sources(
+        &self,
+        search: Search,
+        interval_ms: Option<NonZeroU64>,
+    ) -> BackendFuture<'_, SourceList>;
+
+    /// Returns masks that include every order for the records from `from` on. The backend has
+    /// applied them to all its results. The default is for a backend that hides nothing.
+    fn masks(&self, _from: Sequence) -> BackendFuture<'_, Arc<Masks>> {
+        ready(Ok(Arc::default())).boxed()
+    }
+
+    /// Whether an order hides an entry of a topic, even one whose record is pruned.
+    fn has_hidden_entries<'a>(&'a self, topic: &'a Topic) -> BackendFuture<'a, bool> {
+        async move {
+            Ok(self.masks(self.first()?).await?.topics(1..=u64::MAX).any(|it| it == topic.as_str()))
+        }
+        .boxed()
+    }
+
+    /// The receipt of a payload. It may be short if [`Self::epochs`] has its epochs.
+    fn receipt(&self, id: Hash) -> BackendFuture<'_, Box<Receipt>>;
+
+    /// The proposal of an executed record, unless retention has deleted it.
+    fn proposal(&self, sequence: Sequence) -> BackendFuture<'_, Option<Proposal>>;
+
+    /// The frames of an extract's records from a cursor on.
+    fn extract_page(&self, scope: Scope, cursor: Cursor) -> BackendFuture<'_, Page>;
+
+    /// The genesis of a chain that this one continues, if the server has it.
+    fn older_genesis(&self, chain_id: Hash) -> BackendFuture<'_, Option<SignedGenesis>>;
+
+    /// As [`Self::epochs`], for a chain that this one continues, if the server has its certificates.
+    #[doc(hidden)]
+    fn older_epochs(
+        &self,
+        _chain_id: Hash,
+        _from: Epoch,
+    ) -> BackendFuture<'_, Option<Vec<EpochStep>>> {
+        ready(Ok(None)).boxed()
+    }
+
+    /// The header of the record that leads to `end`, which is the last state of an epoch of the
+    /// chain `chain_id`. A server keeps it when it deletes the record.
+    #[doc(hidden)]
+    fn epoch_end_record(
+        &self,
+        _chain_id: Hash,
+        _end: CheckpointState,
+    ) -> BackendFuture<'_, Option<RecordHeader>> {
+        ready(Ok(None)).boxed()
+    }
+
+    /// Records in order, from this sequence on: at most `limit`, and none after the one that brings
+    /// them to [`crate::PAGE_PAYLOADS`]. With a topic, records without such payloads are passed over.
+    fn records(
+        &self,
+        from: Sequence,
+        limit: usize,
+        topic: Option<Topic>,
+    ) -> BackendFuture<'_, RecordPage>;
+
+    /// As [`Self::records`] without a topic, for the stream of a gateway.
+    fn binary_records(&self, from: Sequence, limit: usize) -> BackendFuture<'_, Vec<BinaryRecord>> {
+        let convert = |page: RecordPage| {
+            let records: Option<_> = page.records.into_iter().map(BinaryRecord::of_view).collect();
+            records.ok_or_else(|| ApiError::internal("a record is malformed"))
+        };
+        self.records(from, limit, None).map(move |page| convert(page?)).boxed()
+    }
+
+    /// The first sequence from `from` on whose record is not before a time, Unix milliseconds. If
+    /// there is none, the one after the newest.
+    fn first_since(&self, from: Sequence, time_ms: u64) -> BackendFuture<'_, Sequence>;
+
+    /// The sequence that ordered the vertex at this height of a lane. If no sequence has ordered it
+    /// yet, the one after the newest. If its record was deleted, any sequence before the first one
+    /// that is kept.
+    fn ordered(&self, lane: NodeId, height: Height) -> BackendFuture<'_, Sequence>;
+
+    /// The vertex at this height of a lane, if a record that is kept ordered it.
+    fn vertex(&self, lane: NodeId, height: Height) -> BackendFuture<'_, Option<VertexView>>;
+
+    /// [`Self::vertex`] with its parent and links. The default knows neither.
+    fn linked_vertex(
+        &self,
+        lane: NodeId,
+        height: Height,
+    ) -> BackendFuture<'_, Option<LinkedVertex>> {
+        self.vertex(lane, height).map(|found| Ok(found?.map(LinkedVertex::from))).boxed()
+    }
+
+    /// The signed genesis of the chain, in its one encoding.
+    ///
+    /// # Errors
+    /// The reason why no client is served now.
+    fn genesis(&self) -> Result<Vec<u8>, ApiError>;
+
+    /// The ends of the epochs from this one on, at most [`EPOCHS_BYTES`], but at least one if there
+    /// is one.
+    fn epochs(&self, from: Epoch) -> BackendFuture<'_, Vec<EpochStep>>;
+
+    /// The first sequence that is here: 1, or the one after the end of the chain that this one
+    /// continues, or the first one that is not pruned.
+    ///
+    /// # Errors
+    /// The reason why no client is served now.
+    fn first(&self) -> Result<Sequence, ApiError>;
+
+    /// The first sequence that this server keeps, if the chain has older ones.
+    ///
+    /// # Errors
+    /// The reason why no client is served now.
+    fn pruned(&self) -> Result<Option<Sequence>, ApiError> {
+        Ok(Some(self.first()?).filter(|first| first.0 > 1))
+    }
+
+    /// The error for a record before `first`.
+    fn pruned_error(&self, field: &'static str, first: Sequence) -> ApiError {
+        ApiError::pruned(field, first)
+    }
+
+    /// The error for a reader that must not skip the record that [`Found::unreadable`] names.
+    fn unreadable_error(&self, sequence: u64) -> ApiError {
+        let detail = format!("record {sequence} is damaged here");
+        ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "unreadable", detail)
+            .fix("ask another server, or search without from to skip the record")
+            .retry_after_ms(1_000)
+    }
+
+    /// The newest sequence, as it grows, or nothing once the server stops.
+    ///
+    /// # Errors
+    /// The reason why no client is served now.
+    fn newest(&self) -> Result<watch::Receiver<Option<Sequence>>, ApiError>;
+
+    /// The server's account of itself.
+    fn status(&self) -> NodeStatus;
+
+    /// [`Self::status`], with the fields that only nodes report.
+    fn report(&self) -> NodeReport {
+        self.status().into()
+    }
+}
+
+/// Submissions, and the state that only a server of the running chain has.
+pub trait WriteBackend: Send + Sync {
+    /// The time by which a payload that arrives now will be judged, Unix milliseconds. It is never
+    /// before the newest record.
+    ///
+    /// # Errors
+    /// The reason why no client is served now.
+    fn time_ms(&self) -> Result<u64, ApiError>;
+
+    /// Whether no later decision can execute this payload. A decision has the time of its proposal,
+    /// which may be from before the quorum was lost.
+    fn is_too_late(&self, payload: Payload) -> BackendFuture<'_, bool>;
+
+    /// Accepts a payload, and waits for its outcome at most `wait`.
+    fn submit(&self, payload: Payload, wait: Duration) -> BackendFuture<'_, Submitted>;
+
+    /// Accepts payloads that came together, and answers for each as [`Self::submit`] does. The
+    /// answers have the order of the payloads.
+    fn submit_all(
+        &self,
+        payloads: Vec<Payload>,
+        wait: Duration,
+    ) -> BoxFuture<'_, Vec<Result<Submitted, ApiError>>> {
+        join_all(payloads.into_iter().map(|payload| self.submit(payload, wait))).boxed()
+    }
+
+    /// Submits entries in order, and returns their ids once all executed. Fails after `timeout`.
+    fn commit<'a>(
+        &'a self,
+        payloads: &'a [Payload],
+        timeout: Duration,
+    ) -> BackendFuture<'a, Vec<Hash>> {
+        resubmit_until_final(self, payloads, timeout).boxed()
+    }
+
+    /// Checks that the caller may submit new payloads, so that a refused batch is not decoded.
+    ///
+    /// # Errors
+    /// The refusal that [`Self::submit_all`] would give each of them.
+    fn admit_payloads(&self) -> Result<(), ApiError> {
+        Ok(())
+    }
+
+    /// Checks that the caller may start an intake request, so that a refused one is not decoded.
+    ///
+    /// # Errors
+    /// The server is overloaded.
+    fn admit_entries(&self) -> Result<(), ApiError> {
+        Ok(())
+    }
+
+    /// Waits until a decoded intake request may submit all its entries. A backend without a queue
+    /// returns no permit, and gets each window through [`Self::commit`].
+    fn admit_request(&self, _demand: Demand) -> BackendFuture<'_, Option<Box<dyn Permit>>> {
+        ready(Ok(None)).boxed()
+    }
+
+    /// How long a small intake request for this topic may wait to share a decision with others.
+    fn linger(&self, _topic: &Topic) -> Duration {
+        Duration::ZERO
+    }
+
+    /// The topics that are reserved for the intake.
+    fn intake_rules(&self) -> Option<Rules>;
+
+    /// Whether a gateway may write its entries here, with the header [`crate::RELAYED`].
+    fn accepts_relayed_entries(&self) -> bool {
+        false
+    }
+
+    /// The bytes of memory that a payload takes here beside its own while its client waits.
+    fn overhead(&self) -> usize {
+        0
+    }
+
+    /// Counts a refused submission.
+    fn count_rejection(&self) {}
+
+    /// The id of a payload that was valid only before the chain was restored from a backup. It
+    /// covers the id of the chain of that time. Any other payload has no such id.
+    fn older_id<'a>(&'a self, payload: &'a Payload) -> BackendFuture<'a, Option<Hash>>;
+
+    /// The evidence that the chain counted, at most `count` pieces from number `first` on.
+    fn evidence(&self, first: usize, count: usize) -> BackendFuture<'_, EvidenceList>;
+
+    /// The archiver that serves the witnessed anchors.
+    fn anchor_log(&self) -> Option<&cretoai_client::Server> {
+        None
+    }
+}
+
+const BACKOFF: Duration = Duration::from_millis(50);
+
+/// [`WriteBackend::commit`] in terms of [`WriteBackend::submit_all`].
+pub(crate) async fn resubmit_until_final<B: WriteBackend + ?Sized>(
+    ledger: &B,
+    payloads: &[Payload],
+    timeout: Duration,
+) -> Result<Vec<Hash>, ApiError> {
+    let mut ids = vec![None; payloads.len()];
+    resubmit(ledger, payloads, &mut ids, timeout).await
+}
+
+/// Submits the payloads that have no id in `ids`, and enters each id when its payload executes.
+pub(crate) async fn resubmit<B: WriteBackend + ?Sized>(
+    ledger: &B,
+    payloads: &[Payload],
+    ids: &mut [Option<Hash>],
+    timeout: Duration,
+) -> Result<Vec<Hash>, ApiError> {
+    let deadline = Instant::now() + timeout;
+    loop {
+        let pending = payloads.iter().zip(&*ids).filter(|(_, id)| id.is_none());
+        let pending: Vec<Payload> = pending.map(|(payload, _)| payload.clone()).collect();
+        let wait = deadline.saturating_duration_since(Instant::now());
+        let results = ledger.submit_all(pending, wait).await;
+        for (slot, result) in ids.iter_mut().filter(|id| id.is_none()).zip(results) {
+            match result {
+                Ok(Submitted { id, progress: Progress::Ordered(place) })
+                    if matches!(place.outcome, Outcome::Executed | Outcome::Duplicate { .. }) =>
+                {
+                    *slot = Some(id);
+                }
+                Err(error) if error.status() != StatusCode::TOO_MANY_REQUESTS => return Err(error),
+                _ => {}
+            }
+        }
+        if let Some(all) = ids.iter().copied().collect() {
+            return Ok(all);
+        }
+        if Instant::now() + BACKOFF >= deadline {
+            return Err(not_final());
+        }
+        sleep(BACKOFF).await;
+    }
+}
+
+/// The backends of one request.
+#[derive(Clone)]
+pub struct Backends {
+    /// The backend of the read routes.
+    pub reads: Arc<dyn ReadBackend>,
+    /// The backend of the write routes.
+    pub writes: Arc<dyn WriteBackend>,
+}
+
+impl Backends {
+    /// Uses one value for both reads and writes.
+    pub fn of(backend: impl ReadBackend + WriteBackend + 'static) -> Self {
+        let backend = Arc::new(backend);
+        Self { reads: backend.clone(), writes: backend }
+    }
+}
+
+/// The result of [`ReadBackend::lookup`].
+#[derive(Clone, Debug)]
+pub enum Located {
+    /// The backend knows the payload.
+    Found(Lookup),
+    /// The payload is not in the records that were searched. The refusal says where those start.
+    Absent(ApiError),
+}
+
+impl Located {
+    /// Returns the state of the payload, unless it is absent.
+    #[must_use]
+    pub fn found(self) -> Option<Lookup> {
+        match self {
+            Self::Found(lookup) => Some(lookup),
+            Self::Absent(_) => None,
+        }
+    }
+
+    /// Returns the state of the payload, or the refusal for an absent one.
+    pub(crate) fn required(self) -> Result<Lookup, ApiError> {
+        match self {
+            Self::Found(lookup) => Ok(lookup),
+            Self::Absent(refusal) => Err(refusal),
+        }
+    }
+}
+
+/// Returns the refusal for a payload that is in none of a backend's records.
+pub fn unknown_payload(backend: &(impl ReadBackend + ?Sized), id: &Hash) -> ApiError {
+    let unknown = ApiError::unknown_payload(id);
+    match (backend.pruned(), backend.first()) {
+        (Ok(Some(first)), _) => unknown.possibly_pruned(first),
+        (_, Ok(first)) if first > Sequence(1) => unknown.without_chain_start(first),
+        _ => unknown,
+    }
+}
+
+/// Selects the ends of the epochs from `from` on that fit into `bytes`, and at least one.
+pub fn epoch_page<'a>(
+    all: impl Iterator<Item = &'a EpochStep>,
+    from: Epoch,
+    bytes: usize,
+) -> Vec<EpochStep> {
+    let mut taken = 0;
+    let fits = |step: &&EpochStep| {
+        let is_first = taken == 0;
+        taken += encode(*step).len();
+        is_first || taken <= bytes
+    };
+    all.skip(usize::try_from(from.0).unwrap_or(usize::MAX)).take_while(fits).cloned().collect()
+}
+
+/// The most bytes in an answer with several ends of epochs.
+pub const EPOCHS_BYTES: usize = 512 << 10;
+
+/// A payload that was taken in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Submitted {
+    /// Its id.
+    pub id: Hash,
+    /// The progress of the payload while its client waited.
+    pub progress: Progress,
+}
+
+/// The progress of a submission within the time that its client waits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Progress {
+    /// No decision ordered it yet.
+    Pending,
+    /// A decision ordered this copy. Another one may have executed before.
+    Ordered(Place),
+    /// The payload was given up. A decision may order it all the same.
+    Abandoned,
+}
+
+/// The state of a payload. A payload that waits to be ordered again is pending, even if it was
+/// ordered before.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Lookup {
+    /// The payload was accepted and is not ordered yet.
+    Pending,
+    /// The payload was ordered, and does not wait to be ordered again.
+    Final {
+        /// The payload's place and outcome.
+        place: Place,
+        /// The payload itself.
+        payload: Payload,
+    },
+    /// The payload was ordered, and its bytes are not available. If it executed, an erasure order
+    /// hides it.
+    Void(Place),
+}
+
+impl Lookup {
+    /// Returns the position at which the payload executed, also if it is hidden.
+    #[must_use]
+    pub fn execution(&self) -> Option<Place> {
+        let (Self::Final { place, .. } | Self::Void(place)) = self else { return None };
+        (place.outcome == Outcome::Executed).then_some(*place)
+    }
+}

@@ -1,0 +1,197 @@
+//! Record proofs for monitors, and closing a period. Neither reveals a payload, id or topic.
+
+use crate::{
+    backend::{
+        context::{Api, LiveApi, SharedState, unix_ms},
+        openapi::{Binary, ErrorResponse},
+        parameters::{bad, bad_query, period, time},
+        traits::resubmit_until_final,
+    },
+    chain::{
+        extracts::{await_receipt, executed_in, last_record},
+        records::{check_retained, path_sequence},
+    },
+    http::error::ApiError,
+};
+use axum::{
+    Extension,
+    extract::{
+        Path, Query,
+        rejection::{PathRejection, QueryRejection},
+    },
+    http::{StatusCode, header},
+    response::{IntoResponse, Response},
+};
+use cretoai_serve::Caller;
+use cretoai_types::{OutcomeLeaf, Payload, Sequence, Topic, decode_first, merkle_root};
+use cretoai_verify::{
+    anchor::{RecordHeader, RecordProof},
+    extract::{Content, Cursor, RecordHead, Scope},
+    time::parse_at,
+};
+use serde::Deserialize;
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+use tokio::time::{Instant, sleep_until};
+use utoipa::IntoParams;
+use utoipa_axum::{router::OpenApiRouter, routes};
+
+/// The least time between two markers of one server. Their callers may not have the role `submit`.
+const MARKER_INTERVAL: Duration = Duration::from_secs(1);
+const MARKER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The paths with their documents.
+pub(crate) fn router() -> OpenApiRouter<Arc<SharedState>> {
+    OpenApiRouter::new().routes(routes!(anchor)).routes(routes!(close_period))
+}
+
+fn marker_topic() -> Result<Topic, ApiError> {
+    Topic::new("creto.close").map_err(|error| ApiError::internal(error.to_string()))
+}
+
+fn newest(api: &Api) -> Result<Sequence, ApiError> {
+    let newest = *api.ledger.newest()?.borrow();
+    newest.ok_or_else(|| ApiError::not_ready("this server is stopping"))
+}
+
+/// Returns the proof of a record's chain hash and time, without its payloads.
+///
+/// A record that executed no payload comes without a certificate.
+#[utoipa::path(
+    get,
+    path = "/v1/anchors/{sequence}",
+    tag = "records",
+    params(
+        ("sequence" = String, Path, pattern = "^(latest|[1-9][0-9]{0,17})$", example = "latest",
+            description = "A sequence, or `latest` for the newest record that executed a payload"),
+    ),
+    responses(
+        (status = 200, description = "The record proof",
+            body = inline(Binary), content_type = "application/octet-stream"),
+        ErrorResponse<400>, ErrorResponse<404>, ErrorResponse<410>, ErrorResponse<500>, ErrorResponse<503>,
+    )
+)]
+async fn anchor(
+    api: Api,
+    text: Result<Path<String>, PathRejection>,
+    caller: Option<Extension<Caller>>,
+) -> Result<Response, ApiError> {
+    let (sequence, payload) = if text.as_ref().is_ok_and(|Path(text)| text == "latest") {
+        api.is_monitored.store(true, Ordering::Relaxed);
+        let absence = api.absence()?;
+        let (record, id) =
+            last_record(&api, api.ledger.first()?, newest(&api)?.next()).await.map_err(absence)?;
+        (Sequence(record.sequence), Some(id))
+    } else {
+        let sequence = path_sequence(text)?;
+        check_retained(&api, sequence)?;
+        let absence = api.absence()?;
+        let record = api.ledger.records(sequence, 1, None).await?.records.pop();
+        let record = record.filter(|it| it.sequence == sequence.0);
+        (sequence, executed_in(&record.ok_or_else(|| absence(ApiError::unknown_record(sequence)))?))
+    };
+    let receipt = match payload {
+        Some(id) => Some(await_receipt(&api, id).await?).filter(|it| it.sequence == sequence),
+        None => None,
+    };
+    let proof = RecordProof::new(record_header(&api, sequence).await?, receipt);
+    let kind = [(header::CONTENT_TYPE, "application/octet-stream")];
+    Ok((kind, api.charged_body(caller, proof.encode())?).into_response())
+}
+
+/// Reads a header from the frames of an extract, which nodes of 0.2 serve too.
+async fn record_header(api: &Api, sequence: Sequence) -> Result<RecordHeader, ApiError> {
+    let scope = Scope { topic: marker_topic()?, since_ms: 0, until_ms: None };
+    let damaged = || ApiError::internal(format!("record {sequence} has a malformed frame"));
+    let mut cursor = Some(Cursor { sequence, frames: 0, last: sequence });
+    let (mut head, mut hashes) = (None, Vec::new());
+    while let Some(at) = cursor {
+        let page = api.ledger.extract_page(scope.clone(), at).await?;
+        let mut frames = page.bytes.as_slice();
+        if head.is_none() {
+            head = Some(decode_first::<(u32, RecordHead)>(&mut frames).map_err(|_| damaged())?.1);
+        }
+        while !frames.is_empty() {
+            let frame = decode_first::<(u32, OutcomeLeaf, Option<Content>)>(&mut frames);
+            hashes.push(frame.map_err(|_| damaged())?.1.hash());
+        }
+        cursor = page.next;
+    }
+    let RecordHead { epoch, proposal, vertices, .. } = head.ok_or_else(damaged)?;
+    Ok(RecordHeader::new(epoch, proposal, vertices, merkle_root(&hashes)))
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct CloseQuery {
+    /// The end of the period, which must have passed, in any form that a search takes.
+    #[param(value_type = u64, minimum = 0)]
+    until: String,
+    /// The start of the period. A relative one is resolved at the same instant as `until`.
+    since: Option<String>,
+}
+
+/// Closes a period on a quiet chain, so that an extract can prove its end.
+///
+/// Unless a payload has executed since then, the server submits a marker to the topic
+/// `creto.close`. A gateway requires the role `extract`. `X-Creto-Times` has the times to
+/// request the extract with.
+#[utoipa::path(
+    post,
+    path = "/v1/periods:close",
+    tag = "entries",
+    params(CloseQuery),
+    responses(
+        (status = 204, description = "A payload has executed at or after that time",
+            headers(("X-Creto-Times" = String))),
+        ErrorResponse<400>, ErrorResponse<500>, ErrorResponse<503>, ErrorResponse<507>,
+    )
+)]
+async fn close_period(
+    api: LiveApi,
+    query: Result<Query<CloseQuery>, QueryRejection>,
+) -> Result<Response, ApiError> {
+    let Query(CloseQuery { until, since }) = query.map_err(bad_query)?;
+    let now_ms = unix_ms();
+    // A fraction of a millisecond rounds up, as in an extract.
+    let until_ms = parse_at(&until, now_ms).or_else(|_| time("until", &until))?;
+    let since_at = |now_ms| period([("since", since.as_deref()), ("until", None)], now_ms);
+    let since_ms = since_at(now_ms)?[0].filter(|_| since_at(0) != since_at(now_ms));
+    if until_ms > now_ms + 1 {
+        return Err(bad("until", &until, "a time that has passed"));
+    }
+    // An extract would resolve a relative time anew, to one that is not closed.
+    let mut times = format!("until={until_ms}");
+    times.extend(since_ms.map(|ms| format!("&since={ms}")));
+    let closed = (StatusCode::NO_CONTENT, [("x-creto-times", times)]);
+    let mut next_marker = api.next_marker.lock().await;
+    // The leader's clock may be behind this one, and a gateway learns of the marker's record late.
+    for _ in 0..3 {
+        if is_closed(&api, until_ms).await? {
+            return Ok(closed.into_response());
+        }
+        sleep_until(*next_marker).await;
+        if is_closed(&api, until_ms).await? {
+            return Ok(closed.into_response());
+        }
+        *next_marker = Instant::now() + MARKER_INTERVAL;
+        let marker = Payload {
+            key: rand::random(),
+            valid_until_ms: api.live.time_ms()? + 10_000,
+            topic: Some(marker_topic()?),
+            data: b"{}".to_vec(),
+        };
+        resubmit_until_final(&*api.live, &[marker], MARKER_TIMEOUT).await?;
+    }
+    Err(ApiError::not_ready("chain time has not reached the end of the period"))
+}
+
+async fn is_closed(api: &Api, until_ms: u64) -> Result<bool, ApiError> {
+    let end = api.ledger.first_since(api.ledger.first()?, until_ms).await?;
+    match last_record(api, end, end).await {
+        Err(error) if error.code() == "period_not_reached" => Ok(false),
+        result => result.map(|_| true),
+    }
+}

@@ -1,0 +1,127 @@
+//! The epochs of the server's chain and of the chains that it continues, and when they ended.
+//!
+//! These routes name their chain in the path. A server before 0.9 would ignore a parameter, and
+//! respond with the epochs of its own chain.
+
+use crate::{
+    backend::{
+        context::{Api, SharedState, own_genesis},
+        openapi::{Binary, ErrorResponse},
+        parameters::{MAX_INTEGER, bad_query, number},
+    },
+    chain::epochs::{chain_id, octets, unknown_chain},
+    http::{
+        error::ApiError,
+        spelling::{PAGED, check_spelling},
+    },
+};
+use axum::{
+    Extension,
+    extract::{
+        Path, Query,
+        rejection::{PathRejection, QueryRejection},
+    },
+    http::{StatusCode, Uri},
+    response::Response,
+};
+use cretoai_serve::Caller;
+use cretoai_types::{Epoch, EpochStep, Hash, encode};
+use serde::Deserialize;
+use std::sync::Arc;
+use utoipa::IntoParams;
+use utoipa_axum::{router::OpenApiRouter, routes};
+
+/// The paths with their documents.
+pub(crate) fn router() -> OpenApiRouter<Arc<SharedState>> {
+    OpenApiRouter::new().routes(routes!(list_chain_epochs)).routes(routes!(epoch_end))
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct ChainEpochsQuery {
+    /// The first epoch whose end is in the response. The default is 0, the oldest.
+    #[param(value_type = Option<u64>)]
+    from: Option<String>,
+}
+
+async fn steps_of(api: &Api, chain_id: Hash, from: Epoch) -> Result<Vec<EpochStep>, ApiError> {
+    if chain_id == own_genesis(api)?.chain_id() {
+        return api.ledger.epochs(from).await;
+    }
+    let steps = api.ledger.older_epochs(chain_id, from).await?;
+    steps.ok_or_else(|| unknown_chain("the epochs", chain_id))
+}
+
+/// Lists the epoch-change certificates of this chain, or of one that it continues.
+///
+/// The body is that of `/v1/epochs`. An earlier chain has the epochs that its restore has kept.
+#[utoipa::path(
+    get,
+    path = "/v1/chains/{chain}/epochs",
+    tag = "records",
+    params(
+        ("chain" = String, Path, pattern = "^[0-9a-fA-F]{64}$", description = "The chain id"),
+        ChainEpochsQuery,
+    ),
+    responses(
+        (status = 200, description = "The certificates, as many as fit into 512 KiB",
+            body = inline(Binary), content_type = "application/octet-stream",
+            headers(("ETag" = String))),
+        (status = 304, description = "Not modified"),
+        ErrorResponse<400>, ErrorResponse<404>, ErrorResponse<500>, ErrorResponse<503>,
+    )
+)]
+async fn list_chain_epochs(
+    api: Api,
+    uri: Uri,
+    path: Result<Path<String>, PathRejection>,
+    query: Result<Query<ChainEpochsQuery>, QueryRejection>,
+    caller: Option<Extension<Caller>>,
+) -> Result<Response, ApiError> {
+    let chain_id = chain_id(&path.map(|Path(text)| text).unwrap_or_default())?;
+    let Query(query) = query.map_err(bad_query)?;
+    check_spelling(&uri, PAGED)?;
+    let from = query.from.map_or(Ok(0), |text| number("from", &text, 0..=MAX_INTEGER))?;
+    octets(&api, caller, encode(&steps_of(&api, chain_id, Epoch(from)).await?))
+}
+
+/// Returns the header of an epoch's last record, which proves when the epoch ended.
+///
+/// The body is the canonical borsh of the header, as in a timed trust file. It hashes to the chain
+/// hash in the epoch's certificate. Servers keep it when the record is pruned or expires.
+#[utoipa::path(
+    get,
+    path = "/v1/chains/{chain}/epochs/{epoch}/end",
+    tag = "records",
+    params(
+        ("chain" = String, Path, pattern = "^[0-9a-fA-F]{64}$", description = "The chain id"),
+        ("epoch" = u64, Path, minimum = 0, description = "An epoch that has ended"),
+    ),
+    responses(
+        (status = 200, description = "The header",
+            body = inline(Binary), content_type = "application/octet-stream",
+            headers(("ETag" = String))),
+        (status = 304, description = "Not modified"),
+        ErrorResponse<400>, ErrorResponse<404>, ErrorResponse<410>, ErrorResponse<500>, ErrorResponse<503>,
+    )
+)]
+async fn epoch_end(
+    api: Api,
+    path: Result<Path<(String, String)>, PathRejection>,
+    caller: Option<Extension<Caller>>,
+) -> Result<Response, ApiError> {
+    let (chain, epoch) = path.map(|Path(texts)| texts).unwrap_or_default();
+    let (chain_id, epoch) = (chain_id(&chain)?, Epoch(number("epoch", &epoch, 0..=MAX_INTEGER)?));
+    let Some(step) = steps_of(&api, chain_id, epoch).await?.into_iter().next() else {
+        let detail = format!("this server knows no end of epoch {epoch}");
+        let error = ApiError::new(StatusCode::NOT_FOUND, "unknown_epoch", detail);
+        return Err(error.field("epoch").fix("name an epoch before the newest one"));
+    };
+    let (sequence, end) = (step.certificate.state.sequence, step.certificate.state);
+    let Some(record) = api.ledger.epoch_end_record(chain_id, end).await? else {
+        let detail = format!("this server lacks record {sequence}, which ends epoch {epoch}");
+        let error = ApiError::new(StatusCode::GONE, "pruned", detail).field("epoch");
+        return Err(error.fix("ask a gateway with a history reader, or use an earlier .timed file"));
+    };
+    octets(&api, caller, encode(&record))
+}

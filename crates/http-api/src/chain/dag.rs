@@ -1,0 +1,120 @@
+//! The DAG of ordered vertices. A client walks it from the tips, along parents and links.
+
+use crate::{
+    backend::{
+        context::{Api, SharedState, own_genesis},
+        grant::{TopicGrant, allowed},
+        linked_vertex::VertexLink,
+        openapi::ErrorResponse,
+        parameters::{bad_path, vertex},
+    },
+    chain::records::{is_kept, json_with_etag},
+    http::error::ApiError,
+};
+use axum::{
+    Extension, Json,
+    extract::{Path, rejection::PathRejection},
+    http::StatusCode,
+    response::Response,
+};
+use cretoai_client::api::VertexView;
+use cretoai_serve::Caller;
+use cretoai_types::Epoch;
+use serde::Serialize;
+use std::sync::Arc;
+use utoipa::ToSchema;
+use utoipa_axum::{router::OpenApiRouter, routes};
+
+pub(crate) fn router() -> OpenApiRouter<Arc<SharedState>> {
+    OpenApiRouter::new().routes(routes!(list_tips)).routes(routes!(one_vertex))
+}
+
+/// The tips of the DAG after one record.
+#[derive(Serialize, ToSchema)]
+struct TipList {
+    /// The newest record that the server has.
+    sequence: u64,
+    /// The newest ordered vertex of each validator of that record's epoch that has one.
+    tips: Vec<VertexLink>,
+}
+
+/// Lists the newest ordered vertex of each lane.
+#[utoipa::path(
+    get,
+    path = "/v1/tips",
+    tag = "records",
+    responses(
+        (status = 200, description = "The tips, in order of their authors", body = TipList),
+        ErrorResponse<404>, ErrorResponse<500>, ErrorResponse<503>,
+    )
+)]
+async fn list_tips(api: Api) -> Result<Json<TipList>, ApiError> {
+    let newest = *api.ledger.newest()?.borrow();
+    let newest = newest.ok_or_else(|| ApiError::not_ready("this server is stopping"))?;
+    let genesis = own_genesis(&api)?;
+    // A restored chain starts with empty lanes, as a new one does.
+    if newest <= genesis.opening() {
+        return Ok(Json(TipList { sequence: newest.0, tips: Vec::new() }));
+    }
+    let missing = || ApiError::not_ready("this server cannot read its newest record yet");
+    let cut = api.ledger.proposal(newest).await?.ok_or_else(missing)?.cut;
+    let record = api.ledger.records(newest, 1, None).await?.records.pop().ok_or_else(missing)?;
+    // The cut lists the lanes of the record's epoch, which may have ended with it.
+    let validators = match record.epoch.checked_sub(1) {
+        None => genesis.validators(),
+        Some(previous) => {
+            let ends = api.ledger.epochs(Epoch(previous)).await?;
+            ends.into_iter().next().ok_or_else(missing)?.validators
+        }
+    };
+    let tips = validators.ids().zip(cut).filter_map(|(author, tip)| VertexLink::to(author, tip));
+    Ok(Json(TipList { sequence: newest.0, tips: tips.collect() }))
+}
+
+/// Returns the vertex at a height of a validator's lane, once a record ordered it.
+#[utoipa::path(
+    get,
+    path = "/v1/vertices/{author}/{height}",
+    tag = "records",
+    params(
+        ("author" = String, Path, pattern = "^[0-9]{1,9}$", example = "0",
+            description = "The id of the validator that sealed it"),
+        ("height" = String, Path, pattern = "^[1-9][0-9]{0,17}$", example = "1",
+            description = "Its height in the lane of this validator, from 1"),
+    ),
+    responses(
+        (status = 200, description = "The vertex, with the outcomes of its payloads",
+            body = VertexView, headers(("ETag" = String))),
+        (status = 304, description = "Not modified"),
+        ErrorResponse<400>, ErrorResponse<404>, ErrorResponse<410>, ErrorResponse<500>, ErrorResponse<503>,
+    )
+)]
+async fn one_vertex(
+    api: Api,
+    place: Result<Path<(String, String)>, PathRejection>,
+    caller: Option<Extension<Caller>>,
+    topics: Option<Extension<TopicGrant>>,
+) -> Result<Response, ApiError> {
+    let Path((author, height)) = place.map_err(bad_path)?;
+    let (lane, height) = vertex(&format!("{author}/{height}"))?;
+    let absence = api.absence()?;
+    let ordered = api.ledger.ordered(lane, height).await?;
+    is_kept(&api, "height", Some(ordered))?;
+    let newest = *api.ledger.newest()?.borrow();
+    let found = match newest {
+        Some(newest) if ordered <= newest => api.ledger.linked_vertex(lane, height).await?,
+        _ => None,
+    };
+    let Some(mut found) = found else {
+        // Retention may have deleted its record during the read.
+        is_kept(&api, "height", Some(ordered))?;
+        let detail = format!("no record has ordered a vertex {lane}/{height}");
+        return Err(absence(
+            ApiError::new(StatusCode::NOT_FOUND, "unknown_vertex", detail)
+                .field("height")
+                .fix("GET /v1/records shows in `lanes` how far each lane is ordered"),
+        ));
+    };
+    found.view.payloads.retain(|payload| allowed(topics.as_deref(), payload.topic.as_deref()));
+    json_with_etag(&api, caller, &found)
+}

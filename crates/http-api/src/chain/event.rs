@@ -1,0 +1,151 @@
+//! Reading the event of an entry.
+//!
+//! A large event is streamed part by part. Its last part is sent only if the whole event matches
+//! the entry's digest, so a complete response is always the right one.
+
+use crate::{
+    backend::{
+        context::{Api, SharedState, caller_of},
+        grant::{ResolvedTopic, TopicGrant, allowed_by_id},
+        openapi::{Binary, ErrorResponse},
+        outcomes::erased,
+        parameters::{bad_path, payload_id},
+        parts::is_gone,
+        traits::Lookup,
+    },
+    chain::lookup::recorded_topic,
+    http::error::ApiError,
+};
+use aws_lc_rs::digest::{Context, SHA256};
+use axum::{
+    Extension,
+    body::{Body, Bytes},
+    extract::{Path, rejection::PathRejection},
+    http::{StatusCode, header},
+    response::{IntoResponse, Response},
+};
+use cretoai_client::OCTETS;
+use cretoai_entry::{Content, Stored, read};
+use cretoai_serve::Caller;
+use cretoai_types::{Hash, MAX_PAYLOAD_DATA, Outcome, Topic};
+use futures::{StreamExt, future::ready, stream};
+use std::{io, sync::Arc};
+use utoipa_axum::{router::OpenApiRouter, routes};
+
+/// Parts of one event that are read at a time.
+const PART_READS: usize = 4;
+
+pub(crate) fn router() -> OpenApiRouter<Arc<SharedState>> {
+    OpenApiRouter::new().routes(routes!(get_entry))
+}
+
+fn not_found(code: &'static str, id: Hash, why: &str) -> ApiError {
+    ApiError::new(StatusCode::NOT_FOUND, code, format!("payload {id} {why}"))
+        .field("id")
+        .fix(format!("GET /v1/payloads/{id} returns the payload as it is stored"))
+}
+
+/// The content of a payload that executed, if the caller may read it. `None` is a raw payload.
+async fn stored(
+    api: &Api,
+    id: Hash,
+    access: Option<&TopicGrant>,
+    resolved: Option<&ResolvedTopic>,
+) -> Result<Option<Stored>, ApiError> {
+    match api.ledger.lookup(id, None).await?.required()? {
+        Lookup::Final { place, payload }
+            if place.outcome == Outcome::Executed
+                && allowed_by_id(access, resolved, payload.topic.as_ref().map(Topic::as_str)) =>
+        {
+            Ok(read(&payload.data))
+        }
+        Lookup::Void(place)
+            if place.outcome == Outcome::Executed
+                && allowed_by_id(
+                    access,
+                    resolved,
+                    recorded_topic(api, &id, &place).await?.as_deref(),
+                ) =>
+        {
+            Err(erased(&id, &place))
+        }
+        _ => Err(api.ledger.hidden_payload(id).await),
+    }
+}
+
+async fn part(
+    api: Api,
+    entry: Hash,
+    id: Hash,
+    access: Option<TopicGrant>,
+) -> Result<Vec<u8>, ApiError> {
+    match stored(&api, id, access.as_ref(), None).await {
+        Ok(Some(Stored::Part(part))) => Ok(part.data),
+        Err(error) if error.status() != StatusCode::NOT_FOUND && !is_gone(&error) => Err(error),
+        _ => {
+            api.check_backfill()?;
+            let detail = format!("entry {entry} is incomplete: its part {id} is not here");
+            Err(ApiError::new(StatusCode::NOT_FOUND, "missing_part", detail)
+                .field("id")
+                .fix("ask a server that keeps older records"))
+        }
+    }
+}
+
+/// Returns the event of an entry as it was sent, reassembled if it is stored in parts.
+#[utoipa::path(
+    get,
+    path = "/v1/entries/{id}",
+    tag = "entries",
+    params(
+        ("id" = String, Path, pattern = "^[0-9a-f]{64}$", description = "The id of the entry"),
+    ),
+    responses(
+        (status = 200, description = "The event", body = inline(Binary),
+            content_type = "application/octet-stream"),
+        ErrorResponse<400>, ErrorResponse<404>, ErrorResponse<410>, ErrorResponse<500>, ErrorResponse<503>,
+    )
+)]
+async fn get_entry(
+    api: Api,
+    id: Result<Path<String>, PathRejection>,
+    caller: Option<Extension<Caller>>,
+    access: Option<Extension<TopicGrant>>,
+    resolved: Option<Extension<ResolvedTopic>>,
+) -> Result<Response, ApiError> {
+    let id = payload_id(&id.map_err(bad_path)?.0)?;
+    let access = access.map(|Extension(access)| access);
+    let Some(Stored::Entry(entry)) = stored(&api, id, access.as_ref(), resolved.as_deref()).await?
+    else {
+        return Err(not_found("not_an_entry", id, "is not an entry"));
+    };
+    let head = [(header::CONTENT_TYPE, OCTETS)];
+    let (size, ids) = match entry.content {
+        Content::Inline(event) => {
+            return Ok((head, api.charged_body(caller, event)?).into_response());
+        }
+        Content::Withheld => return Err(not_found("digest_only", id, "has only a salted digest")),
+        Content::Parts { size, ids } => (size, ids),
+    };
+    let mut charge = api.responding.charge(caller_of(caller));
+    if !charge.grow((PART_READS + 1) * MAX_PAYLOAD_DATA) {
+        return Err(ApiError::overloaded("this server holds too many unread responses"));
+    }
+    let reads = stream::iter(ids).map(move |own| part(api.clone(), id, own, access.clone()));
+    let mut parts = reads.buffered(PART_READS).boxed();
+    // Retention deletes the first part first, and that can still be reported with a status.
+    let first = parts.next().await.transpose()?.unwrap_or_default();
+    let (digest, mut hasher, mut sent) = (entry.digest, Context::new(&SHA256), 0);
+    let checked = move |part: Result<Vec<u8>, ApiError>| {
+        let _held = &charge;
+        let part = part.map_err(|_| io::Error::other("a part of the event cannot be read"))?;
+        hasher.update(&part);
+        sent += part.len();
+        if sent >= size && (sent > size || hex::encode(hasher.clone().finish()) != digest) {
+            return Err(io::Error::other("the parts do not match the digest of the entry"));
+        }
+        Ok(Bytes::from(part))
+    };
+    let body = Body::from_stream(stream::once(ready(Ok(first))).chain(parts).map(checked));
+    Ok((head, [(header::CONTENT_LENGTH, size.to_string())], body).into_response())
+}

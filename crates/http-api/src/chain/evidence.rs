@@ -1,0 +1,115 @@
+//! The evidence that the chain counted against its validators.
+
+use crate::{
+    backend::{
+        context::{LiveApi, SharedState},
+        openapi::ErrorResponse,
+        parameters::{MAX_INTEGER, bad_path, bad_query, number},
+    },
+    http::{
+        caching::REVALIDATE,
+        error::ApiError,
+        spelling::{PAGED, check_spelling},
+    },
+};
+use axum::{
+    Extension,
+    extract::{
+        Path, Query,
+        rejection::{PathRejection, QueryRejection},
+    },
+    http::{HeaderMap, HeaderValue, StatusCode, Uri, header},
+    response::{IntoResponse, Response},
+};
+use cretoai_client::api::{EvidenceItem, EvidenceList};
+use cretoai_serve::Caller;
+use serde::Deserialize;
+use std::sync::Arc;
+use utoipa::IntoParams;
+use utoipa_axum::{router::OpenApiRouter, routes};
+
+/// Pieces of evidence in one answer: about 13 KiB each.
+const PAGE: usize = 64;
+
+/// The paths with their documents.
+pub(crate) fn router() -> OpenApiRouter<Arc<SharedState>> {
+    OpenApiRouter::new().routes(routes!(list_evidence)).routes(routes!(one_evidence))
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct EvidenceQuery {
+    /// The number of the first piece of evidence in the page. The default is 0, the oldest.
+    #[param(value_type = Option<u64>)]
+    from: Option<String>,
+}
+
+/// Lists the evidence that the chain counted against its validators, oldest first.
+#[utoipa::path(
+    get,
+    path = "/v1/evidence",
+    tag = "evidence",
+    params(EvidenceQuery),
+    responses(
+        (status = 200, description = "At most 64 pieces, and the next number", body = EvidenceList,
+            headers(("X-Creto-Warning" = Option<String>,
+                description = "Why the list may be incomplete, percent-encoded"),
+                ("X-Creto-Warning-Codes" = Option<String>, description = "`stale`"))),
+        ErrorResponse<400>, ErrorResponse<404>, ErrorResponse<500>, ErrorResponse<503>,
+    )
+)]
+async fn list_evidence(
+    api: LiveApi,
+    uri: Uri,
+    query: Result<Query<EvidenceQuery>, QueryRejection>,
+    caller: Option<Extension<Caller>>,
+) -> Result<Response, ApiError> {
+    let Query(query) = query.map_err(bad_query)?;
+    check_spelling(&uri, PAGED)?;
+    let first = query.from.map_or(Ok(0), |text| number("from", &text, 0..=MAX_INTEGER))?;
+    let first = usize::try_from(first).unwrap_or(usize::MAX);
+    let notices = api.stale_notices();
+    let list = api.live.evidence(first, PAGE).await?;
+    Ok((notices.headers(), api.json(caller, &list)?).into_response())
+}
+
+/// Returns one piece of evidence, as a file for `cretoai-node verify evidence`.
+#[utoipa::path(
+    get,
+    path = "/v1/evidence/{number}",
+    tag = "evidence",
+    params(("number" = u64, Path, description = "The number of the evidence, from 0")),
+    responses(
+        (status = 200, description = "The evidence, which verifies without anything else",
+            body = EvidenceItem, headers(("ETag" = String))),
+        (status = 304, description = "Not modified"),
+        ErrorResponse<400>, ErrorResponse<404>, ErrorResponse<500>, ErrorResponse<503>,
+    )
+)]
+async fn one_evidence(
+    api: LiveApi,
+    text: Result<Path<String>, PathRejection>,
+    caller: Option<Extension<Caller>>,
+) -> Result<Response, ApiError> {
+    let Path(text) = text.map_err(bad_path)?;
+    let list_them = "GET /v1/evidence lists them, starting at 0";
+    let number = number("number", &text, 0..=MAX_INTEGER).map_err(|error| error.fix(list_them))?;
+    let first = usize::try_from(number).unwrap_or(usize::MAX);
+    let absence = api.absence()?;
+    let list = api.live.evidence(first, 1).await?;
+    let total = list.total;
+    let Some(item) = list.items.into_iter().next() else {
+        let detail = format!("there is no evidence {number}; the chain counted {total} in all");
+        return Err(absence(
+            ApiError::new(StatusCode::NOT_FOUND, "unknown_evidence", detail)
+                .field("number")
+                .fix(list_them),
+        ));
+    };
+    let tag = format!("\"{}-{number}\"", item.chain_id);
+    let mut head = HeaderMap::new();
+    let value = HeaderValue::from_str(&tag).map_err(|e| ApiError::internal(e.to_string()))?;
+    head.insert(header::ETAG, value);
+    head.insert(header::CACHE_CONTROL, REVALIDATE);
+    Ok((head, api.json(caller, &item)?).into_response())
+}

@@ -1,0 +1,62 @@
+//! A record's proposal: the preimage of the digest in a receipt, which holds the record's time.
+
+use crate::{
+    backend::{
+        context::{Api, SharedState},
+        openapi::{Binary, ErrorResponse},
+    },
+    chain::records::{check_retained, path_sequence},
+    http::{caching::etag_headers, error::ApiError},
+};
+use axum::{
+    extract::{Path, rejection::PathRejection},
+    http::header,
+    response::{IntoResponse, Response},
+};
+use cretoai_types::encode;
+use std::sync::Arc;
+use utoipa_axum::{router::OpenApiRouter, routes};
+
+/// The paths with their documents.
+pub(crate) fn router() -> OpenApiRouter<Arc<SharedState>> {
+    OpenApiRouter::new().routes(routes!(proposal))
+}
+
+/// Returns the proposal of a record, encoded as in a proof file.
+///
+/// It hashes to the digest in the receipts of the record's payloads, and so proves their time.
+#[utoipa::path(
+    get,
+    path = "/v1/records/{sequence}/proposal",
+    tag = "records",
+    params(
+        ("sequence" = String, Path, pattern = "^[1-9][0-9]{0,17}$", example = "1",
+            description = "The sequence of the decision, from 1"),
+    ),
+    responses(
+        (status = 200, description = "The proposal",
+            body = inline(Binary), content_type = "application/octet-stream",
+            headers(("ETag" = String))),
+        (status = 304, description = "Not modified"),
+        ErrorResponse<400>, ErrorResponse<404>, ErrorResponse<410>, ErrorResponse<500>, ErrorResponse<503>,
+    )
+)]
+async fn proposal(
+    api: Api,
+    text: Result<Path<String>, PathRejection>,
+) -> Result<Response, ApiError> {
+    let sequence = path_sequence(text)?;
+    check_retained(&api, sequence)?;
+    let absence = api.absence()?;
+    let newest = *api.ledger.newest()?.borrow();
+    let newest = newest.ok_or_else(|| ApiError::not_ready("this server is stopping"))?;
+    let found = if sequence <= newest { api.ledger.proposal(sequence).await? } else { None };
+    let Some(proposal) = found else {
+        // Retention may have deleted the record during the read.
+        check_retained(&api, sequence)?;
+        return Err(absence(ApiError::unknown_record(sequence).field("sequence")));
+    };
+    let bytes = encode(&proposal);
+    let kind = [(header::CONTENT_TYPE, "application/octet-stream")];
+    Ok((kind, etag_headers(&bytes), bytes).into_response())
+}

@@ -1,0 +1,515 @@
+//! The chain in order: a page of records, a stream that goes on as the chain does, and one record.
+//!
+//! The rule: a stream holds one page of records at most, and reads the next one when its reader has
+//! taken it. A slow reader is therefore slowed down and misses nothing. A reader that was away
+//! continues from any sequence, because the store has all records. The stream of a reader that
+//! takes nothing for half a minute ends, and its last event names the sequence.
+
+use crate::{
+    backend::{
+        binary_record::StreamForm,
+        context::{Api, SharedState, caller_of},
+        extensions::AccessCheck,
+        grant::{TopicGrant, allowed},
+        openapi::ErrorResponse,
+        parameters::{
+            MAX_INTEGER, bad_path, bad_query, number, readable_topic, sequence, time, vertex,
+        },
+        streams::StreamSlot,
+    },
+    http::{
+        caching::etag_headers,
+        error::ApiError,
+        history::ends_stream,
+        spelling::{RECORDS, STREAM, check_spelling},
+    },
+};
+use axum::{
+    Extension,
+    body::{Body, Bytes},
+    extract::{
+        Path, Query,
+        rejection::{PathRejection, QueryRejection},
+    },
+    http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri, header},
+    response::{IntoResponse, Response},
+};
+use cretoai_client::api::{RecordPage, RecordView};
+use cretoai_serve::Caller;
+use cretoai_types::{Sequence, Topic};
+use futures::{StreamExt, stream};
+use serde::{Deserialize, Serialize};
+use std::{
+    convert::Infallible,
+    io::{self, Write},
+    sync::Arc,
+    time::Duration,
+};
+use tokio::{sync::watch, time::Instant};
+use utoipa::IntoParams;
+use utoipa_axum::{router::OpenApiRouter, routes};
+
+/// Records in one page.
+const PAGE: u64 = 256;
+/// A stream ends before its connection is closed for its age.
+const STREAM_AGE: Duration = Duration::from_secs(540);
+/// A stream that has nothing to say says so.
+const ALIVE: Duration = Duration::from_secs(10);
+/// How long a reader may take for one piece of an event before its stream ends.
+const STALL: Duration = Duration::from_secs(30);
+/// The most bytes in one piece. A large event has up to 35 MiB, and its reader may be slow.
+const PIECE: usize = 64 << 10;
+/// How often a stream looks whether its reader may still read.
+const RIGHTS: Duration = Duration::from_secs(5);
+/// How long a stream waits when the server cannot read or hold its next record.
+const AGAIN: Duration = Duration::from_millis(100);
+
+const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
+/// Has nginx pass each event on. It would otherwise wait until the events fill a buffer.
+const BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
+
+/// The paths with their documents.
+pub(crate) fn router() -> OpenApiRouter<Arc<SharedState>> {
+    OpenApiRouter::new().routes(routes!(list)).routes(routes!(follow)).routes(routes!(one_record))
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct ListQuery {
+    /// The first sequence. The default is 1, the oldest.
+    #[param(value_type = Option<u64>, minimum = 1)]
+    from: Option<String>,
+    /// Leaves out the records before this time, Unix milliseconds. RFC 3339 is accepted too.
+    #[param(value_type = Option<u64>, minimum = 0)]
+    time: Option<String>,
+    /// Leaves out the records before this vertex: its validator's id and its height, such as 2/77.
+    #[param(pattern = "^[0-9]{1,9}/[1-9][0-9]{0,17}$")]
+    vertex: Option<String>,
+    /// Lists only records with payloads of this topic, and of their payloads only these.
+    #[param(min_length = 1, max_length = 64)]
+    topic: Option<String>,
+    /// The most records in the page. The default is 256.
+    #[param(value_type = Option<u64>, minimum = 1, maximum = 256)]
+    limit: Option<String>,
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct FollowQuery {
+    /// The first sequence. The default is the next decision.
+    #[param(value_type = Option<u64>, minimum = 1)]
+    from: Option<String>,
+    /// Shows only payloads of this topic.
+    #[param(min_length = 1, max_length = 64)]
+    topic: Option<String>,
+}
+
+/// Removes the payloads that a caller may not see, or does not want.
+fn narrow(page: &mut RecordPage, topics: Option<&TopicGrant>, wanted: Option<&Topic>) {
+    for record in &mut page.records {
+        record.payloads.retain(|payload| {
+            let topic = payload.topic.as_deref();
+            allowed(topics, topic) && wanted.is_none_or(|wanted| topic == Some(wanted.as_str()))
+        });
+    }
+    // A gateway gets all records from nodes of a release that does not know the topic of a list.
+    page.records.retain(|record| wanted.is_none() || !record.payloads.is_empty());
+}
+
+/// Refuses to begin at a record that is pruned here. The answer would otherwise leave it out
+/// without a word. Ask for the first record before this, because retention may delete more between
+/// the two questions.
+pub(crate) fn is_kept(
+    api: &Api,
+    field: &'static str,
+    from: Option<Sequence>,
+) -> Result<(), ApiError> {
+    match api.ledger.pruned()?.filter(|first| from.is_some_and(|from| from < *first)) {
+        Some(first) => Err(api.ledger.pruned_error(field, first)),
+        None => Ok(()),
+    }
+}
+
+/// Lists records in order.
+///
+/// A page holds only records that the server has executed. They are equal on all nodes. A page that
+/// is shorter than its limit need not be the last one: continue from `next`.
+#[utoipa::path(
+    get,
+    path = "/v1/records",
+    tag = "records",
+    params(ListQuery),
+    responses(
+        (status = 200, description = "At most 256 records, and the next sequence",
+            body = RecordPage, headers(("ETag" = String))),
+        (status = 304, description = "Not modified"),
+        ErrorResponse<400>, ErrorResponse<404>, ErrorResponse<410>, ErrorResponse<500>, ErrorResponse<503>,
+    )
+)]
+async fn list(
+    api: Api,
+    uri: Uri,
+    query: Result<Query<ListQuery>, QueryRejection>,
+    caller: Option<Extension<Caller>>,
+    topics: Option<Extension<TopicGrant>>,
+) -> Result<Response, ApiError> {
+    let Query(query) = query.map_err(bad_query)?;
+    check_spelling(&uri, RECORDS)?;
+    let from = sequence("from", query.from.as_deref())?;
+    let topic = readable_topic(query.topic.as_deref(), topics.as_deref())?;
+    let first = api.ledger.first()?;
+    is_kept(&api, "from", from)?;
+    let limit = query.limit.map_or(Ok(PAGE), |text| number("limit", &text, 1..=PAGE))?;
+    let is_oldest = from.is_none() && query.time.is_none() && query.vertex.is_none();
+    let mut start = from.unwrap_or(Sequence(1)).max(first);
+    if let Some(text) = &query.time {
+        let time_ms = time("time", text)?;
+        start = api.ledger.first_since(start, time_ms).await?;
+        // Records before the oldest one that is here by now may be meant, too.
+        let from = from.unwrap_or(Sequence(1));
+        is_kept(&api, "time", (start <= api.ledger.first()?).then_some(from))?;
+    }
+    if let Some(text) = &query.vertex {
+        let (lane, height) = vertex(text)?;
+        let ordered = api.ledger.ordered(lane, height).await?;
+        is_kept(&api, "vertex", Some(ordered))?;
+        start = start.max(ordered);
+    }
+    let read = |start| api.ledger.records(start, limit as usize, topic.clone());
+    let mut page = read(start).await;
+    // Retention may delete the oldest records during the read. A caller that named no beginning
+    // then gets the oldest ones that are left.
+    if is_oldest && page.is_err() && api.ledger.first()? > start {
+        page = read(api.ledger.first()?).await;
+    }
+    let mut page = page?;
+    narrow(&mut page, topics.as_deref(), topic.as_ref());
+    // The caller's place may be in another chain, or this server may be behind.
+    let newest = *api.ledger.newest()?.borrow();
+    page.newest = newest.filter(|newest| newest.next() < start).map(|newest| newest.0);
+    json_with_etag(&api, caller, &api.with_chain(page))
+}
+
+/// JSON that a client need not read again.
+pub(crate) fn json_with_etag(
+    api: &Api,
+    caller: Option<Extension<Caller>>,
+    value: &impl Serialize,
+) -> Result<Response, ApiError> {
+    let json =
+        serde_json::to_vec(value).map_err(|e| ApiError::internal(format!("the response: {e}")))?;
+    let kind = [(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))];
+    Ok((kind, etag_headers(&json), api.charged_body(caller, json)?).into_response())
+}
+
+/// The sequence in the path of a record.
+pub(crate) fn path_sequence(
+    text: Result<Path<String>, PathRejection>,
+) -> Result<Sequence, ApiError> {
+    let Path(text) = text.map_err(bad_path)?;
+    number("sequence", &text, 1..=MAX_INTEGER).map(Sequence)
+}
+
+/// Refuses a sequence before the first record of this server.
+pub(crate) fn check_retained(api: &Api, sequence: Sequence) -> Result<(), ApiError> {
+    let first = api.ledger.first()?;
+    if sequence < first { Err(api.ledger.pruned_error("sequence", first)) } else { Ok(()) }
+}
+
+/// Returns one record, once it is decided.
+#[utoipa::path(
+    get,
+    path = "/v1/records/{sequence}",
+    tag = "records",
+    params(
+        ("sequence" = String, Path, pattern = "^[1-9][0-9]{0,17}$", example = "1",
+            description = "The sequence of the decision, from 1"),
+    ),
+    responses(
+        (status = 200, description = "The record", body = RecordView, headers(("ETag" = String))),
+        (status = 304, description = "Not modified"),
+        ErrorResponse<400>, ErrorResponse<404>, ErrorResponse<410>, ErrorResponse<500>, ErrorResponse<503>,
+    )
+)]
+async fn one_record(
+    api: Api,
+    text: Result<Path<String>, PathRejection>,
+    caller: Option<Extension<Caller>>,
+    topics: Option<Extension<TopicGrant>>,
+) -> Result<Response, ApiError> {
+    let wanted = path_sequence(text)?;
+    check_retained(&api, wanted)?;
+    let absence = api.absence()?;
+    let mut page = api.ledger.records(wanted, 1, None).await?;
+    narrow(&mut page, topics.as_deref(), None);
+    match page.records.first() {
+        Some(record) => json_with_etag(&api, caller, record),
+        None => {
+            let detail = format!("record {wanted} is not decided yet");
+            Err(absence(
+                ApiError::new(StatusCode::NOT_FOUND, "unknown_record", detail)
+                    .field("sequence")
+                    .fix("GET /v1/status shows the newest sequence"),
+            ))
+        }
+    }
+}
+
+/// Follows the chain: server-sent events, one for each record, in order.
+///
+/// Each event `record` has the sequence as its id. A client that reconnects with `Last-Event-ID`
+/// therefore continues where it stopped, and gets every record once. A stream that begins with the
+/// next decision first gives the id of the last one alone. With `topic`, records without such a
+/// payload are passed over. At the end of the chain, the id of the last one comes alone. An event
+/// `end` is the last one of a stream that the server ends. Its data give the reason, and the
+/// sequence from which to resume, here or at another server. A slow reader is slowed. The stream of
+/// a reader that takes nothing for 30 s ends, and after 60 s its connection is closed.
+#[utoipa::path(
+    get,
+    path = "/v1/stream",
+    tag = "records",
+    params(
+        FollowQuery,
+        ("Last-Event-ID" = Option<u64>, Header,
+            description = "The sequence of the client's last event. The stream begins after it."),
+    ),
+    responses(
+        (status = 200, description = "The stream",
+            body = String, content_type = "text/event-stream"),
+        ErrorResponse<400>, ErrorResponse<404>, ErrorResponse<410>, ErrorResponse<503>,
+    )
+)]
+async fn follow(
+    api: Api,
+    uri: Uri,
+    query: Result<Query<FollowQuery>, QueryRejection>,
+    caller: Option<Extension<Caller>>,
+    topics: Option<Extension<TopicGrant>>,
+    access: Option<Extension<AccessCheck>>,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    let Query(query) = query.map_err(bad_query)?;
+    check_spelling(&uri, STREAM)?;
+    let last = headers.get(LAST_EVENT_ID).map(|value| String::from_utf8_lossy(value.as_bytes()));
+    let last = last.map(|text| number("Last-Event-ID", &text, 0..=MAX_INTEGER)).transpose()?;
+    let after = last.map(|last| Sequence(last).next());
+    let from = after.or(sequence("from", query.from.as_deref())?);
+    let is_new = from.is_none();
+    let first = api.ledger.first()?;
+    is_kept(&api, if after.is_some() { "Last-Event-ID" } else { "from" }, from)?;
+    let topic = readable_topic(query.topic.as_deref(), topics.as_deref())?;
+    let newest = api.ledger.newest()?;
+    let executed = *newest.borrow();
+    let from = from.or(executed.map(Sequence::next));
+    let from = from.ok_or_else(|| ApiError::overloaded("this server is stopping"))?.max(first);
+    let slot = api.streams.acquire(caller_of(caller)).ok_or_else(|| {
+        ApiError::overloaded(
+            "this server has reached its limit of streams, for this address or in total",
+        )
+    })?;
+    // The other forms have all payloads of a record.
+    let form = StreamForm::requested(&headers).filter(|_| topic.is_none() && topics.is_none());
+    let follower = Follower {
+        form,
+        api: api.detached(),
+        next: from,
+        at_once: 1,
+        topic,
+        topics: topics.map(|Extension(topics)| topics),
+        access: access.map(|Extension(access)| access),
+        looked: Instant::now(),
+        newest,
+        until: Instant::now() + STREAM_AGE,
+        rest: Bytes::new(),
+        given: Instant::now(),
+        stalled: false,
+        slot,
+        ended: false,
+    };
+    // Without this id, a reader whose stream breaks before the first record would miss some.
+    let begin = is_new.then(|| Ok(Bytes::from(format!("id: {}\n\n", from.0 - 1))));
+    let events = stream::iter(begin).chain(stream::unfold(follower, |mut follower| async move {
+        let piece = follower.piece().await?;
+        Some((Ok::<Bytes, Infallible>(piece), follower))
+    }));
+    let head = [
+        (header::CONTENT_TYPE, HeaderValue::from_static("text/event-stream")),
+        (header::CACHE_CONTROL, HeaderValue::from_static("no-store")),
+        (BUFFERING, HeaderValue::from_static("no")),
+    ];
+    Ok((head, Body::from_stream(events)).into_response())
+}
+
+/// One stream.
+struct Follower {
+    /// The form of its events, unless that is JSON.
+    form: Option<StreamForm>,
+    api: Api,
+    next: Sequence,
+    /// The most records of the next read: as many as fill a piece, by the size of the last ones.
+    at_once: usize,
+    topic: Option<Topic>,
+    topics: Option<TopicGrant>,
+    access: Option<AccessCheck>,
+    /// When the stream last looked at these rights.
+    looked: Instant,
+    newest: watch::Receiver<Option<Sequence>>,
+    until: Instant,
+    /// The part of the last events that is still to be given.
+    rest: Bytes,
+    /// The time of the last piece. The server asks for the next one once the connection took it.
+    given: Instant,
+    /// Whether the reader once took nothing for [`STALL`].
+    stalled: bool,
+    slot: StreamSlot,
+    ended: bool,
+}
+
+/// An event for each record of a page. If the page passed over records at its end, the id of the
+/// last one follows alone.
+fn events_of(page: &RecordPage) -> io::Result<Vec<u8>> {
+    let mut events = Vec::new();
+    for record in &page.records {
+        write!(events, "id: {}\nevent: record\ndata: ", record.sequence)?;
+        serde_json::to_writer(&mut events, record)?;
+        events.extend_from_slice(b"\n\n");
+    }
+    let last = page.next.saturating_sub(1);
+    if page.records.last().is_none_or(|record| record.sequence < last) {
+        write!(events, "id: {last}\n\n")?;
+    }
+    Ok(events)
+}
+
+impl Follower {
+    /// The next piece of the events, once there is one. Nothing after the last.
+    async fn piece(&mut self) -> Option<Bytes> {
+        self.stalled |= self.given.elapsed() >= STALL;
+        if self.rest.is_empty() {
+            self.rest = self.events().await?;
+        }
+        let piece = self.rest.split_to(PIECE.min(self.rest.len()));
+        self.given = Instant::now();
+        Some(piece)
+    }
+
+    /// The next events, once there is one. Nothing after the last.
+    async fn events(&mut self) -> Option<Bytes> {
+        if self.ended {
+            return None;
+        }
+        if self.stalled {
+            return Some(self.end("the reader took nothing for 30 s"));
+        }
+        let asked = Instant::now();
+        loop {
+            let left = self.until.saturating_duration_since(Instant::now());
+            if left.is_zero() {
+                return Some(self.end("a stream ends after nine minutes"));
+            }
+            if !self.may_read() {
+                return Some(self.end("the reader's rights have ended or changed"));
+            }
+            if self.slot.is_revoked() {
+                return Some(self.end("another client needs the place of this stream"));
+            }
+            let newest = *self.newest.borrow_and_update();
+            let Some(newest) = newest else {
+                return Some(self.end("this server is stopping"));
+            };
+            if self.next <= newest {
+                match self.records(newest).await {
+                    Ok(events) => return Some(events),
+                    Err(error) if ends_stream(&error) => return Some(self.end(error.code())),
+                    // The server reads or holds too much for others at the moment. The stream waits
+                    // and leaves nothing out.
+                    Err(error) if error.status() == StatusCode::SERVICE_UNAVAILABLE => {
+                        if asked.elapsed() >= ALIVE {
+                            return Some(Bytes::from_static(b": the next record comes later\n\n"));
+                        }
+                        tokio::time::sleep(AGAIN).await;
+                        continue;
+                    }
+                    Err(error) if error.status() == StatusCode::NOT_FOUND => {
+                        return Some(self.end("the next record is pruned here"));
+                    }
+                    Err(_) => return Some(self.end("this server cannot read the ledger")),
+                }
+            }
+            // The chain may grow for long before it reaches the beginning of the stream.
+            let silent = ALIVE.saturating_sub(asked.elapsed()).min(left);
+            let changed = tokio::select! {
+                changed = tokio::time::timeout(silent, self.newest.changed()) => changed,
+                () = self.slot.revoked() => continue,
+            };
+            match changed {
+                Ok(Ok(())) => {}
+                Ok(Err(_)) => return Some(self.end("this server is stopping")),
+                Err(_) => return Some(format!(": the newest record is {newest}\n\n").into()),
+            }
+        }
+    }
+
+    /// Whether the reader has the same rights as at the beginning.
+    fn may_read(&mut self) -> bool {
+        if self.looked.elapsed() < RIGHTS {
+            return true;
+        }
+        self.looked = Instant::now();
+        self.access.as_ref().is_none_or(|AccessCheck(hold)| hold())
+    }
+
+    /// The events of the next records, up to `newest`. A read and a write for each small record
+    /// would cost several times as much as the record itself.
+    async fn records(&mut self, newest: Sequence) -> Result<Bytes, ApiError> {
+        let from = self.next;
+        let behind = usize::try_from(newest.0 - from.0).unwrap_or(usize::MAX);
+        // A server that had no room for the events tries fewer.
+        let limit = std::mem::replace(&mut self.at_once, 1).min(behind.saturating_add(1));
+        let (events, records, next) = self.read(from, limit).await?;
+        if next <= from {
+            return Err(ApiError::internal(format!("record {from} is missing")));
+        }
+        let mut charge = self.api.responding.charge(self.slot.caller);
+        if !charge.grow(events.len()) {
+            return Err(ApiError::overloaded("too much is held for readers"));
+        }
+        self.next = next;
+        // One small record says little of the next ones.
+        let fill = PIECE * records / events.len();
+        self.at_once = fill.min(2 * limit).clamp(1, PAGE as usize);
+        Ok(charge.hold(events))
+    }
+
+    /// Returns the events of some records, their number, and the sequence after them.
+    async fn read(
+        &self,
+        from: Sequence,
+        limit: usize,
+    ) -> Result<(Vec<u8>, usize, Sequence), ApiError> {
+        let failed = |error: io::Error| ApiError::internal(format!("the record: {error}"));
+        let Some(form) = self.form else {
+            let mut page = self.api.ledger.records(from, limit, self.topic.clone()).await?;
+            narrow(&mut page, self.topics.as_ref(), self.topic.as_ref());
+            return Ok((
+                events_of(&page).map_err(failed)?,
+                page.records.len(),
+                Sequence(page.next),
+            ));
+        };
+
+        let (records, mut events) =
+            (self.api.ledger.binary_records(from, limit).await?, Vec::new());
+        for record in &records {
+            form.write_event(record, &mut events).map_err(failed)?;
+        }
+        Ok((events, records.len(), Sequence(from.0 + records.len() as u64)))
+    }
+
+    /// The last event. It has no id, because it is no record.
+    fn end(&mut self, why: &str) -> Bytes {
+        self.ended = true;
+        let data = serde_json::json!({ "reason": why, "from": self.next.0 });
+        Bytes::from(format!("event: end\ndata: {data}\n\n"))
+    }
+}

@@ -1,0 +1,259 @@
+//! Refusals as problem documents (RFC 9457): `type`, `title`, `status` and `detail`, and our
+//! `code`, `field` and `fix`.
+//!
+//! Every response that is not a success is a problem document, on every path of every port. `code`
+//! is a fixed word for programs, and `fix` says what to do.
+
+use axum::{
+    body::Body,
+    http::{HeaderName, HeaderValue, StatusCode, header},
+    response::{IntoResponse, Response},
+};
+use cretoai_client::{ResumePoint, api::Problem};
+use cretoai_types::{Hash, Sequence};
+use serde::Serialize;
+use serde_json::{Map, Value, json};
+
+const ASK_ELSEWHERE: &str =
+    "check the id; for an older payload, ask a server that holds older records";
+
+/// An answer that is not a success.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ApiError {
+    status: StatusCode,
+    code: &'static str,
+    field: Option<&'static str>,
+    detail: String,
+    fix: Option<String>,
+    position: Option<u16>,
+    /// The extension members of the problem document.
+    members: Option<Box<Map<String, Value>>>,
+    headers: Vec<(HeaderName, HeaderValue)>,
+}
+
+impl ApiError {
+    /// An error with a fixed word and a sentence.
+    pub fn new(status: StatusCode, code: &'static str, detail: impl Into<String>) -> Self {
+        let (detail, fix, headers) = (detail.into(), None, Vec::new());
+        Self { status, code, field: None, detail, fix, position: None, members: None, headers }
+    }
+
+    /// The status of the response.
+    #[must_use]
+    pub const fn status(&self) -> StatusCode {
+        self.status
+    }
+
+    /// The stable word for programs.
+    #[must_use]
+    pub const fn code(&self) -> &'static str {
+        self.code
+    }
+
+    /// Whether the request reaches before the oldest record.
+    #[must_use]
+    pub fn is_before_first(&self) -> bool {
+        matches!(self.code, "pruned" | "records_expired")
+    }
+
+    /// Turns a temporary failure into 503 with `Retry-After`, which all log shippers retry.
+    #[must_use]
+    pub fn retryable(mut self) -> Self {
+        if !self.status.is_server_error() && !matches!(self.status.as_u16(), 408 | 429) {
+            return self;
+        }
+        self.status = StatusCode::SERVICE_UNAVAILABLE;
+        let has_delay = self.headers.iter().any(|(name, _)| *name == header::RETRY_AFTER);
+        if has_delay { self } else { self.retry_after_ms(1_000) }
+    }
+
+    /// Says what to do, as an imperative.
+    #[must_use]
+    pub fn fix(mut self, fix: impl Into<String>) -> Self {
+        self.fix = Some(fix.into());
+        self
+    }
+
+    /// Names the header, parameter or field that is wrong.
+    #[must_use]
+    pub const fn field(mut self, field: &'static str) -> Self {
+        self.field = Some(field);
+        self
+    }
+
+    /// Names the number of characters before the mistake in a query.
+    pub(crate) fn at_position(mut self, position: usize) -> Self {
+        self.position = position.try_into().ok();
+        self
+    }
+
+    /// Names the place at which a reader resumes after a restore.
+    pub(crate) fn resume_at(self, resume: &ResumePoint) -> Self {
+        self.member("resume", json!(resume))
+    }
+
+    /// Adds a member to the problem document.
+    pub(crate) fn member(mut self, name: &str, value: Value) -> Self {
+        self.members.get_or_insert_default().insert(name.to_owned(), value);
+        self
+    }
+
+    /// Says when to try again, in whole seconds, at least 1. It replaces an earlier time.
+    #[must_use]
+    pub fn retry_after_ms(mut self, ms: u64) -> Self {
+        self.headers.retain(|(name, _)| *name != header::RETRY_AFTER);
+        self.header(header::RETRY_AFTER, HeaderValue::from(ms.div_ceil(1000).max(1)))
+    }
+
+    /// Adds a header.
+    #[must_use]
+    pub fn header(mut self, name: HeaderName, value: HeaderValue) -> Self {
+        self.headers.push((name, value));
+        self
+    }
+
+    /// There is nothing at this path.
+    pub fn no_such_path(paths: &str) -> Self {
+        Self::new(StatusCode::NOT_FOUND, "no_such_path", "there is nothing at this path")
+            .field("path")
+            .fix(format!("use what this port serves: {paths}"))
+    }
+
+    /// The path is right and the method is not.
+    pub fn wrong_method(paths: &str) -> Self {
+        Self::new(
+            StatusCode::METHOD_NOT_ALLOWED,
+            "wrong_method",
+            "this path does not support this method",
+        )
+        .field("method")
+        .fix(format!("use one of the methods in the Allow header; this port serves {paths}"))
+    }
+
+    /// The server itself failed.
+    pub fn internal(detail: impl Into<String>) -> Self {
+        Self::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", detail)
+            .fix("ask another server, and read this one's log")
+    }
+
+    /// The server has as much to do for its callers as it may.
+    pub fn overloaded(what: &str) -> Self {
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, "overloaded", what)
+            .fix("send the request again after Retry-After, or to another server")
+            .retry_after_ms(1_000)
+    }
+
+    /// The server serves nobody now.
+    pub fn not_ready(why: &str) -> Self {
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, "not_ready", why)
+            .fix("try another server, or this one after Retry-After")
+            .retry_after_ms(1_000)
+    }
+
+    /// The server may lack a record that would change the response.
+    #[must_use]
+    pub fn not_current() -> Self {
+        let detail = "this server is behind, or cannot tell because it reaches no quorum, so it may \
+                      lack recent events and erasure orders";
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, "not_current", detail)
+            .fix("retry, ask another server, or accept an older result with stale=true (--stale)")
+            .retry_after_ms(1_000)
+    }
+
+    /// The server's disk has too little free space for payloads.
+    pub fn no_space(detail: impl Into<String>) -> Self {
+        Self::new(StatusCode::INSUFFICIENT_STORAGE, "no_space", detail)
+            .fix("send the payload to another server, or enlarge the volume")
+    }
+
+    /// The server has reached its limit of pending payloads.
+    pub fn full(detail: &str, retry_after_ms: u64) -> Self {
+        Self::new(StatusCode::TOO_MANY_REQUESTS, "full", detail)
+            .fix("send this one again after Retry-After, or to another server")
+            .retry_after_ms(retry_after_ms)
+    }
+
+    /// The payload is unknown.
+    pub fn unknown_payload(id: &Hash) -> Self {
+        let detail = format!("this server has no payload {id}, neither ordered nor pending");
+        Self::new(StatusCode::NOT_FOUND, "unknown_payload", detail)
+            .field("id")
+            .fix("check the id, or ask the server that accepted the submission, or retry later")
+            .retry_after_ms(1_000)
+    }
+
+    /// Says that the answer may lie in records that this server does not keep.
+    #[must_use]
+    pub fn possibly_pruned(mut self, first: Sequence) -> Self {
+        self.detail = format!("{}; records before {first} are pruned here", self.detail);
+        self.fix(ASK_ELSEWHERE)
+    }
+
+    /// Says that this server joined a restored chain, and never had its first records.
+    pub(crate) fn without_chain_start(mut self, first: Sequence) -> Self {
+        self.detail = format!(
+            "{}; it does not hold the start of the chain, so the payload may be in a record before \
+             {first}",
+            self.detail
+        );
+        self.fix(ASK_ELSEWHERE)
+    }
+
+    /// The record is older than all that this server keeps.
+    pub fn pruned(field: &'static str, first: Sequence) -> Self {
+        let detail = format!("records before {first} are pruned here");
+        Self::new(StatusCode::NOT_FOUND, "pruned", detail)
+            .field(field)
+            .fix(format!("start at {first}, or ask a server that keeps older records"))
+    }
+
+    /// The server has not executed the last record that a cursor names.
+    pub fn unknown_record(sequence: Sequence) -> Self {
+        let detail = format!("this server does not have record {sequence} yet");
+        Self::new(StatusCode::NOT_FOUND, "unknown_record", detail)
+            .field("cursor")
+            .fix("ask again after Retry-After, or ask another server")
+            .retry_after_ms(1_000)
+    }
+
+    /// Nothing proves the place of a payload yet.
+    pub fn receipt_not_ready(id: &Hash) -> Self {
+        let detail = format!(
+            "payload {id} was ordered, but its receipt does not exist until the next decision"
+        );
+        Self::new(StatusCode::NOT_FOUND, "receipt_not_ready", detail)
+            .field("id")
+            .fix("ask again after Retry-After")
+            .retry_after_ms(1_000)
+    }
+}
+
+impl From<&ApiError> for Problem {
+    fn from(error: &ApiError) -> Self {
+        let (detail, fix) = (error.detail.clone(), error.fix.clone());
+        Self::new(error.status.as_u16(), error.code, error.field.map(Into::into), detail, fix)
+    }
+}
+
+impl IntoResponse for ApiError {
+    fn into_response(self) -> Response {
+        #[derive(Serialize)]
+        struct Document {
+            #[serde(flatten)]
+            problem: Problem,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            position: Option<u16>,
+            #[serde(flatten)]
+            members: Option<Box<Map<String, Value>>>,
+        }
+        let problem = Problem::from(&self);
+        let document = Document { problem, position: self.position, members: self.members };
+        let body = serde_json::to_vec(&document).unwrap_or_default();
+        let mut response = Response::new(Body::from(body));
+        *response.status_mut() = self.status;
+        let headers = response.headers_mut();
+        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(Problem::CONTENT_TYPE));
+        headers.extend(self.headers);
+        response
+    }
+}

@@ -1,0 +1,105 @@
+//! The host names of a port that only its own machine reaches.
+//!
+//! The rule: a page of a stranger reads nothing at such a port through the browser of its reader.
+//! The name of that page may lead to 127.0.0.1 once it is open, and the browser then takes this
+//! server for the page's own. Only the header `Host` tells them apart. A port that other machines
+//! reach may have any name, such as that of a Service.
+
+use crate::http::{error::ApiError, layer::Layered};
+use axum::{
+    extract::Request,
+    http::{HeaderMap, StatusCode, header, uri::Authority},
+    response::{IntoResponse, Response},
+};
+use futures::{
+    FutureExt,
+    future::{BoxFuture, ready},
+};
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+};
+
+/// The host names under which a port is served. The default are all names.
+#[derive(Clone, Debug, Default)]
+pub struct Hosts(Option<Arc<[String]>>);
+
+impl Hosts {
+    /// All names, unless the port listens at a loopback address. Then `localhost`, every address,
+    /// and the allowed names.
+    #[must_use]
+    pub fn of(listen: IpAddr, allowed: &[String]) -> Self {
+        Self(listen.to_canonical().is_loopback().then(|| allowed.into()))
+    }
+
+    /// The router's answer to a request, or the refusal of the host that it names.
+    pub fn handle(&self, router: &Layered, request: Request) -> BoxFuture<'static, Response> {
+        match self.check(request.headers()) {
+            Ok(()) => router.handle(request),
+            Err(error) => ready(error.into_response()).boxed(),
+        }
+    }
+
+    fn check(&self, headers: &HeaderMap) -> Result<(), ApiError> {
+        let Some((allowed, host)) = self.0.as_ref().zip(headers.get(header::HOST)) else {
+            return Ok(());
+        };
+        if host.to_str().is_ok_and(|host| host.parse::<SocketAddr>().is_ok()) {
+            return Ok(());
+        }
+        let host = String::from_utf8_lossy(host.as_bytes()).to_ascii_lowercase();
+        let authority = host.parse::<Authority>().ok();
+        let name = authority.as_ref().map_or(host.as_str(), Authority::host);
+        let address = name.trim_start_matches('[').trim_end_matches(']');
+        if address.parse::<IpAddr>().is_ok()
+            || name == "localhost"
+            || name.ends_with(".localhost")
+            || allowed.iter().any(|allowed| allowed.eq_ignore_ascii_case(name))
+        {
+            return Ok(());
+        }
+        let name: String = name.chars().take(80).collect();
+        let detail = format!("Host {name:?} is not allowed on a loopback listener");
+        Err(ApiError::new(StatusCode::MISDIRECTED_REQUEST, "foreign_host", detail)
+            .field("Host")
+            .fix(format!(
+                "use the server's address, or start the server with --allowed-host {name}"
+            )))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use axum::http::HeaderValue;
+    use std::net::{Ipv4Addr, Ipv6Addr};
+
+    #[test]
+    fn a_port_of_this_machine_alone_is_served_under_no_foreign_name() {
+        let allowed = ["Ledger.example".to_owned()];
+        let takes = |listen: IpAddr, host: &'static str| {
+            let headers = HeaderMap::from_iter([(header::HOST, HeaderValue::from_static(host))]);
+            Hosts::of(listen, &allowed).check(&headers).is_ok()
+        };
+        let mapped = Ipv4Addr::LOCALHOST.to_ipv6_mapped();
+        let local: [IpAddr; 3] =
+            [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into(), mapped.into()];
+        for own in local {
+            for host in [
+                "localhost:8080",
+                "LOCALHOST",
+                "a.localhost:1",
+                "127.0.0.1:8080",
+                "[::1]:8080",
+                "ledger.example",
+            ] {
+                assert!(takes(own, host), "{host} at {own}");
+            }
+            for host in ["rebound.example:8080", "localhost.example", "127.0.0.1.example", "a b"] {
+                assert!(!takes(own, host), "{host} at {own}");
+            }
+        }
+        assert!(takes(Ipv4Addr::UNSPECIFIED.into(), "prod-api.apps.svc:8080"));
+        assert!(Hosts::of(mapped.into(), &[]).check(&HeaderMap::new()).is_ok(), "HTTP/1.0");
+    }
+}

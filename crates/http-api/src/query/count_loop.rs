@@ -1,0 +1,201 @@
+//! The loop that adds up the pages of a count for one response.
+
+use crate::{
+    http::error::ApiError,
+    query::page_budget::{FIRST_BUDGET, PageSizer, scaled},
+};
+use cretoai_entry::{Counts, Groups, IMPORT_ACTION};
+use cretoai_search::{Field, Goal, Grouping, Scan, Scanned, Search, footprint};
+use std::time::Duration;
+
+/// A count starts no further page after this time, or with so many intervals or bytes of values.
+const COUNT_TIME: Duration = Duration::from_millis(2_500);
+const MAX_INTERVALS: usize = 10_000;
+const MAX_VALUE_BYTES: usize = 12 << 20;
+/// A response ends with so many groups instead of dropping any. The rare ones matter most to somebody
+/// who looks for dormant accounts.
+const ENDING_GROUPS: usize = Groups::MAX_ROWS / 4;
+
+/// Makes a record the last one that a search reaches, in its order.
+const fn end_at(search: &mut Search, sequence: u64) {
+    *(if search.descending { &mut search.from } else { &mut search.to }) = sequence;
+}
+
+/// The scan whose counts [`untimed_events`] reads.
+pub(crate) fn untimed_scan(search: Search, budget: u64) -> Scan {
+    let goal = Goal::Counts(Grouping { by: vec![Field::Action], ..Grouping::default() });
+    Scan { search, goal, budget }
+}
+
+/// The entry of an imported file names no time either, but it is no event of the log.
+pub(crate) fn untimed_events(counts: &Counts) -> u64 {
+    let mut actions = counts.fields.iter().flat_map(|field| &field.values);
+    let files = actions.find(|one| one.value == IMPORT_ACTION).map_or(0, |one| one.count);
+    counts.total.saturating_sub(files)
+}
+
+/// Counts one page, and the matches of `untimed` in exactly the same records.
+async fn scan_with_untimed<F: Future<Output = Result<Scanned, ApiError>>>(
+    fetch: &impl Fn(Scan) -> F,
+    scan: &Scan,
+    untimed: &Search,
+) -> Result<Scanned, ApiError> {
+    let mut scan = scan.clone();
+    let mut left_out =
+        untimed_scan(Search { cursor: scan.search.cursor, ..untimed.clone() }, scan.budget);
+    // The budget may end the two pages at different records. The longer is then counted again.
+    let mut next = None;
+    let (mut page, left_out) = loop {
+        let other = fetch(left_out.clone()).await?;
+        next = other.next.or(next);
+        if let Some(cursor) = next {
+            end_at(&mut scan.search, cursor.sequence);
+        }
+        let page = fetch(scan.clone()).await?;
+        match page.next.filter(|cursor| cursor.sequence != scan.search.last()) {
+            Some(cursor) => {
+                next = Some(cursor);
+                end_at(&mut left_out.search, cursor.sequence);
+            }
+            None => break (page, other.counts),
+        }
+    };
+    page.counts.missing_event_time = untimed_events(&left_out);
+    Ok(Scanned { next, ..page })
+}
+
+fn group_rows(counts: &Counts) -> usize {
+    counts.groups.as_ref().map_or(0, |groups| groups.rows.len())
+}
+
+/// Counts to the end of the range, or for a few seconds. The matches of `untimed` become
+/// [`Counts::missing_event_time`].
+pub(crate) async fn scan_counts<F: Future<Output = Result<Scanned, ApiError>>>(
+    fetch: &impl Fn(Scan) -> F,
+    search: &Search,
+    grouping: &Grouping,
+    untimed: Option<&Search>,
+) -> Result<Scanned, ApiError> {
+    let goal = Goal::Counts(grouping.clone());
+    let mut scan = Scan { search: search.clone(), goal, budget: scaled(FIRST_BUDGET, search) };
+    let (mut sizer, mut sum) = (PageSizer::new(search), Scanned::default());
+    sum.counts = grouping.zero();
+    let started = sizer.started;
+    let count = |scan| async move {
+        match untimed {
+            Some(untimed) => scan_with_untimed(fetch, &scan, untimed).await,
+            None => fetch(scan).await,
+        }
+    };
+    loop {
+        let Some(page) = sizer.fetch(&mut scan, count).await? else {
+            if started.elapsed() >= COUNT_TIME {
+                return Ok(sum);
+            }
+            continue;
+        };
+        // The client asks for this page again, so that no group is dropped.
+        let rows = group_rows(&sum.counts) + group_rows(&page.counts);
+        if sum.next.is_some() && rows > Groups::MAX_ROWS {
+            return Ok(sum);
+        }
+        sum.is_other_revision |= page.is_other_revision;
+        sum.counts.add(page.counts);
+        (sum.next, sum.unreadable) = (page.next, sum.unreadable.or(page.unreadable));
+        let is_over = sum.counts.histogram.len() >= MAX_INTERVALS;
+        if sum.next.is_none() || is_over || started.elapsed() >= COUNT_TIME {
+            return Ok(sum);
+        }
+        let values = sum.counts.fields.iter().flat_map(|field| &field.values);
+        let groups = sum.counts.groups.as_ref().map_or(&[][..], |groups| &groups.rows);
+        let of_groups = groups.iter().flat_map(|group| group.values.iter().flatten());
+        let texts = values.map(|one| &one.value).chain(of_groups);
+        if groups.len() >= ENDING_GROUPS
+            || sum.counts.fields.iter().any(|field| field.values.len() >= Counts::MAX_TOP)
+            || texts.map(|text| footprint(text)).sum::<usize>() >= MAX_VALUE_BYTES
+        {
+            return Ok(sum);
+        }
+        scan.search.cursor = sum.next;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use crate::query::page_budget::{MAX_BUDGET, simulated::Node};
+    use cretoai_entry::{Cursor, FieldCounts, ValueCount};
+    use std::cell::Cell;
+    use tokio::time::Instant;
+
+    impl Node {
+        /// Counts all records as a client does. Returns the counts and the number of pages.
+        async fn count(&self, descending: bool, has_period: bool) -> (Counts, usize) {
+            let mut search = Search { from: 1, to: self.records, descending, ..Search::default() };
+            let (mut sum, pages) = (Counts::default(), Cell::new(0));
+            let fetch = |scan| {
+                pages.update(|pages| pages + 1);
+                self.page(scan)
+            };
+            loop {
+                let (started, untimed) = (Instant::now(), has_period.then_some(&search));
+                let part =
+                    scan_counts(&fetch, &search, &Grouping::default(), untimed).await.unwrap();
+                assert!(started.elapsed() < Duration::from_secs(4), "released clients give up");
+                sum.add(part.counts);
+                search.cursor = part.next;
+                if part.next.is_none() {
+                    assert_eq!(sum.total, self.entries());
+                    return (sum, pages.get());
+                }
+            }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn response_ends_instead_of_dropping_values() {
+        // Each record has 4,000 actors of its own, and fills a page.
+        let fetch = async |scan: Scan| {
+            let sequence = scan.search.cursor.map_or(1, |cursor| cursor.sequence + 1);
+            let actor = |index| ValueCount { value: format!("{sequence}-{index}"), count: 1 };
+            let mut field = FieldCounts::default();
+            field.values = (0..4_000).map(actor).collect();
+            let mut page = Scanned::default();
+            page.counts.total = 4_000;
+            page.counts.fields = vec![field];
+            page.next = (sequence < 6).then_some(Cursor { sequence, index: 3_999 });
+            Ok(page)
+        };
+        let search = Search { from: 1, to: 6, ..Search::default() };
+        let grouping = Grouping { by: vec![Field::Actor], ..Grouping::default() };
+
+        let part = scan_counts(&fetch, &search, &grouping, None).await.unwrap();
+
+        assert_eq!(part.counts.fields[0].values.len(), 12_000);
+        assert_eq!(part.next.map(|cursor| cursor.sequence), Some(3));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn year_in_columns_takes_few_pages() {
+        let (_, pages) = Node::YEAR.count(true, false).await;
+        assert!(pages < 200, "{pages} pages");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn large_page_that_is_refused_or_slow_is_repeated_with_a_smaller_budget() {
+        Node { records: 50_000, max_budget: MAX_BUDGET, ..Node::YEAR }.count(false, false).await;
+        let nanoseconds = |sequence| if sequence < 20_000 { 2_000 } else { 10 };
+        Node { records: 100_000, nanoseconds, ..Node::YEAR }.count(true, false).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn untimed_events_are_counted_in_the_same_records_in_either_order() {
+        for descending in [false, true] {
+            let node = Node { records: 1_000, max_records: 70, ..Node::YEAR };
+            let (counts, _) = node.count(descending, true).await;
+            assert_eq!(counts.missing_event_time, counts.total);
+        }
+    }
+}

@@ -1,0 +1,217 @@
+//! A stream of entries with their bytes: a search that repeats as the chain grows.
+
+use crate::{
+    backend::{
+        context::{Api, SharedState, caller_of},
+        extensions::AccessCheck,
+        grant::TopicGrant,
+        openapi::ErrorResponse,
+        streams::StreamSlot,
+    },
+    http::{error::ApiError, history::ends_stream, notices::joined},
+    query::{
+        advice::{forbidden_topics, query_advice},
+        filter::{Filter, cursor},
+        matches::{Matches, OLDER_WARNING},
+    },
+};
+use axum::{
+    Extension,
+    body::{Body, Bytes},
+    http::{HeaderMap, HeaderName, StatusCode, Uri, header},
+    response::{IntoResponse, Response},
+};
+use cretoai_entry::Cursor;
+use cretoai_search::Search;
+use cretoai_serve::Caller;
+use cretoai_types::Sequence;
+use futures::{StreamExt, stream};
+use std::{convert::Infallible, sync::Arc, time::Duration};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, timeout},
+};
+use utoipa_axum::{router::OpenApiRouter, routes};
+
+/// A stream ends before its connection is closed for its age.
+const MAX_AGE: Duration = Duration::from_secs(540);
+/// How often an idle stream sends its position and checks the reader's rights.
+const HEARTBEAT: Duration = Duration::from_secs(5);
+/// The pause before a search that may find little, so that a busy chain costs few of them.
+const PAUSE: Duration = Duration::from_millis(50);
+
+pub(crate) fn router() -> OpenApiRouter<Arc<SharedState>> {
+    OpenApiRouter::new().routes(routes!(follow_entries))
+}
+
+/// Follows entries: server-sent events, one for each entry, in order.
+///
+/// An event `entry` has an `EntryView` as its data and a cursor as its id, so a client that
+/// reconnects with `Last-Event-ID` gets every entry once. Without `from` or a cursor, the stream
+/// begins with the next decision. An event `end` gives the reason why the server ends the stream.
+/// An event `unevaluated` has the `count` of events that exceeded a profile's budget or a bound.
+#[utoipa::path(
+    get,
+    path = "/v1/stream/entries",
+    tag = "entries",
+    params(
+        Filter,
+        ("Last-Event-ID" = Option<String>, Header, description = "Takes the place of `cursor`"),
+    ),
+    responses(
+        (status = 200, description = "The stream",
+            body = String, content_type = "text/event-stream"),
+        ErrorResponse<400>, ErrorResponse<404>, ErrorResponse<410>, ErrorResponse<503>,
+    )
+)]
+async fn follow_entries(
+    api: Api,
+    uri: Uri,
+    caller: Option<Extension<Caller>>,
+    topics: Option<Extension<TopicGrant>>,
+    access: Option<Extension<AccessCheck>>,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    let filter = Filter::parse(&uri, &mut [])?;
+    let echo = filter.echo()?;
+    let mut search = filter.search(topics.as_deref(), &api.rules())?;
+    if let Some(last) = headers.get("last-event-id") {
+        search.cursor = Some(cursor("Last-Event-ID", &String::from_utf8_lossy(last.as_bytes()))?);
+    }
+    let newest = api.ledger.newest()?;
+    let executed = newest.borrow().ok_or_else(|| ApiError::not_ready("this server is stopping"))?;
+    let mut position = match (search.cursor, search.from) {
+        (None, 0) => end_of(executed.0),
+        (None, from) => end_of(from - 1),
+        (Some(cursor), from) => cursor.max(end_of(from.saturating_sub(1))),
+    };
+    let first = api.ledger.first()?;
+    if position < end_of(first.0.saturating_sub(1)) {
+        return Err(api.ledger.pruned_error("from", first));
+    }
+    position = position.max(end_of(0));
+    let slot = api.streams.acquire(caller_of(caller));
+    let slot =
+        slot.ok_or_else(|| ApiError::overloaded("this server has reached its limit of streams"))?;
+    let access = access.map(|Extension(access)| access);
+    let deadline = Instant::now() + MAX_AGE;
+    let mut start = format!("id: {position}\n\n");
+    let warning = forbidden_topics(&search, topics.as_deref());
+    for text in [warning.as_slice(), query_advice(&search)].into_iter().filter_map(joined) {
+        start += &format!(": {}\n\n", text.replace(['\r', '\n'], " "));
+    }
+    let follower = Follower {
+        api: api.detached(),
+        search,
+        position,
+        newest,
+        access,
+        slot,
+        deadline,
+        has_warned: false,
+    };
+    let events = stream::unfold(Some(follower), |follower| async move {
+        let mut follower = follower?;
+        Some(match follower.next().await {
+            Ok(events) => (events, Some(follower)),
+            Err(reason) => {
+                let cursor = follower.position.to_string();
+                let data = serde_json::json!({ "reason": reason, "cursor": cursor });
+                (format!("event: end\ndata: {data}\n\n").into(), None)
+            }
+        })
+    });
+    let events = stream::iter([Bytes::from(start)]).chain(events);
+    let head = [
+        (header::CONTENT_TYPE, "text/event-stream"),
+        (HeaderName::from_static("x-accel-buffering"), "no"),
+    ];
+    Ok((head, echo, Body::from_stream(events.map(Ok::<_, Infallible>))).into_response())
+}
+
+/// The position after every payload of a record.
+const fn end_of(sequence: u64) -> Cursor {
+    Cursor { sequence, index: u32::MAX }
+}
+
+struct Follower {
+    api: Api,
+    search: Search,
+    /// Every match up to here has been sent.
+    position: Cursor,
+    newest: watch::Receiver<Option<Sequence>>,
+    access: Option<AccessCheck>,
+    slot: StreamSlot,
+    deadline: Instant,
+    /// Whether the stream has said that older nodes may match other entries.
+    has_warned: bool,
+}
+
+impl Follower {
+    /// The next events or a heartbeat, or the reason to end the stream.
+    async fn next(&mut self) -> Result<Bytes, &'static str> {
+        const STOPPING: &str = "this server is stopping";
+        if Instant::now() >= self.deadline {
+            return Err("a stream ends after nine minutes");
+        }
+        if self.slot.is_revoked() {
+            return Err("another client needs the place of this stream");
+        }
+        let heartbeat = Instant::now() + HEARTBEAT;
+        while let Some(left) = heartbeat.checked_duration_since(Instant::now()) {
+            let newest = self.newest.borrow_and_update().ok_or(STOPPING)?;
+            if self.access.as_ref().is_some_and(|AccessCheck(hold)| !hold()) {
+                return Err("the reader's rights have ended or changed");
+            }
+            // The client can then go on at another server, instead of waiting here in silence.
+            if self.api.ledger.is_catching_up() == Ok(true) {
+                return Err("this server is behind");
+            }
+            if self.position < end_of(newest.0) {
+                match self.read(newest).await {
+                    Ok(events) if events.is_empty() => {}
+                    Ok(events) => return Ok(events),
+                    Err(error) if ends_stream(&error) => return Err(error.code()),
+                    Err(error) if error.status() == StatusCode::SERVICE_UNAVAILABLE => {}
+                    Err(error) if error.code() == "pruned" => {
+                        return Err("the next record is pruned here");
+                    }
+                    Err(_) => return Err("this server cannot read the ledger"),
+                }
+            } else if let Ok(Err(_)) = timeout(left, self.newest.changed()).await {
+                return Err(STOPPING);
+            }
+            sleep(PAUSE).await;
+        }
+        Ok(format!("id: {}\n\n", self.position).into())
+    }
+
+    async fn read(&mut self, newest: Sequence) -> Result<Bytes, ApiError> {
+        let Cursor { sequence, index } = self.position;
+        self.search.from = sequence + u64::from(index == u32::MAX);
+        (self.search.to, self.search.cursor) = (newest.0, Some(self.position));
+        let Matches { found, is_other_version } = self.api.locate(&self.search).await?;
+        if let Some(sequence) = found.unreadable {
+            return Err(self.api.ledger.unreadable_error(sequence));
+        }
+        let mut events = String::new();
+        if is_other_version && !std::mem::replace(&mut self.has_warned, true) {
+            events += &format!(": {OLDER_WARNING}\n");
+        }
+        if found.unevaluated > 0 {
+            let data = serde_json::json!({ "count": found.unevaluated });
+            events += &format!("event: unevaluated\ndata: {data}\n\n");
+        }
+        for described in &self.api.describe(&self.search, found.entries).await? {
+            let data =
+                serde_json::to_string(described).map_err(|e| ApiError::internal(e.to_string()))?;
+            events += &format!("id: {}\nevent: entry\ndata: {data}\n\n", described.entry.cursor());
+        }
+        let mut charge = self.api.responding.charge(self.slot.caller);
+        if !charge.grow(events.len()) {
+            return Err(ApiError::overloaded("this server holds too many unread responses"));
+        }
+        self.position = found.next.unwrap_or(end_of(newest.0));
+        Ok(charge.hold(events))
+    }
+}

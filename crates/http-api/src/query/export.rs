@@ -1,0 +1,508 @@
+//! Exports: all matches of a search as one stream of JSON Lines or CSV.
+//!
+//! Invariant: an export that lacks a match does not end like a complete one. Its response is aborted.
+//! Load never causes that: an export reserves its memory before the response begins.
+
+use crate::{
+    backend::{
+        context::{Api, SharedState, caller_of},
+        extensions::AccessCheck,
+        grant::TopicGrant,
+        openapi::ErrorResponse,
+        parameters::{MAX_INTEGER, period, sequence},
+        streams::StreamSlot,
+    },
+    http::{cancel::end_with_caller, error::ApiError},
+    query::{
+        advice::{FirstPage, lacking_advice, omissions},
+        filter::{Filter, MAX_COLUMNS, bad, check_names},
+        large_line::LargeLine,
+        matches::{Described, OLDER_WARNING},
+        search::{MAX_LIMIT, Period, is_descending, retry_from_first},
+        timeline::{Position, SortedPage},
+    },
+};
+use axum::{
+    Extension,
+    body::{Body, Bytes},
+    http::{HeaderMap, HeaderName, StatusCode, Uri, header},
+    response::{IntoResponse, Response},
+};
+use cretoai_client::api::Problem;
+use cretoai_entry::{EntryDetails, ExportFrame};
+use cretoai_intake::FieldRule;
+use cretoai_search::{Fields, ListedEntry, Mapping, Search, Table, TableFormat, ViewBuffer};
+use cretoai_serve::{Caller, Charge};
+use futures::{StreamExt, TryStreamExt, future::join, stream};
+use std::{collections::VecDeque, io, iter, sync::Arc, time::Duration};
+use tokio::{
+    task::JoinHandle,
+    time::{Instant, sleep},
+};
+use utoipa::IntoParams;
+use utoipa_axum::{router::OpenApiRouter, routes};
+
+/// The memory that an export reserves for a chunk, which may end with a large part of a line.
+const RESERVED_BYTES: usize = 1 << 20;
+/// A chunk is sent once it has this size, so that it stays in the CPU's cache until it is written.
+const CHUNK_BYTES: usize = 120 << 10;
+/// The room for such a chunk and its last line, which then needs no reallocation.
+const BUFFER_BYTES: usize = 128 << 10;
+/// The most that a large event is charged, because the largest exceeds one caller's share.
+const LARGE_EVENT_BYTES: usize = 4 * RESERVED_BYTES;
+/// How often a page is requested again while the ledger is unavailable.
+const RETRIES: usize = 5;
+const BACKOFF: Duration = Duration::from_secs(1);
+
+pub(crate) fn router() -> OpenApiRouter<Arc<SharedState>> {
+    OpenApiRouter::new().routes(routes!(export_entries))
+}
+
+#[derive(Debug, Default, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Layout {
+    /// `asc` for the oldest first, the default; `desc` for the newest first.
+    #[param(pattern = "^(asc|desc)$")]
+    order: Option<String>,
+    /// `recordTime`, the default, or `eventTime`, with the events that name no time at the end.
+    #[param(pattern = "^(recordTime|eventTime)$")]
+    sort: Option<String>,
+    /// `jsonl`, the default; `csv`, which escapes formulas; `csv-excel`, which also cuts long cells;
+    /// or `csv-exact`.
+    #[param(pattern = "^(jsonl|csv|csv-excel|csv-exact)$")]
+    format: Option<String>,
+    /// A field, `id`, `cursor` or `event`. Repeat it for up to 64 columns.
+    #[param(value_type = Option<String>, min_length = 1, max_length = 512)]
+    column: Vec<String>,
+}
+
+/// Streams all entries that match, as JSON Lines or CSV.
+///
+/// A failure after the first page aborts the response. Continue with the `cursor` of the last line.
+#[utoipa::path(
+    get,
+    path = "/v1/export",
+    tag = "entries",
+    params(Filter, Period, Layout),
+    responses(
+        (status = 200, description = "The lines",
+            content((String = "application/x-ndjson"), (String = "text/csv")),
+            headers(("X-Creto-Complete" = bool,
+                description = "False if records of the period are pruned"),
+                ("X-Creto-Warning" = Option<String>,
+                description = "Why entries may be missing, percent-encoded"),
+                ("X-Creto-Warning-Codes" = Option<String>,
+                description = "The codes of that warning, separated by commas"),
+                ("X-Creto-Advice" = Option<String>,
+                description = "Why the query may not ask what was meant, percent-encoded"),
+                ("X-Creto-Advice-Codes" = Option<String>,
+                description = "The codes of that advice, separated by commas"))),
+        ErrorResponse<400>, ErrorResponse<404>, ErrorResponse<410>, ErrorResponse<500>, ErrorResponse<503>,
+    )
+)]
+async fn export_entries(
+    mut api: Api,
+    uri: Uri,
+    headers: HeaderMap,
+    caller: Option<Extension<Caller>>,
+    topics: Option<Extension<TopicGrant>>,
+    access: Option<Extension<AccessCheck>>,
+) -> Result<Response, ApiError> {
+    end_with_caller();
+    // Smaller steps would only repeat work here, unless a gateway waits for each page of its nodes.
+    api.is_unpaced = !api.ledger.prefers_scans();
+    let (mut range, mut layout) = (Period::default(), Layout::default());
+    let mut single = [
+        ("since", &mut range.since),
+        ("until", &mut range.until),
+        ("to", &mut range.to),
+        ("order", &mut layout.order),
+        ("sort", &mut layout.sort),
+        ("format", &mut layout.format),
+    ];
+    let mut filter = Filter::parse_with(&uri, &mut single, &mut [("column", &mut layout.column)])?;
+    let (started, position) = (Instant::now(), filter.position(layout.sort.as_deref())?);
+    let (now_ms, echo) = (filter.now_ms()?, filter.echo()?);
+    let mut search = filter.search(topics.as_deref(), &api.rules())?;
+    search.to = sequence("to", range.to.as_deref())?.map_or(MAX_INTEGER, |to| to.0);
+    (search.descending, search.limit) =
+        (is_descending(layout.order.as_deref())?, MAX_LIMIT as usize);
+    check_names("column", &layout.column, MAX_COLUMNS)?;
+    let name = layout.format.as_deref().unwrap_or("jsonl");
+    let format = name.parse().map_err(|fix| bad("format", name, "is unknown", fix))?;
+    let (rules, profiles) = api.mapping(&search);
+    let table = Arc::new(Table::new(format, &layout.column).with_profiles(profiles));
+    // Sorting by event time looks up the event at the cursor.
+    let is_in_record_order = matches!(position, Position::Recorded(_));
+    let of_values = table.listing_of_values(&search, &rules).filter(|_| is_in_record_order);
+    search.listing = of_values.unwrap_or_else(|| table.listing());
+    let is_framed = headers.get(header::ACCEPT).is_some_and(|own| own == ExportFrame::MEDIA_TYPE);
+    let ends = [("since", range.since.as_deref()), ("until", range.until.as_deref())];
+    let period = period(ends, now_ms)?;
+    let slot = api.streams.acquire(caller_of(caller));
+    let slot =
+        slot.ok_or_else(|| ApiError::overloaded("this server has reached its limit of streams"))?;
+    let mut reserved = api.exporting.charge(slot.caller);
+    if !reserved.grow(RESERVED_BYTES) {
+        return Err(ApiError::overloaded("this server has reached its limit of exports"));
+    }
+    let (mut first, (lacking, unrecognized), mut search, has_start) = retry_from_first(|| async {
+        let mut search = search.clone();
+        let has_start = api.resolve(&mut search, period).await?;
+        let is_first = position.is_start() && search.cursor.is_none();
+        let unrecognized = api.unrecognized_advice(&search, &[], is_first);
+        let lacking = join(api.lacking(&search, is_first), unrecognized);
+        let (first, lacking) = join(api.locate_sorted(&search, position.clone()), lacking).await;
+        Ok((first?, lacking, search, has_start))
+    })
+    .await?;
+    // An event that exceeds a bound of decoding gets a warning, because any sender can write one.
+    // What is still unevaluated without the bounds has exceeded a profile's budget, and fails.
+    let unevaluated = first.0.found.unevaluated;
+    // Without a filter on the event, the search must stay one that reads no events.
+    // The reader of frames goes on with pages instead, which count every such event.
+    let may_ignore_bounds = search.event.is_revised() && !is_framed;
+    if unevaluated > 0 {
+        search.event.ignores_bounds = may_ignore_bounds;
+        first = api.locate_sorted(&search, position.clone()).await?;
+    }
+    // Pruned records have their own header.
+    let (since_ms, is_empty) = (period[0], first.0.found.entries.is_empty());
+    let page = FirstPage {
+        grant: topics.as_deref(),
+        lacking: lacking.as_deref(),
+        unrecognized,
+        started,
+        since_ms,
+        has_from: false,
+        has_whole_period: true,
+        is_empty,
+        is_listing: false,
+        is_count: false,
+    };
+    let mut notices = omissions(None, unevaluated, first.0.is_other_version);
+    notices.warnings.extend(api.stale_warning());
+    notices.advice.extend(api.expiry_advice(has_start));
+    if position.is_start() {
+        api.explain(&search, page, &mut notices).await;
+        notices.advice.extend(lacking.iter().flatten().filter_map(lacking_advice));
+    }
+    let (header, access) = (Bytes::from(table.header()), access.map(|Extension(access)| access));
+    let (api, pending, large, next) = (api.detached(), VecDeque::new(), None, None);
+    let mut export = Export {
+        api,
+        search,
+        table,
+        access,
+        slot,
+        _reserved: reserved,
+        has_responded: false,
+        has_version_warning: first.0.is_other_version,
+        may_ignore_bounds,
+        has_unannounced_gap: false,
+        pending,
+        column: 0,
+        rules: None,
+        views: ViewBuffer::default(),
+        page_end: None,
+        large,
+        next,
+    };
+    export.take(first).await?;
+    // A failure in the first chunk still gets a status.
+    let start = if is_framed {
+        [None, export.frame().await?]
+    } else {
+        [Some(header), if export.pending.is_empty() { None } else { export.chunk().await? }]
+    };
+    export.has_responded = true;
+    let start = stream::iter(start.into_iter().flatten().map(Ok));
+    let chunks = stream::try_unfold(export, move |mut export| async move {
+        let chunk = if is_framed { export.next_frame().await } else { export.chunk().await };
+        Ok(chunk?.map(|chunk| (chunk, export)))
+    });
+    let chunks = chunks.map_err(|error: ApiError| {
+        tracing::warn!(?error, "an export was aborted");
+        io::Error::other(Problem::from(&error).detail)
+    });
+    let (content_type, disposition) = match format {
+        _ if is_framed => (ExportFrame::MEDIA_TYPE, "attachment"),
+        TableFormat::JsonLines => ("application/x-ndjson", "attachment; filename=entries.jsonl"),
+        _ => ("text/csv; charset=utf-8", "attachment; filename=entries.csv"),
+    };
+    let head = [
+        (header::CONTENT_TYPE, content_type),
+        (header::CONTENT_DISPOSITION, disposition),
+        (HeaderName::from_static("x-accel-buffering"), "no"),
+        (HeaderName::from_static("x-creto-complete"), if has_start { "true" } else { "false" }),
+    ];
+    Ok((head, echo, notices.headers(), Body::from_stream(start.chain(chunks))).into_response())
+}
+
+/// The request for the next page, which ends when the client leaves.
+struct Prefetch {
+    position: Position,
+    task: JoinHandle<Result<SortedPage, ApiError>>,
+}
+
+impl Prefetch {
+    fn start(api: &Api, search: &Search, position: Position) -> Self {
+        let (api, search) = (api.clone(), search.clone());
+        let start = position.clone();
+        let task = tokio::spawn(async move {
+            for _ in 0..RETRIES {
+                match api.locate_sorted(&search, start.clone()).await {
+                    Err(error) if error.status() == StatusCode::SERVICE_UNAVAILABLE => {
+                        sleep(BACKOFF).await;
+                    }
+                    page => return page,
+                }
+            }
+            api.locate_sorted(&search, start).await
+        });
+        Self { position, task }
+    }
+
+    async fn page(&mut self) -> Result<SortedPage, ApiError> {
+        (&mut self.task).await.map_err(|error| ApiError::internal(error.to_string()))?
+    }
+}
+
+impl Drop for Prefetch {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+struct Export {
+    api: Api,
+    search: Search,
+    table: Arc<Table>,
+    access: Option<AccessCheck>,
+    slot: StreamSlot,
+    _reserved: Charge,
+    has_responded: bool,
+    /// Whether the headers say that the rules of another release apply.
+    has_version_warning: bool,
+    /// Whether an event that exceeds a bound of decoding may be judged by what was read of it.
+    may_ignore_bounds: bool,
+    /// Whether such an event came too late for a warning in the headers.
+    has_unannounced_gap: bool,
+    /// The entries of the current page that have no line yet.
+    pending: VecDeque<(ListedEntry, EntryDetails)>,
+    /// The rules of topics, if the fields of those entries are still to be derived.
+    rules: Option<Arc<[FieldRule]>>,
+    views: ViewBuffer,
+    /// The cursor after the current page.
+    page_end: Option<String>,
+    /// The column with which the first one's line continues.
+    column: usize,
+    large: Option<LargeLine>,
+    next: Option<Prefetch>,
+}
+
+impl Export {
+    /// Makes a page the current one, and requests the next while this one is written.
+    async fn take(&mut self, (page, next): SortedPage) -> Result<(), ApiError> {
+        if let Some(sequence) = page.found.unreadable {
+            return Err(self.api.ledger.unreadable_error(sequence));
+        }
+        if page.is_other_version && !self.has_version_warning {
+            return Err(ApiError::not_ready(OLDER_WARNING));
+        }
+        if page.found.unevaluated > 0 {
+            let count = page.found.unevaluated;
+            let detail = format!("a source profile exceeded its budget on {count} events");
+            return Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", detail)
+                .field("profile")
+                .fix(
+                    "simplify the profile, or use GET /v1/entries, which leaves such events out",
+                ));
+        }
+        self.page_end = next.as_ref().map(Position::to_string);
+        self.next = next.map(|position| Prefetch::start(&self.api, &self.search, position));
+        // The runtime would otherwise start that task only after this thread's work.
+        tokio::task::yield_now().await;
+        let (entries, (rules, profiles)) = (page.found.entries, self.api.mapping(&self.search));
+        self.rules = self.table.has_derived_fields().then_some(rules);
+        let is_costly = !profiles.is_empty() || entries.iter().any(ListedEntry::is_in_parts);
+        if self.rules.take_if(|_| is_costly).is_some() {
+            // Each call has one budget for large events, and a binary page exceeds the limit.
+            let mut entries = entries.into_iter().peekable();
+            while entries.len() > 0 {
+                let with_values = iter::from_fn(|| entries.next_if(|one| one.values().is_some()));
+                self.pending.extend(with_values.map(|entry| (entry, EntryDetails::default())));
+
+                let with_events = iter::from_fn(|| entries.next_if(|one| one.values().is_none()));
+                let batch = with_events.take(self.search.limit).collect();
+                let described = self.api.describe(&self.search, batch).await?;
+                self.pending
+                    .extend(described.into_iter().map(|one| (one.entry.into(), one.details)));
+            }
+        } else {
+            self.pending.extend(entries.into_iter().map(|entry| (entry, EntryDetails::default())));
+        }
+        Ok(())
+    }
+
+    /// Waits for the next page. Returns false after the last.
+    async fn turn_page(&mut self) -> Result<bool, ApiError> {
+        let Some(mut next) = self.next.take() else { return Ok(false) };
+        let mut page = next.page().await?;
+
+        // The export goes on, so that no sender can keep the other matches from a reader.
+        let has_unevaluated = page.0.found.unevaluated > 0;
+        if has_unevaluated && self.may_ignore_bounds && !self.search.event.ignores_bounds {
+            self.search.event.ignores_bounds = true;
+            self.has_unannounced_gap = true;
+            page = Prefetch::start(&self.api, &self.search, next.position.clone()).page().await?;
+        }
+        self.take(page).await.map(|()| true)
+    }
+
+    /// Fails after the last line if the export may lack matches of which its headers say nothing.
+    async fn check_complete(has_unannounced_gap: bool) -> Result<(), ApiError> {
+        if !has_unannounced_gap {
+            return Ok(());
+        }
+        // The connection sends the lines in its buffer only while the body has none ready.
+        tokio::task::yield_now().await;
+        Err(ApiError::internal("events that may match were too costly to evaluate in full"))
+    }
+
+    fn check_admitted(&mut self) -> Result<(), ApiError> {
+        if self.slot.is_revoked() || self.access.as_ref().is_some_and(|AccessCheck(hold)| !hold()) {
+            return Err(ApiError::not_ready("the export has lost its place or its rights"));
+        }
+        Ok(())
+    }
+
+    /// Appends the next part of an entry's line. Returns whether that ends the line.
+    async fn write_part(
+        &mut self,
+        lines: &mut Vec<u8>,
+        entry: &ListedEntry,
+        details: &mut EntryDetails,
+    ) -> Result<bool, ApiError> {
+        // Columns may read much and write little.
+        tokio::task::consume_budget().await;
+        if let Some(values) = entry.values() {
+            let written = self.table.write_values(lines, values);
+            return written.map(|()| true).map_err(|error| ApiError::internal(error.to_string()));
+        }
+
+        let (view, event) = self.views.load(entry, self.table.has_entry());
+        if let Some(rules) = &self.rules {
+            let mapping = Mapping { rules, profiles: &[] };
+            *details = Fields::of_entry(view, event.as_deref(), mapping).assign_to(view);
+        }
+        let next = if self.table.runs_profiles(&view.topic) {
+            let (table, column) = (Arc::clone(&self.table), self.column);
+            let (view, details, event) = (view.clone(), details.clone(), event.map(Vec::from));
+            let write = move || {
+                let mut part = Vec::new();
+                (table.write_part(&mut part, &view, &details, event.as_deref(), column), part)
+            };
+            let (next, part) = self.api.evaluate(write).await?;
+            lines.extend(part);
+            next
+        } else {
+            self.table.write_part(lines, view, details, event.as_deref(), self.column)
+        };
+        let next = next.map_err(|error| ApiError::internal(error.to_string()))?;
+        self.column = next.unwrap_or(0);
+        Ok(next.is_none())
+    }
+
+    /// Whether the line of an entry needs its parts.
+    fn is_large(&self, entry: &ListedEntry) -> bool {
+        entry.is_in_parts() && self.table.reads_event()
+    }
+
+    /// Begins the line of an event in parts. It waits until the server has room for that. An event
+    /// that has lost a part gets a line without it.
+    async fn begin_large(&self, mut described: Described) -> Result<LargeLine, ApiError> {
+        let (entry, size) = (&described.entry, described.entry.size.unwrap_or(0));
+        let mut charge = self.api.responding.charge(self.slot.caller);
+        while !charge.grow(LARGE_EVENT_BYTES.min(size as usize)) {
+            if !self.has_responded {
+                return Err(ApiError::overloaded("this server holds too many unread responses"));
+            }
+            sleep(BACKOFF).await;
+        }
+        let event = self.api.read_parts(entry).await.map_err(|error| {
+            let cause = Problem::from(&error).detail;
+            ApiError::not_ready(&format!("a part of entry {} cannot be read: {cause}", entry.id))
+        })?;
+        described.details.incomplete = event.is_none();
+        Ok(LargeLine::start(Arc::clone(&self.table), described, event, charge))
+    }
+
+    /// The next lines, or `None` after the last.
+    async fn chunk(&mut self) -> Result<Option<Bytes>, ApiError> {
+        loop {
+            self.check_admitted()?;
+            if let Some(large) = &mut self.large {
+                match large.next().await? {
+                    None => self.large = None,
+                    piece => return Ok(piece),
+                }
+            }
+            if !self.pending.is_empty() {
+                break;
+            }
+            if !self.turn_page().await? {
+                return Self::check_complete(self.has_unannounced_gap).await.map(|()| None);
+            }
+        }
+        let mut lines = Vec::with_capacity(BUFFER_BYTES);
+        while lines.len() < CHUNK_BYTES
+            && let Some((entry, mut details)) = self.pending.pop_front()
+        {
+            if self.is_large(&entry) {
+                let described = Described { entry: entry.into(), details, columns: None };
+                self.large = Some(self.begin_large(described).await?);
+                break;
+            }
+            if !self.write_part(&mut lines, &entry, &mut details).await? {
+                self.pending.push_front((entry, details));
+            }
+        }
+        Ok(Some(lines.into()))
+    }
+
+    /// As [`Self::chunk`], in frames. An empty page has one too, which shows the progress.
+    async fn next_frame(&mut self) -> Result<Option<Bytes>, ApiError> {
+        if self.pending.is_empty() && !self.turn_page().await? {
+            return Ok(None);
+        }
+        self.frame().await
+    }
+
+    /// A frame with the next lines of the current page. A line of several parts ends the stream.
+    async fn frame(&mut self) -> Result<Option<Bytes>, ApiError> {
+        self.check_admitted()?;
+        let (mut frame, mut lines, mut last) =
+            (ExportFrame::default(), Vec::with_capacity(BUFFER_BYTES), None);
+        let mut is_cut_short = false;
+        while lines.len() < CHUNK_BYTES
+            && let Some((entry, mut details)) = self.pending.pop_front()
+        {
+            if self.is_large(&entry) || !self.write_part(&mut lines, &entry, &mut details).await? {
+                (self.pending, self.next, is_cut_short) = (VecDeque::new(), None, true);
+                break;
+            }
+            (frame.bytes, last) = (lines.len(), Some(entry.cursor()));
+            frame.entries += 1;
+            frame.without_fields += u64::from(details.unevaluated);
+        }
+        frame.next = match last {
+            _ if self.pending.is_empty() && !is_cut_short => self.page_end.take(),
+            Some(last) => Some(last.to_string()),
+            None => return Ok(None),
+        };
+        let head =
+            serde_json::to_vec(&frame).map_err(|error| ApiError::internal(error.to_string()))?;
+        Ok(Some([&head[..], b"\n", &lines[..frame.bytes]].concat().into()))
+    }
+}

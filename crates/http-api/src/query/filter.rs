@@ -1,0 +1,536 @@
+//! The filters in the query of a search or a stream.
+
+use crate::{
+    backend::{
+        context::unix_ms,
+        grant::TopicGrant,
+        parameters::{MAX_INTEGER, bad_query, number, period_in, readable_topic, sequence},
+    },
+    http::{error::ApiError, json::abridged},
+    query::unrecognized::optional_fields,
+};
+use axum::{
+    extract::Query,
+    http::{HeaderMap, StatusCode, Uri},
+};
+use cretoai_entry::{Cursor, clip_subject};
+use cretoai_intake::{Field, FieldRule, Rules, profile::Profile};
+use cretoai_search::{
+    Cancellation, EventFilter, FIELDS_VERSION, Listing, QueryClock, REVISION, Search, Syntax,
+};
+use cretoai_types::Topic;
+use cretoai_verify::time::parse_in;
+use jiff::tz::TimeZone;
+use std::{collections::BTreeSet, sync::Arc};
+use utoipa::IntoParams;
+
+/// The header by which a gateway says that it passes the number of unevaluated events on.
+pub const ACCEPT_UNEVALUATED: &str = "x-creto-accept-unevaluated";
+const DEFAULT_LIMIT: usize = 100;
+/// Each is evaluated for every entry of a scan.
+const MAX_FIELD_FILTERS: usize = 16;
+pub(crate) const MAX_COLUMNS: usize = 64;
+const MAX_NAME_BYTES: usize = 512;
+
+/// The parameters that a search and a stream share.
+#[derive(Debug, Default, IntoParams)]
+#[into_params(parameter_in = Query, rename_all = "camelCase")]
+pub(crate) struct Filter {
+    /// Only this topic. Repeat it for several. The default is every topic that the caller may read.
+    #[param(value_type = Option<String>, min_length = 1, max_length = 64)]
+    topic: Vec<String>,
+    /// Also every topic whose name starts with this. May be repeated.
+    #[param(value_type = Option<String>, min_length = 1, max_length = 64)]
+    topic_prefix: Vec<String>,
+    /// Leaves this topic out. May be repeated.
+    #[param(value_type = Option<String>, min_length = 1, max_length = 64)]
+    exclude_topic: Vec<String>,
+    /// A query, such as `actor:alice AND NOT result:success`. A refusal has the `position` of the
+    /// mistake.
+    #[param(example = "actor:alice AND NOT result:success", max_length = 28_000)]
+    q: Option<String>,
+    /// `kql` reads `q` as Kibana does. `lucene` is the default, but without advice where KQL
+    /// differs. The response has the syntax in the header `X-Creto-Syntax`.
+    #[param(pattern = "^(kql|lucene)$")]
+    syntax: Option<String>,
+    /// The clock for relative times, Unix milliseconds. The default is the server's.
+    #[param(value_type = Option<u64>)]
+    now: Option<String>,
+    /// Only this subject.
+    subject: Option<String>,
+    /// With `subject` or `subjectPrefix`: also other events of that Kubernetes object, and each
+    /// `deletecollection` of its collection.
+    #[param(value_type = Option<bool>)]
+    related: Option<String>,
+    /// Only subjects that start with this.
+    subject_prefix: Option<String>,
+    /// Only this actor, by any of its identifiers.
+    actor: Option<String>,
+    /// Only this action.
+    action: Option<String>,
+    /// Only this outcome.
+    outcome: Option<String>,
+    /// Only this normalized outcome.
+    #[param(pattern = "^(success|failure|denied)$")]
+    result: Option<String>,
+    /// Only events that acted on this.
+    target: Option<String>,
+    /// Only events from this address, or from this network in CIDR notation.
+    address: Option<String>,
+    /// Only events that name this time or a later one.
+    event_since: Option<String>,
+    /// Only events that name an earlier time.
+    event_until: Option<String>,
+    /// `PATH=VALUE`: only events with this value at a dotted path or JSON Pointer. May be repeated.
+    #[param(value_type = Option<String>)]
+    field: Vec<String>,
+    /// Only events that contain this text, in any case.
+    contains: Option<String>,
+    /// Lets the `contains` terms of `q` also read the subject, the content type and the attributes,
+    /// and returns only the entries that `q` misses otherwise.
+    #[param(value_type = Option<bool>)]
+    envelope_only: Option<String>,
+    /// A field that entries may lack without the advice `unrecognized_entries`. May be repeated.
+    #[param(value_type = Option<String>)]
+    optional: Vec<String>,
+    /// `TOPIC=FIELD:/PATH`: where a topic has the actor, action, outcome or time that is filtered
+    /// by. It replaces the server's rule. May be repeated.
+    #[param(value_type = Option<String>)]
+    rule: Vec<String>,
+    /// A source profile in JSON for the filtered fields, before the server's own. May be repeated.
+    #[param(value_type = Option<String>)]
+    profile: Vec<String>,
+    /// Refuses the search unless the server's shipped profiles have this version.
+    #[param(value_type = Option<u8>)]
+    fields_version: Option<String>,
+    /// Refuses the search unless the server has at least these corrections of profiles and queries.
+    #[param(value_type = Option<u8>)]
+    revision: Option<String>,
+    /// Only this sender.
+    sender: Option<String>,
+    /// Only events with this SHA-256, or with this HMAC in a topic that stores digests only.
+    #[param(pattern = "^[0-9a-fA-F]{64}$")]
+    sha256: Option<String>,
+    /// The first sequence.
+    #[param(value_type = Option<u64>, minimum = 1)]
+    from: Option<String>,
+    /// Continues after this position: the `next` of a page, or `SEQUENCE-INDEX` of an entry.
+    #[param(pattern = "^([0-9]{1,18}-[0-9]{1,10}|[tu][0-9_-]*)$")]
+    pub(crate) cursor: Option<String>,
+    /// Servers set it among themselves, for [`EventFilter::ignores_bounds`].
+    #[param(ignore)]
+    ignore_bounds: Option<String>,
+    /// The zone of the dates that name none. A count takes it from `timeZone`, and passes it on.
+    #[param(ignore)]
+    pub(crate) date_zone: Option<String>,
+    /// Whether a count or a query may need any rule and any profile.
+    #[param(ignore)]
+    pub(crate) is_for_scan: bool,
+}
+
+pub(crate) fn bad(field: &'static str, value: &str, why: &str, fix: &str) -> ApiError {
+    let detail = format!("{field}={:?} {why}", abridged(value));
+    ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", detail).field(field).fix(fix)
+}
+
+/// Reads a parameter that names a time zone.
+pub(crate) fn time_zone(parameter: &'static str, name: &str) -> Result<TimeZone, ApiError> {
+    // A query turns the unescaped plus sign of an offset into a space.
+    let restored = name.strip_prefix(' ').map(|digits| format!("+{digits}"));
+    cretoai_args::zone::parse(restored.as_deref().unwrap_or(name)).map_err(|_| {
+        bad(parameter, name, "is no time zone", "send one such as Europe/Berlin, UTC or %2B05:30")
+    })
+}
+
+pub(crate) fn boolean(name: &'static str, text: Option<&str>) -> Result<bool, ApiError> {
+    let text = text.unwrap_or("false");
+    text.parse().map_err(|_| bad(name, text, "is not a boolean", "send true or false"))
+}
+
+pub(crate) fn check_names(
+    parameter: &'static str,
+    names: &[String],
+    most: usize,
+) -> Result<(), ApiError> {
+    if let Some(name) = names.get(most) {
+        return Err(bad(parameter, name, "is one too many", &format!("send at most {most}")));
+    }
+    match names.iter().find(|name| name.is_empty() || name.len() > MAX_NAME_BYTES) {
+        Some(name) => {
+            Err(bad(parameter, name, "is no field", "send one such as actor or user.name"))
+        }
+        None => Ok(()),
+    }
+}
+
+pub(crate) fn cursor(field: &'static str, text: &str) -> Result<Cursor, ApiError> {
+    let fix = "send the cursor as the server returned it";
+    let cursor: Cursor = text.parse().map_err(|why| bad(field, text, why, fix))?;
+    if cursor.sequence > MAX_INTEGER {
+        Err(bad(field, text, "is too large", fix))
+    } else {
+        Ok(cursor)
+    }
+}
+
+impl Filter {
+    /// Reads a query. An unknown parameter is an error: a dropped filter changes the result.
+    pub(crate) fn parse(
+        uri: &Uri,
+        others: &mut [(&str, &mut Option<String>)],
+    ) -> Result<Self, ApiError> {
+        Self::parse_with(uri, others, &mut [])
+    }
+
+    /// As [`Self::parse`], with further parameters that may be repeated.
+    pub(crate) fn parse_with(
+        uri: &Uri,
+        others: &mut [(&str, &mut Option<String>)],
+        repeated: &mut [(&str, &mut Vec<String>)],
+    ) -> Result<Self, ApiError> {
+        let Query(pairs) = Query::<Vec<(String, String)>>::try_from_uri(uri).map_err(bad_query)?;
+        let mut filter = Self::default();
+        // The layer around the router has checked the chain of the position.
+        for (name, value) in pairs.into_iter().filter(|(name, _)| name != "chain") {
+            let list = match name.as_str() {
+                "topic" => Some(&mut filter.topic),
+                "topicPrefix" => Some(&mut filter.topic_prefix),
+                "excludeTopic" => Some(&mut filter.exclude_topic),
+                "field" => Some(&mut filter.field),
+                "optional" => Some(&mut filter.optional),
+                "rule" => Some(&mut filter.rule),
+                "profile" => Some(&mut filter.profile),
+                _ => repeated.iter_mut().find(|(own, _)| *own == name).map(|(_, list)| &mut **list),
+            };
+            if let Some(list) = list {
+                list.push(value);
+                continue;
+            }
+            let slot = match name.as_str() {
+                "q" => Some(&mut filter.q),
+                "syntax" => Some(&mut filter.syntax),
+                "now" => Some(&mut filter.now),
+                "fieldsVersion" => Some(&mut filter.fields_version),
+                "revision" => Some(&mut filter.revision),
+                "ignoreBounds" => Some(&mut filter.ignore_bounds),
+                "dateZone" => Some(&mut filter.date_zone),
+                "result" => Some(&mut filter.result),
+                "target" => Some(&mut filter.target),
+                "address" => Some(&mut filter.address),
+                "related" => Some(&mut filter.related),
+                "envelopeOnly" => Some(&mut filter.envelope_only),
+                "subjectPrefix" => Some(&mut filter.subject_prefix),
+                "actor" => Some(&mut filter.actor),
+                "action" => Some(&mut filter.action),
+                "outcome" => Some(&mut filter.outcome),
+                "eventSince" => Some(&mut filter.event_since),
+                "eventUntil" => Some(&mut filter.event_until),
+                "contains" => Some(&mut filter.contains),
+                "subject" => Some(&mut filter.subject),
+                "sender" => Some(&mut filter.sender),
+                "sha256" => Some(&mut filter.sha256),
+                "from" => Some(&mut filter.from),
+                "cursor" => Some(&mut filter.cursor),
+                _ => others.iter_mut().find(|(other, _)| *other == name).map(|(_, it)| &mut **it),
+            };
+            if slot.is_none_or(|slot| slot.replace(value).is_some()) {
+                let names =
+                    others.iter().map(|(name, _)| *name).chain(repeated.iter().map(|own| own.0));
+                let others: String = names.map(|name| format!(", {name}")).collect();
+                let detail = format!("parameter {:?} is unknown or repeated", abridged(&name));
+                return Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_query", detail)
+                    .field("query")
+                    .fix(format!(
+                        "use q, syntax, now, topic, topicPrefix, excludeTopic, \
+                         subject, related, subjectPrefix, sender, sha256, actor, \
+                         action, outcome, result, target, address, eventSince, eventUntil, \
+                         field, contains, rule, profile, fieldsVersion, from, cursor, chain{others}"
+                    )));
+            }
+        }
+        // The code is that with which earlier releases refuse the parameter.
+        if filter.fields_version.as_ref().is_some_and(|text| *text != FIELDS_VERSION.to_string()) {
+            let detail =
+                format!("the source profiles of this server have version {FIELDS_VERSION}");
+            return Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_query", detail)
+                .field("fieldsVersion")
+                .fix("run one release on all servers, or leave out fieldsVersion"));
+        }
+        let is_other_revision = match &filter.revision {
+            // A gateway of an earlier revision has no other way to ask, and takes either's page.
+            Some(text) => !text.parse().is_ok_and(|revision| (1..=REVISION).contains(&revision)),
+            // A gateway of 0.4 would take the page of either release.
+            None => {
+                filter.fields_version.is_some()
+                    && filter.query()?.is_some_and(|query| query.needs_revision())
+            }
+        };
+        if is_other_revision {
+            let detail = format!("the queries of this server have revision {REVISION}");
+            return Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_query", detail)
+                .field("revision")
+                .fix("run one release on all servers, or leave out fieldsVersion and revision"));
+        }
+        Ok(filter)
+    }
+
+    /// Whether the request is that of a gateway of 0.4, which would show a page with unevaluated
+    /// events as complete.
+    pub(crate) fn hides_unevaluated(&self, headers: &HeaderMap) -> bool {
+        self.fields_version.is_some() && !headers.contains_key(ACCEPT_UNEVALUATED)
+    }
+
+    pub(crate) fn for_scan(self) -> Self {
+        Self { is_for_scan: true, ..self }
+    }
+
+    pub(crate) fn now_ms(&self) -> Result<u64, ApiError> {
+        /// The year 9999.
+        const LATEST: u64 = 253_370_764_800_000;
+        self.now.as_deref().map_or_else(|| Ok(unix_ms()), |text| number("now", text, 0..=LATEST))
+    }
+
+    pub(crate) fn zone(&self) -> Result<TimeZone, ApiError> {
+        let name = self.date_zone.as_deref();
+        name.map_or(Ok(TimeZone::UTC), |name| time_zone("dateZone", name))
+    }
+
+    fn syntax(&self) -> Result<Option<Syntax>, ApiError> {
+        let parse = |text: &str| text.parse().map_err(|fix| bad("syntax", text, "is unknown", fix));
+        self.syntax.as_deref().map(parse).transpose()
+    }
+
+    /// The header that names the syntax in which the query is read. A client that asked for KQL
+    /// fails without it, because something on the way may have dropped the parameter.
+    pub(crate) fn echo(&self) -> Result<[(&'static str, &'static str); 1], ApiError> {
+        Ok([("x-creto-syntax", self.syntax()?.unwrap_or_default().name())])
+    }
+
+    fn query(&self) -> Result<Option<Arc<cretoai_search::Query>>, ApiError> {
+        let syntax = self.syntax()?;
+        let Some(text) = self.q.as_deref().filter(|text| !text.trim().is_empty()) else {
+            return Ok(None);
+        };
+        let mut clock = QueryClock::new(self.now_ms()?, parse_in);
+        if let Some(name) = &self.date_zone {
+            clock = clock.in_zone(name, self.zone()?);
+        }
+        let query = cretoai_search::Query::parse_with_clock(text, syntax, clock);
+        let query = query.map_err(|error| {
+            ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", format!("the query {error}"))
+                .field("q")
+                .at_position(error.position)
+        });
+        Ok(Some(Arc::new(query?)))
+    }
+
+    /// The profiles of the query, and then the server's.
+    fn profiles(&self, rules: &Rules) -> Result<Vec<Arc<Profile>>, ApiError> {
+        let refusal = |why: String| {
+            ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", abridged(&why))
+                .field("profile")
+                .fix("try the profile with `cretoai fields`")
+        };
+        let mut profiles = Profile::from_request(&self.profile).map_err(refusal)?;
+        profiles.extend(rules.profiles.iter().cloned());
+        Profile::check_all(&profiles).map_err(refusal)?;
+        Ok(profiles)
+    }
+
+    /// A gateway of an earlier revision takes every unevaluated event for the fault of a profile,
+    /// and compares the page with those of nodes that know no bounds.
+    fn ignores_bounds(&self) -> Result<bool, ApiError> {
+        /// The first revision that knows the bounds, that of 0.8.
+        const FIRST_WITH_BOUNDS: u8 = 4;
+        let revision = self.revision.as_ref().and_then(|text| text.parse::<u8>().ok());
+        let is_earlier = revision.is_some_and(|revision| revision < FIRST_WITH_BOUNDS);
+        Ok(boolean("ignoreBounds", self.ignore_bounds.as_deref())? || is_earlier)
+    }
+
+    fn event(&self, rules: &Rules) -> Result<EventFilter, ApiError> {
+        let is_result = |text: &&str| ["success", "failure", "denied"].contains(text);
+        if let Some(text) = self.result.as_deref().filter(|text| !is_result(text)) {
+            return Err(bad("result", text, "is not a result", "send success, failure or denied"));
+        }
+        let profiles = self.profiles(rules)?;
+        let times = [
+            ("eventSince", self.event_since.as_deref()),
+            ("eventUntil", self.event_until.as_deref()),
+        ];
+        let [since_ms, until_ms] = period_in(times, self.now_ms()?, &self.zone()?)?;
+        let query = self.query()?;
+        let is_for_scan = self.is_for_scan || query.is_some();
+        let has_subject = self.subject.is_some()
+            || self.subject_prefix.is_some()
+            || query.as_ref().is_some_and(|query| query.names_subject());
+        let related = boolean("related", self.related.as_deref())?;
+        if let Some(text) = self.field.get(MAX_FIELD_FILTERS) {
+            return Err(bad("field", text, "is one too many", "send at most 16"));
+        }
+        let value = |text: &String| match text.split_once('=') {
+            Some((path, _)) if path.ends_with(['!', '<', '>']) => {
+                let fix = "only = is supported; for a name that ends in !, < or >, use contains";
+                Err(bad("field", text, "has an unsupported operator", fix))
+            }
+            Some((path, value)) if !path.is_empty() => Ok((path.to_owned(), value.to_owned())),
+            _ => Err(bad("field", text, "is not PATH=VALUE", "send one such as user.groups=ops")),
+        };
+        let mut rules = rules.fields.to_vec();
+        for text in &self.rule {
+            let rule: FieldRule =
+                text.parse().map_err(|fix| bad("rule", text, "is no rule", fix))?;
+            rules.retain(|other| (&other.topic, other.field) != (&rule.topic, rule.field));
+            rules.push(rule);
+        }
+        // A search that needs no rule stays one that nodes of 0.2 understand.
+        rules.retain(|rule| match rule.field {
+            _ if is_for_scan => true,
+            Field::Actor => self.actor.is_some(),
+            Field::Action => self.action.is_some(),
+            Field::Outcome => self.outcome.is_some() || self.result.is_some(),
+            Field::Time => since_ms.or(until_ms).is_some(),
+        });
+        let clipped = |text: &Option<String>| text.as_deref().map(|text| clip_subject(text).into());
+        let mut event = EventFilter {
+            related: related && has_subject,
+            actor: clipped(&self.actor),
+            action: clipped(&self.action),
+            outcome: clipped(&self.outcome),
+            result: self.result.clone(),
+            target: clipped(&self.target),
+            address: clipped(&self.address),
+            since_ms,
+            until_ms,
+            subject_prefix: clipped(&self.subject_prefix),
+            values: self.field.iter().map(value).collect::<Result<_, _>>()?,
+            contains: self.contains.clone(),
+            is_envelope_only: boolean("envelopeOnly", self.envelope_only.as_deref())?
+                && query.is_some(),
+            optional_fields: optional_fields(&self.optional),
+            query,
+            rules,
+            ignores_bounds: self.ignores_bounds()?,
+            ..EventFilter::default()
+        };
+        let needs_layers =
+            event.reads_content() && profiles.iter().any(|profile| profile.adds_paths());
+        if is_for_scan || event.reads_fields() || needs_layers {
+            event.profiles = profiles;
+        }
+        Ok(event)
+    }
+
+    /// The search within a caller's topics. Its `from` is 0 if the query names none.
+    pub(crate) fn search(
+        self,
+        access: Option<&TopicGrant>,
+        rules: &Rules,
+    ) -> Result<Search, ApiError> {
+        let event = self.event(rules)?;
+        if let Some((grant, query)) = access.zip(event.query.as_ref()) {
+            grant.check(query).map_err(|names| {
+                let detail = format!("this token may not read {names}");
+                ApiError::new(StatusCode::FORBIDDEN, "forbidden_topic", detail)
+                    .field("q")
+                    .fix("name one of the topics that the token was given")
+            })?;
+        }
+        for topic in &self.topic {
+            readable_topic(Some(topic), access)?;
+        }
+        for (name, topics) in
+            [("topicPrefix", &self.topic_prefix), ("excludeTopic", &self.exclude_topic)]
+        {
+            if let Some(text) = topics.iter().find(|text| Topic::new(text.as_str()).is_err()) {
+                return Err(bad(name, text, "is no name of a topic", "send 1 to 64 characters"));
+            }
+        }
+        let is_selective = !self.topic.is_empty() || !self.topic_prefix.is_empty();
+        if let Some(text) = self.sha256.as_deref().filter(|text| !is_digest(text)) {
+            return Err(bad("sha256", text, "is not a digest", "send 64 hexadecimal digits"));
+        }
+        let mut search = Search {
+            skip_parts: false,
+            topics: is_selective.then(|| BTreeSet::from_iter(self.topic)),
+            topic_prefixes: self.topic_prefix.into_iter().collect(),
+            excluded_topics: self.exclude_topic.into_iter().collect(),
+            event,
+            subject: self.subject.as_deref().map(|subject| clip_subject(subject).to_owned()),
+            sender: self.sender,
+            sha256: self.sha256.map(|digest| digest.to_ascii_lowercase()),
+            from: sequence("from", self.from.as_deref())?.map_or(0, |from| from.0),
+            to: MAX_INTEGER,
+            cursor: self.cursor.map(|text| cursor("cursor", &text)).transpose()?,
+            descending: false,
+            limit: DEFAULT_LIMIT,
+            listing: Listing::Plain,
+            cancellation: Cancellation::default(),
+        };
+        if let Some(grant) = access {
+            grant.restrict(&mut search);
+        }
+        let EventFilter { mut rules, mut profiles, .. } = search.event.clone();
+        rules.retain(|rule| search.has_topic(rule.topic.as_str()));
+        profiles.retain(|profile| {
+            profile.topics.is_empty() || profile.topics.iter().any(|topic| search.has_topic(topic))
+        });
+        (search.event.rules, search.event.profiles) = (rules, profiles);
+        Ok(search)
+    }
+}
+
+fn is_digest(text: &str) -> bool {
+    text.len() == 64 && hex::decode(text).is_ok()
+}
+
+/// A topic of the search that stores only digests, if its filters need more. The server does not
+/// hash a subject for the caller, who could then test guesses without the salt.
+pub(crate) fn hidden_topic<'a>(search: &Search, rules: &'a Rules) -> Option<&'a str> {
+    let EventFilter { related, rules: own_rules, profiles, ignores_bounds, .. } =
+        search.event.clone();
+    let needs_content = search.subject.as_deref().is_some_and(|subject| !is_digest(subject))
+        || search.event
+            != EventFilter {
+                related,
+                rules: own_rules,
+                profiles,
+                ignores_bounds,
+                ..EventFilter::default()
+            };
+    let is_searched = |topic: &&str| search.may_match_topic(topic);
+    rules.digest_topics().find(is_searched).filter(|_| needs_content)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    #[test]
+    fn bounds_are_ignored_on_request_and_for_an_earlier_gateway() {
+        for (query, expected) in [
+            ("/?q=a", false),
+            ("/?q=a&revision=4", false),
+            ("/?q=a&ignoreBounds=true", true),
+            ("/?q=a&revision=3", true),
+        ] {
+            let filter = Filter::parse(&Uri::from_static(query), &mut []).unwrap();
+            let search = filter.search(None, &Rules::default()).unwrap();
+            let is_passed_on = search.parameters().iter().any(|(name, _)| *name == "ignoreBounds");
+            assert_eq!([search.event.ignores_bounds, is_passed_on], [expected; 2], "{query}");
+        }
+    }
+
+    #[test]
+    fn filters_on_content_carry_the_profiles_that_add_layers() {
+        for (yaml, carried) in [("{name: a, unwrap: relayed}", 1), ("{name: a, actor: clerk}", 0)] {
+            for query in ["/?field=by=ada", "/?contains=ada"] {
+                let mut filter = Filter::parse(&Uri::from_static(query), &mut []).unwrap();
+                filter.profile = vec![Profile::from_yaml(yaml).unwrap()[0].to_string()];
+                let search = filter.search(None, &Rules::default()).unwrap();
+                assert_eq!(search.event.profiles.len(), carried, "{yaml} {query}");
+            }
+        }
+    }
+}

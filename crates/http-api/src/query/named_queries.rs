@@ -1,0 +1,179 @@
+//! What the API does for a gateway's named queries: it lists them, and checks them as searches.
+
+use crate::{
+    backend::{
+        context::{Api, SharedState},
+        grant::TopicGrant,
+        openapi::ErrorResponse,
+        parameters::MAX_INTEGER,
+        traits::Backends,
+    },
+    http::error::ApiError,
+    query::{advice::query_advice, unrecognized::optional_fields},
+};
+use axum::{Extension, http::Extensions, response::Response};
+use cretoai_entry::EntryView;
+use cretoai_search::{EventFilter, Field, Notice, Query, Search};
+use cretoai_serve::Caller;
+use cretoai_types::Topic;
+use serde::Serialize;
+use std::{sync::Arc, time::Duration};
+use tokio::time::Instant;
+use utoipa::ToSchema;
+use utoipa_axum::{router::OpenApiRouter, routes};
+
+/// The time for the probes of one check. Nobody waits for it, so it exceeds that of a search.
+const PROBE_TIME: Duration = Duration::from_secs(30);
+
+pub(crate) fn router() -> OpenApiRouter<Arc<SharedState>> {
+    OpenApiRouter::new().routes(routes!(list_queries))
+}
+
+/// A query that a gateway counts for its metrics.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct NamedQueryView {
+    /// The value of the label `query` in the metrics.
+    pub name: String,
+    /// The text of the query.
+    pub q: String,
+    /// `kql` or `lucene`, if the query names its syntax.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub syntax: Option<String>,
+    /// The length of its window.
+    pub window_seconds: u64,
+    /// The field by whose values it is also counted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub by: Option<String>,
+    /// The number of matches within the window from which on a value of `by` is reported.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub threshold: Option<u32>,
+    /// The fields that a ledger may lack without a note.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    pub optional_fields: Vec<String>,
+    /// Why the query may not ask what was meant, by the gateway's last check.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    pub advice: Vec<NamedQueryAdvice>,
+}
+
+/// A gateway's advice for a named query.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+pub struct NamedQueryAdvice {
+    /// The value of the label `code` in the metrics.
+    pub code: String,
+    /// The advice, for people.
+    pub message: String,
+}
+
+/// The named queries of a server. A layer before the router adds them to the extensions of a
+/// request for [`Self::PATH`]. Without them, a server has none.
+#[derive(Clone, Default)]
+pub struct NamedQueries(pub Vec<(NamedQueryView, Arc<Query>)>);
+
+impl NamedQueries {
+    /// The route that lists them.
+    pub const PATH: &str = "/v1/queries";
+}
+
+/// The named queries that a caller can run.
+#[derive(Serialize, ToSchema)]
+struct NamedQueryList {
+    /// In the order of their file.
+    queries: Vec<NamedQueryView>,
+}
+
+/// Lists the named queries that can match a topic which the caller may read.
+///
+/// Only a gateway has any. Pass `q` and `syntax` to `/v1/entries` or `/v1/counts` to run one.
+#[utoipa::path(
+    get,
+    path = "/v1/queries",
+    tag = "entries",
+    responses(
+        (status = 200, description = "The queries", body = NamedQueryList),
+        ErrorResponse<500>, ErrorResponse<503>,
+    )
+)]
+async fn list_queries(
+    api: Api,
+    caller: Option<Extension<Caller>>,
+    access: Option<Extension<TopicGrant>>,
+    queries: Option<Extension<NamedQueries>>,
+) -> Result<Response, ApiError> {
+    let Extension(NamedQueries(mut all)) = queries.unwrap_or_default();
+    all.retain(|(_, query)| access.as_ref().is_none_or(|grant| grant.may_match(query)));
+    api.json(caller, &NamedQueryList { queries: all.into_iter().map(|(view, _)| view).collect() })
+}
+
+/// What is wrong with a query that runs unattended, judged by the newest entries.
+#[derive(Debug, Default)]
+pub struct Diagnosis {
+    /// The advice that a search for it gets, and a note on each topic of it that has no entry.
+    pub advice: Vec<Notice>,
+    /// Its fields that none of its topics has. It is empty while those have no entries.
+    pub absent_fields: Vec<Field>,
+}
+
+/// Checks a query against the newest entries of all topics. The advice on unrecognized entries also
+/// covers the fields by which the matches are `counted`, and leaves out the `optional` ones.
+///
+/// # Errors
+/// The ledger cannot be read.
+pub async fn diagnose(
+    backends: Backends,
+    query: Arc<Query>,
+    counted: &[Field],
+    optional: &[String],
+) -> Result<Diagnosis, ApiError> {
+    let Backends { reads, writes } = backends;
+    let open = move |_: &Extensions| (Arc::clone(&reads), Some(Arc::clone(&writes)));
+    let api = Api::open(&Arc::new(SharedState::new(Box::new(open), 0)), &Extensions::new());
+    let mut everything =
+        Search { to: MAX_INTEGER, descending: true, limit: 1, ..Search::default() };
+    api.resolve(&mut everything, [None; 2]).await?;
+    let (rules, profiles) = (api.rules().fields.to_vec(), api.rules().profiles.to_vec());
+    let event = EventFilter { query: Some(query.clone()), rules, profiles, ..Default::default() };
+    let event = EventFilter { optional_fields: optional_fields(optional), ..event };
+    let search = Search { event, ..everything.clone() };
+    let mut advice = query_advice(&search).to_vec();
+    if search.is_empty() {
+        return Ok(Diagnosis { advice, ..Diagnosis::default() });
+    }
+    let is_empty = api.recent_match(&search, None, false).await?.is_none();
+    advice.extend(api.probe(&search, is_empty, Instant::now() + PROBE_TIME).await);
+    match api.examine_sources(&search, counted, Instant::now() + PROBE_TIME).await {
+        // The other checks still work during an upgrade.
+        Err(error) if error.code() == "older_nodes" => {}
+        unrecognized => advice.extend(unrecognized?),
+    }
+    let mut newest = None;
+    for topic in query.wanted_topics() {
+        let topics = Some([topic.start.to_owned()].into());
+        let in_topic = Search { topics, ..everything.clone() };
+        if !topic.is_exact || Topic::new(topic.start).is_err() {
+            continue;
+        }
+        let found = api.locate(&in_topic).await?.found;
+        if found.entries.is_empty() && found.next.is_none() {
+            advice.push(Notice::new("empty_topic", format!("topic {topic} has no entry")));
+        }
+        newest = found
+            .entries
+            .into_iter()
+            .map(|entry| EntryView::from(entry).sequence)
+            .chain(newest)
+            .max();
+    }
+    let mut seen = api.sample_fields(&search).await?.fields;
+    // Busier topics can fill the sample, so a second one starts at the query's own newest entry.
+    if let Some(to) = newest.filter(|_| seen.is_empty()) {
+        seen = api.sample_fields(&Search { to, ..search.clone() }).await?.fields;
+    }
+    let mut absent_fields = search.filtered_fields();
+    absent_fields.retain(|field| {
+        !seen.is_empty() && seen.values().all(|names| !names.contains(field.name()))
+    });
+    Ok(Diagnosis { advice, absent_fields })
+}

@@ -1,0 +1,169 @@
+//! The budgets of a scan's pages.
+//!
+//! Each page has a budget, so that nodes end it alike. It is sized by the time that the previous
+//! page took.
+
+use crate::http::error::ApiError;
+use cretoai_search::{Scan, Scanned, Search};
+use std::{pin::pin, time::Duration};
+use tokio::time::{Instant, timeout_at};
+
+pub(crate) const FIRST_BUDGET: u64 = 1 << 15;
+const MIN_BUDGET: u64 = 1 << 12;
+/// A node ends a page with this budget in time, even if it has to read every event.
+pub(crate) const MAX_BUDGET: u64 = 1 << 19;
+/// A page that the index decides is so cheap that it may grow further. Such a large page may run
+/// into records that have to be read, and servers up to 0.7 refuse it. So if it fails or exceeds
+/// the timeout, it is repeated with a smaller budget.
+pub(crate) const MAX_LARGE_BUDGET: u64 = 1 << 25;
+/// This outlasts a page of the history reader, and the delay after which a gateway asks another node.
+const LARGE_PAGE_TIMEOUT: Duration = Duration::from_secs(2);
+/// An own profile may make each entry far more costly, so its first and its least budget are so
+/// many times smaller.
+const PROFILE_COST: u64 = 32;
+/// The time that a page should take, and the most by which its budget grows.
+const PAGE_TIME: Duration = Duration::from_millis(300);
+pub(crate) const MAX_GROWTH: f64 = 4.0;
+/// A response abandons a later page after this time. Released clients wait 4 s.
+pub(crate) const SEARCH_DEADLINE: Duration = Duration::from_secs(3);
+
+/// A budget for ordinary entries, as one for those of a search.
+pub(crate) fn scaled(budget: u64, search: &Search) -> u64 {
+    let budget = budget / search.event.query.as_ref().map_or(1, |query| query.cost());
+    if search.event.profiles.is_empty() { budget } else { budget / PROFILE_COST }
+}
+
+/// The budget of a scan's next page, after one that took some time.
+#[must_use]
+pub fn next_budget(scan: &Scan, elapsed: Duration) -> u64 {
+    next_budget_up_to(MAX_BUDGET, scan, elapsed)
+}
+
+fn next_budget_up_to(limit: u64, Scan { search, budget, .. }: &Scan, elapsed: Duration) -> u64 {
+    let factor = PAGE_TIME.div_duration_f64(elapsed).min(MAX_GROWTH);
+    ((*budget as f64 * factor) as u64).clamp(scaled(MIN_BUDGET, search), limit)
+}
+
+/// Sizes the pages of one response.
+pub(crate) struct PageSizer {
+    pub(crate) started: Instant,
+    limit: u64,
+    /// The budget with which a large page is repeated.
+    fallback: u64,
+    has_page: bool,
+}
+
+impl PageSizer {
+    pub(crate) fn new(search: &Search) -> Self {
+        let fallback = scaled(FIRST_BUDGET, search);
+        Self { started: Instant::now(), limit: MAX_LARGE_BUDGET, fallback, has_page: false }
+    }
+
+    /// Fetches a page, and sets the scan's budget for the next one. Returns `None` if a large page
+    /// has to be repeated.
+    pub(crate) async fn fetch<F: Future<Output = Result<Scanned, ApiError>>>(
+        &mut self,
+        scan: &mut Scan,
+        fetch: impl Fn(Scan) -> F,
+    ) -> Result<Option<Scanned>, ApiError> {
+        let page_started = Instant::now();
+        let mut fetching = pin!(fetch(scan.clone()));
+        let page = if scan.budget <= MAX_BUDGET {
+            fetching.await?
+        } else {
+            let deadline = (page_started + LARGE_PAGE_TIMEOUT).min(self.started + SEARCH_DEADLINE);
+            let result = timeout_at(deadline, &mut fetching).await;
+            if !matches!(result, Ok(Ok(_))) {
+                (scan.budget, self.limit) = (self.fallback, MAX_BUDGET);
+            }
+            match result {
+                Ok(Ok(page)) => page,
+                // A response needs one page, and the history reader takes as long for a small one.
+                // So a late first page keeps running beside its repetition.
+                Err(_) if !self.has_page => tokio::select! {
+                    Ok(page) = fetching => page,
+                    page = fetch(scan.clone()) => page?,
+                },
+                // If the failure was not due to the size, the smaller page reports it.
+                _ => return Ok(None),
+            }
+        };
+        self.has_page = true;
+        if page.is_other_revision {
+            self.limit = MAX_BUDGET;
+        }
+        scan.budget = next_budget_up_to(self.limit, scan, page_started.elapsed());
+        self.fallback = scan.budget.min(MAX_BUDGET);
+        Ok(Some(page))
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod simulated {
+    use super::{ApiError, Duration, MAX_LARGE_BUDGET, Scan, Scanned, Search};
+    use cretoai_search::{Goal, Grouping};
+
+    const ENTRIES_PER_RECORD: u64 = 1_000;
+
+    /// A node that spends `nanoseconds(sequence)` on each entry, and refuses a larger budget.
+    pub(crate) struct Node {
+        pub(crate) records: u64,
+        pub(crate) max_budget: u64,
+        pub(crate) nanoseconds: fn(u64) -> u64,
+        /// A page of the count ends early after this many records, as one with many values does.
+        pub(crate) max_records: u64,
+    }
+
+    impl Node {
+        pub(crate) const YEAR: Self = Self {
+            records: 3_200_000,
+            max_budget: MAX_LARGE_BUDGET,
+            nanoseconds: |_| 10,
+            max_records: u64::MAX,
+        };
+
+        pub(crate) const fn entries(&self) -> u64 {
+            self.records * ENTRIES_PER_RECORD
+        }
+
+        pub(crate) async fn page(
+            &self,
+            Scan { search, budget, goal }: Scan,
+        ) -> Result<Scanned, ApiError> {
+            if budget > self.max_budget {
+                return Err(ApiError::internal("the budget is too large"));
+            }
+            let is_untimed = goal != Goal::Counts(Grouping::default());
+            let limit = if is_untimed { u64::MAX } else { self.max_records };
+            let (length, Search { from, to, .. }) =
+                (limit.min(budget / ENTRIES_PER_RECORD), &search);
+            let records = if search.descending {
+                let last = search.cursor.map_or(*to, |cursor| cursor.sequence - 1);
+                (last + 1).saturating_sub(length).max(*from)..=last
+            } else {
+                let first = search.cursor.map_or(*from, |cursor| cursor.sequence + 1);
+                first..=(first + length - 1).min(*to)
+            };
+            let (last, mut page) = (search.last_of(&records), Scanned::default());
+            page.next = (last != search.last()).then(|| search.end_of(last));
+            page.counts.total = ENTRIES_PER_RECORD * records.clone().count() as u64;
+            let nanoseconds = ENTRIES_PER_RECORD * records.map(self.nanoseconds).sum::<u64>();
+            tokio::time::sleep(Duration::from_nanos(nanoseconds)).await;
+            Ok(page)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cretoai_search::Goal;
+
+    #[test]
+    fn budget_follows_the_time_of_the_last_page_within_bounds() {
+        let scan = |budget| Scan { search: Search::default(), goal: Goal::Entries, budget };
+        let after = |budget, ms| next_budget(&scan(budget), Duration::from_millis(ms));
+        assert_eq!([after(10_000, 0), after(10_000, 150)], [40_000, 20_000]);
+        assert_eq!([after(MAX_BUDGET, 1), after(10_000, 60_000)], [MAX_BUDGET, MIN_BUDGET]);
+    }
+}

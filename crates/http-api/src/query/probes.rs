@@ -1,0 +1,278 @@
+//! Looks among recent entries for signs that a query does not ask what its author meant.
+//!
+//! A probe is advice, so its failure only leaves that out. The exception is the sample of fields:
+//! without it a misspelt field looks like "nothing happened", so its callers report a failure.
+
+use crate::{
+    backend::{context::Api, grant::TopicGrant},
+    http::{cancel::cancel_on_drop, error::ApiError},
+    query::{
+        count_loop::{untimed_events, untimed_scan},
+        page_budget::{FIRST_BUDGET, scaled},
+        unrecognized::INDEXED_BUDGET,
+    },
+};
+use cretoai_entry::{EntryView, FILE_ENTRY_MEMBERS, IMPORT_ACTION, Lacking};
+use cretoai_search::{
+    EventFilter, Field, Goal, Grouping, Listing, Notice, Query, Scan, Scanned, Search, Selection,
+    Syntax,
+};
+use cretoai_verify::time::parse_at;
+use futures::future::{OptionFuture, join3};
+use std::{collections::BTreeSet, time::Duration};
+use tokio::time::{Instant, timeout, timeout_at};
+
+/// The newest entries by which a topic is said to lack a field, and the time to examine them.
+const SAMPLE_BUDGET: u64 = 1 << 16;
+const SAMPLE_TIME: Duration = Duration::from_secs(2);
+/// The most topics that are named for one field.
+const MAX_LACKING: usize = 1_000;
+/// The most words of a query that are tried as the names of members.
+const MAX_WORDS: usize = 3;
+
+/// Returns a search with another query, in the same topics and records.
+fn with_query(search: &Search, text: &str) -> Option<Search> {
+    let mut search = search.clone();
+    search.event.query =
+        Some(Query::parse_as(text, Some(Syntax::Lucene), 0, parse_at).ok()?.into());
+    Some(search)
+}
+
+impl Api {
+    /// Returns the newest match within one page of a scan, or within a second if `is_thorough`.
+    pub(crate) async fn recent_match(
+        &self,
+        search: &Search,
+        selection: Option<Selection>,
+        is_thorough: bool,
+    ) -> Result<Option<EntryView>, ApiError> {
+        let mut probe = Search { descending: true, skip_parts: false, limit: 1, ..search.clone() };
+        (probe.listing, probe.event.selection) = (Listing::Plain, selection);
+        let mut entries = if is_thorough {
+            self.scan_entries(&probe).await?.found.entries
+        } else {
+            let budget = scaled(FIRST_BUDGET, search);
+            self.scan(&Scan { search: probe, goal: Goal::Entries, budget }).await?.entries
+        };
+        Ok(entries.pop().map(EntryView::from))
+    }
+
+    /// Says how many events a period by event time leaves out because they name no time. A count
+    /// has a member for that, and a search or an export gets this advice.
+    pub(crate) async fn untimed_advice(
+        &self,
+        search: &Search,
+        deadline: Instant,
+    ) -> Option<Notice> {
+        let search = Search { descending: false, ..search.missing_event_time()? };
+        let scan = untimed_scan(search.clone(), scaled(SAMPLE_BUDGET, &search));
+        let page = timeout_at(deadline, self.scan(&scan)).await.ok()?.ok()?;
+        let count = Some(untimed_events(&page.counts)).filter(|count| *count > 0)?;
+        let bound = if page.next.is_some() { "at least " } else { "" };
+        let events = if count == 1 { "event" } else { "events" };
+        let message = format!("the period omits {bound}{count} {events} without an event time");
+        Some(Notice::new("missing_event_time", message))
+    }
+
+    /// Lets `describe` look at an entry and its whole event.
+    async fn describe_entry<F>(
+        &self,
+        search: &Search,
+        entry: EntryView,
+        describe: F,
+    ) -> Option<Notice>
+    where
+        F: FnOnce(&Search, &EntryView, Option<&[u8]>) -> Option<Notice> + Send + 'static,
+    {
+        let event = if entry.parts.is_some() { self.assemble(&entry).await } else { entry.event() };
+        let mut search = search.clone();
+        let _cancel = cancel_on_drop(&mut search);
+        self.evaluate(move || describe(&search, &entry, event.as_deref())).await.ok()?
+    }
+
+    async fn near_miss(&self, search: &Search, is_empty: bool) -> Option<Notice> {
+        let entry =
+            self.recent_match(search, Some(Selection::NearMisses), is_empty).await.ok()??;
+        self.describe_entry(search, entry, Search::explain_near_miss).await
+    }
+
+    async fn kql_difference(&self, search: &Search, is_empty: bool) -> Option<Notice> {
+        let query = search.event.query.as_ref().filter(|query| query.may_differ_in_kql())?;
+        let describe = |search: &Search, entry: &EntryView, event: Option<&[u8]>| {
+            search.differs_in_kql(entry, event).then(|| search.explain_kql_difference(entry, event))
+        };
+        // The search for a rare word has just read the whole period, and must not do so twice.
+        let is_thorough = is_empty && query.possible_names(false).next().is_none();
+        let probe = self.recent_match(search, Some(Selection::KqlDifferences), is_thorough);
+        self.describe_entry(search, probe.await.ok()??, describe).await
+    }
+
+    /// Finds a word of the query that recent events have as a member's name, but in no value.
+    async fn member_name(&self, search: &Search, is_empty: bool) -> Option<Notice> {
+        let names = search.event.query.as_ref()?.possible_names(!is_empty);
+        let words: Vec<String> = names.take(MAX_WORDS).map(String::from).collect();
+        for word in words {
+            // Only a phrase with a quote and a colon matches names.
+            let as_name = with_query(search, &format!(r#""\"{word}\":""#))?;
+            let Some(entry) = self.recent_match(&as_name, None, false).await.ok()? else {
+                continue;
+            };
+            let as_value = with_query(search, &format!("\"{word}\""))?;
+            if self.recent_match(&as_value, None, false).await.ok()?.is_none() {
+                let describe = move |search: &Search, entry: &EntryView, event: Option<&[u8]>| {
+                    Some(search.explain_member_name(&word, entry, event))
+                };
+                return self.describe_entry(search, entry, describe).await;
+            }
+        }
+        None
+    }
+
+    /// Returns the advice that recent entries give rise to. `is_empty` says that the search has
+    /// found nothing.
+    pub(crate) async fn probe(
+        &self,
+        search: &Search,
+        is_empty: bool,
+        deadline: Instant,
+    ) -> Vec<Notice> {
+        let near_miss = search.may_have_near_misses().then(|| self.near_miss(search, is_empty));
+        let (near_miss, difference, name) = join3(
+            timeout_at(deadline, OptionFuture::from(near_miss)),
+            timeout_at(deadline, self.kql_difference(search, is_empty)),
+            timeout_at(deadline, self.member_name(search, is_empty)),
+        )
+        .await;
+        let found = [near_miss.map(Option::flatten), difference, name];
+        found.into_iter().flatten().flatten().collect()
+    }
+
+    /// Returns the topics in which a query has a match, or `None` if one page cannot tell.
+    async fn topics_with(
+        &self,
+        scope: &Search,
+        query: &str,
+    ) -> Result<Option<BTreeSet<String>>, ApiError> {
+        let Some(search) = with_query(scope, query) else { return Ok(None) };
+        let goal = Goal::Counts(Grouping { by: vec![Field::Topic], ..Grouping::default() });
+        // The scope may have one record more than the sample.
+        let page = self.scan(&Scan { search, goal, budget: 2 * SAMPLE_BUDGET }).await?;
+        let is_whole =
+            page.next.is_none() && page.unreadable.is_none() && page.counts.unevaluated == 0;
+        let topics = page.counts.fields.into_iter().flat_map(|field| field.values);
+        Ok(is_whole.then(|| topics.map(|topic| topic.value).collect()))
+    }
+
+    /// Removes from a sample the fields that a topic has only in file entries. For example, no
+    /// event of an imported log may have an action, although the entry of its file has one.
+    async fn ignore_file_entries(
+        &self,
+        search: &Search,
+        sample: &mut Scanned,
+    ) -> Result<(), ApiError> {
+        let is_member = |name: &&String| FILE_ENTRY_MEMBERS.contains(&name.trim_start_matches('/'));
+        let names: BTreeSet<_> =
+            sample.fields.values().flatten().filter(is_member).cloned().collect();
+        // Whoever names that action, as in `NOT action:creto.import`, means the file entries.
+        let names_action = |(_, value): &(&str, String)| value.contains(IMPORT_ACTION);
+        if names.is_empty() || search.parameters().iter().any(names_action) {
+            return Ok(());
+        }
+        let (rules, profiles) = (search.event.rules.clone(), search.event.profiles.clone());
+        let scope = Search {
+            topics: search.topics.clone(),
+            topic_prefixes: search.topic_prefixes.clone(),
+            excluded_topics: search.excluded_topics.clone(),
+            event: EventFilter { rules, profiles, ..EventFilter::default() },
+            from: sample.next.map_or(search.from, |next| next.sequence.max(search.from)),
+            to: search.to,
+            limit: search.limit,
+            ..Search::default()
+        };
+        let file_entries = format!("action:{IMPORT_ACTION}");
+        let imported = self.topics_with(&scope, &file_entries).await?;
+        let Some(imported) = imported.filter(|topics| !topics.is_empty()) else { return Ok(()) };
+        for name in names {
+            let query = format!("{name}:* AND NOT {file_entries}");
+            let Some(with_events) = self.topics_with(&scope, &query).await? else { continue };
+            for topic in imported.difference(&with_events) {
+                if let Some(fields) = sample.fields.get_mut(topic) {
+                    fields.remove(&name);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns which of the filtered fields each topic has in its newest events.
+    pub(crate) async fn sample_fields(&self, search: &Search) -> Result<Scanned, ApiError> {
+        // Older nodes refuse such a query, although they can scan for others.
+        let is_extended = search.event.query.as_ref().is_some_and(|query| query.is_extended());
+        let search = Search { descending: true, skip_parts: false, ..search.clone() };
+        let scan = Scan { search, goal: Goal::Fields, budget: SAMPLE_BUDGET };
+        let page = self.scan(&scan).await;
+        if let Err(error) = &page
+            && !is_extended
+        {
+            self.note_scan_failure(error);
+        }
+        let mut sample = page?;
+        self.ignore_file_entries(&scan.search, &mut sample).await?;
+        Ok(sample)
+    }
+
+    /// As [`Self::sample_fields`]. If other topics fill the sample, it takes a second one that starts
+    /// at the newest entry of the searched topics.
+    async fn sample_own_fields(&self, search: &Search) -> Result<Scanned, ApiError> {
+        let sample = self.sample_fields(search).await?;
+        if !sample.fields.is_empty() || sample.next.is_none() {
+            return Ok(sample);
+        }
+        let mut own = Search {
+            topics: search.topics.clone(),
+            topic_prefixes: search.topic_prefixes.clone(),
+            excluded_topics: search.excluded_topics.clone(),
+            from: search.from,
+            to: search.to,
+            cursor: sample.next,
+            descending: true,
+            limit: 1,
+            ..Search::default()
+        };
+        if let Some((names, prefixes)) = search.event.query.as_ref().and_then(|q| q.topic_bounds())
+        {
+            TopicGrant::Only { names: names.into(), prefixes: prefixes.into() }.restrict(&mut own);
+        }
+        let scan = Scan { search: own, goal: Goal::Entries, budget: INDEXED_BUDGET };
+        let page = self.scan(&scan).await?;
+        match page.entries.first().map(|newest| newest.cursor().sequence) {
+            Some(to) => self.sample_fields(&Search { to, ..search.clone() }).await,
+            None => Ok(page),
+        }
+    }
+
+    /// Returns the topics that lack a filtered field, or `None` if they could not be examined.
+    pub(crate) async fn lacking(&self, search: &Search, is_wanted: bool) -> Option<Vec<Lacking>> {
+        let fields = if is_wanted { search.filtered_fields() } else { Vec::new() };
+        if fields.is_empty() {
+            return Some(Vec::new());
+        }
+        let sample =
+            self.has_scans().then(|| timeout(SAMPLE_TIME, self.sample_own_fields(search)))?;
+        let page = sample.await.ok()?.ok()?;
+        // Other topics have filled the sample.
+        if page.fields.is_empty() && page.next.is_some() {
+            return None;
+        }
+        let of_field = |field: &Field| {
+            let without = page.fields.iter().filter(|(_, names)| !names.contains(field.name()));
+            let mut lacking = Lacking::default();
+            lacking.field = field.to_string();
+            lacking.topics.extend(without.take(MAX_LACKING).map(|(topic, _)| topic.clone()));
+            lacking.elsewhere = page.fields.values().any(|names| names.contains(field.name()));
+            lacking.sampled = page.next.is_some() || page.unreadable.is_some();
+            Some(lacking).filter(|lacking| !lacking.topics.is_empty())
+        };
+        Some(fields.iter().filter_map(of_field).collect())
+    }
+}

@@ -1,0 +1,234 @@
+//! The route by which a gateway asks for one page of a scan.
+
+use crate::{
+    backend::{
+        context::{Api, SharedState},
+        grant::TopicGrant,
+        openapi::ErrorResponse,
+        parameters::{MAX_INTEGER, number, sequence},
+    },
+    http::{cancel::end_with_caller, error::ApiError},
+    query::{
+        counts::{GroupingParameters, grouping},
+        filter::{Filter, bad, boolean},
+        matches::unevaluated_error,
+        page_budget::{FIRST_BUDGET, MAX_BUDGET, MAX_LARGE_BUDGET},
+        scan_form::ScanForm,
+        search::{MAX_LIMIT, is_descending},
+    },
+};
+use axum::{
+    Extension,
+    body::Bytes,
+    http::{HeaderMap, Uri, header::CONTENT_TYPE},
+    response::{IntoResponse, Response},
+};
+use cretoai_entry::{Counts, EntryView};
+use cretoai_search::{Goal, ListedEntry, Listing, Scan, Scanned};
+use cretoai_serve::Caller;
+use cretoai_types::{Hash, Sequence};
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    str::FromStr,
+    sync::Arc,
+};
+use utoipa::{IntoParams, ToSchema};
+use utoipa_axum::{router::OpenApiRouter, routes};
+
+pub(crate) fn router() -> OpenApiRouter<Arc<SharedState>> {
+    OpenApiRouter::new().routes(routes!(scan_page))
+}
+
+/// One page of a scan.
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ScanPage {
+    /// The matches without derived fields, and the events in parts that `skipParts` left unchecked.
+    entries: Vec<EntryView>,
+    /// The numbers of a count, and the page's `from`, `to`, `complete` and `next`.
+    counts: Counts,
+    /// For each topic, the filtered fields that one of its entries has.
+    fields: BTreeMap<String, BTreeSet<String>>,
+    /// The first matches by event time, each as `TIME-SEQUENCE-INDEX`.
+    #[serde(skip_serializing_if = "Vec::is_empty", default)]
+    keys: Vec<String>,
+}
+
+impl ScanPage {
+    /// The result of the scan.
+    ///
+    /// # Errors
+    /// The page does not cover its whole range, or its cursor is malformed.
+    pub fn into_scanned(mut self) -> Result<Scanned, &'static str> {
+        if !self.counts.complete {
+            return Err("the page of a scan covers only a part of its range");
+        }
+        let next = self.counts.next.take().as_deref().map(str::parse).transpose()?;
+        let Self { entries, counts, fields, keys } = self;
+        let keys = keys.iter().map(|key| key.parse()).collect::<Result<_, _>>()?;
+        let entries = entries.into_iter().map(ListedEntry::from).collect();
+        Ok(Scanned { entries, counts, fields, keys, next, ..Scanned::default() })
+    }
+
+    fn encode(&self, entries: &[ListedEntry]) -> io::Result<Vec<u8>> {
+        let mut body = serde_json::to_vec(self)?;
+        body.push(b'\n');
+        ListedEntry::encode_all(entries, &mut body)?;
+        Ok(body)
+    }
+
+    /// The result of a scan whose page is in [`ScanForm::Binary`].
+    ///
+    /// # Errors
+    /// The page is malformed, or does not cover its whole range.
+    pub fn decode(body: &Bytes) -> Result<Scanned, &'static str> {
+        let parse = || {
+            let end = body.iter().position(|byte| *byte == b'\n')?;
+            let page: Self = serde_json::from_slice(&body[..end]).ok()?;
+            Some((page, ListedEntry::decode_all(&body.slice(end + 1..))?))
+        };
+        let (page, entries) = parse().ok_or("the binary page of a scan is malformed")?;
+        Ok(Scanned { entries, ..page.into_scanned()? })
+    }
+}
+
+#[derive(Debug, Default, IntoParams)]
+#[into_params(parameter_in = Query, rename_all = "camelCase")]
+struct Paging {
+    /// The last sequence. The server must have it.
+    #[param(value_type = Option<u64>, minimum = 1)]
+    to: Option<String>,
+    /// `asc` or `desc`.
+    #[param(pattern = "^(asc|desc)$")]
+    order: Option<String>,
+    /// The most entries in the page.
+    #[param(value_type = Option<u64>, minimum = 1, maximum = 1000)]
+    limit: Option<String>,
+    /// Returns events in parts without a test of their content.
+    #[param(value_type = Option<bool>)]
+    skip_parts: Option<String>,
+    /// What the page holds. The default is `entries`.
+    #[param(pattern = "^(entries|counts|fields|keys)$")]
+    goal: Option<String>,
+    /// With `goal=keys`, the key after which they start.
+    #[param(pattern = "^[0-9]{1,18}-[0-9]{1,18}-[0-9]{1,9}$")]
+    after: Option<String>,
+    /// `near` for near misses instead of matches, `kql` for the entries that KQL judges otherwise;
+    /// or only the matches that are `untimed`, have the event times `START..END`, or are at
+    /// positions that each end with `_`. `untimed-any-period` also ignores the period that `q` sets
+    /// for the event time. `unrecognized:FIELD` is for the entries of unknown sources without it.
+    #[param(
+        pattern = "^(near|kql|untimed|untimed-any-period|unrecognized:[^:]+|[0-9]+[.][.][0-9]+|([0-9]+-[0-9]+_)*)$"
+    )]
+    select: Option<String>,
+    /// A node's page ends with the record that brings it to so many entries, matching or not. An
+    /// entry counts once more for each KiB of its event. Only entries and counts may exceed 524,288.
+    #[param(value_type = Option<u64>, minimum = 1, maximum = 33_554_432)]
+    budget: Option<String>,
+}
+
+/// Returns one page of a scan, which all nodes end at the same record.
+///
+/// Gateways compare these pages. Other clients use `/v1/entries` and `/v1/counts`.
+#[utoipa::path(
+    get,
+    path = "/v1/scan",
+    tag = "entries",
+    params(Filter, Paging, GroupingParameters),
+    responses(
+        (status = 200, description = "The page", body = ScanPage),
+        ErrorResponse<400>, ErrorResponse<403>, ErrorResponse<404>, ErrorResponse<410>, ErrorResponse<500>, ErrorResponse<503>,
+    )
+)]
+async fn scan_page(
+    api: Api,
+    uri: Uri,
+    headers: HeaderMap,
+    caller: Option<Extension<Caller>>,
+    access: Option<Extension<TopicGrant>>,
+) -> Result<Response, ApiError> {
+    end_with_caller();
+    let (mut paging, mut counted) = (Paging::default(), GroupingParameters::default());
+    let mut single = [
+        ("to", &mut paging.to),
+        ("order", &mut paging.order),
+        ("limit", &mut paging.limit),
+        ("skipParts", &mut paging.skip_parts),
+        ("goal", &mut paging.goal),
+        ("after", &mut paging.after),
+        ("select", &mut paging.select),
+        ("budget", &mut paging.budget),
+        ("interval", &mut counted.interval),
+        ("time", &mut counted.time),
+    ];
+    let mut repeated = [("by", &mut counted.by), ("groupBy", &mut counted.group_by)];
+    let filter = Filter::parse_with(&uri, &mut single, &mut repeated)?;
+    let hides_unevaluated = filter.hides_unevaluated(&headers);
+    let rules = api.rules();
+    let mut search = filter.for_scan().search(access.as_deref(), &rules)?;
+    let to = sequence("to", paging.to.as_deref())?;
+    search.to = to.map_or(MAX_INTEGER, |to| to.0);
+    search.descending = is_descending(paging.order.as_deref())?;
+    search.skip_parts = boolean("skipParts", paging.skip_parts.as_deref())?;
+    if let Some(limit) = paging.limit {
+        search.limit = number("limit", &limit, 1..=MAX_LIMIT)? as usize;
+    }
+    let may_be_large = matches!(paging.goal.as_deref(), None | Some("entries" | "counts"));
+    let limit = if may_be_large { MAX_LARGE_BUDGET } else { MAX_BUDGET };
+    let budget = paging.budget.map(|text| number("budget", &text, 1..=limit)).transpose()?;
+    let grouping = grouping(counted)?;
+    search.event.selection = parsed("select", paging.select)?;
+    let after = parsed("after", paging.after)?;
+    let goal = match paging.goal.as_deref() {
+        None | Some("entries") => Goal::Entries,
+        Some("counts") => Goal::Counts(grouping),
+        Some("keys") => Goal::Keys(after),
+        Some("fields") => Goal::Fields,
+        Some(other) => {
+            return Err(bad("goal", other, "is unknown", "send entries, counts, fields or keys"));
+        }
+    };
+    // The caller expects values by its own rules. If this server has others, it lists the events.
+    let has_own_rules = !rules.fields.is_empty() || !rules.profiles.is_empty();
+    let requested = ScanForm::requested(&headers);
+    let is_possible = |listing: &Listing| !(has_own_rules && matches!(listing, Listing::Values(_)));
+    let (form, listing) = requested.filter(|(_, listing)| is_possible(listing)).unzip();
+    search.listing = listing.unwrap_or_default();
+    let absence = api.absence()?;
+    let complete = api.resolve(&mut search, [None; 2]).await?;
+    if let Some(Sequence(to)) = to.filter(|to| search.to < to.0) {
+        return Err(absence(ApiError::unknown_record(Sequence(to)).field("to")));
+    }
+    let scan = Scan { search, goal, budget: budget.unwrap_or(FIRST_BUDGET) };
+    let Scanned { entries, mut counts, fields, keys, next, unreadable, .. } =
+        api.scan(&scan).await?;
+    if let Some(sequence) = unreadable {
+        return Err(api.ledger.unreadable_error(sequence));
+    }
+    if hides_unevaluated && counts.unevaluated > 0 {
+        return Err(unevaluated_error(counts.unevaluated));
+    }
+    (counts.from, counts.to, counts.complete) = (scan.search.from, scan.search.to, complete);
+    counts.next = next.map(|cursor| cursor.to_string());
+    let keys = keys.iter().map(ToString::to_string).collect();
+    let mut page = ScanPage { entries: Vec::new(), counts, fields, keys };
+    let Some(form) = form else {
+        page.entries.extend(entries.into_iter().map(EntryView::from));
+        return api.json(caller, &page);
+    };
+    let mut body = page.encode(&entries).map_err(|error| ApiError::internal(error.to_string()))?;
+    if form == ScanForm::Hash {
+        body = Hash::of_bytes(&body).0.into();
+    }
+    let content_type = [(CONTENT_TYPE, form.media_type(&scan.search.listing))];
+    Ok((content_type, api.charged_body(caller, body)?).into_response())
+}
+
+fn parsed<T: FromStr<Err = &'static str>>(
+    name: &'static str,
+    text: Option<String>,
+) -> Result<Option<T>, ApiError> {
+    let parse = |text: String| text.parse().map_err(|why| bad(name, &text, why, "leave it out"));
+    text.map(parse).transpose()
+}

@@ -1,0 +1,181 @@
+//! The loop that fills a client's response with the matches of a scan.
+
+use crate::{
+    backend::context::Api,
+    http::error::ApiError,
+    query::{
+        matches::Matches,
+        page_budget::{FIRST_BUDGET, PageSizer, SEARCH_DEADLINE, scaled},
+    },
+};
+use cretoai_search::{EventFilter, Found, Goal, ListedEntry, Scan, Scanned, Search};
+use std::time::Duration;
+use tokio::time::timeout_at;
+
+/// The index names the candidates for an actor or a subject, even under a rule. So the first page of
+/// such a search starts with this budget. Later responses do not, in case the index is being rebuilt.
+const KEYED_BUDGET: u64 = 1 << 22;
+/// A search starts no further page after this time, or after the shorter one if it has a match.
+pub(crate) const SEARCH_TIME: Duration = Duration::from_secs(1);
+const MATCH_TIME: Duration = Duration::from_millis(400);
+/// Nor does it with so many bytes of events.
+pub(crate) const SEARCH_BYTES: usize = 2 << 20;
+
+impl Api {
+    pub(crate) async fn scan(&self, scan: &Scan) -> Result<Scanned, ApiError> {
+        if scan.search.is_empty() {
+            return Ok(Scanned::default());
+        }
+        let refusal = match self.ledger.scan(scan.clone()).await {
+            Err(error) if error.code() == "older_nodes" && scan.is_revised() => error,
+            page => return page,
+        };
+        // A query that worked before an upgrade keeps working during it, with a warning.
+        let mut scan = scan.clone();
+        scan.search.event.accepts_any_revision = true;
+        match self.ledger.scan(scan).await {
+            Ok(page) => Ok(Scanned { is_other_revision: true, ..page }),
+            // The nodes do not know its syntax.
+            Err(error) if error.code() == "no_agreement" => Err(refusal),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// The first page of a listing, if its matches are dense enough to fill it.
+    pub(crate) async fn scan_dense(&self, search: &Search) -> Result<Option<Matches>, ApiError> {
+        let scan = Scan {
+            search: search.clone(),
+            goal: Goal::Entries,
+            budget: scaled(FIRST_BUDGET, search),
+        };
+        let Scanned { entries, next, unreadable, counts, is_other_revision, .. } =
+            self.scan(&scan).await?;
+        let is_full = next.is_none()
+            || entries.len() > search.limit
+            || next == entries.last().map(ListedEntry::cursor);
+        let found = Found { entries, next, unreadable, unevaluated: counts.unevaluated };
+        Ok(is_full.then_some(Matches { found, is_other_version: is_other_revision }))
+    }
+
+    /// Scans until a page is full, or for about a second.
+    pub(crate) async fn scan_entries(&self, search: &Search) -> Result<Matches, ApiError> {
+        scan_entries(&|scan| async move { self.scan(&scan).await }, search).await
+    }
+}
+
+async fn scan_entries<F: Future<Output = Result<Scanned, ApiError>>>(
+    fetch: &impl Fn(Scan) -> F,
+    search: &Search,
+) -> Result<Matches, ApiError> {
+    let EventFilter { selection, .. } = &search.event;
+    let is_indexed = search.is_keyed() && selection.is_none();
+    let budget = if is_indexed && search.cursor.is_none() { KEYED_BUDGET } else { FIRST_BUDGET };
+    let mut scan =
+        Scan { search: search.clone(), goal: Goal::Entries, budget: scaled(budget, search) };
+    let (mut sizer, mut matches) = (PageSizer::new(search), Matches::default());
+    let (started, found) = (sizer.started, &mut matches.found);
+    let is_late = |found: &Found<ListedEntry>| {
+        started.elapsed() >= if found.entries.is_empty() { SEARCH_TIME } else { MATCH_TIME }
+    };
+    loop {
+        let (fetching, has_matches) = (sizer.fetch(&mut scan, fetch), !found.entries.is_empty());
+        let page = if found.next.is_none() {
+            fetching.await?
+        } else {
+            // Matches come before a failure, which the next request reports.
+            match timeout_at(started + SEARCH_DEADLINE, fetching).await {
+                Err(_) => break,
+                Ok(Err(_) | Ok(Some(Scanned { unreadable: Some(_), .. }))) if has_matches => break,
+                Ok(page) => page?,
+            }
+        };
+        let Some(page) = page else {
+            if found.next.is_some() && is_late(found) {
+                break;
+            }
+            continue;
+        };
+        let is_full = page.next == page.entries.last().map(ListedEntry::cursor);
+        matches.is_other_version |= page.is_other_revision;
+        found.entries.extend(page.entries);
+        found.unevaluated += page.counts.unevaluated;
+        let bytes: usize = found.entries.iter().map(ListedEntry::data_len).sum();
+        (found.next, found.unreadable) = (page.next, found.unreadable.or(page.unreadable));
+        scan.search.limit = search.limit.saturating_sub(found.entries.len());
+        let is_over = is_full || scan.search.limit == 0 || is_late(found);
+        if found.next.is_none() || is_over || bytes >= SEARCH_BYTES {
+            break;
+        }
+        scan.search.cursor = found.next;
+    }
+    Ok(matches)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use crate::query::page_budget::{MAX_BUDGET, MAX_LARGE_BUDGET, simulated::Node};
+    use std::cell::Cell;
+    use tokio::time::Instant;
+
+    /// Follows a search without a match to its end, as a client does. Returns the number of pages.
+    async fn pages(node: &Node, actor: Option<&str>) -> usize {
+        let mut search = Search { from: 1, to: node.records, limit: 100, ..Search::default() };
+        search.event.actor = actor.map(Into::into);
+        let (pages, entries) = (Cell::new(0), &Cell::new(0));
+        let fetch = |scan| {
+            pages.update(|pages| pages + 1);
+            async move {
+                let page = node.page(scan).await?;
+                entries.update(|entries| entries + page.counts.total);
+                Ok(page)
+            }
+        };
+        loop {
+            let started = Instant::now();
+            search.cursor = scan_entries(&fetch, &search).await.unwrap().found.next;
+            assert!(started.elapsed() < Duration::from_secs(4), "released clients give up");
+            if search.cursor.is_none() {
+                assert_eq!(entries.get(), node.entries(), "each entry is in one page");
+                return pages.get();
+            }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn search_that_the_index_decides_takes_few_pages() {
+        let node = Node { records: 10_000, ..Node::YEAR };
+        assert_eq!([pages(&node, None).await, pages(&node, Some("ada")).await], [5, 2]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_first_page_of_the_history_reader_is_not_thrown_away() {
+        let mut search = Search { from: 1, to: 10, limit: 100, ..Search::default() };
+        search.event.actor = Some("ada".into());
+        let (started, delay) = (Instant::now(), Duration::from_millis(2_500));
+        let fetch = |_| async move {
+            tokio::time::sleep(delay).await;
+            Ok(Scanned::default())
+        };
+        scan_entries(&fetch, &search).await.unwrap();
+        assert!(started.elapsed() < Duration::from_secs(4), "released clients give up");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn large_page_that_is_refused_or_slow_is_repeated_with_a_smaller_budget() {
+        let slow: fn(u64) -> u64 = |_| 5_000;
+        let later_slow: fn(u64) -> u64 = |sequence| if sequence < 3_000 { 10 } else { 2_000 };
+        for (max_budget, nanoseconds) in [
+            (MAX_BUDGET, Node::YEAR.nanoseconds),
+            (MAX_LARGE_BUDGET, slow),
+            (MAX_LARGE_BUDGET, later_slow),
+        ] {
+            let node = Node { records: 10_000, max_budget, nanoseconds, ..Node::YEAR };
+            let (without_actor, with_actor) =
+                (pages(&node, None).await, pages(&node, Some("ada")).await);
+            assert!(with_actor < without_actor + 10, "{with_actor} against {without_actor} pages");
+        }
+    }
+}

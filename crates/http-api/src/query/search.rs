@@ -1,0 +1,311 @@
+//! Searching entries.
+//!
+//! The route resolves a query to a fixed range of sequences. A backend searches all of that range
+//! or fails, so honest nodes return equal pages and a gateway can compare them.
+
+use crate::{
+    backend::{
+        context::{Api, SharedState},
+        grant::TopicGrant,
+        openapi::ErrorResponse,
+        parameters::{MAX_INTEGER, number, period, sequence},
+    },
+    http::{cancel::end_with_caller, error::ApiError, notices::NoticeMembers},
+    query::{
+        advice::{FirstPage, omissions},
+        filter::{Filter, MAX_COLUMNS, bad, boolean, check_names},
+        matches::{Described, Matches, unevaluated_error},
+        timeline::Position,
+    },
+};
+use axum::{
+    Extension,
+    http::{HeaderMap, Uri},
+    response::{IntoResponse, Response},
+};
+use cretoai_entry::{EntryPage, Lacking};
+use cretoai_intake::Rules;
+use cretoai_search::Search;
+use cretoai_serve::Caller;
+use cretoai_types::Sequence;
+use cretoai_verify::time::parse_at;
+use futures::future::join;
+use serde::Serialize;
+use std::{num::NonZeroU64, sync::Arc};
+use tokio::time::Instant;
+use utoipa::IntoParams;
+use utoipa_axum::{router::OpenApiRouter, routes};
+
+pub(crate) const MAX_LIMIT: u64 = 1_000;
+
+pub(crate) fn router() -> OpenApiRouter<Arc<SharedState>> {
+    OpenApiRouter::new().routes(routes!(search_entries))
+}
+
+#[derive(Debug, Default, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct Period {
+    /// Only entries from this time on: a date, a time (UTC unless it names a zone), an age such as
+    /// `1h`, `yesterday`, or Unix milliseconds.
+    #[param(example = "2026-01-01T00:00:00Z")]
+    pub(crate) since: Option<String>,
+    /// Only entries before this time.
+    #[param(example = "2126-01-01T00:00:00Z")]
+    pub(crate) until: Option<String>,
+    /// The last sequence.
+    #[param(value_type = Option<u64>, minimum = 1)]
+    pub(crate) to: Option<String>,
+}
+
+#[derive(Debug, Default, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Paging {
+    /// `asc` for the oldest first, the default; `desc` for the newest first.
+    #[param(pattern = "^(asc|desc)$")]
+    order: Option<String>,
+    /// `recordTime`, the default, or `eventTime`, with the events that name no time at the end.
+    #[param(pattern = "^(recordTime|eventTime)$")]
+    sort: Option<String>,
+    /// The most entries in the page. The default is 100.
+    #[param(value_type = Option<u64>, minimum = 1, maximum = 1000)]
+    limit: Option<String>,
+    /// Lets events in parts pass `field` and `contains` unread, for the caller to check.
+    #[param(rename = "skipParts", value_type = Option<bool>)]
+    skip_parts: Option<String>,
+    /// A field whose values each entry gets in `columns`, or `*` for the members of its event. May
+    /// be repeated.
+    #[param(value_type = Option<String>, min_length = 1)]
+    column: Vec<String>,
+}
+
+/// An [`EntryPage`] whose entries have all their derived fields.
+#[derive(Serialize)]
+struct Page {
+    entries: Vec<Described>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next: Option<String>,
+    from: u64,
+    to: u64,
+    complete: bool,
+    #[serde(flatten)]
+    notices: NoticeMembers,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    lacking: Vec<Lacking>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unevaluated: Option<NonZeroU64>,
+}
+
+pub(crate) fn is_descending(order: Option<&str>) -> Result<bool, ApiError> {
+    match order {
+        None | Some("asc") => Ok(false),
+        Some("desc") => Ok(true),
+        Some(other) => Err(bad("order", other, "is not an order", "send asc or desc")),
+    }
+}
+
+impl Api {
+    pub(crate) fn rules(&self) -> Rules {
+        self.writes.as_ref().and_then(|writes| writes.intake_rules()).unwrap_or_default()
+    }
+
+    /// The first sequence that is held here and not before a time.
+    async fn first_at(&self, first: Sequence, time_ms: u64) -> Result<u64, ApiError> {
+        match self.ledger.first_since(first, time_ms).await {
+            // A gateway's nodes refuse a time before their oldest record. Those that refused may
+            // hold less than others, so only the time of the first record settles the matter.
+            Err(error) if error.is_before_first() => {
+                let first = self.ledger.first()?;
+                match self.ledger.proposal(first).await? {
+                    Some(oldest) if time_ms <= oldest.time_ms => Ok(first.0),
+                    _ => Err(error),
+                }
+            }
+            found => Ok(found?.0),
+        }
+    }
+
+    /// Narrows a search to the records of a period. Returns whether the server holds its start.
+    pub(crate) async fn resolve(
+        &self,
+        search: &mut Search,
+        [since, until]: [Option<u64>; 2],
+    ) -> Result<bool, ApiError> {
+        let newest = *self.ledger.newest()?.borrow();
+        let newest = newest.ok_or_else(|| ApiError::not_ready("this server is stopping"))?;
+        let held = self.ledger.first()?;
+        search.to = search.to.min(newest.0);
+        if let Some(until) = until {
+            let end = self.first_at(held, until).await?;
+            search.to = search.to.min(end.saturating_sub(1));
+        }
+        let since = match since {
+            Some(since) => self.first_at(held, since).await?,
+            None => 0,
+        };
+        // Retention may have advanced meanwhile.
+        let first = self.ledger.first()?.0;
+        if (1..first).contains(&search.from) {
+            return Err(self.ledger.pruned_error("from", Sequence(first)));
+        }
+        let resumed = search.cursor.filter(|_| !search.descending).map_or(0, |at| at.sequence);
+        let has_start = first <= 1 || search.from.max(resumed) >= first || since > first;
+        search.from = search.from.max(since).max(resumed).max(first);
+        Ok(has_start)
+    }
+
+    async fn page(
+        &self,
+        mut search: Search,
+        period: [Option<u64>; 2],
+        position: &Position,
+        grant: Option<&TopicGrant>,
+        columns: &[String],
+    ) -> Result<Page, ApiError> {
+        let started = Instant::now();
+        // Readers that name their first record rely on getting every later one.
+        let may_skip = search.from == 0;
+        let has_start = self.resolve(&mut search, period).await?;
+        let is_first = may_skip && position.is_start();
+        let unrecognized = self.unrecognized_advice(&search, &[], is_first);
+        let lacking = join(self.lacking(&search, is_first), unrecognized);
+        let (matches, (lacking, unrecognized)) =
+            join(self.locate_sorted(&search, position.clone()), lacking).await;
+        let (Matches { found, is_other_version }, next) = matches?;
+        if let Some(sequence) = found.unreadable.filter(|_| !may_skip) {
+            return Err(self.ledger.unreadable_error(sequence));
+        }
+        let mut notices = omissions(found.unreadable, found.unevaluated, is_other_version);
+        notices.warnings.extend(self.stale_warning());
+        notices.advice.extend(self.expiry_advice(has_start));
+        let entries = self.describe_with_columns(&search, found.entries, columns).await?;
+        if position.is_start() {
+            let (since_ms, has_from, is_empty) = (period[0], !may_skip, entries.is_empty());
+            let first = FirstPage {
+                grant,
+                lacking: lacking.as_deref(),
+                unrecognized,
+                started,
+                since_ms,
+                has_from,
+                has_whole_period: has_start,
+                is_empty,
+                is_listing: true,
+                is_count: false,
+            };
+            self.explain(&search, first, &mut notices).await;
+        }
+        Ok(Page {
+            entries,
+            next: next.map(|position| position.to_string()),
+            from: search.from,
+            to: search.to,
+            complete: has_start && found.unreadable.is_none(),
+            notices: notices.members(),
+            lacking: lacking.unwrap_or_default(),
+            unevaluated: NonZeroU64::new(found.unevaluated),
+        })
+    }
+}
+
+/// Searches entries, and raw payloads that have a topic.
+///
+/// Repeat the request with `next` as `cursor` until a page has none. A server whose index does not
+/// cover the range yet responds with 503.
+#[utoipa::path(
+    get,
+    path = "/v1/entries",
+    tag = "entries",
+    params(Filter, Period, Paging),
+    responses(
+        (status = 200, description = "A page of entries", body = EntryPage),
+        ErrorResponse<400>, ErrorResponse<404>, ErrorResponse<410>, ErrorResponse<500>, ErrorResponse<503>,
+    )
+)]
+async fn search_entries(
+    mut api: Api,
+    uri: Uri,
+    headers: HeaderMap,
+    caller: Option<Extension<Caller>>,
+    access: Option<Extension<TopicGrant>>,
+) -> Result<Response, ApiError> {
+    end_with_caller();
+    let Period { mut since, mut until, mut to } = Period::default();
+    let Paging { mut order, mut sort, mut limit, mut skip_parts, mut column } = Paging::default();
+    let mut paging = [
+        ("since", &mut since),
+        ("until", &mut until),
+        ("to", &mut to),
+        ("order", &mut order),
+        ("sort", &mut sort),
+        ("limit", &mut limit),
+        ("skipParts", &mut skip_parts),
+    ];
+    let mut filter = Filter::parse_with(&uri, &mut paging, &mut [("column", &mut column)])?;
+    check_names("column", &column, MAX_COLUMNS)?;
+    let position = filter.position(sort.as_deref())?;
+    let (now_ms, hides_unevaluated) = (filter.now_ms()?, filter.hides_unevaluated(&headers));
+    let (echo, grant) = (filter.echo()?, access.as_deref());
+    let mut search = filter.search(grant, &api.rules())?;
+    search.to = sequence("to", to.as_deref())?.map_or(MAX_INTEGER, |to| to.0);
+    // A gateway compares the pages of its nodes, and always tells them where the range ends.
+    api.is_unpaced = to.is_some() && !api.ledger.prefers_scans();
+    search.descending = is_descending(order.as_deref())?;
+    search.skip_parts = boolean("skipParts", skip_parts.as_deref())?;
+    if let Some(limit) = limit {
+        search.limit = number("limit", &limit, 1..=MAX_LIMIT)? as usize;
+    }
+    let period = period([("since", since.as_deref()), ("until", until.as_deref())], now_ms)?;
+    let page =
+        retry_from_first(|| api.page(search.clone(), period, &position, grant, &column)).await?;
+    if let Some(count) = page.unevaluated.filter(|_| hides_unevaluated) {
+        return Err(unevaluated_error(count.get()));
+    }
+    let response = api.json(caller, &api.with_chain(page))?;
+    Ok((echo, with_resolved_times(response, &search, period)).into_response())
+}
+
+/// Repeats a read once if it reached before the first record. That record may have advanced, by
+/// retention or because a gateway's nodes hold less than they claim.
+pub(crate) async fn retry_from_first<T, F: Future<Output = Result<T, ApiError>>>(
+    read: impl Fn() -> F,
+) -> Result<T, ApiError> {
+    match read().await {
+        Err(error) if error.is_before_first() => read().await,
+        result => result,
+    }
+}
+
+/// Adds the header `X-Creto-Times`.
+pub(crate) fn with_resolved_times(
+    mut response: Response,
+    Search { event, .. }: &Search,
+    [since, until]: [Option<u64>; 2],
+) -> Response {
+    let now = event.query.as_ref().and_then(|query| query.clock_ms());
+    let resolved = resolved_times([since, until, event.since_ms, event.until_ms, now]);
+    if let Some(value) = resolved.parse().ok().filter(|_| !resolved.is_empty()) {
+        response.headers_mut().insert("x-creto-times", value);
+    }
+    response
+}
+
+/// The times of a search as query parameters, so that a relative one stays fixed across pages.
+fn resolved_times(times: [Option<u64>; 5]) -> String {
+    let named = ["since", "until", "eventSince", "eventUntil", "now"].into_iter().zip(times);
+    let pairs = named.filter_map(|(name, ms)| {
+        // The client sends the number back, so it has to parse.
+        Some(format!("{name}={}", parse_at(&ms?.to_string(), 0).ok()?))
+    });
+    pairs.collect::<Vec<_>>().join("&")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn resolved_times_are_those_that_parse() {
+        let times = [Some(800_000_000_000), Some(5_000_000_000_000), Some(86_400_000), None, None];
+        assert_eq!(resolved_times(times), "since=800000000000&until=5000000000000");
+    }
+}

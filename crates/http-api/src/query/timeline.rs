@@ -1,0 +1,281 @@
+//! The pages of a search in the order of event times.
+//!
+//! Any record may hold the next event, so each page takes one pass over the range. The pass keeps
+//! only the keys of one page, and narrows its period to the last of them, so that the index skips
+//! most records. The entries are read afterwards. Events without a time follow all others.
+//!
+//! The server keeps nothing between requests: a pass that runs out of time puts its position and
+//! its keys into the cursor.
+
+use crate::{
+    backend::context::Api,
+    http::error::ApiError,
+    query::{
+        filter::{Filter, bad, cursor},
+        matches::Matches,
+        page_budget::{FIRST_BUDGET, MAX_BUDGET, next_budget, scaled},
+        scan_loop::SEARCH_BYTES,
+    },
+};
+use cretoai_entry::Cursor;
+use cretoai_search::{EventFilter, Found, Goal, ListedEntry, Scan, Search, Selection, SortKey};
+use std::{collections::BTreeMap, fmt, time::Duration};
+use tokio::time::Instant;
+
+/// A pass starts no further scan after this time. Released clients wait 4 s.
+const PASS_TIME: Duration = Duration::from_secs(2);
+/// The most keys in a cursor, which has to fit into a URL.
+const CURSOR_KEYS: usize = 100;
+/// The most positions in one request to the nodes, likewise.
+const READ_POSITIONS: usize = 500;
+
+/// The state of a pass.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Pass {
+    /// The key of the last entry of the previous page.
+    after: Option<SortKey>,
+    /// How far it has scanned.
+    scanned: Option<Cursor>,
+    /// The first keys up to there. With fewer than `limit`, these are all.
+    keys: Vec<SortKey>,
+    /// The most keys, once it has been interrupted.
+    limit: Option<usize>,
+}
+
+/// The order of a search, and where in it a page starts. Its text is the cursor.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Position {
+    /// In the order of the records.
+    Recorded(Option<Cursor>),
+    /// After an entry whose event time has to be looked up.
+    Entry(Cursor),
+    Timed(Pass),
+    Untimed(Option<Cursor>),
+}
+
+fn optional<T: std::str::FromStr>(text: &str) -> Option<Option<T>> {
+    if text.is_empty() { Some(None) } else { text.parse().ok().map(Some) }
+}
+
+fn text_of(value: Option<impl ToString>) -> String {
+    value.map(|value| value.to_string()).unwrap_or_default()
+}
+
+impl Position {
+    /// Reads the parameters `sort` and `cursor`.
+    fn parse(sort: Option<&str>, text: Option<&str>) -> Result<Self, ApiError> {
+        match (sort, text) {
+            (None | Some("recordTime"), _) => {
+                text.map(|text| cursor("cursor", text)).transpose().map(Self::Recorded)
+            }
+            (Some("eventTime"), None) => Ok(Self::Timed(Pass::default())),
+            (Some("eventTime"), Some(text)) => {
+                Self::decode(text).map_or_else(|| cursor("cursor", text).map(Self::Entry), Ok)
+            }
+            (Some(other), _) => {
+                Err(bad("sort", other, "is unknown", "send recordTime or eventTime"))
+            }
+        }
+    }
+
+    fn decode(text: &str) -> Option<Self> {
+        let position = |text: &str| match text {
+            "" => Some(None),
+            text => cursor("cursor", text).ok().map(Some),
+        };
+        if let Some(rest) = text.strip_prefix('u') {
+            return position(rest).map(Self::Untimed);
+        }
+        let mut parts = text.strip_prefix('t')?.split('_');
+        let (after, scanned) = (optional(parts.next()?)?, position(parts.next()?)?);
+        let limit = optional(parts.next()?).filter(|limit| *limit != Some(0))?;
+        let keys: Vec<SortKey> = parts.map(|key| key.parse().ok()).collect::<Option<_>>()?;
+        (keys.len() <= CURSOR_KEYS).then_some(Self::Timed(Pass { after, scanned, keys, limit }))
+    }
+
+    pub(crate) fn is_start(&self) -> bool {
+        [Self::Recorded(None), Self::Timed(Pass::default())].contains(self)
+    }
+
+    fn after(key: SortKey) -> Self {
+        Self::Timed(Pass { after: Some(key), ..Pass::default() })
+    }
+}
+
+impl Filter {
+    /// Where the search starts in the order that `sort` names.
+    pub(crate) fn position(&mut self, sort: Option<&str>) -> Result<Position, ApiError> {
+        let position = Position::parse(sort, self.cursor.as_deref())?;
+        if !matches!(position, Position::Recorded(_)) {
+            (self.cursor, self.is_for_scan) = (None, true);
+        }
+        Ok(position)
+    }
+}
+
+impl fmt::Display for Position {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Recorded(at) => f.write_str(&text_of(*at)),
+            Self::Entry(at) => write!(f, "{at}"),
+            Self::Untimed(at) => write!(f, "u{}", text_of(*at)),
+            Self::Timed(Pass { after, scanned, keys, limit }) => {
+                let limit = limit.map(|limit| limit.min(CURSOR_KEYS));
+                write!(f, "t{}_{}_{}", text_of(*after), text_of(*scanned), text_of(limit))?;
+                keys.iter().take(CURSOR_KEYS).try_for_each(|key| write!(f, "_{key}"))
+            }
+        }
+    }
+}
+
+/// The matches of a page, and the start of the next one.
+pub(crate) type SortedPage = (Matches, Option<Position>);
+
+impl Api {
+    /// Finds one page of matches, in the order that `position` names.
+    pub(crate) async fn locate_sorted(
+        &self,
+        search: &Search,
+        mut position: Position,
+    ) -> Result<SortedPage, ApiError> {
+        let mut sorted = Matches { found: Found::default(), is_other_version: false };
+        let next = loop {
+            position = match position {
+                Position::Recorded(cursor) => {
+                    let matches = self.locate(&Search { cursor, ..search.clone() }).await?;
+                    let next = matches.found.next.map(|at| Position::Recorded(Some(at)));
+                    return Ok((matches, next));
+                }
+                Position::Entry(at) => self.position_of(search, at).await?,
+                Position::Timed(pass) => match self.timed(search, pass, &mut sorted).await? {
+                    Position::Untimed(_) if search.event.period().is_some() => break None,
+                    next @ Position::Untimed(_) if sorted.found.entries.is_empty() => next,
+                    next => break Some(next),
+                },
+                Position::Untimed(cursor) => {
+                    let mut search = Search { cursor, ..search.clone() };
+                    search.event.selection = Some(Selection::Untimed);
+                    let Matches { found: page, is_other_version } =
+                        self.scan_entries(&search).await?;
+                    sorted.found.entries = page.entries;
+                    sorted.found.unreadable = sorted.found.unreadable.or(page.unreadable);
+                    sorted.is_other_version |= is_other_version;
+                    break page.next.map(|at| Position::Untimed(Some(at)));
+                }
+            };
+        };
+        Ok((sorted, next))
+    }
+
+    async fn position_of(&self, search: &Search, at: Cursor) -> Result<Position, ApiError> {
+        let entries = self.read_positions(search, &mut vec![at]).await?;
+        match self.describe(search, entries).await?.first().map(|one| one.entry.event_time_ms) {
+            Some(Some(time_ms)) => Ok(Position::after(SortKey { time_ms, at })),
+            _ => Ok(Position::Untimed(Some(at))),
+        }
+    }
+
+    /// Continues a pass, and fills the page if that ends.
+    async fn timed(
+        &self,
+        search: &Search,
+        Pass { after, scanned, mut keys, limit }: Pass,
+        Matches { found, is_other_version }: &mut Matches,
+    ) -> Result<Position, ApiError> {
+        let (started, limit) = (Instant::now(), search.limit.min(limit.unwrap_or(usize::MAX)));
+        let mut scan = Scan {
+            search: Search { cursor: scanned, limit, skip_parts: false, ..search.clone() },
+            goal: Goal::Keys(after),
+            budget: scaled(FIRST_BUDGET, search),
+        };
+        loop {
+            let (last, scan_started) = (keys.get(limit - 1).copied(), Instant::now());
+            let (low, high) = if search.descending { (last, after) } else { (after, last) };
+            let end = high.map_or(u64::MAX, |key| key.time_ms.saturating_add(1));
+            let period = low.map_or(0, |key| key.time_ms)..end;
+            scan.search.event.selection = Some(Selection::Period(period));
+            let page = self.scan(&scan).await?;
+            *is_other_version |= page.is_other_revision;
+            keys.extend(page.keys);
+            SortKey::keep_first(&mut keys, limit, search.descending);
+            found.unreadable = found.unreadable.or(page.unreadable);
+            // Every pass meets all events whose time is unknown, so only the first counts them.
+            found.unevaluated += if after.is_none() { page.counts.unevaluated } else { 0 };
+            if page.next.is_none() {
+                break;
+            }
+            if started.elapsed() >= PASS_TIME {
+                let limit = Some(limit);
+                return Ok(Position::Timed(Pass { after, scanned: page.next, keys, limit }));
+            }
+            scan.search.cursor = page.next;
+            scan.budget = next_budget(&scan, scan_started.elapsed());
+        }
+        let mut positions = keys.iter().map(|key| key.at).collect();
+        found.entries = self.read_positions(search, &mut positions).await?;
+        let has_more = keys.len() == limit || positions.len() < keys.len();
+        let last = keys[..positions.len()].last().filter(|_| has_more);
+        Ok(last.map_or(Position::Untimed(None), |key| Position::after(*key)))
+    }
+
+    /// Reads entries in the given order. It removes the last positions if they overfill a page.
+    /// A caller can forge positions, so all of the search's filters still apply.
+    async fn read_positions(
+        &self,
+        search: &Search,
+        positions: &mut Vec<Cursor>,
+    ) -> Result<Vec<ListedEntry>, ApiError> {
+        let mut read = BTreeMap::<Cursor, ListedEntry>::new();
+        let mut cursor = None;
+        loop {
+            let mut wanted = positions.clone();
+            wanted.retain(|at| Some(*at) > cursor);
+            wanted.sort_unstable();
+            wanted.truncate(READ_POSITIONS);
+            let Some((&first, &last)) = wanted.first().zip(wanted.last()) else { break };
+            let selection = Some(Selection::Positions(wanted));
+            let search = Search {
+                event: EventFilter { selection, ..search.event.clone() },
+                from: search.from.max(first.sequence),
+                to: search.to.min(last.sequence),
+                descending: false,
+                skip_parts: false,
+                limit: READ_POSITIONS,
+                ..search.clone()
+            };
+            let page = self.scan(&Scan { search, goal: Goal::Entries, budget: MAX_BUDGET }).await?;
+            if let Some(sequence) = page.unreadable {
+                return Err(self.ledger.unreadable_error(sequence));
+            }
+            cursor = Some(page.next.map_or(last, |next| next.clamp(first, last)));
+            read.extend(page.entries.into_iter().map(|entry| (entry.cursor(), entry)));
+            let mut bytes = 0;
+            positions.retain(|at| {
+                if bytes >= SEARCH_BYTES {
+                    read.remove(at);
+                    return false;
+                }
+                bytes += read.get(at).map_or(0, ListedEntry::data_len);
+                true
+            });
+        }
+        let absent = |at: &Cursor| {
+            bad("cursor", &at.to_string(), "is no entry of this search", "start without a cursor")
+        };
+        positions.iter().map(|at| read.remove(at).ok_or_else(|| absent(at))).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cursor_keeps_the_first_keys_of_a_pass_and_lowers_its_limit_to_them() {
+        let pass = |count: usize| {
+            let keys = (1..=count).filter_map(|nth| format!("{nth}-{nth}-0").parse().ok());
+            Position::Timed(Pass { keys: keys.collect(), limit: Some(count), ..Pass::default() })
+        };
+        assert_eq!(Position::decode(&pass(1000).to_string()), Some(pass(CURSOR_KEYS)));
+    }
+}

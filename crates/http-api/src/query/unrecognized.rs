@@ -1,0 +1,206 @@
+//! The advice that a question on a derived field cannot see some entries, because no profile finds
+//! that field in them. Without it, an unread source looks like "nothing happened".
+//!
+//! Each scan here has a fixed budget, so the cost does not grow with the period. Each keeps the
+//! topics of the caller's search, so the advice tells nothing about others.
+
+use crate::{
+    backend::context::Api,
+    http::error::ApiError,
+    query::{page_budget::scaled, search_loop::is_archived},
+};
+use cretoai_entry::EntryView;
+use cretoai_search::{
+    EventFilter, Field, Goal, Grouping, Listing, Notice, Scan, Scanned, Search, Selection,
+};
+use cretoai_types::quoted;
+use std::time::Duration;
+use tokio::time::{Instant, timeout_at};
+
+/// The code of the advice.
+#[doc(hidden)]
+pub const UNRECOGNIZED_ENTRIES: &str = "unrecognized_entries";
+/// The entries that a scan examines even if it has to read each event.
+const SAMPLE_BUDGET: u64 = 1 << 16;
+/// The entries among which a scan looks for one that the index points to.
+pub(crate) const INDEXED_BUDGET: u64 = 1 << 22;
+/// The time for all fields of a search. The search itself runs meanwhile.
+const SEARCH_TIME: Duration = Duration::from_secs(2);
+/// The names of so many senders fit into a request.
+const MAX_BUSY_SENDERS: usize = 32;
+
+/// The entries that lack some fields which they should have.
+#[derive(PartialEq)]
+struct Unrecognized {
+    entries: u64,
+    /// Whether the search has older records, which were not examined.
+    is_partial: bool,
+    newest: EntryView,
+}
+
+impl Unrecognized {
+    /// It names the example and does not quote it, because advice ends up in logs.
+    fn notice(&self, fields: &[Field]) -> Notice {
+        let Self { entries, is_partial, newest } = self;
+        let names: Vec<_> = fields.iter().map(Field::name).collect();
+        let noun = if names.len() == 1 { "field" } else { "fields" };
+        let (subject, verb) = if *entries == 1 { ("entry", "lacks") } else { ("entries", "lack") };
+        let (bound, extent) =
+            if *is_partial { ("at least ", " (only the newest were examined)") } else { ("", "") };
+        let sender = newest.sender.as_deref().map(quoted);
+        let sender = sender.map_or("without a sender".into(), |name| format!("by sender {name}"));
+        let message = format!(
+            "{bound}{entries} {subject} {verb} the {noun} {}{extent}, \
+             such as entry {} {sender} in topic {}, with the id {}; add a profile for that source, \
+             or extend the one that it has",
+            names.join(", "),
+            newest.cursor(),
+            quoted(&newest.topic),
+            newest.id
+        );
+        Notice::new(UNRECOGNIZED_ENTRIES, message)
+    }
+}
+
+fn late() -> ApiError {
+    ApiError::overloaded("the newest entries could not be examined in time")
+}
+
+impl Api {
+    /// Unlike [`Self::scan`], it does not turn to older nodes, which do not know the selection.
+    async fn sample(&self, search: &Search, goal: Goal, budget: u64) -> Result<Scanned, ApiError> {
+        self.ledger.scan(Scan { search: search.clone(), goal, budget }).await
+    }
+
+    /// Returns the senders that have too many entries to run an own profile on each.
+    async fn busy_senders(&self, search: &Search) -> Result<Vec<String>, ApiError> {
+        let all = Search { event: EventFilter::default(), ..search.clone() };
+        let goal = Goal::Counts(Grouping { by: vec![Field::Sender], ..Grouping::default() });
+        let mut counts = self.sample(&all, goal, INDEXED_BUDGET).await?.counts;
+        counts.keep_top(MAX_BUSY_SENDERS);
+        let senders = counts.fields.into_iter().flat_map(|field| field.values);
+        let busy = senders.filter(|sender| sender.count > scaled(SAMPLE_BUDGET, search));
+        Ok(busy.map(|sender| sender.value).collect())
+    }
+
+    /// Looks for the newest match among many entries, of which it can afford to read few.
+    async fn indexed_match(
+        &self,
+        mut search: Search,
+        field: &Field,
+    ) -> Result<Option<EntryView>, ApiError> {
+        if !search.event.profiles.is_empty() {
+            let busy_senders = self.busy_senders(&search).await?;
+            search.event.selection =
+                Some(Selection::Unrecognized { field: field.clone(), busy_senders });
+        }
+        let mut page = self.sample(&search, Goal::Entries, INDEXED_BUDGET).await?;
+        // A scan ends at the nodes' first record. Without a second one, a source that only the
+        // bucket has would go unnoticed, however few entries the nodes hold.
+        let boundary = self.ledger.archived_before();
+        let is_at_boundary = page.next.is_some_and(|next| next.sequence <= boundary);
+        if page.entries.is_empty() && is_at_boundary && !is_archived(&search, boundary) {
+            search.cursor = page.next;
+            page = self.sample(&search, Goal::Entries, INDEXED_BUDGET).await?;
+        }
+        Ok(page.entries.pop().map(EntryView::from))
+    }
+
+    /// Finds the newest entry that lacks a field, and counts backwards from there.
+    async fn unrecognized(
+        &self,
+        search: &Search,
+        field: &Field,
+        index_deadline: Instant,
+    ) -> Result<Option<Unrecognized>, ApiError> {
+        let mut search = Search { descending: true, skip_parts: false, limit: 1, ..search.clone() };
+        let selection = Selection::Unrecognized { field: field.clone(), busy_senders: Vec::new() };
+        (search.listing, search.event.selection) = (Listing::Plain, Some(selection));
+        let budget = scaled(SAMPLE_BUDGET, &search);
+        // The index has no messages, and does not know what an own profile recognizes. For all
+        // else the scan of the index suffices, because it ends at the newest match.
+        let is_indexed = *field != Field::Message;
+        let (mut newest, mut rest) = (None, Some(search.clone()));
+        if !is_indexed || !search.event.profiles.is_empty() {
+            let mut page = self.sample(&search, Goal::Entries, budget).await?;
+            newest = page.entries.pop().map(EntryView::from);
+            rest = page.next.map(|next| Search { cursor: Some(next), ..search.clone() });
+        }
+        if let Some(rest) = rest.filter(|_| newest.is_none() && is_indexed) {
+            let older = self.indexed_match(rest, field);
+            newest = timeout_at(index_deadline, older).await.map_err(|_| late())??;
+        }
+        let Some(newest) = newest else { return Ok(None) };
+        search.to = newest.sequence;
+        let page = self.sample(&search, Goal::Counts(Grouping::default()), budget).await?;
+        let is_partial = page.next.is_some() || page.unreadable.is_some();
+        Ok(Some(Unrecognized { entries: page.counts.total.max(1), is_partial, newest }))
+    }
+
+    /// Returns the advice for the derived fields that a search asks about or is `counted` by, except
+    /// for its optional ones.
+    ///
+    /// # Errors
+    /// Some entries could not be examined by the deadline, and the others gave no advice.
+    pub(crate) async fn examine_sources(
+        &self,
+        search: &Search,
+        counted: &[Field],
+        deadline: Instant,
+    ) -> Result<Vec<Notice>, ApiError> {
+        let mut fields = search.asked_fields();
+        for field in counted {
+            if field.needs_profile() && !fields.contains(field) {
+                fields.push(field.clone());
+            }
+        }
+        fields.retain(|field| !search.is_empty() && !search.event.optional_fields.contains(field));
+        // The fields that the same entries lack share a sentence.
+        let mut groups = Vec::<(Unrecognized, Vec<Field>)>::new();
+        let mut failure = None;
+        let last = fields.last().cloned();
+        for field in fields {
+            // An index that is being rebuilt makes its scan slow. That scan may take half of the
+            // time, so that each further field still gets some.
+            let halfway = Instant::now() + (deadline - Instant::now()) / 2;
+            let index_deadline = if last.as_ref() == Some(&field) { deadline } else { halfway };
+            let found = self.unrecognized(search, &field, index_deadline);
+            let found = timeout_at(deadline, found).await;
+            let found = found.unwrap_or_else(|_| Err(late())).unwrap_or_else(|error| {
+                failure = Some(error);
+                None
+            });
+            let Some(found) = found else { continue };
+            match groups.iter_mut().find(|(other, _)| *other == found) {
+                Some((_, fields)) => fields.push(field),
+                None => groups.push((found, vec![field])),
+            }
+        }
+        match failure {
+            Some(error) if groups.is_empty() => Err(error),
+            _ => Ok(groups.iter().map(|(found, fields)| found.notice(fields)).collect()),
+        }
+    }
+
+    /// As [`Self::examine_sources`], for the first response to a search. It returns `None` if the
+    /// entries could not be examined.
+    pub(crate) async fn unrecognized_advice(
+        &self,
+        search: &Search,
+        counted: &[Field],
+        is_wanted: bool,
+    ) -> Option<Vec<Notice>> {
+        if !is_wanted || !self.has_scans() {
+            return Some(Vec::new());
+        }
+        self.examine_sources(search, counted, Instant::now() + SEARCH_TIME).await.ok()
+    }
+}
+
+/// Returns the derived fields among some names, which may be spelt as in KQL.
+pub(crate) fn optional_fields(names: &[String]) -> Vec<Field> {
+    let field = |name: &String| {
+        Field::prefixed(name).unwrap_or_else(|| Field::named(name.trim_start_matches('/')))
+    };
+    names.iter().map(field).filter(Field::needs_profile).collect()
+}

@@ -1,0 +1,136 @@
+//! The clients that may write, for the list of sources.
+//!
+//! A shipper that has never succeeded has no entry, so the ledger alone cannot show it. A gateway
+//! therefore adds its configured clients, each with its last refused write. The gateway remembers
+//! its own refusals. Those of other gateways, and those before its start, come from the access record.
+
+use crate::{
+    backend::{context::Api, grant::TopicGrant},
+    http::error::ApiError,
+    query::search::MAX_LIMIT,
+};
+use cretoai_entry::{EntryView, RefusedWrite, WritingClient};
+use cretoai_search::{EventFilter, Query, Search};
+use cretoai_verify::time::parse_at;
+use serde::Deserialize;
+use std::{collections::BTreeMap, sync::Arc};
+
+/// The entries of the access record that describe a refused write.
+const REFUSED_WRITES: &str = "action:write result:(denied OR failure)";
+/// The most pages of such entries that a request reads, from the newest one back. A page ends after
+/// about a second, so this also bounds the time.
+const MAX_PAGES: usize = 2;
+
+/// The clients with the role `submit`. A gateway adds them to the extensions of a request for sources.
+#[derive(Clone, Debug)]
+pub struct WritingClients {
+    /// Each client with the last refusal at this gateway, and its topics unless it has all.
+    pub clients: Arc<[(WritingClient, Option<TopicGrant>)]>,
+    /// The topic of the access record, if the gateway writes one.
+    pub access_topic: Option<&'static str>,
+}
+
+/// The members of an event of the access record that describe a refusal.
+#[derive(Deserialize)]
+struct RecordedRefusal {
+    actor: String,
+    time: u64,
+    status: u16,
+    target: Option<String>,
+}
+
+/// Whether a client with these topics may write to one that a search covers.
+fn may_write_to(grant: Option<&TopicGrant>, search: &Search) -> bool {
+    let mut common = search.clone();
+    if let Some(grant) = grant {
+        grant.restrict(&mut common);
+    }
+    common.topics.as_ref().is_none_or(|names| !names.is_empty())
+        || !common.topic_prefixes.is_empty()
+}
+
+impl Api {
+    /// Lists the clients that may write to the topics of `search`, which is already narrowed to the
+    /// caller's `grant` and to the records of `period`.
+    pub(crate) async fn writing_clients(
+        &self,
+        configured: &WritingClients,
+        search: &Search,
+        period: [Option<u64>; 2],
+        grant: Option<&TopicGrant>,
+    ) -> Result<Vec<WritingClient>, ApiError> {
+        let is_listed = |(client, topics): &&(WritingClient, Option<TopicGrant>)| {
+            let is_requested = search.sender.as_ref().is_none_or(|sender| *sender == client.sender);
+            is_requested && may_write_to(topics.as_ref(), search)
+        };
+        let clients: Vec<_> = configured.clients.iter().filter(is_listed).collect();
+        let mut recorded = match configured.access_topic.filter(|_| !clients.is_empty()) {
+            Some(topic) => self.recorded_refusals(topic, search).await?,
+            None => BTreeMap::new(),
+        };
+
+        // A caller with some topics does not learn the names of others, unless it may read them in
+        // the access record anyway.
+        let may_know = |topic: &String| {
+            grant.is_none_or(|grant| {
+                grant.permits(Some(topic)) || grant.permits(configured.access_topic)
+            })
+        };
+        let [since, until] = period;
+        let is_in_period = |refusal: &RefusedWrite| {
+            (since.unwrap_or(0)..until.unwrap_or(u64::MAX)).contains(&refusal.time_ms)
+        };
+
+        let mut listed = Vec::new();
+        for (client, _) in clients {
+            let refusals = [client.last_refusal.clone(), recorded.remove(&client.sender)];
+            let refusals = refusals.into_iter().flatten().filter(is_in_period);
+            let last_refusal = refusals
+                .max_by_key(|refusal| refusal.time_ms)
+                .map(|refusal| RefusedWrite { topic: refusal.topic.filter(may_know), ..refusal });
+            listed.push(WritingClient { last_refusal, ..client.clone() });
+        }
+        Ok(listed)
+    }
+
+    /// Returns each client's last refused write in the newest records of `range` that nodes hold.
+    async fn recorded_refusals(
+        &self,
+        topic: &str,
+        range: &Search,
+    ) -> Result<BTreeMap<String, RefusedWrite>, ApiError> {
+        let query = Query::parse(REFUSED_WRITES, 0, parse_at);
+        let query = query.map_err(|error| ApiError::internal(format!("{error:?}")))?;
+        let mut search = Search {
+            topics: Some([topic.to_owned()].into()),
+            from: range.from.max(self.ledger.archived_before()),
+            to: range.to,
+            descending: true,
+            limit: MAX_LIMIT as usize,
+            event: EventFilter { query: Some(query.into()), ..EventFilter::default() },
+            ..Search::default()
+        };
+
+        let mut refusals = BTreeMap::new();
+        for _ in 0..MAX_PAGES {
+            let page = self.locate(&search).await?.found;
+            for entry in page.entries {
+                // While the record was off, a client may have written other events to its topic.
+                let event = EntryView::from(entry).event().unwrap_or_default();
+                if let Ok(RecordedRefusal { actor, time, status, target }) =
+                    serde_json::from_slice(&event)
+                {
+                    refusals.entry(actor).or_insert(RefusedWrite {
+                        time_ms: time,
+                        status,
+                        topic: target,
+                    });
+                }
+            }
+
+            let Some(next) = page.next else { break };
+            search.cursor = Some(next);
+        }
+        Ok(refusals)
+    }
+}

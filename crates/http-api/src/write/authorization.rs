@@ -1,0 +1,175 @@
+//! What a caller may write through the payload routes.
+//!
+//! Only the intake writes envelopes, so that an entry's sender is the server's statement and not
+//! the caller's. A node makes an exception for a request that is marked with [`RELAYED`], and
+//! accepts a sender only from an [`AuthenticatedGateway`].
+
+use crate::{
+    backend::grant::TopicGrant,
+    http::error::ApiError,
+    write::context::{WriteApi, WriteRouterState},
+};
+use axum::{
+    extract::FromRequestParts,
+    http::{HeaderName, StatusCode, request::Parts},
+};
+use cretoai_entry::{ANONYMOUS, Stored};
+use cretoai_intake::Rules;
+use cretoai_types::Topic;
+use std::sync::Arc;
+
+/// The header with which a gateway passes the entries of its intake to a node.
+pub const RELAYED: HeaderName = HeaderName::from_static("x-creto-relayed-entries");
+/// The `field` of the problem with which a server refuses all relayed entries.
+pub const RELAYED_FIELD: &str = "X-Creto-Relayed-Entries";
+
+/// Marks a request whose caller proved the key of the node's gateway. A layer before the router
+/// adds it to the extensions.
+#[derive(Clone, Copy, Debug)]
+pub struct AuthenticatedGateway;
+
+/// Topics that only the server itself writes. A layer before the router adds them to the extensions
+/// of a request.
+#[derive(Clone, Copy, Debug)]
+pub struct ReservedTopics(pub &'static [&'static str]);
+
+/// Rejects a write to one of those topics, or to that of erasure orders.
+pub(crate) fn check_reserved(
+    reserved: Option<&ReservedTopics>,
+    topic: Option<&Topic>,
+) -> Result<(), ApiError> {
+    let detail = match topic.map(Topic::as_str) {
+        Some(topic @ cretoai_erasure::TOPIC) => {
+            format!("topic {topic:?} is written only by the erase command")
+        }
+        Some(topic) if reserved.is_some_and(|reserved| reserved.0.contains(&topic)) => {
+            format!("topic {topic:?} is written only by the gateway")
+        }
+        _ => return Ok(()),
+    };
+    Err(ApiError::new(StatusCode::BAD_REQUEST, "reserved_topic", detail)
+        .field("topic")
+        .fix("choose another topic"))
+}
+
+/// Whether a request relays entries, and from whom.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Relay {
+    No,
+    /// It does, but the server is its own intake.
+    Refused,
+    /// It may name no sender. Such a caller could get the same entries from the node's own intake.
+    Unauthenticated,
+    Authenticated,
+}
+
+/// The write permissions of a request.
+pub(crate) struct WritePermissions {
+    pub(crate) topics: Option<TopicGrant>,
+    reserved: Option<ReservedTopics>,
+    rules: Option<Rules>,
+    relay: Relay,
+}
+
+impl FromRequestParts<Arc<WriteRouterState>> for WritePermissions {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(
+        parts: &mut Parts,
+        state: &Arc<WriteRouterState>,
+    ) -> Result<Self, ApiError> {
+        Ok(Self::of(parts, &WriteApi::open(state, &parts.extensions)?))
+    }
+}
+
+impl WritePermissions {
+    pub(crate) fn of(parts: &Parts, api: &WriteApi) -> Self {
+        let is_marked = parts.headers.contains_key(RELAYED);
+        let relay = match (is_marked, parts.extensions.get::<AuthenticatedGateway>()) {
+            (false, _) => Relay::No,
+            (true, _) if !api.live.accepts_relayed_entries() => Relay::Refused,
+            (true, None) => Relay::Unauthenticated,
+            (true, Some(_)) => Relay::Authenticated,
+        };
+        let topics = parts.extensions.get::<TopicGrant>().cloned();
+        let reserved = parts.extensions.get().copied();
+        Self { topics, reserved, rules: api.live.intake_rules(), relay }
+    }
+
+    /// Whether the request relays entries, and may write to any topic.
+    pub(crate) fn is_relay(&self) -> bool {
+        matches!(self.relay, Relay::Unauthenticated | Relay::Authenticated) && self.topics.is_none()
+    }
+
+    /// Rejects a raw payload that a reader could mistake for an entry.
+    pub(crate) fn check(&self, topic: Option<&Topic>, data: &[u8]) -> Result<(), ApiError> {
+        check_reserved(self.reserved.as_ref(), topic)?;
+        // This precedes the rules of topics, so that a gateway learns that no retry will succeed.
+        if self.relay == Relay::Refused && cretoai_entry::is_reserved(data) {
+            let detail = "this server is its own intake, and accepts no entries from a gateway";
+            return Err(ApiError::new(StatusCode::BAD_REQUEST, "reserved_envelope", detail)
+                .field(RELAYED_FIELD)
+                .fix("send the event to POST /v1/intake/{topic}"));
+        }
+        let is_reserved = |topic: &&Topic| self.rules.iter().any(|all| all.get(topic).is_some());
+        let (code, field, detail) = if self.relay == Relay::Authenticated {
+            return Ok(());
+        } else if let Some(topic) = topic.filter(is_reserved) {
+            let detail = format!("topic {:?} is reserved for the intake", topic.as_str());
+            ("reserved_topic", "topic", detail)
+        } else if cretoai_entry::is_reserved(data) {
+            if self.relay == Relay::Unauthenticated {
+                return check_anonymous(data);
+            }
+            let detail = "the payload is an entry envelope, which only the intake writes";
+            ("reserved_envelope", "data", detail.to_owned())
+        } else {
+            return Ok(());
+        };
+        Err(ApiError::new(StatusCode::BAD_REQUEST, code, detail)
+            .field(field)
+            .fix("send the event to POST /v1/intake/{topic}"))
+    }
+}
+
+/// Accepts a well-formed entry without a sender, or a part, which is meaningless without its entry.
+fn check_anonymous(data: &[u8]) -> Result<(), ApiError> {
+    match cretoai_entry::read(data) {
+        Some(Stored::Entry(entry)) if entry.metadata.sender == ANONYMOUS => Ok(()),
+        Some(Stored::Part(_)) => Ok(()),
+        _ => {
+            let detail = "this node accepts an entry with a sender only from its own gateway";
+            Err(ApiError::new(StatusCode::BAD_REQUEST, "reserved_envelope", detail)
+                .field("data")
+                .fix(
+                    "start the gateway with --key, and write that key's fingerprint to the file \
+                 `gateway` in each node's data directory; on Kubernetes, wait for the operator",
+                ))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use cretoai_entry::Metadata;
+    use cretoai_intake::IntakeArguments;
+
+    #[test]
+    fn refusal_of_relayed_entries_precedes_the_rule_of_their_topic() {
+        let topic = Topic::new("orders").unwrap();
+        let arguments =
+            IntakeArguments { intake_topic: vec![topic.clone()], ..IntakeArguments::default() };
+        let rules = Some(arguments.rules().unwrap());
+        let permissions =
+            WritePermissions { topics: None, reserved: None, rules, relay: Relay::Refused };
+        let entry = Metadata::default().inline(b"x").unwrap();
+        assert_eq!(
+            permissions.check(Some(&topic), &entry).unwrap_err().code(),
+            "reserved_envelope"
+        );
+        assert_eq!(permissions.check(Some(&topic), b"raw").unwrap_err().code(), "reserved_topic");
+    }
+}

@@ -1,0 +1,220 @@
+//! Several payloads in one request, each with its own answer.
+//!
+//! The rule: a batch has the same effect as one request for each of its payloads, and counts as so
+//! many. Each payload becomes final, or is refused, by itself. A sender that names no key may read
+//! only the status, so its batch succeeds only if every payload has executed.
+
+use crate::{
+    backend::{
+        body::{BATCH, BINARY_BATCH, PAYLOAD_LIST, check_content_type, has_type_of, read_body},
+        context::caller_of,
+        extensions::RequestCounter,
+        openapi::ErrorResponse,
+        outcomes::{not_final_yet, retry_instructions, with_retry_key},
+        parameters::bad_query,
+    },
+    http::{
+        error::ApiError,
+        json,
+        spelling::{SUBMIT, check_spelling},
+    },
+    write::{
+        authorization::WritePermissions,
+        context::{WriteApi, WriteRouterState},
+        idempotency::BatchDefaults,
+        relay::{self, ACCEPT_POST},
+        submit::SubmitResult,
+    },
+};
+use axum::{
+    Extension, Json,
+    extract::{Query, Request, rejection::QueryRejection},
+    http::{StatusCode, request::Parts},
+    response::{IntoResponse, Response},
+    routing::post,
+};
+use cretoai_client::{
+    Naming,
+    api::{Batch, BatchAnswer, BatchAnswers, Problem},
+};
+use cretoai_serve::Caller;
+use serde::Deserialize;
+use std::sync::Arc;
+use utoipa::IntoParams;
+use utoipa_axum::{router::OpenApiRouter, routes};
+
+/// Payloads in one batch.
+const MOST: usize = 256;
+/// The same path as generated clients may write it.
+const ENCODED: [&str; 2] = ["/v1/payloads%3Abatch", "/v1/payloads%3abatch"];
+
+/// Marks the error response to a batch of which some payloads have executed, or may still.
+#[derive(Clone, Copy, Debug)]
+pub struct PartlyAccepted;
+
+/// The path with its document.
+pub(crate) fn router() -> OpenApiRouter<Arc<WriteRouterState>> {
+    let router = OpenApiRouter::new().routes(routes!(submit_batch));
+    ENCODED.into_iter().fold(router, |router, path| router.route(path, post(submit_batch)))
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct BatchQuery {
+    /// How long to wait for the outcomes, in milliseconds. With 0 the response comes at once.
+    #[param(value_type = Option<u64>, maximum = 60_000)]
+    wait: Option<String>,
+    /// The topic of the payloads that have none of their own.
+    #[param(min_length = 1, max_length = 64)]
+    topic: Option<String>,
+}
+
+/// Submits 1 to 256 payloads, and waits for their outcomes.
+///
+/// Each payload has its own result, in the order of the request: the response that
+/// `POST /v1/payloads` would have given. Some payloads may execute although others are rejected. A
+/// server that accepts none now responds with 503 to the whole request. So that no loss goes
+/// unnoticed, a batch without any key and without `wait=0` gets 200 only if all of it executed.
+/// Otherwise the problem has the results as `answers`, and the key and time for a retry.
+#[utoipa::path(
+    post,
+    path = "/v1/payloads:batch",
+    tag = "payloads",
+    params(
+        BatchQuery,
+        ("Idempotency-Key" = Option<String>, Header, min_length = 1, max_length = 255,
+            description = "A UUID or any other short string, for the payloads that have no key of \
+                their own. Send it with Valid-Until. A retry of the batch executes nothing twice, \
+                and equal payloads within it stay separate."),
+        ("Valid-Until" = Option<u64>, Header,
+            description = "The end of validity of the payloads that have none of their own, Unix \
+                milliseconds, 1 to 45 s ahead. Send the same in every retry."),
+    ),
+    request_body(content = Batch, content_type = "application/json", description = "At most 4 MiB"),
+    responses(
+        (status = 200, description = "A result for each payload", body = BatchAnswers),
+        ErrorResponse<400>, ErrorResponse<408>, ErrorResponse<410>, ErrorResponse<413>, ErrorResponse<415>, ErrorResponse<503>,
+    )
+)]
+async fn submit_batch(
+    api: WriteApi,
+    query: Result<Query<BatchQuery>, QueryRejection>,
+    caller: Option<Extension<Caller>>,
+    permissions: WritePermissions,
+    tally: Option<Extension<RequestCounter>>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let caller = caller_of(caller);
+    if permissions.is_relay() && has_type_of(request.headers(), &BINARY_BATCH) {
+        let status = relay::submit(&api, caller, &permissions, request).await;
+        return Ok(status.inspect_err(|_| api.live.count_rejection())?.into_response());
+    }
+    let answers = async {
+        let Query(query) = query.map_err(bad_query)?;
+        check_spelling(request.uri(), SUBMIT)?;
+        // A server that takes nothing says so before it reads the body.
+        let now_ms = api.live.time_ms()?;
+        let wait = api.wait(query.wait.as_deref())?;
+        let mut defaults = BatchDefaults::read(query.topic, request.headers(), now_ms)?;
+        let mut batch = read(&api, caller, request).await?;
+        if let Some(Extension(RequestCounter(count))) = tally {
+            count(batch.payloads.len() - 1);
+        }
+        let now_ms = api.live.time_ms()?;
+        let reads_outcomes = wait.is_zero() || permissions.is_relay();
+        let generated =
+            if reads_outcomes { None } else { defaults.generate_key(&batch.payloads, now_ms) };
+        defaults.apply(&mut batch.payloads, now_ms)?;
+
+        let is_new = generated.is_some();
+        let settled =
+            api.settle_all(caller, batch.payloads, is_new, &permissions, now_ms, wait).await;
+        let failure = generated.and_then(|idempotency| batch_failure(&settled, idempotency));
+        let answers = settled.into_iter().map(|settled| told(&api, settled)).collect();
+        Ok::<_, ApiError>((BatchAnswers { answers }, failure))
+    };
+    let (answers, failure) = answers.await.inspect_err(|_| api.live.count_rejection())?;
+
+    let answers = unless_not_ready(answers)?;
+    if let Some(failure) = failure {
+        let is_accepted = |answer: &BatchAnswer| answer.payload.is_some();
+        let mark = answers.answers.iter().any(is_accepted).then_some(Extension(PartlyAccepted));
+        let failure = failure.member("answers", serde_json::json!(answers.answers));
+        return Ok((mark, failure).into_response());
+    }
+    let offer = permissions.is_relay().then_some([(ACCEPT_POST, PAYLOAD_LIST)]);
+    Ok((offer, Json(answers)).into_response())
+}
+
+/// Returns the error for a batch of which some payloads have not executed. It is 503 while a retry
+/// can help any of them, and otherwise the first payload's refusal.
+fn batch_failure(settled: &[SubmitResult], idempotency: Naming) -> Option<ApiError> {
+    let is_temporary = |result: &&SubmitResult| match result {
+        Ok((status, _)) => *status != StatusCode::OK,
+        Err(error) => {
+            error.status().is_server_error() || error.status() == StatusCode::TOO_MANY_REQUESTS
+        }
+    };
+    let undecided = settled.iter().filter(is_temporary).count();
+
+    let error = if undecided > 0 {
+        not_final_yet(&format!("{undecided} of {} payloads are", settled.len()), idempotency).fix(
+            format!(
+                "{}; repeat until each of `answers` has the status 200",
+                retry_instructions(idempotency)
+            ),
+        )
+    } else {
+        let mut results = settled.iter().enumerate();
+        let (index, error) =
+            results.find_map(|(index, result)| Some((index, result.as_ref().err()?)))?;
+        let detail = format!("payload {index} of the batch: {}", Problem::from(error).detail);
+        let fix = format!("correct what `answers` names, and {}", retry_instructions(idempotency));
+        ApiError::new(error.status(), error.code(), detail).fix(fix)
+    };
+    Some(with_retry_key(error, idempotency))
+}
+
+/// Refuses the whole batch if the server takes nothing now: clients and proxies turn to another one
+/// only if the status of the answer says so.
+fn unless_not_ready(told: BatchAnswers) -> Result<BatchAnswers, ApiError> {
+    let is_not_ready = |answer: &BatchAnswer| {
+        answer.problem.as_ref().is_some_and(|problem| problem.code == "not_ready")
+    };
+    match told.answers.first().and_then(|answer| answer.problem.as_ref()) {
+        Some(why) if told.answers.iter().all(is_not_ready) => Err(ApiError::not_ready(&why.detail)),
+        _ => Ok(told),
+    }
+}
+
+async fn read(api: &WriteApi, caller: Caller, request: Request) -> Result<Batch, ApiError> {
+    let (Parts { headers, .. }, body) = request.into_parts();
+    check_content_type(&headers, &BATCH)?;
+    let mut charge = api.receiving.charge(caller);
+    let bytes = read_body(&BATCH, &headers, body, &mut charge).await?;
+    let bad = |detail: String| {
+        ApiError::new(StatusCode::BAD_REQUEST, "bad_batch", detail).field("payloads").fix(
+            "send {\"payloads\": [{\"data\": \"BASE64\"}]} with 1 to 256 of them, as /openapi.json \
+             says",
+        )
+    };
+    let batch: Batch =
+        json::object(&bytes).map_err(|why| bad(format!("the body is not a batch: {why}")))?;
+    match batch.payloads.len() {
+        1..=MOST => Ok(batch),
+        count => Err(bad(format!("the batch has {count} payloads"))),
+    }
+}
+
+fn told(api: &WriteApi, settled: SubmitResult) -> BatchAnswer {
+    match settled {
+        Ok((code, payload)) => {
+            BatchAnswer { status: code.as_u16(), payload: Some(payload), problem: None }
+        }
+        Err(error) => {
+            api.live.count_rejection();
+            let problem = Problem::from(&error);
+            BatchAnswer { status: problem.status, payload: None, problem: Some(problem) }
+        }
+    }
+}

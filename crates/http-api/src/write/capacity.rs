@@ -1,0 +1,73 @@
+//! The memory and the decoders that intake requests share.
+
+use crate::{http::error::ApiError, write::retries::Retries};
+use cretoai_serve::{Budget, Caller, Charge};
+use std::sync::Arc;
+use tokio::sync::Semaphore;
+
+/// Bytes of requests that are being received or stored, all callers together.
+const BUDGET: usize = 192 << 20;
+/// Further bytes for small requests, so that large ones cannot lock them out.
+const RESERVE: usize = 16 << 20;
+/// The largest charge that may use the reserve, and the largest body that is received into it.
+const SMALL_CHARGE: usize = 64 << 10;
+const SMALL_BODY: u64 = 4 << 10;
+/// Requests that are decoded at a time. Their memory is charged only once its size is known.
+const DECODERS: usize = 2;
+
+/// The resources that intake requests share.
+pub(crate) struct Capacity {
+    budget: Arc<Budget>,
+    reserve: Arc<Budget>,
+    pub(crate) decoders: Arc<Semaphore>,
+    pub(crate) retries: Retries,
+}
+
+impl Default for Capacity {
+    fn default() -> Self {
+        Self {
+            budget: Budget::new(BUDGET),
+            reserve: Budget::new(RESERVE),
+            decoders: Arc::new(Semaphore::new(DECODERS)),
+            retries: Retries::default(),
+        }
+    }
+}
+
+pub(crate) fn out_of_memory() -> ApiError {
+    ApiError::overloaded("the intake has reached its memory limit")
+}
+
+impl Capacity {
+    /// Returns an empty charge for a body that announces this length.
+    pub(crate) fn charge_for_body(&self, caller: Caller, content_length: Option<u64>) -> Charge {
+        let is_small = content_length.is_some_and(|bytes| bytes <= SMALL_BODY);
+        if is_small { &self.reserve } else { &self.budget }.charge(caller)
+    }
+
+    pub(crate) fn charge(&self, caller: Caller, bytes: usize) -> Result<Charge, ApiError> {
+        let charge = |budget: &Arc<Budget>| {
+            let mut charge = budget.charge(caller);
+            charge.grow(bytes).then_some(charge)
+        };
+        let reserve = (bytes <= SMALL_CHARGE).then_some(&self.reserve);
+        charge(&self.budget).or_else(|| charge(reserve?)).ok_or_else(out_of_memory)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::net::IpAddr;
+
+    #[test]
+    fn small_request_finds_memory_beside_large_ones_of_its_own_caller() {
+        let (capacity, caller) = (Capacity::default(), Caller::from(IpAddr::from([10, 0, 0, 1])));
+        let large: Vec<Charge> =
+            (0..).map_while(|_| capacity.charge(caller, 1 << 20).ok()).collect();
+        assert_eq!(large.len() << 20, BUDGET / 4);
+        assert!(!capacity.charge_for_body(caller, Some(1 << 20)).grow(1));
+        assert!(capacity.charge_for_body(caller, Some(100)).grow(100));
+        assert!(capacity.charge(caller, 1_000).is_ok());
+    }
+}

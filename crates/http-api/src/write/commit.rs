@@ -1,0 +1,243 @@
+//! Turns events into entries, and waits until they are final.
+//!
+//! An envelope names its request and its position, so equal events are separate entries. The id of
+//! a request is random, unless its caller names it to make retries idempotent. Each payload of an
+//! unnamed request has its own random key, so that one payload does not help to confirm a guess of
+//! another from its id. A named request gets the same from [`Keys::Derived`].
+//!
+//! Payloads go to the ledger one window at a time, which bounds memory and keeps their order. The
+//! timeout applies to each window, because one for the whole request would fail every large one.
+
+use crate::{
+    backend::{
+        permit::{Permit, WINDOW_BYTES, WINDOW_PAYLOADS},
+        submission::{TIMEOUT, not_final},
+        traits::{Lookup, ReadBackend},
+    },
+    http::error::ApiError,
+    write::{
+        context::WriteApi,
+        write_state::{Slot, WriteState},
+    },
+};
+use axum::http::StatusCode;
+use cretoai_client::Naming;
+use cretoai_entry::Metadata;
+use cretoai_intake::Event;
+use cretoai_search::{Fields, Mapping};
+use cretoai_types::{Hash, Payload, TaggedHasher, Topic, encode};
+use futures::future::try_join_all;
+use std::{fmt::Write, sync::Arc, time::Duration};
+use tokio::task::spawn_blocking;
+
+/// Short, because a retry has to wait until the payloads of its first attempt execute or expire.
+const VALIDITY_MS: u64 = 10_000;
+
+pub(crate) fn chain_id(ledger: &dyn ReadBackend) -> Result<Hash, ApiError> {
+    let chain_id: Option<Hash> = ledger.status().chain_id.and_then(|id| id.parse().ok());
+    chain_id.ok_or_else(|| ApiError::internal("the chain id is missing"))
+}
+
+/// The ids of payloads whose validity is over, if an earlier attempt stored all of them.
+async fn executed_earlier(
+    ledger: &dyn ReadBackend,
+    payloads: &[Payload],
+    valid_until_ms: u64,
+) -> Result<Vec<Hash>, ApiError> {
+    let ids = Payload::ids(payloads, chain_id(ledger)?);
+    for group in ids.chunks(4) {
+        let lookups = group.iter().map(|id| ledger.lookup(*id, Some(valid_until_ms)));
+        for found in try_join_all(lookups).await? {
+            match found.found() {
+                Some(found) if found.execution().is_some() => {}
+                Some(Lookup::Pending) => return Err(not_final()),
+                _ => {
+                    let detail = "Valid-Until has passed, and not all events are known to be final";
+                    return Err(ApiError::new(StatusCode::GONE, "expired", detail)
+                        .field("Valid-Until")
+                        .fix("send a later Valid-Until; some events may then be stored twice"));
+                }
+            }
+        }
+    }
+    Ok(ids)
+}
+
+/// The keys of a request's payloads.
+#[derive(Clone, Copy)]
+pub(crate) enum Keys {
+    Random,
+    /// The caller's key, which each payload then reveals.
+    Shared([u8; 16]),
+    /// Hashes of the caller's key, which is not stored.
+    Derived([u8; 16]),
+}
+
+impl Keys {
+    /// An envelope names its position, so no two are equal. Retries depend on this derivation.
+    fn of(self, envelope: &[u8]) -> [u8; 16] {
+        match self {
+            Self::Random => rand::random(),
+            Self::Shared(key) => key,
+            Self::Derived(secret) => {
+                let hash =
+                    TaggedHasher::new("creto event key v1").with(&(secret, envelope)).finish();
+                std::array::from_fn(|index| hash.0[index])
+            }
+        }
+    }
+}
+
+/// The events of a request, and how they become payloads.
+pub(crate) struct Entries {
+    pub(crate) topic: Topic,
+    /// What the events have in common, and the default subject.
+    pub(crate) shared: Metadata,
+    pub(crate) salt: Option<Arc<[u8]>>,
+    pub(crate) events: Vec<Event>,
+    pub(crate) idempotency: Option<Naming>,
+    pub(crate) keys: Keys,
+    /// Whether the entries of an expired request are returned instead of being looked up.
+    pub(crate) lists_absent: bool,
+    /// How long the payloads may wait for others.
+    pub(crate) linger: Duration,
+}
+
+/// Payloads that wait to be submitted together.
+struct Window<'a> {
+    api: &'a WriteApi,
+    permit: &'a dyn Permit,
+    state: &'a mut WriteState,
+    topic: &'a Topic,
+    keys: Keys,
+    linger: Duration,
+    /// The end of the validity, if the caller chose it.
+    valid_until_ms: Option<u64>,
+    /// If present, it collects the payloads of an expired request, and none is submitted.
+    expired: Option<Vec<Payload>>,
+    data: Vec<(Slot, Vec<u8>)>,
+    bytes: usize,
+}
+
+impl Window<'_> {
+    /// Adds a payload unless it is stored, and submits the window if that filled it.
+    async fn push(&mut self, slot: Slot, data: Vec<u8>) -> Result<(), ApiError> {
+        if self.state.id(slot).is_none() {
+            self.bytes += data.len();
+            self.data.push((slot, data));
+        }
+        if self.data.len() < WINDOW_PAYLOADS && self.bytes < WINDOW_BYTES {
+            return Ok(());
+        }
+        self.flush().await
+    }
+
+    async fn flush(&mut self) -> Result<(), ApiError> {
+        if self.data.is_empty() {
+            return Ok(());
+        }
+        let (ledger, now_ms) = (&*self.api.ledger, self.api.live.time_ms()?);
+        let valid_until_ms = self.valid_until_ms.unwrap_or(now_ms + VALIDITY_MS);
+        let topic = Some(self.topic.clone());
+        let payload = |(slot, data): (Slot, Vec<u8>)| {
+            (slot, Payload { key: self.keys.of(&data), valid_until_ms, topic: topic.clone(), data })
+        };
+        let (slots, payloads): (Vec<Slot>, Vec<Payload>) = self.data.drain(..).map(payload).unzip();
+        self.bytes = 0;
+        let ids = if let Some(expired) = &mut self.expired {
+            let ids = Payload::ids(&payloads, chain_id(ledger)?);
+            expired.extend(payloads);
+            ids
+        } else if valid_until_ms <= now_ms {
+            executed_earlier(ledger, &payloads, valid_until_ms).await?
+        } else {
+            // Payloads with a short validity must not expire while they linger.
+            let linger = self.linger.min(Duration::from_millis((valid_until_ms - now_ms) / 4));
+            let submission = self.permit.submit(payloads, linger);
+            self.state.open(slots, submission.clone());
+            submission.executed(TIMEOUT).await?;
+            return self.state.unsettled().map_or(Ok(()), |_| Err(not_final()));
+        };
+        self.state.record(&slots, ids.into_iter().map(Some));
+        Ok(())
+    }
+}
+
+/// Stores each event as an entry, unless `state` has it already, and records the ids there.
+///
+/// With `lists_absent`, the entries of an expired request are not submitted but returned, and the
+/// caller must check that they executed.
+pub(crate) async fn store(
+    api: &WriteApi,
+    permit: &dyn Permit,
+    state: &mut WriteState,
+    Entries { topic, shared, salt, events, idempotency, keys, lists_absent, linger }: Entries,
+) -> Result<Vec<Payload>, ApiError> {
+    let (live, topic) = (&*api.live, &topic);
+    let valid_until_ms = idempotency.map(|idempotency| idempotency.valid_until_ms);
+    let name = idempotency.filter(|_| !matches!(keys, Keys::Random));
+    let (key, until) = name.map_or((state.key, None), |name| (name.key, valid_until_ms));
+    // Retries depend on this derivation, also across an upgrade.
+    let request = Hash::of_bytes(&encode(&(&shared.sender, topic.as_str(), key, until)));
+    let request = hex::encode(&request.0[..12]);
+    let now_ms = live.time_ms()?;
+    let expired = valid_until_ms.filter(|end| lists_absent && *end <= now_ms).map(|_| Vec::new());
+    let (data, bytes) = (Vec::new(), 0);
+    let mut window =
+        Window { api, permit, state, topic, keys, linger, valid_until_ms, expired, data, bytes };
+    let mut metadata = shared.clone();
+    let mut batch_attributes = None;
+    for (position, event) in events.into_iter().enumerate() {
+        if window.state.id(Slot::Entry(position)).is_some() {
+            continue;
+        }
+        let data = event.data();
+        metadata.id.clear();
+        // Writing to memory cannot fail.
+        write!(metadata.id, "{request}-{position}").unwrap_or_default();
+        metadata.subject = event.subject.map(String::from).or_else(|| shared.subject.clone());
+        if event.attributes != batch_attributes {
+            batch_attributes = event.attributes;
+            metadata.attributes.clone_from(&shared.attributes);
+            metadata.attributes.extend(batch_attributes.as_deref().cloned().unwrap_or_default());
+        }
+        let entry = match &salt {
+            Some(salt) => Some(metadata.withheld(&data, salt)),
+            None => metadata.inline(&data),
+        };
+        let entry = match entry {
+            Some(entry) => entry,
+            None => {
+                window.flush().await?;
+                for (number, part) in metadata.parts(&data).enumerate() {
+                    window.push(Slot::Part(position, number), part).await?;
+                }
+                window.flush().await?;
+                let ids = window.state.parts(position);
+                // An entry is stored only after its parts, so it alone is checked.
+                window.expired.iter_mut().for_each(|all| all.truncate(position));
+                let rules = live.intake_rules().unwrap_or_default();
+                // A retry must derive the same year.
+                let recorded_ms = valid_until_ms.unwrap_or(now_ms);
+                let (topic, mut metadata) = (topic.clone(), metadata.clone());
+                let entry = spawn_blocking(move || {
+                    let mapping = Mapping { rules: &rules.fields, profiles: &rules.profiles };
+                    let (topic, content_type) = (topic.as_str(), &metadata.content_type);
+                    let of = |mapping| {
+                        Fields::of_event(topic, content_type, &data, recorded_ms, mapping)
+                    };
+                    let mut fields = of(mapping);
+                    if fields.is_unevaluated {
+                        fields = of(Mapping { profiles: &[], ..mapping });
+                    }
+                    metadata.attributes.extend(fields.into_attributes());
+                    metadata.in_parts(&data, &ids)
+                });
+                entry.await.map_err(|error| ApiError::internal(error.to_string()))?
+            }
+        };
+        window.push(Slot::Entry(position), entry).await?;
+    }
+    window.flush().await?;
+    Ok(window.expired.unwrap_or_default())
+}

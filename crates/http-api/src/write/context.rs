@@ -1,0 +1,78 @@
+//! The state that the write routes share, and the context of a write request.
+
+use crate::{
+    backend::context::{LiveApi, SharedState},
+    http::error::ApiError,
+    write::{capacity::Capacity, gather::Gathering, metrics::IntakeMetrics},
+};
+use axum::{
+    extract::FromRequestParts,
+    http::{Extensions, request::Parts},
+};
+use std::{ops::Deref, sync::Arc};
+
+/// The router state of the write routes.
+pub(crate) struct WriteRouterState {
+    shared: Arc<SharedState>,
+    capacity: Capacity,
+    gathering: Gathering,
+    metrics: Option<Arc<IntakeMetrics>>,
+}
+
+impl WriteRouterState {
+    pub(crate) fn new(shared: Arc<SharedState>, metrics: Option<Arc<IntakeMetrics>>) -> Self {
+        Self { shared, capacity: Capacity::default(), gathering: Gathering::default(), metrics }
+    }
+
+    pub(crate) fn intake_metrics(&self) -> Option<&IntakeMetrics> {
+        self.metrics.as_deref()
+    }
+}
+
+/// The context of a write request: its backends, and the state that all writes share.
+pub(crate) struct WriteApi {
+    api: LiveApi,
+    state: Arc<WriteRouterState>,
+}
+
+impl WriteApi {
+    /// Fails with 404 at a server that has no write backend.
+    pub(crate) fn open(
+        state: &Arc<WriteRouterState>,
+        request: &Extensions,
+    ) -> Result<Self, ApiError> {
+        let api = LiveApi::open(&state.shared, request)?;
+        Ok(Self { api, state: Arc::clone(state) })
+    }
+
+    pub(crate) fn capacity(&self) -> &Capacity {
+        &self.state.capacity
+    }
+
+    pub(crate) fn gathering(&self) -> &Gathering {
+        &self.state.gathering
+    }
+
+    pub(crate) fn intake_metrics(&self) -> Option<&IntakeMetrics> {
+        self.state.intake_metrics()
+    }
+}
+
+impl Deref for WriteApi {
+    type Target = LiveApi;
+
+    fn deref(&self) -> &LiveApi {
+        &self.api
+    }
+}
+
+impl FromRequestParts<Arc<WriteRouterState>> for WriteApi {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(
+        parts: &mut Parts,
+        state: &Arc<WriteRouterState>,
+    ) -> Result<Self, ApiError> {
+        Self::open(state, &parts.extensions)
+    }
+}

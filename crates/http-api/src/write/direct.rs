@@ -1,0 +1,106 @@
+//! Submits entries to a backend without a queue, such as a node, and follows them to their outcome.
+
+use crate::{
+    backend::{
+        permit::Permit,
+        submission::{Submission, TIMEOUT, not_final},
+        traits::{ReadBackend, WriteBackend, resubmit},
+    },
+    http::error::ApiError,
+    write::commit::chain_id,
+};
+use cretoai_serve::Charge;
+use cretoai_types::{Hash, Payload};
+use std::{sync::Arc, time::Duration};
+use tokio::time::{Instant, sleep};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// A payload that cannot be looked up counts as not stored, because its retry must end some time.
+const LOOKUP_ATTEMPTS: usize = 8;
+
+/// The permit that every request gets from such a backend.
+#[derive(Clone)]
+pub(crate) struct DirectPermit {
+    pub(crate) ledger: Arc<dyn ReadBackend>,
+    pub(crate) live: Arc<dyn WriteBackend>,
+    /// The memory of one window, which stays charged while its payloads outlive their request.
+    pub(crate) charge: Arc<Charge>,
+    /// Whether a retry needs the outcome. That of a named request submits the same ids again.
+    pub(crate) is_remembered: bool,
+}
+
+impl Permit for DirectPermit {
+    fn submit(&self, payloads: Vec<Payload>, _linger: Duration) -> Submission {
+        let submission = Submission::default();
+        submission.mark_sent(Instant::now());
+        tokio::spawn(self.clone().follow(payloads, submission.clone()));
+        submission
+    }
+}
+
+impl DirectPermit {
+    async fn follow(self, payloads: Vec<Payload>, submission: Submission) {
+        let error = match self.live.commit(&payloads, TIMEOUT).await {
+            Ok(ids) => return submission.settle(ids.into_iter().map(Some).collect()),
+            Err(error) => error,
+        };
+        let is_pending = error.code() == not_final().code();
+        submission.fail(error);
+        let mut executed = vec![None; payloads.len()];
+        if self.is_remembered
+            && let Err(error) = self.resolve(payloads, is_pending, &mut executed, &submission).await
+        {
+            tracing::warn!(code = error.code(), "the outcome of submitted entries stays unknown");
+        }
+        submission.settle(executed);
+    }
+
+    /// Submits pending payloads again while they are valid, and then looks the remaining ones up.
+    /// After a refusal they are only looked up, because some may have executed before it.
+    async fn resolve(
+        self,
+        payloads: Vec<Payload>,
+        is_pending: bool,
+        executed: &mut [Option<Hash>],
+        submission: &Submission,
+    ) -> Result<(), ApiError> {
+        let Self { ledger, live, charge, .. } = self;
+        let valid_until_ms = payloads.first().map_or(0, |first| first.valid_until_ms);
+        let is_awaited = || is_pending && !submission.is_orphaned();
+        while is_awaited() && live.time_ms()? < valid_until_ms {
+            if resubmit(&*live, &payloads, executed, POLL_INTERVAL).await.is_ok() {
+                return Ok(());
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        let ids = Payload::ids(&payloads, chain_id(&*ledger)?);
+        drop((payloads, charge));
+        // The chain's time decides this for all payloads of one validity, so none of them is kept.
+        let expired = Payload { key: [0; 16], valid_until_ms, topic: None, data: vec![0] };
+        while is_awaited() && !live.is_too_late(expired.clone()).await? {
+            sleep(POLL_INTERVAL).await;
+        }
+        for (id, slot) in ids.into_iter().zip(executed) {
+            if slot.is_none() && !submission.is_orphaned() {
+                *slot = has_executed(&*ledger, id, valid_until_ms).await?.then_some(id);
+            }
+        }
+        Ok(())
+    }
+}
+
+async fn has_executed(
+    ledger: &dyn ReadBackend,
+    id: Hash,
+    valid_until_ms: u64,
+) -> Result<bool, ApiError> {
+    let mut attempts = 1;
+    loop {
+        match ledger.lookup(id, Some(valid_until_ms)).await {
+            Ok(located) => return Ok(located.found().is_some_and(|it| it.execution().is_some())),
+            Err(error) if attempts == LOOKUP_ATTEMPTS => return Err(error),
+            Err(_) => attempts += 1,
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}

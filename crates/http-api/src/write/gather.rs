@@ -1,0 +1,63 @@
+//! Joins the batches that several gateways have held back for the same moment.
+//!
+//! An idle node seals the first payloads that it gets at once. A batch that came a millisecond
+//! later would need a decision of its own, so such batches wait here, and reach the ledger
+//! together. The node charges all of them to the caller of the first. Gateways keep such batches
+//! small.
+
+use crate::{
+    backend::traits::{Submitted, WriteBackend},
+    http::error::ApiError,
+};
+use cretoai_types::Payload;
+use std::{
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+use tokio::{sync::oneshot, time::sleep};
+
+/// The longest wait that a gateway can ask for.
+const MAX_DELAY: Duration = Duration::from_millis(50);
+
+type Results = Vec<Result<Submitted, ApiError>>;
+type Batch = (Vec<Payload>, oneshot::Sender<Results>);
+
+/// The batches that wait for others.
+#[derive(Clone, Default)]
+pub(crate) struct Gathering(Arc<Mutex<Vec<Batch>>>);
+
+impl Gathering {
+    /// Submits a batch with all others that arrive within the first one's `delay`.
+    pub(crate) async fn submit(
+        &self,
+        live: &Arc<dyn WriteBackend>,
+        payloads: Vec<Payload>,
+        delay: Duration,
+    ) -> Result<Results, ApiError> {
+        let (reply, results) = oneshot::channel();
+        {
+            let mut batches = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            batches.push((payloads, reply));
+            // A task of its own submits them, because the first request may be cancelled.
+            if batches.len() == 1 {
+                tokio::spawn(self.clone().flush(Arc::clone(live), delay.min(MAX_DELAY)));
+            }
+        }
+        results.await.map_err(|_| ApiError::internal("a gathered batch got no result"))
+    }
+
+    async fn flush(self, live: Arc<dyn WriteBackend>, delay: Duration) {
+        sleep(delay).await;
+        let batches = std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        let (mut all, mut replies) = (Vec::new(), Vec::new());
+        for (payloads, reply) in batches {
+            replies.push((payloads.len(), reply));
+            all.extend(payloads);
+        }
+        let mut results = live.submit_all(all, Duration::ZERO).await.into_iter();
+        for (count, reply) in replies {
+            // The gateway may have left.
+            drop(reply.send(results.by_ref().take(count).collect()));
+        }
+    }
+}

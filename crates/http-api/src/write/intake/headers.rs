@@ -1,0 +1,107 @@
+//! The encoding and the format that the headers of an intake request declare.
+
+use crate::{
+    http::{error::ApiError, json::abridged},
+    write::shipper::Protocol,
+};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use cretoai_intake::{Encoding, Format};
+use percent_encoding::percent_decode;
+use std::collections::BTreeMap;
+
+/// Bounds that keep the envelope of the largest event within one payload.
+const MAX_ATTRIBUTE_BYTES: usize = 8 << 10;
+const MAX_CONTENT_TYPE_BYTES: usize = 256;
+
+pub(super) fn text(headers: &HeaderMap, name: HeaderName) -> String {
+    let value = headers.get(name).map(HeaderValue::as_bytes).unwrap_or_default();
+    String::from_utf8_lossy(value).into_owned()
+}
+
+fn unsupported(field: &'static str, value: &str, fix: &str) -> ApiError {
+    let detail = format!("{field} {:?} is not accepted", abridged(value));
+    ApiError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "content_type", detail).field(field).fix(fix)
+}
+
+pub(super) fn encoding(headers: &HeaderMap) -> Result<Encoding, ApiError> {
+    let value = text(headers, header::CONTENT_ENCODING);
+    Encoding::parse(&value).ok_or_else(|| {
+        unsupported("Content-Encoding", &value, "use gzip, deflate, zstd or no compression")
+            .header(header::ACCEPT_ENCODING, HeaderValue::from_static("gzip, deflate, zstd"))
+    })
+}
+
+/// The format of a request, and the attributes of a CloudEvent in binary mode.
+pub(super) fn format(
+    headers: &HeaderMap,
+    protocol: Protocol,
+) -> Result<(Format, BTreeMap<String, String>), ApiError> {
+    let is_otlp = match protocol {
+        // HEC clients send any content type.
+        Protocol::HecEvents => return Ok((Format::Json, BTreeMap::new())),
+        Protocol::HecRaw => return Ok((Format::Lines, BTreeMap::new())),
+        other => other == Protocol::OtlpJson,
+    };
+    let content_type = text(headers, header::CONTENT_TYPE);
+    let format = Format::of(&content_type, is_otlp);
+    let named = || {
+        headers.iter().filter_map(|(name, value)| Some((name.as_str().strip_prefix("ce-")?, value)))
+    };
+    if is_otlp || named().next().is_none() || format == Some(Format::CloudEvents) {
+        let fix = if is_otlp {
+            "send OTLP logs as application/x-protobuf or application/json"
+        } else {
+            "send application/json, application/x-ndjson, text/plain, \
+             application/cloudevents+json, or application/octet-stream for one event"
+        };
+        let format = format.ok_or_else(|| unsupported("Content-Type", &content_type, fix))?;
+        return Ok((format, BTreeMap::new()));
+    }
+    let bad = |detail: String, fix: &str| {
+        Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_header", detail).field("ce-*").fix(fix))
+    };
+    let mut attributes = BTreeMap::new();
+    for (name, value) in named() {
+        let Some(value) = attribute(value.as_bytes()) else {
+            return bad(format!("ce-{} is not UTF-8", abridged(name)), "percent-encode UTF-8");
+        };
+        attributes.insert(name.to_owned(), value);
+    }
+    let required = ["specversion", "id", "source", "type"];
+    if let Some(name) = required.iter().find(|name| !attributes.contains_key(**name)) {
+        return bad(format!("the CloudEvent lacks ce-{name}"), "send all required attributes");
+    }
+    let bytes: usize = attributes.iter().map(|(name, value)| name.len() + value.len()).sum();
+    if bytes > MAX_ATTRIBUTE_BYTES || content_type.len() > MAX_CONTENT_TYPE_BYTES {
+        let detail = format!(
+            "the ce-* headers may have {MAX_ATTRIBUTE_BYTES} bytes, and Content-Type \
+             {MAX_CONTENT_TYPE_BYTES}"
+        );
+        return bad(detail, "send the CloudEvent in structured mode");
+    }
+    let content_type = Some(content_type).filter(|content_type| !content_type.is_empty());
+    Ok((Format::Whole(content_type.unwrap_or_else(|| cretoai_client::OCTETS.into())), attributes))
+}
+
+/// The value of a `ce-*` header: unquoted, then percent-decoded.
+fn attribute(value: &[u8]) -> Option<String> {
+    let mut text = value.to_vec();
+    if let [b'"', quoted @ .., b'"'] = value {
+        let mut bytes = quoted.iter().copied();
+        let unescaped =
+            || bytes.next().map(|it| if it == b'\\' { bytes.next().unwrap_or(it) } else { it });
+        text = std::iter::from_fn(unescaped).collect();
+    }
+    String::from_utf8(percent_decode(&text).collect()).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn attribute_is_unquoted_and_must_be_utf8() {
+        assert_eq!(attribute(br#""a \"b\" %C3%A4""#).as_deref(), Some("a \"b\" ä"));
+        assert_eq!(attribute(b"a%C0%A0b"), None);
+    }
+}

@@ -1,0 +1,390 @@
+//! Parses an intake request into events. It checks the query and the headers, receives the body, and
+//! decompresses and splits it.
+//!
+//! Nothing is submitted here, so an error means that no event of this attempt was stored.
+
+use super::{cadence::Cadence, headers, unsplit};
+use crate::{
+    backend::{
+        body::{INTAKE, content_length, read_body},
+        context::caller_of,
+        extensions::RequestCounter,
+        grant::TopicGrant,
+        parameters::{bad_query, permitted_topic},
+        permit::WINDOW_PAYLOADS,
+    },
+    http::{error::ApiError, json::abridged},
+    write::{
+        authorization::check_reserved,
+        capacity::{Capacity, out_of_memory},
+        commit::{Entries, Keys},
+        context::WriteApi,
+        idempotency::{idempotency_keys, intake_idempotency},
+        metrics::IntakeMetrics,
+        shipper::{Protocol, Shipper},
+    },
+};
+use axum::{
+    Extension,
+    body::{Body, Bytes},
+    extract::Query,
+    http::{HeaderMap, StatusCode, header, request::Parts},
+};
+use cretoai_client::Naming;
+use cretoai_entry::{Delivery, Metadata, clip_subject};
+use cretoai_intake::{
+    BATCH_KEY_PREFIX, Encoding, Events, Format, Rejection, Rules, TopicRule, charset, split,
+    split_batches,
+};
+use cretoai_search::Mapping;
+use cretoai_serve::{Caller, Charge, with_connection_state};
+use cretoai_types::{Hash, Topic, encode};
+use serde::Deserialize;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use tokio::time::{Instant, timeout};
+use utoipa::IntoParams;
+
+const DECODER_WAIT: Duration = Duration::from_secs(3);
+/// An uncompressed body up to this size is split in less time than another thread takes to wake.
+const INLINE_BYTES: usize = 4 << 10;
+/// The most bytes that the parameters of HEC add to a request, by being repeated in each entry.
+const MAX_REPEATED_BYTES: usize = 64 << 20;
+
+/// Other parameters are ignored: kube-apiserver adds `timeout`.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct IntakeQuery {
+    /// The subject of the events that name none.
+    subject: Option<String>,
+    /// Whether `subject` also applies to the events that name another.
+    override_subject: Option<bool>,
+    /// Whether the response lists the ids of the entries. OTLP has no place for them.
+    ids: Option<bool>,
+    /// Whether a 410 names the events that were not stored, by their positions, in the header
+    /// `X-Creto-Absent`. The request may then have 1,024 events. If it has none, the header
+    /// `X-Creto-Chain` has the id of the chain, and that of the chain it was restored from.
+    /// `X-Creto-Hidden` is then true if the topic may have hidden entries.
+    list_absent: Option<bool>,
+}
+
+/// An intake request whose events are ready to be written.
+pub(super) struct ParsedRequest {
+    /// The events, with the linger time of their topic.
+    pub(super) entries: Entries,
+    pub(super) caller: Caller,
+    /// The hash of everything that decides the request's entries.
+    pub(super) fingerprint: Hash,
+    pub(super) delivery: Option<Delivery>,
+    /// The rules by which the body was split.
+    pub(super) rules: Rules,
+    /// Whether the response lists the ids of the entries.
+    pub(super) lists_ids: bool,
+    /// Whether the request's connection is working off a backlog.
+    pub(super) is_backlog: bool,
+    /// The number of events that could not be parsed, and are stored as they came.
+    pub(super) opaque: usize,
+    /// Set if the body seems to hold a batch that was not split.
+    pub(super) unsplit_warning: Option<String>,
+    /// The memory of the decoded events, in bytes.
+    pub(super) footprint: usize,
+    /// Charges that memory to the caller until it is dropped.
+    pub(super) charge: Charge,
+}
+
+/// Checks a request, and reads and decodes its body.
+pub(super) async fn parse(
+    api: &WriteApi,
+    shipper: &Shipper,
+    parts: &Parts,
+    body: Body,
+) -> Result<ParsedRequest, ApiError> {
+    let head = Head::read(api, shipper, parts)?;
+    let caller = caller_of(parts.extensions.get::<Caller>().copied().map(Extension));
+    let rules = api.live.intake_rules().unwrap_or_default();
+    let rule = rules.splitting(&head.topic);
+    let salt = rule.salt.clone();
+    let rule_hash = Hash::of_bytes(&encode(&(&rule.subject, &rule.events, salt.as_deref())));
+
+    let linger = api.live.linger(&head.topic);
+    let arrived = |cadence: &mut Cadence| cadence.arrived(Instant::now(), &shipper.sender);
+    let is_backlog = !linger.is_zero() && with_connection_state(arrived) == Some(true);
+
+    let mut received = api.capacity().charge_for_body(caller, content_length(&parts.headers));
+    let body = receive_body(api, shipper, &parts.headers, body, &mut received).await?;
+    // This comes after the upload, because an unread body would close the connection.
+    api.live.admit_entries()?;
+
+    let is_small = head.encoding == Encoding::Identity && body.len() <= INLINE_BYTES;
+    let decode = head.decoder(body, rule, rules.clone());
+    let (decoded, charge) = api.capacity().decode(caller, received, is_small, decode).await?;
+    let Events { content_type, mut events, opaque, footprint, .. } = decoded.events;
+    head.check_event_count(events.len())?;
+    if let Some(RequestCounter(count)) = parts.extensions.get::<RequestCounter>() {
+        count(events.len().saturating_sub(1));
+    }
+
+    if head.overrides_subject {
+        events.iter_mut().for_each(|event| event.subject = None);
+    }
+
+    let sender = shipper.sender.to_string();
+    let content_type_header = headers::text(&parts.headers, header::CONTENT_TYPE);
+    let declared = (content_type_header, &head.attributes, idempotency_keys(&parts.headers));
+    let target = (head.topic.as_str(), parts.uri.path(), parts.uri.query());
+    let fingerprint =
+        Hash::of_bytes(&encode(&(&sender, target, declared, rule_hash, decoded.hash)));
+
+    let keys = head.keys(shipper);
+    let Head { topic, subject, attributes, idempotency, delivery, lists_ids, lists_absent, .. } =
+        head;
+    let shared = Metadata { id: String::new(), sender, content_type, subject, attributes };
+    Ok(ParsedRequest {
+        entries: Entries { topic, shared, salt, events, idempotency, keys, lists_absent, linger },
+        caller,
+        fingerprint,
+        delivery,
+        rules,
+        lists_ids,
+        is_backlog,
+        opaque,
+        unsplit_warning: decoded.warning,
+        footprint,
+        charge,
+    })
+}
+
+/// What the path, the query and the headers of a request declare.
+struct Head {
+    topic: Topic,
+    encoding: Encoding,
+    format: Format,
+    charset: Option<String>,
+    /// The attributes that every entry of the request gets.
+    attributes: BTreeMap<String, String>,
+    /// The subject of the events that name none.
+    subject: Option<String>,
+    /// Whether `subject` also replaces the events' own.
+    overrides_subject: bool,
+    idempotency: Option<Naming>,
+    delivery: Option<Delivery>,
+    lists_ids: bool,
+    lists_absent: bool,
+}
+
+impl Head {
+    fn read(api: &WriteApi, shipper: &Shipper, parts: &Parts) -> Result<Self, ApiError> {
+        let topic = permitted_topic(Some(&shipper.topic), parts.extensions.get::<TopicGrant>())?;
+        check_reserved(parts.extensions.get(), topic.as_ref())?;
+        let topic = topic.ok_or_else(|| ApiError::internal("the path has no topic"))?;
+
+        let Query(query) = Query::<IntakeQuery>::try_from_uri(&parts.uri).map_err(bad_query)?;
+        if query.ids == Some(true) && shipper.protocol != Protocol::Plain {
+            let detail = "the responses of OTLP and HEC have no place for ids";
+            return Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", detail)
+                .field("ids")
+                .fix("leave out ids, or send the events to POST /v1/intake/{topic}"));
+        }
+
+        let encoding = headers::encoding(&parts.headers)?;
+        let (format, mut attributes) = headers::format(&parts.headers, shipper.protocol)?;
+        attributes.extend(shipper.protocol.attributes(&parts.uri));
+
+        let subject =
+            attributes.get("subject").or(query.subject.as_ref()).filter(|it| !it.is_empty());
+        let overrides = query.override_subject == Some(true);
+        if overrides && (subject.is_none() || subject != query.subject.as_ref()) {
+            let detail = "overrideSubject needs a non-empty subject, and no different ce-subject";
+            return Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", detail)
+                .field("overrideSubject")
+                .fix("name one subject in ?subject=, or leave out overrideSubject"));
+        }
+
+        // A server that is not ready says so before it reads the body.
+        let (idempotency, delivery) = intake_idempotency(&parts.headers, api.live.time_ms()?)?;
+        Ok(Self {
+            topic,
+            encoding,
+            format,
+            charset: charset(&headers::text(&parts.headers, header::CONTENT_TYPE)),
+            subject: subject.map(|text| clip_subject(text).to_owned()),
+            overrides_subject: overrides || attributes.contains_key("subject"),
+            attributes,
+            idempotency,
+            delivery,
+            lists_ids: query.ids == Some(true),
+            lists_absent: query.list_absent == Some(true),
+        })
+    }
+
+    /// The bytes of attributes that each entry repeats.
+    fn repeated_bytes(&self) -> usize {
+        self.attributes.iter().map(|(key, value)| key.len() + value.len()).sum()
+    }
+
+    /// The most events that keep the repeated attributes within [`MAX_REPEATED_BYTES`].
+    fn max_events(&self) -> usize {
+        MAX_REPEATED_BYTES / self.repeated_bytes().max(1)
+    }
+
+    /// Returns the function that decompresses and splits `body`. It may run on another thread.
+    fn decoder(
+        &self,
+        body: Bytes,
+        rule: TopicRule,
+        rules: Rules,
+    ) -> impl FnOnce() -> Result<Decoded, Rejection> + Send + use<> {
+        // The sender of an idempotent request relies on the positions of its events, and the owner
+        // of a topic of digests on the bytes that were hashed.
+        let cuts_batches = self.delivery != Some(Delivery::ExactlyOnce)
+            && !self.lists_absent
+            && rule.salt.is_none();
+        let max_events = self.max_events();
+        let encoding = self.encoding;
+        let format = self.format.clone();
+        let charset = self.charset.clone();
+        let topic = self.topic.clone();
+        let attributes = self.attributes.clone();
+
+        move || {
+            // A shipper may compress each attempt again, with the time in gzip's header.
+            let body = encoding.decode(body)?;
+            let hash = Hash::of_bytes(&body);
+            let charset = charset.as_deref();
+            let mut events = if cuts_batches {
+                let mapping = Mapping { rules: &[], profiles: &rules.profiles };
+                mapping.with_known_batches(topic.as_str(), &attributes, |known| {
+                    split_batches(&format, body, charset, &rule, (known, max_events))
+                })?
+            } else {
+                split(&format, body, charset, &rule)?
+            };
+            let list = events.unsplit.take();
+            let warning = list.and_then(|list| unsplit::warning(&list, topic.as_str(), &rules));
+            Ok(Decoded { events, hash, warning })
+        }
+    }
+
+    /// Rejects a body that has more events than the request's parameters allow.
+    fn check_event_count(&self, count: usize) -> Result<(), ApiError> {
+        if count > self.max_events() {
+            let detail = format!(
+                "each of the {count} events would get {} bytes of parameters, and together \
+             these may take 64 MiB; nothing was stored",
+                self.repeated_bytes()
+            );
+            return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", detail)
+                .field("query")
+                .fix("shorten host, source and sourcetype, or send smaller batches"));
+        }
+
+        if self.lists_absent && count > WINDOW_PAYLOADS {
+            let detail = format!("with listAbsent, a request has at most {WINDOW_PAYLOADS} events");
+            return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, "too_many_events", detail)
+                .field("listAbsent")
+                .fix("send smaller batches"));
+        }
+        Ok(())
+    }
+
+    /// Chooses how the payloads get their keys.
+    fn keys(&self, shipper: &Shipper) -> Keys {
+        let idempotency = self.idempotency.filter(|_| self.delivery == Some(Delivery::ExactlyOnce));
+        match idempotency.map(|idempotency| idempotency.key) {
+            Some(key) if shipper.is_batch || key.starts_with(&BATCH_KEY_PREFIX) => {
+                Keys::Derived(key)
+            }
+            Some(key) => Keys::Shared(key),
+            None => Keys::Random,
+        }
+    }
+}
+
+/// Receives the body, which may be empty, and charges its bytes to `received`.
+async fn receive_body(
+    api: &WriteApi,
+    shipper: &Shipper,
+    headers: &HeaderMap,
+    body: Body,
+    received: &mut Charge,
+) -> Result<Bytes, ApiError> {
+    let upload = Upload(api.intake_metrics(), shipper);
+    let body = read_body(&INTAKE, headers, body, received).await;
+    upload.end();
+
+    match body {
+        // A CloudEvent need not have data, and an empty batch has no events.
+        Err(error) if error.code() == "empty" => Ok(Bytes::new()),
+        body => body,
+    }
+}
+
+/// Reports an upload whose handler is cancelled, as it is when the client resets the stream.
+struct Upload<'a>(Option<&'a IntakeMetrics>, &'a Shipper);
+
+impl Upload<'_> {
+    fn end(mut self) {
+        self.0 = None;
+    }
+}
+
+impl Drop for Upload<'_> {
+    fn drop(&mut self) {
+        if let Some(metrics) = self.0 {
+            let detail = "the client aborted the upload; nothing was stored";
+            metrics.record_rejection(
+                self.1,
+                &ApiError::new(StatusCode::BAD_REQUEST, "truncated", detail),
+            );
+        }
+    }
+}
+
+/// The content of a request's body.
+struct Decoded {
+    events: Events,
+    /// The hash of the decompressed body.
+    hash: Hash,
+    /// Set if the body seems to hold a batch that was not split.
+    warning: Option<String>,
+}
+
+impl Capacity {
+    /// Decompresses and splits a body, and charges its events in place of `received`.
+    async fn decode(
+        &self,
+        caller: Caller,
+        received: Charge,
+        is_small: bool,
+        decode: impl FnOnce() -> Result<Decoded, Rejection> + Send + 'static,
+    ) -> Result<(Decoded, Charge), ApiError> {
+        let (decoded, _permit) = if is_small {
+            (decode(), None)
+        } else {
+            let permit = timeout(DECODER_WAIT, Arc::clone(&self.decoders).acquire_owned()).await;
+            let permit = permit.map_err(|_| out_of_memory())?.map_err(|_| out_of_memory())?;
+            // The permit stays with the work, even if the client disconnects.
+            let decoded = tokio::task::spawn_blocking(move || (decode(), Some(permit))).await;
+            decoded.map_err(|e| ApiError::internal(e.to_string()))?
+        };
+        let decoded = decoded.map_err(rejected)?;
+        drop(received);
+        let charge = self.charge(caller, decoded.events.footprint)?;
+        Ok((decoded, charge))
+    }
+}
+
+fn rejected(rejection: Rejection) -> ApiError {
+    let smaller = "configure the shipper to send smaller batches";
+    let (status, code, fix) = match rejection {
+        Rejection::Malformed(_) => (
+            StatusCode::BAD_REQUEST,
+            "bad_events",
+            "make Content-Type and Content-Encoding match the body",
+        ),
+        Rejection::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "too_large", smaller),
+        Rejection::TooMany => (StatusCode::PAYLOAD_TOO_LARGE, "too_many_events", smaller),
+    };
+    let detail = format!("{}; nothing was stored", abridged(&rejection.to_string()));
+    ApiError::new(status, code, detail).field("body").fix(fix)
+}

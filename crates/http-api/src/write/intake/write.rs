@@ -1,0 +1,368 @@
+//! Takes a parsed request to its response: it takes over an earlier attempt, waits to be admitted,
+//! stores what is missing, and leaves its write to a retry if it fails or its client times out.
+
+use super::{cadence::Cadence, event_age::may_be_behind, parse::ParsedRequest};
+use crate::{
+    backend::{
+        permit::{Demand, Permit, WINDOW_BYTES},
+        submission::{TIMEOUT, not_final},
+    },
+    http::error::ApiError,
+    write::{
+        commit::{Entries, store},
+        context::WriteApi,
+        direct::DirectPermit,
+        retries::{SharedWrite, Unacknowledged},
+        shipper::Shipper,
+        write_state::{SLOT_BYTES, WriteState},
+    },
+};
+use axum::{
+    Extension,
+    http::{HeaderMap, HeaderValue},
+    response::Response,
+};
+use cretoai_entry::{Delivery, IntakeResult};
+use cretoai_serve::{Caller, Departure, with_connection_state};
+use cretoai_types::{Hash, SignedGenesis, Topic};
+use std::{sync::Arc, time::Duration};
+use tokio::{
+    sync::oneshot,
+    time::{Instant, sleep, timeout_at},
+};
+
+/// The approximate size of an envelope without its event.
+const ENVELOPE_BYTES: usize = 320;
+/// An event in parts has at most one for this many bytes, and one more.
+const BYTES_PER_PART: usize = 64 << 10;
+/// How long a request still waits to be admitted after its client has left. Some clients never wait
+/// for a response, and a brief wait must not lose their events.
+const ABANDONED_WAIT: Duration = Duration::from_millis(250);
+/// A client that leaves sooner has not timed out, and will not retry. Its next equal request, such
+/// as another failed login, is a new event. This is a little less than a timeout of one second.
+const MIN_CLIENT_TIMEOUT: Duration = Duration::from_millis(900);
+/// How long a request waits for the probe of an equal one. That probe takes a round trip, and a
+/// client that retries without a backoff would otherwise overtake it, and store a copy.
+const PROBE_WAIT: Duration = Duration::from_millis(250);
+const PROBE_POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// A request of this many events or bytes is worth a decision of its own, and does not linger.
+const LARGE_EVENTS: usize = 128;
+const LARGE_BYTES: usize = 64 << 10;
+
+/// Writes the events of a request, and returns its response once all of them are final.
+pub(super) async fn write_events(
+    api: &WriteApi,
+    shipper: &Shipper,
+    request: ParsedRequest,
+) -> Result<Response, ApiError> {
+    let may_linger = may_linger(api, &request)?;
+    let ParsedRequest {
+        mut entries,
+        caller,
+        fingerprint,
+        delivery,
+        lists_ids,
+        opaque,
+        unsplit_warning,
+        footprint,
+        charge: _charge,
+        ..
+    } = request;
+    let topic_lingers = !entries.linger.is_zero();
+    if !may_linger {
+        entries.linger = Duration::ZERO;
+    }
+
+    // A sender asks for the server's properties with an empty request.
+    let describes_server = entries.lists_absent && entries.events.is_empty() && !lists_ids;
+    let described_topic = describes_server.then(|| entries.topic.clone());
+
+    let write = Write {
+        api,
+        shipper,
+        caller,
+        fingerprint,
+        is_remembered: delivery != Some(Delivery::ExactlyOnce),
+        events: entries.events.len(),
+        opaque,
+        unsplit_warning: unsplit_warning.as_deref(),
+        footprint,
+    };
+    let respond = |ids: Vec<Hash>| {
+        let mut result = IntakeResult {
+            entries: ids.len() as u64,
+            opaque: (opaque > 0).then_some(opaque as u64),
+            ids: None,
+            delivery,
+            warning: unsplit_warning.clone(),
+        };
+        if !lists_ids {
+            return Ok(shipper.protocol.success(&result));
+        }
+        result.ids = Some(ids.iter().map(ToString::to_string).collect());
+        api.json(Some(Extension(caller)), &result)
+    };
+    let mut response = write.run(entries, respond).await?;
+
+    if topic_lingers {
+        with_connection_state(|own: &mut Cadence| own.responded(Instant::now(), &shipper.sender));
+    }
+    if let Some(topic) = described_topic {
+        add_server_headers(api, &topic, response.headers_mut()).await?;
+    }
+    Ok(response)
+}
+
+/// Whether a request may wait to share a decision with others. A large one does not, and neither
+/// does one whose sender is behind.
+fn may_linger(api: &WriteApi, request: &ParsedRequest) -> Result<bool, ApiError> {
+    let Entries { topic, shared, events, linger, .. } = &request.entries;
+    let is_large = events.len() >= LARGE_EVENTS || request.footprint >= LARGE_BYTES;
+    if linger.is_zero() || is_large || request.is_backlog {
+        return Ok(false);
+    }
+
+    let now_ms = api.live.time_ms()?;
+    Ok(!may_be_behind(topic.as_str(), shared, events, &request.rules, now_ms))
+}
+
+/// Names the chain and the server's features, and says whether `topic` may have hidden entries.
+async fn add_server_headers(
+    api: &WriteApi,
+    topic: &Topic,
+    headers: &mut HeaderMap,
+) -> Result<(), ApiError> {
+    headers.insert("x-creto-chain", chain_ids(api)?);
+    headers.insert("x-creto-batch", HeaderValue::from_static("true"));
+    headers.insert("x-creto-xml", HeaderValue::from_static("true"));
+    if api.may_have_hidden(topic).await {
+        headers.insert("x-creto-hidden", HeaderValue::from_static("true"));
+    }
+    Ok(())
+}
+
+/// The chain's id and its origin's. A token that may only submit cannot read them elsewhere.
+fn chain_ids(api: &WriteApi) -> Result<HeaderValue, ApiError> {
+    let signed = SignedGenesis::decode(&api.ledger.genesis()?);
+    let origin = signed.map_err(|error| ApiError::internal(error.to_string()))?.genesis.origin;
+    let own = api.ledger.status().chain_id.ok_or_else(|| ApiError::not_ready("it has no chain"))?;
+    let ids = origin.map(|origin| format!("{own} {}", origin.chain_id)).unwrap_or(own);
+    ids.try_into().map_err(|_| ApiError::internal("a chain id is no header value"))
+}
+
+/// What is known of a request beside its entries.
+struct Write<'a> {
+    api: &'a WriteApi,
+    shipper: &'a Shipper,
+    caller: Caller,
+    /// The hash of everything that decides the request's entries.
+    fingerprint: Hash,
+    /// Whether the server has to recognize a retry, because the request has no name.
+    is_remembered: bool,
+    events: usize,
+    opaque: usize,
+    /// Set if the request seems to hold a batch that was not split.
+    unsplit_warning: Option<&'a str>,
+    /// The memory of the decoded events.
+    footprint: usize,
+}
+
+/// Remembers a write when its request ends in any way, unless that is ruled out first.
+struct RememberOnDrop<'a> {
+    write: &'a Write<'a>,
+    state: &'a SharedWrite,
+    is_armed: bool,
+    /// The earliest time at which a client that leaves counts as timed out.
+    earliest_timeout: Instant,
+    /// Whether the request has its result. Until then, a drop means that the client has reset its
+    /// stream or connection.
+    has_result: bool,
+}
+
+impl RememberOnDrop<'_> {
+    fn remember(&mut self, bytes: usize, stop: Option<oneshot::Sender<()>>) {
+        if !std::mem::take(&mut self.is_armed) {
+            return;
+        }
+        let Write { api, shipper, fingerprint, .. } = *self.write;
+        let write = Unacknowledged {
+            sender: Arc::clone(&shipper.sender),
+            fingerprint,
+            chain_id: api.ledger.status().chain_id,
+            write: Arc::clone(self.state),
+            bytes,
+            stop,
+        };
+        api.capacity().retries.remember(Instant::now(), write, api.intake_metrics());
+    }
+
+    /// Offers the write to a retry as soon as the client has timed out, and resolves when one takes
+    /// it. Until then the request goes on, because some clients never retry.
+    async fn taken_over(&mut self, departure: &Departure) {
+        departure.probed().await;
+        if Instant::now() < self.earliest_timeout {
+            departure.left().await;
+            self.is_armed = false;
+            return std::future::pending().await;
+        }
+        let Write { api, fingerprint, events, footprint, .. } = *self.write;
+        let probing = api.capacity().retries.probe(fingerprint);
+        departure.left().await;
+        let (stop, stopped) = oneshot::channel();
+        self.remember((events + 2 * footprint / BYTES_PER_PART) * SLOT_BYTES, Some(stop));
+        drop(probing);
+        if stopped.await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+}
+
+impl Drop for RememberOnDrop<'_> {
+    fn drop(&mut self) {
+        self.is_armed &= self.has_result || Instant::now() >= self.earliest_timeout;
+        let state = self.state.try_lock().ok().filter(|state| !state.is_empty());
+        if let Some(bytes) = state.map(|state| state.bytes()) {
+            self.remember(bytes, None);
+        }
+    }
+}
+
+impl Write<'_> {
+    /// Stores the entries, and returns the response that `respond` makes of their ids.
+    async fn run<R>(
+        &self,
+        entries: Entries,
+        respond: impl FnOnce(Vec<Hash>) -> Result<R, ApiError>,
+    ) -> Result<R, ApiError> {
+        let (state, departure) = (SharedWrite::default(), Departure::watch());
+        let mut guard = RememberOnDrop {
+            write: self,
+            state: &state,
+            is_armed: self.is_remembered,
+            earliest_timeout: Instant::now() + MIN_CLIENT_TIMEOUT,
+            has_result: false,
+        };
+        let ids = tokio::select! {
+            biased;
+            () = guard.taken_over(&departure) => return Err(not_final()),
+            ids = self.store(&state, entries, &departure) => ids,
+        };
+        guard.has_result = true;
+        let response = respond(ids?)?;
+        guard.is_armed &= departure.has_left();
+        Ok(response)
+    }
+
+    async fn store(
+        &self,
+        shared: &SharedWrite,
+        entries: Entries,
+        departure: &Departure,
+    ) -> Result<Vec<Hash>, ApiError> {
+        let (api, deadline) = (self.api, Instant::now() + TIMEOUT);
+        let state = &mut *shared.lock().await;
+        self.take_over(shared, state, deadline).await?;
+        // An expired request submits nothing, and only looks its entries up.
+        let now_ms = api.live.time_ms()?;
+        let is_expired =
+            entries.idempotency.is_some_and(|idempotency| idempotency.valid_until_ms <= now_ms);
+        let missing = if is_expired { 0 } else { self.events - state.entries().count() };
+        // A client that has left may retry at another gateway, which would then store a copy.
+        let abandoned = async {
+            departure.left().await;
+            sleep(ABANDONED_WAIT).await;
+        };
+        let permit = tokio::select! {
+            biased;
+            permit = self.admit(missing, !state.is_empty(), deadline) => permit?,
+            () = abandoned => return Err(not_final()),
+        };
+        let until = Instant::now() + PROBE_WAIT;
+        while self.is_remembered
+            && api.capacity().retries.is_probing(self.fingerprint)
+            && !departure.is_probed()
+            && Instant::now() < until
+        {
+            sleep(PROBE_POLL_INTERVAL).await;
+        }
+        // The first attempt may have failed only now, if a proxy gave up on it and left it running.
+        self.take_over(shared, state, deadline).await?;
+
+        let expired = store(api, &*permit, state, entries).await?;
+        if !expired.is_empty() {
+            api.check_expired(expired).await?;
+        }
+        if !std::mem::replace(&mut state.is_counted, true)
+            && let Some(metrics) = api.intake_metrics()
+        {
+            metrics.stored(
+                self.shipper,
+                self.events as u64,
+                self.opaque as u64,
+                self.unsplit_warning,
+            );
+        }
+        Ok(state.entries().collect())
+    }
+
+    /// Continues the write of an equal request whose client got no 200, once its outcome is known.
+    async fn take_over(
+        &self,
+        shared: &SharedWrite,
+        state: &mut WriteState,
+        deadline: Instant,
+    ) -> Result<(), ApiError> {
+        let (api, request) = (self.api, (&*self.shipper.sender, self.fingerprint));
+        let metrics = api.intake_metrics();
+        while self.is_remembered
+            && state.is_empty()
+            && let Some(earlier) =
+                api.capacity().retries.take(Instant::now(), request, shared, metrics)
+        {
+            if earlier.chain_id != api.ledger.status().chain_id {
+                continue;
+            }
+            // An error means that the earlier request has ended already.
+            earlier.stop.into_iter().for_each(|stop| stop.send(()).unwrap_or_default());
+            *state = std::mem::take(&mut *earlier.write.lock().await);
+            metrics.iter().for_each(|metrics| metrics.recognized_retry());
+            while let Some(submission) = state.unsettled() {
+                timeout_at(deadline, submission.settled()).await.map_err(|_| not_final())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until the backend admits this many of the request's events.
+    async fn admit(
+        &self,
+        entries: usize,
+        is_resumed: bool,
+        deadline: Instant,
+    ) -> Result<Box<dyn Permit>, ApiError> {
+        let Self { api, fingerprint, footprint, is_remembered, .. } = *self;
+        let bytes = (footprint.div_ceil(self.events.max(1)) + ENVELOPE_BYTES) * entries;
+        let demand = Demand {
+            sender: Arc::clone(&self.shipper.sender),
+            topic: Topic::new(self.shipper.topic.as_str()).ok(),
+            fingerprint,
+            entries,
+            bytes,
+            memory: footprint,
+            is_resumed,
+            is_idempotent: !is_remembered,
+            timeout: deadline.saturating_duration_since(Instant::now()),
+        };
+        if entries > 0
+            && let Some(permit) = api.live.admit_request(demand).await?
+        {
+            return Ok(permit);
+        }
+        // A window exists up to three times: as payloads, and twice on its way to the ledger. A
+        // backend with a queue bounds that memory itself.
+        let window = WINDOW_BYTES.min(footprint + self.events * ENVELOPE_BYTES);
+        let charge = Arc::new(api.capacity().charge(self.caller, 3 * window)?);
+        let (ledger, live) = (Arc::clone(&api.ledger), Arc::clone(&api.live));
+        Ok(Box::new(DirectPermit { ledger, live, charge, is_remembered }))
+    }
+}

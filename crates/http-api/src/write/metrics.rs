@@ -1,0 +1,202 @@
+//! Counters and warnings of the intake. Shippers drop a refused batch, often in silence.
+
+use crate::{
+    http::{error::ApiError, json::abridged},
+    write::shipper::Shipper,
+};
+use axum::{extract::Request, response::Response};
+use cretoai_client::api::Problem;
+use prometheus::{IntCounter, IntCounterVec, Opts, Registry};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::{Arc, Mutex, PoisonError},
+    time::{Duration, Instant},
+};
+
+/// The most pairs of topic and sender with series of their own. The rest share empty labels.
+const MAX_SOURCES: usize = 256;
+/// A sender's refusals for one reason are logged once in this interval.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+const REASONS: [&str; 7] = [
+    "unauthorized",
+    "forbidden",
+    "too_large",
+    "unsupported",
+    "incomplete",
+    "invalid",
+    "unavailable",
+];
+
+/// Why an unacknowledged write was forgotten before a retry took it over.
+#[derive(Clone, Copy)]
+pub(crate) enum ForgetReason {
+    Expired,
+    Evicted,
+}
+
+/// The intake's metrics, at a node or a gateway.
+pub struct IntakeMetrics {
+    events: IntCounterVec,
+    opaque: IntCounterVec,
+    unsplit: IntCounterVec,
+    refused: IntCounterVec,
+    retries: IntCounter,
+    expired: IntCounter,
+    evicted: IntCounter,
+    sources: Mutex<HashSet<(String, Arc<str>)>>,
+    logged: Mutex<HashMap<(Arc<str>, &'static str), Instant>>,
+}
+
+impl IntakeMetrics {
+    /// Adds the metrics to a registry.
+    ///
+    /// # Errors
+    /// The registry has them already.
+    pub fn register(registry: &Registry) -> prometheus::Result<Self> {
+        let counters = |name: &str, help: &str, labels: &[&str]| {
+            let counters = IntCounterVec::new(Opts::new(name, help), labels)?;
+            registry.register(Box::new(counters.clone())).map(|()| counters)
+        };
+        let refused = counters(
+            "cretoai_intake_refused_requests_total",
+            "Intake requests that failed; shippers retry only those that were unavailable",
+            &["reason"],
+        )?;
+        // Prometheus sees no increase in a series that begins with 1.
+        REASONS.iter().for_each(|reason| refused.with_label_values(&[reason]).inc_by(0));
+        let retries = IntCounter::new(
+            "cretoai_intake_recognized_retries_total",
+            "Intake requests that took over the write of an earlier attempt",
+        )?;
+        registry.register(Box::new(retries.clone()))?;
+        let forgotten = counters(
+            "cretoai_intake_forgotten_writes_total",
+            "Unacknowledged writes that no retry took over; a later retry stores copies",
+            &["reason"],
+        )?;
+        Ok(Self {
+            events: counters(
+                "cretoai_intake_events_total",
+                "Events of successful intake requests",
+                &["topic", "sender"],
+            )?,
+            opaque: counters(
+                "cretoai_intake_opaque_events_total",
+                "Stored events that are not valid in their format",
+                &["topic", "sender"],
+            )?,
+            unsplit: counters(
+                "cretoai_intake_unsplit_batches_total",
+                "Stored requests that seem to hold a batch, which became one entry",
+                &["topic", "sender"],
+            )?,
+            refused,
+            retries,
+            expired: forgotten.with_label_values(&["expired"]),
+            evicted: forgotten.with_label_values(&["evicted"]),
+            sources: Mutex::default(),
+            logged: Mutex::default(),
+        })
+    }
+
+    /// Counts a successful request. It has a warning if it seems to hold an unsplit batch.
+    pub(crate) fn stored(
+        &self,
+        Shipper { sender, topic, .. }: &Shipper,
+        events: u64,
+        opaque: u64,
+        warning: Option<&str>,
+    ) {
+        let mut sources = self.sources.lock().unwrap_or_else(PoisonError::into_inner);
+        let source = (topic.clone(), Arc::clone(sender));
+        let has_series =
+            sources.contains(&source) || (sources.len() < MAX_SOURCES && sources.insert(source));
+        let labels = if has_series { [topic.as_str(), sender] } else { [""; 2] };
+        self.events.with_label_values(&labels).inc_by(events);
+        self.opaque.with_label_values(&labels).inc_by(opaque);
+        self.unsplit.with_label_values(&labels).inc_by(warning.is_some().into());
+        drop(sources);
+        if let Some(cause) = warning
+            && self.should_log(sender, "unsplit", Instant::now())
+        {
+            tracing::warn!(?sender, ?topic, ?cause, "intake request not split");
+        }
+    }
+
+    pub(crate) fn recognized_retry(&self) {
+        self.retries.inc();
+    }
+
+    pub(crate) fn forgot(&self, why: ForgetReason) {
+        match why {
+            ForgetReason::Expired => self.expired.inc(),
+            ForgetReason::Evicted => self.evicted.inc(),
+        }
+    }
+
+    pub(crate) fn record_rejection(
+        &self,
+        Shipper { sender, topic, .. }: &Shipper,
+        error: &ApiError,
+    ) {
+        let reason = match error.status().as_u16() {
+            401 => "unauthorized",
+            403 => "forbidden",
+            413 => "too_large",
+            415 => "unsupported",
+            408 | 429 | 500.. => "unavailable",
+            _ if error.code() == "truncated" => "incomplete",
+            _ => "invalid",
+        };
+        self.refused.with_label_values(&[reason]).inc();
+        if self.should_log(sender, reason, Instant::now()) {
+            let (topic, cause) = (abridged(topic), Problem::from(error).detail);
+            tracing::warn!(?sender, ?topic, reason, ?cause, "intake request refused");
+        }
+    }
+
+    /// Records the refusal of an intake request, and responds in the shipper's protocol.
+    pub fn reject(&self, request: &Request, error: ApiError) -> Response {
+        let shipper = Shipper::of(request);
+        // A failed probe loses no event.
+        if !request.method().is_safe() {
+            self.record_rejection(&shipper, &error);
+        }
+        shipper.protocol.failure(error)
+    }
+
+    fn should_log(&self, sender: &Arc<str>, reason: &'static str, now: Instant) -> bool {
+        let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        logged.retain(|_, at| now.duration_since(*at) < LOG_INTERVAL);
+        let key = (Arc::clone(sender), reason);
+        logged.len() < MAX_SOURCES
+            && !logged.contains_key(&key)
+            && logged.insert(key, now).is_none()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use crate::write::shipper::Protocol;
+
+    #[test]
+    fn callers_can_grow_neither_the_series_nor_the_log() {
+        let metrics = IntakeMetrics::register(&Registry::new()).unwrap();
+        for topic in (0..MAX_SOURCES + 5).map(|number| number.to_string()) {
+            metrics.stored(
+                &Shipper { protocol: Protocol::Plain, sender: "a".into(), topic, is_batch: false },
+                1,
+                0,
+                None,
+            );
+        }
+        assert_eq!(metrics.events.with_label_values(&["", ""]).get(), 5);
+        let now = Instant::now();
+        let logs = |sender: &str, at| metrics.should_log(&sender.into(), "invalid", at);
+        assert!(logs("a", now) && !logs("a", now + LOG_INTERVAL / 2) && logs("b", now));
+        assert!(logs("a", now + LOG_INTERVAL));
+    }
+}

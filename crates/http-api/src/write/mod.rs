@@ -1,0 +1,21 @@
+//! The routes that submit payloads (`submit`, `batch`, `relay`) and events (`intake`).
+//!
+//! The intake parses a request into events, and `commit` turns these into payloads. `retries`
+//! remembers how far an unacknowledged write has come, so that its retry stores only the rest.
+
+mod absent;
+pub(crate) mod authorization;
+pub(crate) mod batch;
+mod capacity;
+mod commit;
+pub(crate) mod context;
+mod direct;
+mod gather;
+mod idempotency;
+pub(crate) mod intake;
+pub(crate) mod metrics;
+pub(crate) mod relay;
+mod retries;
+pub(crate) mod shipper;
+pub(crate) mod submit;
+mod write_state;

@@ -1,0 +1,101 @@
+//! The binary form of a batch, in which a gateway relays payloads to a node.
+//!
+//! The body is the canonical encoding of a list of payloads. The gateway learns their outcomes from
+//! the records, so the response is an empty 202, or the first refusal with [`ACCEPTED`]. A node
+//! offers this form with [`ACCEPT_POST`] in its response to a relayed JSON batch.
+
+use crate::{
+    backend::{
+        body::{BINARY_BATCH, check_content_type, read_body},
+        permit::WINDOW_PAYLOADS,
+        validity::MAX_AHEAD_MS,
+    },
+    http::error::ApiError,
+    write::{authorization::WritePermissions, context::WriteApi},
+};
+use axum::{
+    extract::Request,
+    http::{HeaderName, HeaderValue, StatusCode},
+};
+use cretoai_serve::Caller;
+use cretoai_types::{Payload, decode};
+use std::time::Duration;
+
+/// The header in which a node names [`crate::PAYLOAD_LIST`].
+pub const ACCEPT_POST: HeaderName = HeaderName::from_static("accept-post");
+/// The header of a refusal that has one digit for each payload: `110` says that the first two were
+/// accepted. Nodes of 0.6 also accept a part of a batch, but do not say which.
+pub const ACCEPTED: HeaderName = HeaderName::from_static("x-creto-accepted");
+/// The header with the milliseconds for which a batch may wait for those of other gateways. Nodes
+/// of 0.7 ignore it.
+pub const GATHER: HeaderName = HeaderName::from_static("x-creto-gather-ms");
+
+fn parse(body: &[u8], now_ms: u64) -> Result<Vec<Payload>, String> {
+    // The count comes first, and bounds the memory that decoding takes.
+    let count = body.first_chunk().map_or(0, |count| u32::from_le_bytes(*count) as usize);
+    if !(1..=WINDOW_PAYLOADS).contains(&count) {
+        return Err(format!("the batch has {count} payloads"));
+    }
+    let payloads: Vec<Payload> = decode(body).map_err(|error| error.to_string())?;
+    let times = now_ms + 1..=now_ms + MAX_AHEAD_MS;
+    match payloads.iter().position(|it| !it.has_valid_size() || !times.contains(&it.valid_until_ms))
+    {
+        Some(at) => Err(format!("the size or the validity of payload {at} is out of range")),
+        None => Ok(payloads),
+    }
+}
+
+pub(crate) async fn submit(
+    api: &WriteApi,
+    caller: Caller,
+    permissions: &WritePermissions,
+    request: Request,
+) -> Result<StatusCode, ApiError> {
+    let (head, body) = request.into_parts();
+    check_content_type(&head.headers, &BINARY_BATCH)?;
+    let mut charge = api.receiving.charge(caller);
+    let body = read_body(&BINARY_BATCH, &head.headers, body, &mut charge).await?;
+    let payloads = parse(&body, api.live.time_ms()?).map_err(|why| {
+        ApiError::new(StatusCode::BAD_REQUEST, "bad_batch", why).fix("send the batch as JSON")
+    })?;
+    payloads.iter().try_for_each(|it| permissions.check(it.topic.as_ref(), &it.data))?;
+    let results = match head.headers.get(GATHER).and_then(|ms| ms.to_str().ok()?.parse().ok()) {
+        Some(ms) => api.gathering().submit(&api.live, payloads, Duration::from_millis(ms)).await?,
+        None => api.live.submit_all(payloads, Duration::ZERO).await,
+    };
+    let Some(refusal) = results.iter().find_map(|result| result.as_ref().err()) else {
+        return Ok(StatusCode::ACCEPTED);
+    };
+    let digits: String =
+        results.iter().map(|result| if result.is_ok() { '1' } else { '0' }).collect();
+    let digits = HeaderValue::try_from(digits).map_err(|e| ApiError::internal(e.to_string()))?;
+    Err(refusal.clone().header(ACCEPTED, digits))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cretoai_types::{MAX_PAYLOAD_DATA, encode};
+
+    #[test]
+    fn count_size_and_validity_are_bounded() {
+        let body = |count: usize, size: usize, valid_until_ms: u64| {
+            encode(&vec![
+                Payload { key: [0; 16], valid_until_ms, topic: None, data: vec![7; size] };
+                count
+            ])
+        };
+        assert_eq!(parse(&body(1_024, 1, 101), 100).map(|all| all.len()), Ok(1_024));
+        for bad in [
+            body(0, 1, 101),
+            body(1_025, 1, 101),
+            body(1, 0, 101),
+            body(1, MAX_PAYLOAD_DATA + 1, 101),
+            body(1, 1, 100),
+            body(1, 1, 101 + MAX_AHEAD_MS),
+            body(2, 1, 101)[..40].to_vec(),
+        ] {
+            assert!(parse(&bad, 100).is_err());
+        }
+    }
+}

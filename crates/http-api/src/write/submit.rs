@@ -1,0 +1,396 @@
+//! Submitting a payload, and waiting for its outcome.
+
+mod head;
+
+use crate::{
+    backend::{
+        body::{JSON, PAYLOAD, read_body_with_length},
+        openapi::{Binary, ErrorResponse},
+        outcomes::{
+            early, expired, late, maybe_pruned, not_final_yet, not_kept, undecided, with_retry_key,
+        },
+        parameters::permitted_topic,
+        traits::{Lookup, Progress, Submitted},
+    },
+    http::{caching::add_defaults, error::ApiError, json},
+    write::{
+        authorization::WritePermissions,
+        context::{WriteApi, WriteRouterState},
+        idempotency::validate_idempotency,
+    },
+};
+use axum::{
+    body::Body,
+    extract::Request,
+    http::{HeaderValue, Method, StatusCode, header},
+    response::{IntoResponse, Response},
+};
+use cretoai_client::{
+    Naming,
+    api::{BatchedPayload, PayloadStatus, Place},
+};
+use cretoai_serve::{Caller, Charge};
+use cretoai_types::{Hash, Outcome, Payload, Sequence, Topic, VALIDITY_WINDOW_MS};
+use futures::future::{join, join_all};
+use head::{Head, SubmitQuery, bad_payload};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+use utoipa_axum::{router::OpenApiRouter, routes};
+
+/// Room for the JSON of any status.
+const RESPONSE_BYTES: usize = 512;
+
+/// The status of a payload with its code, or its refusal.
+pub(crate) type SubmitResult = Result<(StatusCode, PayloadStatus), ApiError>;
+
+/// The path with its document.
+pub(crate) fn router() -> OpenApiRouter<Arc<WriteRouterState>> {
+    OpenApiRouter::new().routes(routes!(submit))
+}
+
+impl WriteApi {
+    async fn respond(&self, head: Head) -> Result<Response, ApiError> {
+        let Head { caller, permissions, wait, prefix, form, mut has_key, content_length, body } =
+            head;
+        let mut charge = self.receiving.charge(caller);
+        let limits = if form.is_some() { &PAYLOAD } else { &JSON };
+        let data = read_body_with_length(limits, content_length, body, &mut charge).await?;
+        drop(charge);
+        // The body may have taken seconds.
+        let (now_ms, topic, idempotency, data) = match form {
+            Some((topic, idempotency)) => {
+                permissions.check(topic.as_ref(), &data)?;
+                (self.live.time_ms()?, topic, idempotency, data)
+            }
+            None => {
+                let one = json::object::<BatchedPayload>(&data);
+                drop(data);
+                let bad = |why| bad_payload("data", format!("the body is not a payload: {why}"));
+                let (one, now_ms) = (one.map_err(bad)?, self.live.time_ms()?);
+                has_key = one.idempotency_key.is_some();
+                let (topic, idempotency, data) = unpacked(one, &permissions, now_ms)?;
+                (now_ms, topic, idempotency, data)
+            }
+        };
+
+        let settled = self.settle(caller, topic, idempotency, data, now_ms, wait).await;
+        let reads_outcome = has_key || wait.is_zero() || permissions.is_relay();
+        let (code, status) =
+            if reads_outcome { settled? } else { require_final(settled, idempotency)? };
+
+        let mut body = Vec::with_capacity(RESPONSE_BYTES);
+        serde_json::to_writer(&mut body, &status).map_err(|e| ApiError::internal(e.to_string()))?;
+        let mut response = Response::new(Body::from(body));
+        *response.status_mut() = code;
+        let headers = response.headers_mut();
+        headers
+            .insert(header::CONTENT_TYPE, const { HeaderValue::from_static("application/json") });
+        if code == StatusCode::ACCEPTED {
+            let location = HeaderValue::try_from(format!("{prefix}/v1/payloads/{}", status.id));
+            let location = location.map_err(|e| ApiError::internal(e.to_string()))?;
+            headers.insert(header::LOCATION, location);
+        }
+        Ok(response)
+    }
+
+    /// Settles the payloads of a batch that came at `now_ms`. The ledger gets them together.
+    /// `is_new` says that the server has chosen their keys, so that none of them is a retry.
+    pub(crate) async fn settle_all(
+        &self,
+        caller: Caller,
+        batch: Vec<BatchedPayload>,
+        is_new: bool,
+        permissions: &WritePermissions,
+        now_ms: u64,
+        wait: Duration,
+    ) -> Vec<SubmitResult> {
+        let arrived = Instant::now();
+        let (mut charge, overhead) = (self.waiting.charge(caller), self.live.overhead());
+        let (mut in_time, mut late) = (Vec::with_capacity(batch.len()), Vec::new());
+        let admission = self.live.admit_payloads();
+        // The ledger gets the payloads that may be in time, and only their names stay here.
+        let take = |one: BatchedPayload| -> Result<Option<Naming>, ApiError> {
+            // A payload with a key may be a retry, and only its id shows whether the first try
+            // can still execute.
+            if is_new || one.idempotency_key.is_none() {
+                admission.clone()?;
+            }
+            let (topic, idempotency, data) = unpacked(one, permissions, now_ms)?;
+            let payload = charged_payload(&mut charge, overhead, topic, idempotency, data)?;
+            if idempotency.valid_until_ms <= now_ms {
+                late.push(self.resolve_expired(payload, idempotency, now_ms));
+                return Ok(None);
+            }
+            in_time.push(payload);
+            Ok(Some(idempotency))
+        };
+        let taken: Vec<_> = batch.into_iter().map(take).collect();
+        let (submitted, late) = join(self.live.submit_all(in_time, wait), join_all(late)).await;
+        let namings = taken.iter().flatten().flatten().copied();
+        let conclude = |(idempotency, submitted): (Naming, Result<Submitted, ApiError>)| async move {
+            self.conclude(arrived, idempotency, submitted?).await
+        };
+        let concluded = join_all(namings.zip(submitted).map(conclude).collect::<Vec<_>>());
+        let (mut concluded, mut late) = (concluded.await.into_iter(), late.into_iter());
+        let result = |taken: Result<Option<Naming>, ApiError>| {
+            let result = if taken?.is_some() { concluded.next() } else { late.next() };
+            result.unwrap_or_else(|| Err(ApiError::internal("a payload got no result")))
+        };
+        taken.into_iter().map(result).collect()
+    }
+
+    /// Hands a payload that came at `now_ms` to the ledger, and returns its state at the end of its
+    /// client's wait.
+    async fn settle(
+        &self,
+        caller: Caller,
+        topic: Option<Topic>,
+        idempotency: Naming,
+        data: Vec<u8>,
+        now_ms: u64,
+        wait: Duration,
+    ) -> SubmitResult {
+        let arrived = Instant::now();
+        let mut charge = self.waiting.charge(caller);
+        let payload = charged_payload(&mut charge, self.live.overhead(), topic, idempotency, data)?;
+        if idempotency.valid_until_ms <= now_ms {
+            // This is rare, and would take most of the room of each submission.
+            return Box::pin(self.resolve_expired(payload, idempotency, now_ms)).await;
+        }
+        let submitted = self.live.submit(payload, wait).await?;
+        self.conclude(arrived, idempotency, submitted).await
+    }
+
+    /// The answer about a payload that the ledger took in.
+    async fn conclude(
+        &self,
+        arrived: Instant,
+        idempotency: Naming,
+        Submitted { id, progress }: Submitted,
+    ) -> SubmitResult {
+        let named =
+            |status: PayloadStatus| status.named(idempotency.key, idempotency.valid_until_ms);
+        let told = match progress {
+            Progress::Pending => {
+                return Ok((StatusCode::ACCEPTED, named(PayloadStatus::pending(&id))));
+            }
+            Progress::Ordered(place) => Some(place),
+            Progress::Abandoned => None,
+        };
+        let place = match told.map(|place| place.outcome) {
+            Some(Outcome::Executed | Outcome::Crowded) => told,
+            // Another copy of the payload may have executed. The first outcome counts.
+            Some(Outcome::Expired | Outcome::Duplicate { .. } | Outcome::Early) | None => {
+                // The client may not know the name of its payload, and needs it to ask again.
+                let Ok(first) = self.first(id, idempotency).await else {
+                    return Err(not_kept(&id, idempotency));
+                };
+                first.or(told)
+            }
+        };
+        let Some(place) = place else { return Err(not_kept(&id, idempotency)) };
+        let status = named(PayloadStatus::ordered(&id, &place));
+        match place.outcome {
+            Outcome::Expired => Err(expired(&id, &place)),
+            Outcome::Early => Err(early(&id, idempotency)),
+            Outcome::Crowded => Ok((StatusCode::ACCEPTED, status)),
+            _ => Ok((StatusCode::OK, status.after(arrived.elapsed()))),
+        }
+    }
+
+    /// The place where a payload executed, for a client that submitted it once more.
+    async fn first(&self, id: Hash, idempotency: Naming) -> Result<Option<Place>, ApiError> {
+        let found = self.ledger.lookup(id, Some(idempotency.valid_until_ms)).await?.found();
+        Ok(found.and_then(|found| found.execution()).map(repeated))
+    }
+
+    /// The state of a payload whose time is over. A client whose connection broke does not know
+    /// whether its first submission was in time. Without an answer it would submit the bytes under
+    /// a new name, and they would execute twice.
+    pub(crate) async fn resolve_expired(
+        &self,
+        payload: Payload,
+        idempotency: Naming,
+        now_ms: u64,
+    ) -> SubmitResult {
+        let status = self.ledger.status();
+        let chain_id: Option<Hash> = status.chain_id.and_then(|id| id.parse().ok());
+        let chain_id = chain_id.ok_or_else(|| ApiError::internal("the chain id is missing"))?;
+        let older_id = self.live.older_id(&payload).await?;
+        let id = older_id.unwrap_or_else(|| payload.id(chain_id));
+        let late = late(&id, idempotency, now_ms, status.sequence);
+        let named =
+            |status: PayloadStatus| status.named(idempotency.key, idempotency.valid_until_ms);
+        let executed = |place: Place| (StatusCode::OK, named(PayloadStatus::ordered(&id, &place)));
+        // Such a payload needs no decision that tells whether it is too late.
+        if let Some(place) = self.first(id, idempotency).await? {
+            return Ok(executed(place));
+        }
+        // A payload that executes after this question is found by the lookup.
+        let is_too_late = self.live.is_too_late(payload).await?;
+        let place = match self.ledger.lookup(id, Some(idempotency.valid_until_ms)).await?.found() {
+            Some(Lookup::Pending) => {
+                return Ok((StatusCode::ACCEPTED, named(PayloadStatus::pending(&id))));
+            }
+            Some(Lookup::Final { place, .. } | Lookup::Void(place)) => Some(place),
+            None => None,
+        };
+        match place.map(|place| (place.outcome, place)) {
+            Some((Outcome::Executed, place)) => Ok(executed(repeated(place))),
+            Some((Outcome::Expired, place)) => Err(expired(&id, &place)),
+            _ if !is_too_late => Err(undecided(&id, idempotency)),
+            Some(_) => Err(late),
+            None => Err(self.late_and_unknown(&id, idempotency, late, older_id.is_some()).await?),
+        }
+    }
+
+    /// The refusal of a payload whose time is over and that is not here. It came too late, unless it
+    /// executed in a record that was deleted. A node that joined a restored chain later has no
+    /// records from `before_restore` either.
+    async fn late_and_unknown(
+        &self,
+        id: &Hash,
+        idempotency: Naming,
+        late: ApiError,
+        before_restore: bool,
+    ) -> Result<ApiError, ApiError> {
+        let first =
+            if before_restore { Some(self.ledger.first()?) } else { self.ledger.pruned()? };
+        let Some(first) = first.filter(|first| *first > Sequence(1)) else { return Ok(late) };
+        let earliest_ms = idempotency.valid_until_ms.saturating_sub(VALIDITY_WINDOW_MS);
+        let since = match self.ledger.first_since(first, earliest_ms).await {
+            // The nodes behind a gateway refuse to say it if older records may be meant.
+            Err(error) if error.is_before_first() => first,
+            since => since?,
+        };
+        // More records may have been deleted meanwhile.
+        let first = self.ledger.first()?;
+        Ok(if since > first { late } else { maybe_pruned(id, idempotency, first) })
+    }
+}
+
+/// Lets only a final payload succeed, for a sender such as `curl --fail` that reads just the status.
+/// The sender has chosen no key, so a temporary error tells it the one for a retry.
+fn require_final(settled: SubmitResult, idempotency: Naming) -> SubmitResult {
+    let error = match settled {
+        Ok((StatusCode::ACCEPTED, status)) => {
+            not_final_yet(&format!("payload {} is", status.id), idempotency)
+                .member("id", status.id.into())
+        }
+        Err(error) if error.status().is_server_error() => error,
+        settled => return settled,
+    };
+    Err(with_retry_key(error, idempotency))
+}
+
+/// Reads a payload that came as JSON: its topic, its name and its bytes.
+fn unpacked(
+    one: BatchedPayload,
+    permissions: &WritePermissions,
+    now_ms: u64,
+) -> Result<(Option<Topic>, Naming, Vec<u8>), ApiError> {
+    let topic = permitted_topic(one.topic.as_deref(), permissions.topics.as_ref())?;
+    let until = one.valid_until.map(|ms| ms.to_string());
+    let idempotency =
+        validate_idempotency(one.idempotency_key.as_deref(), until.as_deref(), now_ms)?;
+    let data = json::data(&one.data)?;
+    permissions.check(topic.as_ref(), &data)?;
+    Ok((topic, idempotency, data))
+}
+
+/// The payload of a client that waits for its outcome, if there is room for one more. It takes
+/// `overhead` beside its bytes.
+fn charged_payload(
+    charge: &mut Charge,
+    overhead: usize,
+    topic: Option<Topic>,
+    idempotency: Naming,
+    data: Vec<u8>,
+) -> Result<Payload, ApiError> {
+    if !charge.grow(overhead + data.len()) {
+        return Err(ApiError::full("too many payloads wait for their outcome here", 1_000));
+    }
+    Ok(Payload { key: idempotency.key, valid_until_ms: idempotency.valid_until_ms, topic, data })
+}
+
+/// The place of an executed payload, as the outcome of a repeated submission.
+fn repeated(place: Place) -> Place {
+    Place { outcome: Outcome::Duplicate { executed_at: place.sequence }, ..place }
+}
+
+/// Submits a payload, and waits for its outcome.
+///
+/// 200 says that the payload executed, by this or an earlier submission (`duplicate`). A payload
+/// that is still undecided gets 503 with the `Idempotency-Key` and `Valid-Until` for a retry, or 202
+/// if the request has a key or `wait=0`. It may then still execute until its `validUntil`. Send the
+/// same bytes with the same key and time again until the status is 200 or 410: they execute at most
+/// once.
+#[utoipa::path(
+    post,
+    path = "/v1/payloads",
+    tag = "payloads",
+    params(
+        SubmitQuery,
+        ("Idempotency-Key" = Option<String>, Header, min_length = 1, max_length = 255,
+            description = "A UUID or any other short string, a part of the payload's id. Send it \
+                with Valid-Until, and both unchanged in every retry."),
+        ("Valid-Until" = Option<u64>, Header,
+            description = "The end of the payload's validity, Unix milliseconds, 1 to 45 s ahead. \
+                It is a part of the payload's id, so send the same in every retry."),
+    ),
+    request_body(
+        content(
+            (inline(Binary) = "application/octet-stream"),
+            (BatchedPayload = "application/json"),
+        ),
+        description = "1 to 131072 bytes, or JSON with them, the topic, the key and the time",
+    ),
+    responses(
+        (status = 200, description = "The payload executed", body = PayloadStatus),
+        (status = 202, description = "The payload was accepted and may still execute",
+            body = PayloadStatus,
+            headers(("Location" = String, description = "The path that shows its outcome, \
+                after the request's X-Forwarded-Prefix"))),
+        ErrorResponse<400>, ErrorResponse<408>, ErrorResponse<410>, ErrorResponse<413>,
+        ErrorResponse<415>, ErrorResponse<429>, ErrorResponse<500>, ErrorResponse<503>, ErrorResponse<507>,
+    )
+)]
+pub(crate) fn submit(api: WriteApi, request: Request) -> impl Future<Output = Response> {
+    // An `async fn` would hold a copy of the request for as long as its client waits.
+    let head = Head::read(&api, request);
+    async move {
+        let response = match head {
+            Ok(head) => api.respond(head).await,
+            Err(error) => Err(error),
+        };
+        let mut response = response.unwrap_or_else(|error| {
+            api.live.count_rejection();
+            error.into_response()
+        });
+        add_defaults(response.headers_mut());
+        response
+    }
+}
+
+/// Whether [`submit`] is the handler of this request.
+pub(crate) fn is_submission(request: &Request) -> bool {
+    request.method() == Method::POST && request.uri().path() == "/v1/payloads"
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cretoai_serve::Budget;
+    use std::net::{IpAddr, Ipv4Addr};
+
+    #[test]
+    fn a_payload_of_one_byte_counts_with_all_the_memory_that_it_takes() {
+        let budget = Budget::new(4_000);
+        let mut charge = budget.charge(Caller::from(IpAddr::V4(Ipv4Addr::LOCALHOST)));
+        let idempotency = Naming { key: [0; 16], valid_until_ms: 0 };
+        let take = |_: &u8| charged_payload(&mut charge, 499, None, idempotency, vec![1]).is_ok();
+        assert_eq!((0..9).take_while(take).count(), 2, "a caller has a quarter");
+    }
+}

@@ -1,0 +1,106 @@
+//! How far the write of one intake request has come. It holds ids, and nothing of an event.
+
+use crate::backend::submission::Submission;
+use cretoai_types::Hash;
+use std::collections::BTreeMap;
+use tokio::time::Instant;
+
+/// The approximate memory for the id of one entry or part, and for its place in an open window.
+pub(crate) const SLOT_BYTES: usize = 96;
+
+/// One payload of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Slot {
+    /// The entry of the event at this position.
+    Entry(usize),
+    /// A part of the event at this position, by its number.
+    Part(usize, usize),
+}
+
+/// The payloads of a write that are stored, and the window whose outcome is open.
+#[derive(Debug)]
+pub(crate) struct WriteState {
+    /// The source of the request id in the envelopes of an unnamed request. A retry keeps it, so
+    /// that the entries of both attempts form one request.
+    pub(crate) key: [u8; 16],
+    /// Whether the metrics have counted the events.
+    pub(crate) is_counted: bool,
+    entries: Vec<Option<Hash>>,
+    parts: BTreeMap<(usize, usize), Hash>,
+    open: Option<(Vec<Slot>, Submission)>,
+    /// When the last window was settled.
+    settled_at: Option<Instant>,
+}
+
+impl Default for WriteState {
+    fn default() -> Self {
+        let (key, entries, parts) = (rand::random(), Vec::new(), BTreeMap::new());
+        Self { key, is_counted: false, entries, parts, open: None, settled_at: None }
+    }
+}
+
+impl WriteState {
+    /// The id of a payload, if it is stored.
+    pub(crate) fn id(&self, slot: Slot) -> Option<Hash> {
+        match slot {
+            Slot::Entry(position) => self.entries.get(position).copied().flatten(),
+            Slot::Part(position, number) => self.parts.get(&(position, number)).copied(),
+        }
+    }
+
+    /// The ids of the stored entries, in the order of their events.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = Hash> {
+        self.entries.iter().flatten().copied()
+    }
+
+    /// The ids of the stored parts of one event, in their order.
+    pub(crate) fn parts(&self, position: usize) -> Vec<Hash> {
+        self.parts.range((position, 0)..(position + 1, 0)).map(|(_, id)| *id).collect()
+    }
+
+    /// Records which of these payloads are stored.
+    pub(crate) fn record(&mut self, slots: &[Slot], ids: impl Iterator<Item = Option<Hash>>) {
+        for (slot, id) in slots.iter().zip(ids).filter_map(|(slot, id)| Some((*slot, id?))) {
+            match slot {
+                Slot::Entry(position) => {
+                    self.entries.resize(self.entries.len().max(position + 1), None);
+                    self.entries[position] = Some(id);
+                }
+                Slot::Part(position, number) => {
+                    self.parts.insert((position, number), id);
+                }
+            }
+        }
+    }
+
+    /// Records a submitted window. No other may be open.
+    pub(crate) fn open(&mut self, slots: Vec<Slot>, submission: Submission) {
+        self.open = Some((slots, submission));
+    }
+
+    /// Records the open window if it is settled. Returns its submission if it is not.
+    pub(crate) fn unsettled(&mut self) -> Option<Submission> {
+        let (slots, submission) = self.open.take()?;
+        let Some(settlement) = submission.settlement() else {
+            return Some(self.open.insert((slots, submission)).1.clone());
+        };
+        self.record(&slots, settlement.ids.iter().copied());
+        self.settled_at = Some(settlement.at);
+        None
+    }
+
+    pub(crate) const fn settled_at(&self) -> Option<Instant> {
+        self.settled_at
+    }
+
+    /// Whether nothing is stored or open, so that a retry can start from the beginning.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.entries.is_empty() && self.parts.is_empty() && self.open.is_none()
+    }
+
+    /// The approximate memory that the state takes, now or once its open window is settled.
+    pub(crate) fn bytes(&self) -> usize {
+        let open = self.open.as_ref().map_or(0, |(slots, _)| slots.len());
+        self.entries.capacity() * size_of::<Option<Hash>>() + (self.parts.len() + open) * SLOT_BYTES
+    }
+}
