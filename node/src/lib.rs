@@ -1,16 +1,16 @@
 //! A CretoAI node: the consensus engine between a RocksDB store, a QUIC network and four ports.
 
 pub mod backup;
-#[cfg(any(test, feature = "byzantine"))]
-mod byzantine;
 pub mod cli;
 pub mod config;
+pub mod evidence_file;
 pub mod frames;
 pub mod guest;
 pub mod http;
 pub mod identity;
 pub mod metrics;
 pub mod process;
+pub mod reload;
 pub mod run;
 pub mod runtime;
 pub mod search;

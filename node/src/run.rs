@@ -10,7 +10,7 @@
 //!    flushes and the transport closes. All within ten seconds beyond the grace.
 
 use crate::{
-    config::{Config, reload::ConfigFile},
+    config::Config,
     http::{
         Listening, ServerState, client_api, control,
         door::{self, Door},
@@ -21,12 +21,11 @@ use crate::{
     metrics::{Metrics, Port},
     process::{
         preflight,
+        safety::task_or_stop,
         version::{ATTACKS, VERSION},
     },
-    runtime::{
-        handle::{GenesisStore, Runtime},
-        safety::task_or_stop,
-    },
+    reload::ConfigFile,
+    runtime::handle::{GenesisStore, Runtime},
     search::SearchIndex,
     transport::Datagrams,
 };

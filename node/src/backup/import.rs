@@ -5,7 +5,7 @@
 //! quorums signed.
 
 use crate::{
-    runtime::safety::written,
+    process::safety::written,
     storage::{Import, ImportError, Progress, SegmentImport, Storage, StorageError},
     sync::lock,
 };

@@ -4,7 +4,6 @@ mod chain;
 pub mod db;
 pub mod dev;
 mod erase;
-pub mod evidence_file;
 mod inherit;
 pub mod init;
 mod members;
@@ -13,10 +12,12 @@ pub mod protocol;
 mod resubmit;
 
 use crate::{
-    config::{Config, reload::ConfigFile},
+    config::Config,
+    evidence_file,
     http::{door::Door, server_state::Identification},
     identity::Identity,
     process::{cpus::half_of_processors, log_level, version::VERSION},
+    reload::ConfigFile,
     run::{self, Options},
 };
 use anyhow::{Context, bail};

@@ -6,7 +6,6 @@
 
 mod nat;
 mod reader;
-pub mod reload;
 mod traces;
 pub mod trusted_checkpoint;
 
@@ -119,6 +118,8 @@ impl ConsensusSection {
 
 /// The default of `consensus.max_decisions_per_second`.
 const DEFAULT_BUDGET: u64 = 200;
+/// The directory of the search index, in the node's data directory.
+pub(crate) const SEARCH_INDEX_DIRECTORY: &str = "search-index";
 
 /// `[network]`
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -8,13 +8,13 @@ use super::{
     not_spoken,
     outbox::Outbox,
     processors::Processors,
-    safety::{or_stop, stop_for_safety, written},
     signatures::{Believing, Readers},
     space::SpaceMonitor,
 };
 use crate::{
     config::{Config, trusted_checkpoint::TrustedCheckpoint},
     frames::FrameDecoder,
+    process::safety::{or_stop, stop_for_safety, written},
     storage::Storage,
     transport::Transport,
 };

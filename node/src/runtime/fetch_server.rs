@@ -5,9 +5,10 @@
 //! The rule: no peer's fetches delay another's. Each peer has its own line, the lines are served in
 //! turn, and a peer that used up its rate is not even queued.
 
-use super::{fair_queue::Fair, outbox::Outbox, reconfig::Orders, safety::or_stop};
+use super::{fair_queue::Fair, outbox::Outbox, reconfig::Orders};
 use crate::{
     guest::is_guest,
+    process::safety::or_stop,
     storage::{PeerServer, Storage, StorageError},
     sync::lock,
 };

@@ -1,12 +1,10 @@
 //! The store as the control port uses it: it holds one chain or none, and never changes its chain.
 
-use super::{
-    handle::{GenesisRefused, GenesisStore},
-    safety::written,
-};
+use super::handle::{GenesisRefused, GenesisStore};
 use crate::{
     backup::{export::Archive, import::Restore},
     metrics::Metrics,
+    process::safety::written,
     storage::{Storage, StorageError},
     sync::lock,
 };

@@ -4,13 +4,11 @@
 //! The rule: readiness, liveness and intake ask here, and nowhere else. The engine's thread only
 //! stores numbers here, so that a stalled engine or disk is seen from outside.
 
-use super::{
-    ballast::{Ballast, floor},
-    safety::or_stop,
-};
+use super::ballast::{Ballast, floor};
 use crate::{
     config::Config,
     metrics::Metrics,
+    process::safety::or_stop,
     storage::{Released, RetentionClock, Storage},
     sync::lock,
 };

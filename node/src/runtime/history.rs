@@ -1,10 +1,10 @@
 //! The thread that fetches history from peers: older records for a backfill, and the records of
 //! damaged segments. The node votes and serves clients meanwhile.
 
-use super::safety::{or_stop, stop_for_safety};
 use crate::{
     config::trusted_checkpoint::{OtherHistory, TrustedCheckpoint},
     metrics::Metrics,
+    process::safety::{or_stop, stop_for_safety},
     storage::{Backfill, CertificateGap, Healing, History, Storage, StorageError},
     transport::Transport,
 };

@@ -18,6 +18,8 @@
 
 mod backfill;
 mod ballast;
+#[cfg(any(test, feature = "byzantine"))]
+mod byzantine;
 mod engine_thread;
 mod event;
 pub(crate) mod fair_queue;
@@ -34,7 +36,6 @@ mod pending;
 mod processors;
 mod progress;
 mod reconfig;
-pub(crate) mod safety;
 mod scrub;
 mod signatures;
 mod space;
@@ -47,6 +48,7 @@ use crate::{
     guest::is_guest,
     identity::Identity,
     metrics::Metrics,
+    process::safety::stop_for_safety,
     storage::{Backfill, Storage, run_nicer},
     transport::{Heard, Inbound, KnownEpochs, Seeker, Transport},
 };
@@ -70,7 +72,6 @@ use history::{Fetcher, HistoryThread};
 use node::{Node, Threads};
 use outbox::Outbox;
 use reconfig::Orders;
-use safety::stop_for_safety;
 use scrub::ScrubThread;
 use signatures::{Believing, Readers, Unheard};
 pub(crate) use status::NOT_WAITING;
@@ -221,7 +222,7 @@ impl Runtime for NodeRuntime {
         transport.remember(&config.node.data_dir);
         let outbox: Arc<dyn Outbox> = transport.clone();
         #[cfg(any(test, feature = "byzantine"))]
-        let outbox = crate::byzantine::before(outbox, key, genesis.chain_id(), &validators)?;
+        let outbox = byzantine::before(outbox, key, genesis.chain_id(), &validators)?;
         let vitals = Arc::new(Vitals::new(config.storage.reserve_mb << 20));
         let orders = Arc::new(Orders::new(&genesis, key, &storage, &events));
         let serving = fetch_server::spawn(

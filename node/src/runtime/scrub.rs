@@ -1,7 +1,6 @@
 //! The thread that reads all segments back at a limited rate.
 
-use super::safety::or_stop;
-use crate::{config::StorageSection, storage::Storage};
+use crate::{config::StorageSection, process::safety::or_stop, storage::Storage};
 use cretoai_http_api::unix_ms;
 use std::{
     io,

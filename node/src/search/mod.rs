@@ -16,6 +16,7 @@ mod source;
 mod tests;
 
 use crate::{
+    config::SEARCH_INDEX_DIRECTORY,
     runtime::handle::{NodeHandle, Unreadable},
     storage::run_nicer,
     sync::lock,
@@ -40,8 +41,6 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-/// The directory of the index, in the node's data directory.
-pub(crate) const DIRECTORY: &str = "search-index";
 /// How often new records are indexed while no search waits for them.
 const INTERVAL: Duration = Duration::from_millis(250);
 const RETRY: Duration = Duration::from_secs(10);
@@ -89,7 +88,7 @@ impl SearchIndex {
 
     fn with_summary_weight(data_dir: &Path, summary_weight: u64) -> Self {
         Self {
-            directory: data_dir.join(DIRECTORY),
+            directory: data_dir.join(SEARCH_INDEX_DIRECTORY),
             summary_weight,
             index: RwLock::default(),
             writer: Mutex::default(),

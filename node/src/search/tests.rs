@@ -384,7 +384,7 @@ fn full_disk_deletes_the_index_until_there_is_space_again() {
     assert_complete(&index, &records);
     records.is_full = true;
     settle(&index, &records);
-    assert!(!directory.path().join(DIRECTORY).exists());
+    assert!(!directory.path().join(SEARCH_INDEX_DIRECTORY).exists());
     let error = index.search(&records, &records.everything()).unwrap_err();
     assert_eq!(error.code(), "indexing");
     assert!(format!("{error:?}").contains("its disk is full"), "{error:?}");

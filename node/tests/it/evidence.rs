@@ -2,7 +2,7 @@
 
 use cretoai_client::api::{Accused, EvidenceItem};
 use cretoai_control::keys::MlDsa87;
-use cretoai_node::cli::evidence_file::{self, Refused};
+use cretoai_node::evidence_file::{self, Refused};
 use cretoai_store_harness::{Cluster, admin, convict_fourth};
 use cretoai_types::{Evidence, Hash, Height, NodeId, OffenceKind, SignedGenesis};
 

@@ -5,7 +5,10 @@
 
 mod history;
 
-use crate::{config::Config, search, storage::Retention};
+use crate::{
+    config::{Config, SEARCH_INDEX_DIRECTORY},
+    storage::Retention,
+};
 use cretoai_control::{
     files,
     report::{Conversion, StorageStatus},
@@ -47,7 +50,7 @@ impl Meter {
         let file = config.node.data_dir.join(FILE);
         let mut usage = Usage::default();
         usage.add(&config.storage.path)?;
-        usage.add(&config.node.data_dir.join(search::DIRECTORY))?;
+        usage.add(&config.node.data_dir.join(SEARCH_INDEX_DIRECTORY))?;
         let history = self.history.get_or_insert_with(|| {
             let saved = fs::read(&file).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
             saved.unwrap_or_default()

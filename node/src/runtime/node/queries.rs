@@ -2,7 +2,7 @@
 
 use super::{Node, record_cache::CachedRecord};
 use crate::{
-    cli::evidence_file,
+    evidence_file,
     runtime::{
         event::Event,
         handle::{Lookup, NodeHandle, OrderRefused, SubmitError, SubmitTicket, Unreadable},

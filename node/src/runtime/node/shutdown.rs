@@ -2,7 +2,8 @@
 
 use super::{Node, Threads};
 use crate::{
-    runtime::{event::Event, safety::stop_for_safety, scrub::ScrubThread},
+    process::safety::stop_for_safety,
+    runtime::{event::Event, scrub::ScrubThread},
     sync::lock,
 };
 use std::time::Duration;

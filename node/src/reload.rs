@@ -4,8 +4,11 @@
 //! names the configuration that it runs. The node waits until it has read the same content twice,
 //! because an editor may have written only half of the file at the first time.
 
-use super::{Config, ConfigError};
-use crate::{http::server_state::ServerState, process::log_level};
+use crate::{
+    config::{self, Config, ConfigError},
+    http::server_state::ServerState,
+    process::log_level,
+};
 use cretoai_control::api::config_hash;
 use cretoai_types::Hash;
 use std::{path::PathBuf, sync::Arc, time::Duration};
@@ -74,7 +77,7 @@ impl ConfigFile {
     /// # Errors
     /// [`ConfigError`].
     pub fn open(path: PathBuf, pod_name: Option<String>) -> Result<(Config, Self), ConfigError> {
-        let read = super::read(&path)?;
+        let read = config::read(&path)?;
         let config = Config::parse(&read, pod_name.as_deref())?;
         Ok((config, Self { path, pod_name, interval: DEFAULT_INTERVAL, seen: read.clone(), read }))
     }

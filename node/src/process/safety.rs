@@ -17,7 +17,7 @@ const LAST_WORD: Duration = Duration::from_millis(200);
 
 /// Ends the process at once, by SIGKILL: an ordinary exit runs RocksDB's destructors, which wait
 /// for compactions and, on a disk that hangs, for ever.
-pub(super) fn stop_for_safety(reason: &str) -> ! {
+pub(crate) fn stop_for_safety(reason: &str) -> ! {
     tracing::error!(reason, "stopping for safety");
     termination::tell(reason);
     logging::flush(LAST_WORD);
@@ -45,7 +45,7 @@ pub(crate) fn written<T>(result: Result<T, StorageError>) -> T {
 
 /// Runs the work of a thread that the node needs. A panic in it ends the process, which would
 /// otherwise look alive.
-pub(super) fn or_stop(name: &str, work: impl FnOnce()) {
+pub(crate) fn or_stop(name: &str, work: impl FnOnce()) {
     if catch_unwind(AssertUnwindSafe(work)).is_err() {
         stop_for_safety(&format!("the thread {name} panicked"));
     }
@@ -82,7 +82,7 @@ mod tests {
         let file = folder.path().join("termination-log");
         fs::write(&file, "").unwrap();
         let started = Command::new(env::current_exe().unwrap())
-            .args(["runtime::safety::tests::a_task_that_panics", "--exact", "--ignored"])
+            .args(["process::safety::tests::a_task_that_panics", "--exact", "--ignored"])
             .env(REASON, &file)
             .output();
         let ended = started.unwrap().status;
