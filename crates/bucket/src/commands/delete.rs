@@ -9,26 +9,23 @@ use cretoai_trash::Consent;
 /// # Errors
 /// [`BackupError::Bucket`].
 pub async fn delete_backup(repository: &Repository, id: &str) -> Result<(), BackupError> {
-    repository
-        .dir()
-        .overwrite(
-            &repository.dir().path_in(Directory::Deleted, id),
-            repository.now().to_string().into(),
-        )
-        .await?;
+    let marker = repository.dir().path_in(Directory::Deleted, id);
+    repository.dir().overwrite(&marker, repository.now().to_string().into()).await?;
+
     let removed = remove_backup(repository, id, true).await;
     if removed.is_err()
-        && let Err(error) =
-            repository.dir().remove(&repository.dir().path_in(Directory::Deleted, id)).await
+        && let Err(error) = repository.dir().remove(&marker).await
     {
         tracing::debug!(%error, "the marker of a failed delete stays");
     }
     removed
 }
 
-/// Moves a backup to the trash: its entry and its marker go first, so that an interrupted call
-/// does not look like a lost manifest. A copy that cannot be read cannot be moved, so it is
-/// rewritten from the other one. If both are unreadable, only `is_ordered` gives them up.
+/// Moves a backup to the trash. Its catalog entry and its `verified` marker go first, so that an
+/// interrupted call does not look like a lost manifest.
+///
+/// A copy of the manifest that cannot be read cannot be moved, so it is rewritten from the other
+/// one. If both are unreadable, they are discarded only if a person has ordered the delete.
 pub(crate) async fn remove_backup(
     repository: &Repository,
     id: &str,
@@ -38,10 +35,12 @@ pub(crate) async fn remove_backup(
         Err(error) if error.is_unreadable() => None,
         bytes => Some(bytes?),
     };
+
     let entries =
         repository.manifests().catalog().await?.into_iter().filter(|entry| entry.id == id);
     let mut paths = Vec::from_iter(entries.map(|entry| entry.path));
     paths.extend([repository.markers().verified_path(id), repository.manifests().path(id)]);
+
     for path in paths {
         match (repository.dir().remove(&path).await, &intact) {
             (Err(error), Some(bytes)) if error.is_unreadable() => {
@@ -54,6 +53,7 @@ pub(crate) async fn remove_backup(
             (removed, _) => removed?,
         }
     }
+
     repository.dir().remove(&repository.dir().path_in(Directory::Superseded, id)).await?;
     repository.dir().remove(&repository.markers().damaged_path(id)).await
 }

@@ -1,9 +1,9 @@
-//! Markers that tell the trash and a person's commands what only the operator and the archiver know.
+//! Records in the bucket which backups are held by an annotation of their CretoBackup.
 //!
-//! `prune`, `discard` and `delete` run from a shell, often after the archiver has stopped. They do not
-//! see the hold annotations of CretoBackups, so the programs that get those note them
-//! here. A marker can only keep more, so it needs no key. Each has the tag
-//! of its cluster, because several clusters may share a directory.
+//! `prune`, `discard` and `delete` run from a shell, often after the archiver has stopped. They do
+//! not see the annotations, so the programs that do see them write a marker for each. A marker can
+//! only keep more, so it needs no key. Each has the tag of its cluster, because several clusters
+//! may share a directory.
 
 use crate::{
     BackupError,
@@ -23,7 +23,7 @@ pub async fn annotated_holds(repository: &Repository) -> Result<BTreeSet<String>
     Ok(names.iter().filter_map(|name| Some(name.split_once('.')?.1.to_owned())).collect())
 }
 
-/// Whether `cretoai-backup hold` has held this backup. Its annotation does not count.
+/// Returns true if `cretoai-backup hold` has held this backup. Its annotation does not count.
 ///
 /// # Errors
 /// [`BackupError::Bucket`].
@@ -43,15 +43,17 @@ pub async fn note_annotated_holds(
     ids: &[String],
     is_complete: bool,
 ) -> Result<(), BackupError> {
-    let (tag, stored) = (owner_tag(cluster), repository.dir().names(Directory::Annotated).await?);
+    let tag = owner_tag(cluster);
+    let stored = repository.dir().names(Directory::Annotated).await?;
     let ids = ids.iter().filter(|id| !id.is_empty());
-    let wanted = BTreeSet::from_iter(ids.map(|id| format!("{tag}.{id}")));
-    for name in &wanted - &stored {
+    let desired = BTreeSet::from_iter(ids.map(|id| format!("{tag}.{id}")));
+
+    for name in &desired - &stored {
         repository.dir().mark(&repository.dir().path_in(Directory::Annotated, &name)).await?;
     }
-    for name in &stored - &wanted {
+    for name in &stored - &desired {
         if is_complete && name.starts_with(&tag) {
-            tolerate(release_annotated_hold(&ChainDecoder::new(repository), &name).await);
+            warn_on_failure(release_annotated_hold(&ChainDecoder::new(repository), &name).await);
         }
     }
     Ok(())
@@ -71,7 +73,7 @@ pub async fn forget_annotated_hold(repository: &Repository, id: &str) -> Result<
 }
 
 /// A bucket that refuses deletes must not stop the archiver or a backup, so a failure only warns.
-fn tolerate(removed: Result<(), BackupError>) {
+fn warn_on_failure(removed: Result<(), BackupError>) {
     if let Err(error) = removed {
         tracing::warn!(%error, "an outdated marker stays, and the trash still obeys it");
     }

@@ -41,26 +41,27 @@ use jiff::{SignedDuration, Timestamp};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The time since its last note for which an unfinished backup keeps what it has.
-const UNFINISHED: SignedDuration = SignedDuration::from_hours(24 * 6);
+/// An unfinished backup keeps its objects for this long after it last wrote its resume marker.
+const MAX_RESUME_AGE: SignedDuration = SignedDuration::from_hours(24 * 6);
 /// The time by which a backup's date may be ahead of this program's clock.
 const MAX_SKEW: SignedDuration = SignedDuration::from_hours(24);
 /// The time for which an increment outlives its merge, so that a replica rarely receives its delete
 /// before the merged object.
 const MERGED_SECONDS: i64 = 3600;
-/// Backups that are removed at a time. Kubernetes keeps 4096 bytes of a Job's result, and the
+/// The most backups that one run removes. Kubernetes keeps 4096 bytes of a Job's result, and the
 /// operator has to learn of every removed backup.
-const AT_A_TIME: usize = 32;
-/// The most characters of an error, for the same reason.
+const MAX_BACKUPS_PER_RUN: usize = 32;
+/// The most characters of an error, so that it fits into a Job's result.
 const MAX_FAILURE: usize = 500;
+/// The most characters of a warning, so that it fits into a Job's result.
 const MAX_WARNING: usize = 250;
 
 /// The number and age of the backups that are kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
-    /// The number of verified backups; all, if there is none.
+    /// The number of verified backups that are kept. `None` sets no limit.
     pub count: Option<usize>,
-    /// The age up to which verified backups are kept; any, if there is none.
+    /// The age up to which verified backups are kept. `None` sets no limit.
     pub max_age: Option<SignedDuration>,
 }
 
@@ -68,11 +69,11 @@ pub struct Retention {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Pruned {
-    /// The backups, and those of the listed ones that were gone already.
+    /// The IDs of the removed backups, and of the [`Tracked::listed`] ones that were gone already.
     pub backups: Vec<String>,
-    /// The number of objects.
+    /// The number of removed objects.
     pub objects: usize,
-    /// The reason why the rest was not removed, if there is a rest.
+    /// The first error that kept something from being removed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
     /// The first thing that was kept on purpose, and why.
@@ -80,15 +81,55 @@ pub struct Pruned {
     pub warning: Option<String>,
 }
 
+/// The backups that the caller tracks.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Tracked<'a> {
+    /// The backups that the caller believes to exist. The result names the ones that are gone: an
+    /// earlier call may have removed them and crashed before it reported that.
+    pub listed: &'a [String],
+    /// The backups that are exempt from retention, in addition to the ones held in the bucket.
+    pub held: &'a [String],
+}
+
+/// The arguments of [`run`].
+#[derive(Clone, Copy, Debug)]
+pub struct Request<'a> {
+    /// The backups that are kept.
+    pub retention: Retention,
+    /// The backup that was verified just now. Only its cluster is pruned.
+    pub verified: Option<&'a str>,
+    /// The backups that the caller tracks.
+    pub tracked: Tracked<'a>,
+    /// The caller's settings for expired records. [`Retention::max_age`] has no effect on those.
+    pub expiry: ExpirySettings,
+}
+
+/// The result of [`prune_with_outcome`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Outcome {
+    /// What was removed.
+    pub pruned: Pruned,
+    /// Whether an object that no manifest names may be the last copy of its records. The warning
+    /// then describes it.
+    pub keeps_last_copy: bool,
+    /// What was deleted from the trash, and what stays there although it is old.
+    pub trash: Emptied,
+}
+
 impl Pruned {
+    /// Records an error, unless there is an earlier one. A failed move to the trash only warns.
     fn fail(&mut self, error: &BackupError) {
-        if let (true, BackupError::Bucket { object, why, .. }) = (error.is_failed_move(), error) {
+        if error.is_failed_move()
+            && let BackupError::Bucket { object, why: reason, .. } = error
+        {
             // The warning is cut short, so the cause comes before the long path.
-            return self.warn(&format!("kept an object: {why} ({object})"));
+            return self.warn(&format!("kept an object: {reason} ({object})"));
         }
         self.failure.get_or_insert_with(|| error.to_string().chars().take(MAX_FAILURE).collect());
     }
 
+    /// Logs a warning, and records it unless there is an earlier one.
     fn warn(&mut self, warning: &str) {
         tracing::warn!("{warning}");
         self.warning.get_or_insert_with(|| warning.chars().take(MAX_WARNING).collect());
@@ -96,6 +137,95 @@ impl Pruned {
 }
 
 type Plan<'a> = rules::Plan<'a, Option<KeyId>>;
+
+/// Runs [`prune_tracked`] for a caller that holds no backups.
+pub async fn prune(
+    repository: &Repository,
+    retention: Retention,
+    verified: Option<&str>,
+    listed: &[String],
+) -> Pruned {
+    prune_tracked(repository, retention, verified, Tracked { listed, held: &[] }).await
+}
+
+/// Removes backups that `retention` does not keep, but not the one that was `verified` just now.
+/// The next call removes the rest. A failure is part of the result, because earlier removals stand.
+pub async fn prune_tracked(
+    repository: &Repository,
+    retention: Retention,
+    verified: Option<&str>,
+    tracked: Tracked<'_>,
+) -> Pruned {
+    prune_at(repository, retention, verified, tracked, repository.now()).await
+}
+
+/// Runs [`prune_tracked`] with the ages that backups and objects have at `now`.
+pub async fn prune_at(
+    repository: &Repository,
+    retention: Retention,
+    verified: Option<&str>,
+    tracked: Tracked<'_>,
+    now: Timestamp,
+) -> Pruned {
+    prune_with_outcome(repository, retention, verified, tracked, now).await.pruned
+}
+
+/// Runs [`prune_at`], and also reports what was kept, for a caller whose status depends on that.
+pub async fn prune_with_outcome(
+    repository: &Repository,
+    retention: Retention,
+    verified: Option<&str>,
+    tracked: Tracked<'_>,
+    now: Timestamp,
+) -> Outcome {
+    let expiry = ExpirySettings::default();
+    run(repository, Request { retention, verified, tracked, expiry }, now).await
+}
+
+/// Empties the trash of its old entries, and removes outdated backups, merged increments and unused
+/// objects. Unlike [`prune_with_outcome`], it also deletes the expired records that the request
+/// gives up.
+pub async fn run(repository: &Repository, mut request: Request<'_>, now: Timestamp) -> Outcome {
+    request.expiry.has_hold |= !request.tracked.held.is_empty();
+    let mut outcome = Outcome::default();
+    let mut collector = Collector::new(repository);
+
+    // This comes first, because a move needs free space. Most merges of an archiver skip it.
+    if repository.backups().shows_superseded() {
+        empty_trash(repository, request.expiry, &mut outcome).await;
+    }
+
+    let removed = remove(repository, request, now, &mut collector, &mut outcome);
+    if let Err(error) = Box::pin(removed).await {
+        outcome.pruned.fail(&error);
+    }
+    outcome.pruned.objects = collector.removed;
+    if let Some(error) = collector.not_moved {
+        outcome.pruned.warn(&format!("{NOT_MOVED}: {error}"));
+    }
+
+    if repository.dir().is_emptying_now() {
+        empty_trash(repository, request.expiry, &mut outcome).await;
+    }
+    if let Some(warning) = outcome.trash.warning() {
+        outcome.pruned.warn(&warning);
+    }
+    outcome
+}
+
+/// Returns the IDs of the backups that `retention` does not keep. `backups` are ordered oldest
+/// first. With `verified`, only backups of that backup's cluster are considered.
+#[must_use]
+pub fn outdated(
+    backups: &[Listed],
+    retention: Retention,
+    verified: Option<&str>,
+    now: Timestamp,
+) -> Vec<String> {
+    let clusters = plan(backups, &BTreeSet::new(), retention, verified, false, now).clusters;
+    let ids: BTreeSet<&str> = clusters.into_iter().flat_map(|cluster| cluster.outdated).collect();
+    ids.into_iter().take(MAX_BACKUPS_PER_RUN).map(str::to_owned).collect()
+}
 
 /// Plans for each cluster, or only for that of the backup that was `verified` just now. An urgent
 /// run counts a cluster's scheduled and merged backups together, because the newest of one kind
@@ -132,22 +262,159 @@ fn plan<'a>(
     Plan::new(facts.collect(), retention.count, verified)
 }
 
-/// The IDs of the backups that `retention` does not keep. `backups` are ordered oldest first. With
-/// `verified`, only backups of that backup's cluster are considered.
-#[must_use]
-pub fn outdated(
-    backups: &[Listed],
-    retention: Retention,
-    verified: Option<&str>,
-    now: Timestamp,
-) -> Vec<String> {
-    let clusters = plan(backups, &BTreeSet::new(), retention, verified, false, now).clusters;
-    let ids: BTreeSet<&str> = clusters.into_iter().flat_map(|cluster| cluster.outdated).collect();
-    ids.into_iter().take(AT_A_TIME).map(str::to_owned).collect()
+/// Empties the trash, and adds the result or the error to `outcome`.
+async fn empty_trash(repository: &Repository, expiry: ExpirySettings, outcome: &mut Outcome) {
+    match Box::pin(crate::commands::trash::empty_trash(repository, expiry)).await {
+        Ok(mut emptied) => {
+            emptied.add_expired(outcome.trash.expired.take());
+            outcome.trash = Emptied { deleted: outcome.trash.deleted + emptied.deleted, ..emptied };
+        }
+        Err(error) => outcome.pruned.fail(&error),
+    }
 }
 
-/// The outdated backups of a cluster whose records remain in a backup that stays, each with that
-/// backup.
+/// Removes outdated backups, then merged increments, and then unused objects.
+///
+/// The increments stay if a comparison of backups has failed. The objects stay unless every
+/// manifest was read, because any of them may belong to one that was not.
+async fn remove(
+    repository: &Repository,
+    Request { retention, verified, tracked, expiry }: Request<'_>,
+    now: Timestamp,
+    collector: &mut Collector<'_>,
+    Outcome { pruned, keeps_last_copy, .. }: &mut Outcome,
+) -> Result<(), BackupError> {
+    let mut all_notes_readable = true;
+    let is_urgent = repository.dir().is_emptying_now();
+
+    // A manifest is published before its resume marker goes, so this order misses no backup.
+    for (name, found) in repository.manifests().notes().await? {
+        if is_urgent || age(&found, now) > MAX_RESUME_AGE.as_secs() {
+            if let Err(error) = repository.manifests().remove_note(&name).await {
+                tracing::warn!(%error, "cannot remove an old resume marker");
+            }
+            continue;
+        }
+        match repository.backups().noted_view(&name, Paging::Sparse).await {
+            Ok(unfinished) => collector.retain(&unfinished, false),
+            Err(BackupError::Missing(_)) => {}
+            Err(error) if error.is_unreadable() => all_notes_readable = false,
+            Err(error) => return Err(error),
+        }
+    }
+
+    let retain = |manifest, is_verified| collector.retain(&manifest, is_verified);
+    let backups = repository.backups().visit(Paging::Sparse, retain).await?;
+    let exists = |id: &String| backups.iter().any(|backup| backup.id == *id);
+    for id in tracked.listed.iter().filter(|id| !exists(id)).take(MAX_BACKUPS_PER_RUN) {
+        if matches!(repository.backups().view(id).await, Err(BackupError::Missing(_))) {
+            pruned.backups.push(id.clone());
+        }
+    }
+
+    let mut held = repository.markers().held().await?;
+    held.extend(tracked.held.iter().cloned());
+    let mut plan = plan(&backups, &held, retention, verified, is_urgent, now);
+    let mut removable = BTreeMap::new();
+    let mut has_conflict = false;
+    for cluster in &plan.clusters {
+        if !cluster.outdated.is_empty() {
+            match contained(repository, &plan, cluster, &backups, pruned).await {
+                Ok(ids) => removable.extend(ids),
+                Err(error) => {
+                    has_conflict = true;
+                    pruned.fail(&error);
+                }
+            }
+        }
+    }
+
+    let increments = merged_increments(repository, now).await?;
+    for (id, successor) in removable {
+        let manifest = match repository.backups().view(id).await {
+            // Another run has removed it.
+            Err(BackupError::Missing(_)) => continue,
+            manifest => manifest?,
+        };
+        // The operator does not track merged backups, and a retention policy releases many at once.
+        if !is_urgent
+            && !is_merged(&manifest.cluster)
+            && pruned.backups.len() >= MAX_BACKUPS_PER_RUN
+        {
+            continue;
+        }
+
+        let successor = repository.backups().view(successor).await?;
+        let replaced = collector.replaced(&manifest, &successor).await?;
+        if let Err(error) = remove_backup(repository, id, false).await {
+            pruned.fail(&error);
+            // A retention policy also refuses to overwrite the mark of an earlier attempt.
+            if let Err(error) = repository.markers().mark_superseded(id).await {
+                tracing::debug!(%error, "cannot mark the backup as superseded");
+            }
+            continue;
+        }
+
+        pruned.backups.push(id.to_owned());
+        plan.note_removed(id);
+        collector.release(&manifest, &replaced);
+    }
+    if let Err(error) = repository.backups().remove_stale_marks(&backups).await {
+        pruned.fail(&error);
+    }
+
+    if !has_conflict
+        && let Err(error) =
+            Box::pin(remove_increments(repository, &plan, expiry, increments, collector, pruned))
+                .await
+    {
+        pruned.fail(&error);
+    }
+
+    let witnesses = match plan.witnesses() {
+        Ok(witnesses) => witnesses,
+        Err(id) => {
+            pruned.warn(&format!(
+                "unused objects were kept: the manifest of backup {id} cannot be read; run \
+             `cretoai-backup repair`, or upgrade if a later release has written it"
+            ));
+            return Ok(());
+        }
+    };
+    if !all_notes_readable || !repository.backups().hidden().await?.is_empty() {
+        return Ok(());
+    }
+
+    let verified =
+        Vec::from_iter(backups.iter().filter(|backup| witnesses.contains(&backup.id.as_str())));
+    // The inventory uses the other objects of a backup that was verified, and then found damaged.
+    for (backup, state) in repository.backups().counted(&backups).await? {
+        if !backup.verified && state.justifies_deletes() && !pruned.backups.contains(&backup.id) {
+            collector.add_copies(&repository.backups().view(&backup.id).await?);
+        }
+    }
+
+    let (garbage, kept) = collector.garbage(&verified, now).await?;
+    match kept {
+        Some(Kept::LastCopy(warning)) => {
+            *keeps_last_copy = true;
+            // This warning replaces any earlier one.
+            pruned.warning = None;
+            pruned.warn(&warning);
+        }
+        Some(Kept::Unreplaced(name)) => {
+            pruned.warn(&format!("kept object {name}: no backup is known to replace it"));
+        }
+        None => {}
+    }
+    collector.remove_objects(garbage, &backups, !*keeps_last_copy, now).await
+}
+
+/// Returns the outdated backups of a cluster whose records remain in a backup that stays, each with
+/// that backup, which is called the witness.
+///
+/// The witness is the plan's anchor if evidence from outside the bucket supports it. Otherwise it
+/// is the longest backup, provided that the key ring reads it.
 async fn contained<'a>(
     repository: &Repository,
     plan: &Plan<'a>,
@@ -164,26 +431,31 @@ async fn contained<'a>(
         }
         checked => checked?,
     }
+
     let is_trusted = trust.supports(&anchor);
     let witness_id = if is_trusted { cluster.anchor } else { cluster.longest };
-    let mut witness = (cluster.anchor, anchor);
+    let mut witness = cluster.anchor;
+    let mut manifest = anchor;
     if witness_id != cluster.anchor {
         let longest = repository.backups().view(witness_id).await?;
         if repository.keys().key_of(&longest.lineage).is_ok() {
-            witness = (witness_id, longest);
+            witness = witness_id;
+            manifest = longest;
         }
     }
-    repository.objects().check_listed(&witness.1).await?;
-    let cutoff = repository.cutoffs().newest(&witness.1.cluster).await?;
-    let expired = repository.cutoffs().expired_up_to(cutoff.as_ref(), &mut witness.1).await?;
-    let (witness, mut records) = (witness.0, Records::new(repository, &witness.1));
-    (records.expired, records.expired_before_ms) =
-        (expired, cutoff.map_or(0, |cutoff| cutoff.before_ms));
+    repository.objects().check_listed(&manifest).await?;
+
+    let cutoff = repository.cutoffs().newest(&manifest.cluster).await?;
+    let expired = repository.cutoffs().expired_up_to(cutoff.as_ref(), &mut manifest).await?;
+    let mut records = Records::new(repository, &manifest);
+    records.expired = expired;
+    records.expired_before_ms = cutoff.map_or(0, |cutoff| cutoff.before_ms);
     records.check(witness, cluster.anchor).await?;
+
     let mut contained = Vec::new();
     for &id in &cluster.outdated {
         let compared = records.check(witness, id).await;
-        let (found, why) = match &compared {
+        let (comparison, reason) = match &compared {
             Ok(false) if crate::guard!(PruneNeedsContainment) => {
                 (Comparison::NotContained, format!("backup {witness} does not contain it"))
             }
@@ -196,245 +468,13 @@ async fn contained<'a>(
             }
             Err(_) => return compared.and(Ok(Vec::new())),
         };
-        match plan.judge((id, witness), found, is_trusted) {
+        match plan.judge((id, witness), comparison, is_trusted) {
             Verdict::Remove => contained.push((id, witness)),
-            Verdict::Keep => pruned.warn(&format!("kept backup {id}: {why}")),
+            Verdict::Keep => pruned.warn(&format!("kept backup {id}: {reason}")),
             Verdict::Fail => return compared.and(Ok(Vec::new())),
         }
     }
     Ok(contained)
-}
-
-/// The backups that the caller tracks.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Tracked<'a> {
-    /// Those that it believes to exist. The result names the ones that are gone: an earlier call
-    /// may have removed them and crashed before it reported that.
-    pub listed: &'a [String],
-    /// Those that are exempt from retention, in addition to the ones held in the bucket.
-    pub held: &'a [String],
-}
-
-/// [`prune_tracked`] for a caller that holds no backups.
-pub async fn prune(
-    repository: &Repository,
-    retention: Retention,
-    verified: Option<&str>,
-    listed: &[String],
-) -> Pruned {
-    prune_tracked(repository, retention, verified, Tracked { listed, held: &[] }).await
-}
-
-/// Removes backups that `retention` does not keep, but not the one that was `verified` just now.
-/// The next call removes the rest. A failure is part of the result, because earlier removals stand.
-pub async fn prune_tracked(
-    repository: &Repository,
-    retention: Retention,
-    verified: Option<&str>,
-    tracked: Tracked<'_>,
-) -> Pruned {
-    prune_at(repository, retention, verified, tracked, repository.now()).await
-}
-
-/// [`prune_tracked`], with the ages that backups and objects have at `now`.
-pub async fn prune_at(
-    repository: &Repository,
-    retention: Retention,
-    verified: Option<&str>,
-    tracked: Tracked<'_>,
-    now: Timestamp,
-) -> Pruned {
-    prune_with_outcome(repository, retention, verified, tracked, now).await.pruned
-}
-
-/// The result of [`prune_with_outcome`].
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Outcome {
-    /// What was removed.
-    pub pruned: Pruned,
-    /// Whether an object that no manifest names may be the last copy of its records. The warning
-    /// then describes it.
-    pub keeps_last_copy: bool,
-    /// What was deleted from the trash, and what stays there although it is old.
-    pub trash: Emptied,
-}
-
-/// [`prune_at`], for a caller whose status depends on what was kept.
-pub async fn prune_with_outcome(
-    repository: &Repository,
-    retention: Retention,
-    verified: Option<&str>,
-    tracked: Tracked<'_>,
-    now: Timestamp,
-) -> Outcome {
-    let expiry = ExpirySettings::default();
-    run(repository, Request { retention, verified, tracked, expiry }, now).await
-}
-
-/// The arguments of [`run`].
-#[derive(Clone, Copy, Debug)]
-pub struct Request<'a> {
-    /// The backups that are kept.
-    pub retention: Retention,
-    /// The backup that was verified just now. Only its cluster is pruned.
-    pub verified: Option<&'a str>,
-    /// The backups that the caller tracks.
-    pub tracked: Tracked<'a>,
-    /// The caller's settings for expired records. [`Retention::max_age`] has no effect on those.
-    pub expiry: ExpirySettings,
-}
-
-/// As [`prune_with_outcome`], and also deletes the expired records that the request gives up.
-pub async fn run(repository: &Repository, mut request: Request<'_>, now: Timestamp) -> Outcome {
-    request.expiry.has_hold |= !request.tracked.held.is_empty();
-    let (mut outcome, mut collector) = (Outcome::default(), Collector::new(repository));
-    // This comes first, because a move needs free space. Most merges of an archiver skip it.
-    if repository.backups().shows_superseded() {
-        empty_trash(repository, request.expiry, &mut outcome).await;
-    }
-    let removed = remove(repository, request, now, &mut collector, &mut outcome);
-    if let Err(error) = Box::pin(removed).await {
-        outcome.pruned.fail(&error);
-    }
-    outcome.pruned.objects = collector.removed;
-    if let Some(error) = collector.not_moved {
-        outcome.pruned.warn(&format!("{NOT_MOVED}: {error}"));
-    }
-    if repository.dir().is_emptying_now() {
-        empty_trash(repository, request.expiry, &mut outcome).await;
-    }
-    if let Some(warning) = outcome.trash.warning() {
-        outcome.pruned.warn(&warning);
-    }
-    outcome
-}
-
-async fn empty_trash(repository: &Repository, expiry: ExpirySettings, outcome: &mut Outcome) {
-    match Box::pin(crate::commands::trash::empty_trash(repository, expiry)).await {
-        Ok(mut emptied) => {
-            emptied.add_expired(outcome.trash.expired.take());
-            outcome.trash = Emptied { deleted: outcome.trash.deleted + emptied.deleted, ..emptied };
-        }
-        Err(error) => outcome.pruned.fail(&error),
-    }
-}
-
-async fn remove(
-    repository: &Repository,
-    Request { retention, verified, tracked, expiry }: Request<'_>,
-    now: Timestamp,
-    collector: &mut Collector<'_>,
-    Outcome { pruned, keeps_last_copy, .. }: &mut Outcome,
-) -> Result<(), BackupError> {
-    let mut all_known = true;
-    let is_urgent = repository.dir().is_emptying_now();
-    // A backup is there before its note goes, so that looking in this order misses neither.
-    for (name, found) in repository.manifests().notes().await? {
-        if is_urgent || age(&found, now) > UNFINISHED.as_secs() {
-            if let Err(error) = repository.manifests().remove_note(&name).await {
-                tracing::warn!(%error, "cannot remove an old resume marker");
-            }
-            continue;
-        }
-        match repository.backups().noted_view(&name, Paging::Sparse).await {
-            Ok(unfinished) => collector.retain(&unfinished, false),
-            Err(BackupError::Missing(_)) => {}
-            Err(error) if error.is_unreadable() => all_known = false,
-            Err(error) => return Err(error),
-        }
-    }
-    let look = |manifest, is_verified| collector.retain(&manifest, is_verified);
-    let backups = repository.backups().visit(Paging::Sparse, look).await?;
-    let is_there = |id: &String| backups.iter().any(|backup| backup.id == *id);
-    for id in tracked.listed.iter().filter(|id| !is_there(id)).take(AT_A_TIME) {
-        if matches!(repository.backups().view(id).await, Err(BackupError::Missing(_))) {
-            pruned.backups.push(id.clone());
-        }
-    }
-    let mut held = repository.markers().held().await?;
-    held.extend(tracked.held.iter().cloned());
-    let (mut plan, mut gone) =
-        (plan(&backups, &held, retention, verified, is_urgent, now), BTreeMap::new());
-    let mut has_conflict = false;
-    for cluster in &plan.clusters {
-        if !cluster.outdated.is_empty() {
-            match contained(repository, &plan, cluster, &backups, pruned).await {
-                Ok(ids) => gone.extend(ids),
-                Err(error) => {
-                    has_conflict = true;
-                    pruned.fail(&error);
-                }
-            }
-        }
-    }
-    let increments = merged_increments(repository, now).await?;
-    for (id, successor) in gone {
-        let manifest = match repository.backups().view(id).await {
-            // Another run has removed it.
-            Err(BackupError::Missing(_)) => continue,
-            manifest => manifest?,
-        };
-        // The operator does not track merged backups, and a retention policy releases many at once.
-        if !is_urgent && !is_merged(&manifest.cluster) && pruned.backups.len() >= AT_A_TIME {
-            continue;
-        }
-        let successor = repository.backups().view(successor).await?;
-        let replaced = collector.replaced(&manifest, &successor).await?;
-        if let Err(error) = remove_backup(repository, id, false).await {
-            pruned.fail(&error);
-            // A retention policy also refuses to overwrite the mark of an earlier attempt.
-            if let Err(error) = repository.markers().mark_superseded(id).await {
-                tracing::debug!(%error, "cannot mark the backup as superseded");
-            }
-            continue;
-        }
-        pruned.backups.push(id.to_owned());
-        plan.note_removed(id);
-        collector.release(&manifest, &replaced);
-    }
-    if let Err(error) = repository.backups().remove_stale_marks(&backups).await {
-        pruned.fail(&error);
-    }
-    if !has_conflict
-        && let Err(error) =
-            Box::pin(remove_increments(repository, &plan, expiry, increments, collector, pruned))
-                .await
-    {
-        pruned.fail(&error);
-    }
-    let witnesses = match plan.witnesses() {
-        Ok(witnesses) => witnesses,
-        Err(id) => {
-            pruned.warn(&format!(
-                "unused objects were kept: the manifest of backup {id} cannot be read; run \
-             `cretoai-backup repair`, or upgrade if a later release has written it"
-            ));
-            return Ok(());
-        }
-    };
-    if !all_known || !repository.backups().hidden().await?.is_empty() {
-        return Ok(());
-    }
-    let verified = Vec::from_iter(backups.iter().filter(|it| witnesses.contains(&it.id.as_str())));
-    // The inventory uses the other objects of a backup that was verified, and then found damaged.
-    for (backup, state) in repository.backups().counted(&backups).await? {
-        if !backup.verified && state.justifies_deletes() && !pruned.backups.contains(&backup.id) {
-            collector.add_copies(&repository.backups().view(&backup.id).await?);
-        }
-    }
-    let (garbage, kept) = collector.garbage(&verified, now).await?;
-    match kept {
-        Some(Kept::LastCopy(warning)) => {
-            (*keeps_last_copy, pruned.warning) = (true, None);
-            pruned.warn(&warning);
-        }
-        Some(Kept::Unreplaced(name)) => {
-            pruned.warn(&format!("kept object {name}: no backup is known to replace it"));
-        }
-        None => {}
-    }
-    collector.remove_objects(garbage, &backups, !*keeps_last_copy, now).await
 }
 
 /// Returns the increments whose merge is at least [`MERGED_SECONDS`] old, or all of them
@@ -480,20 +520,23 @@ async fn remove_increments(
     if names.is_empty() {
         return Ok(());
     }
+
     let store = ChainDecoder::new(repository);
-    let (mut purge, expired) = (store.purge(expiry).await?, store.expiry().await?.sequence);
+    let mut purge = store.purge(expiry).await?;
+    let expired = store.expiry().await?.sequence;
     for name in Vec::from_iter(names.extract_if(.., |name| name.last <= expired)) {
-        let result =
-            repository.dir().remove(&repository.increments().path(&name.to_string())).await;
+        let path = repository.increments().path(&name.to_string());
+        let result = repository.dir().remove(&path).await;
         collector.note_removal(result, 1)?;
     }
+
     let names =
         names.into_iter().map(|name| (name, name.first.max(expired + 1)..=name.last)).collect();
     for (id, within) in plan.merged(names, &repository.keys().current_id()) {
         check_whole_or_accepted(repository, id).await?;
         for name @ IncrementName { first, last, .. } in within {
             let path = format!("{}/{name}", Directory::Continuous);
-            let why = match purge.delete(&path).await? {
+            let explanation = match purge.delete(&path).await? {
                 // It starts before the cutoff, and goes with a program that has the age.
                 cretoai_trash::Verdict::Kept(reason, _) if reason.is_setting() => continue,
                 cretoai_trash::Verdict::Kept(Reason::Fork, _) => {
@@ -511,7 +554,7 @@ async fn remove_increments(
                     continue;
                 }
             };
-            pruned.warn(&format!("kept increment {first}-{last}: {why}"));
+            pruned.warn(&format!("kept increment {first}-{last}: {explanation}"));
         }
     }
     Ok(())
@@ -689,11 +732,12 @@ mod tests {
             ids.push(id);
         }
         let retention = Retention { count: Some(1), max_age: None };
-        let told = async |listed: &[String]| prune(&bucket, retention, None, listed).await.backups;
-        assert_eq!(told(&[]).await, ids[..2]);
-        // Nobody has heard of that.
-        assert_eq!(told(&ids[..]).await, ids[..2]);
-        assert_eq!(told(&ids[2..]).await, [""; 0]);
+        let reported =
+            async |listed: &[String]| prune(&bucket, retention, None, listed).await.backups;
+        assert_eq!(reported(&[]).await, ids[..2]);
+        // The caller has not received that result.
+        assert_eq!(reported(&ids[..]).await, ids[..2]);
+        assert_eq!(reported(&ids[2..]).await, [""; 0]);
     }
 
     #[tokio::test]
@@ -722,10 +766,10 @@ mod tests {
     fn kubernetes_keeps_the_whole_result() {
         let many: Vec<_> = (1..=100).map(|day| backup(day, true)).collect();
         let first = gone(&many, Some(1), None);
-        assert_eq!((first.len(), first[0].as_str()), (AT_A_TIME, "001"));
+        assert_eq!((first.len(), first[0].as_str()), (MAX_BACKUPS_PER_RUN, "001"));
         let id = "20261217t164500218z-0123456789abcdef0123456789abcdef";
         let pruned = Pruned {
-            backups: vec![id.to_owned(); AT_A_TIME],
+            backups: vec![id.to_owned(); MAX_BACKUPS_PER_RUN],
             objects: 9_999,
             failure: Some("\"".repeat(MAX_FAILURE)),
             warning: Some("w".repeat(MAX_WARNING)),

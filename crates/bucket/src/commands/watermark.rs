@@ -1,4 +1,4 @@
-//! The evidence with which a program lets the nodes prune.
+//! Gathers the evidence for a watermark, which tells the nodes which records they may prune.
 //!
 //! A watermark gives up the nodes' copies of its records. It therefore comes only from a
 //! [`Permit`], which only requests to the bucket can make or renew. The rules are in
@@ -12,7 +12,7 @@ use cretoai_archive_rules::watermark::{MAX_MARKS_AGE, first_sequence};
 use cretoai_control::archiver::{ArchiveIdentity, Watermark};
 use tokio::time::Instant;
 
-/// The checks of a backup's objects after which a slow bucket counts as unavailable.
+/// A bucket counts as unavailable if this many checks of a backup's objects were all too slow.
 const MAX_CHECKS: usize = 3;
 
 /// The evidence that a backup is verified, that its records were read in the bucket, and that a
@@ -20,7 +20,7 @@ const MAX_CHECKS: usize = 3;
 #[derive(Clone, Debug)]
 pub struct Permit {
     watermark: Watermark,
-    /// The start of the last listing of the marks, which showed none of those objects.
+    /// The start of the last listing of the damage marks, which named none of the backup's objects.
     marks_listed_at: Instant,
 }
 
@@ -35,7 +35,9 @@ impl Permit {
         manifest: &ManifestView,
     ) -> Result<Self, BackupError> {
         confirm_read(repository, id, manifest).await?;
-        let (mut first, sequence) = (manifest.first(), manifest.sequence);
+
+        let mut first = manifest.first();
+        let sequence = manifest.sequence;
         if first > 1 {
             let cutoff = repository.cutoffs().newest(&manifest.cluster).await?;
             let expired =
@@ -44,6 +46,7 @@ impl Permit {
         }
         let chain_hash = manifest.chain_hash.to_string();
         let watermark = Watermark { first, sequence, chain_hash, archive: None };
+
         for _ in 0..MAX_CHECKS {
             let permit = Self { watermark: watermark.clone(), marks_listed_at: Instant::now() };
             repository.objects().check_listed(manifest).await?;
@@ -51,18 +54,20 @@ impl Permit {
             if permit.is_valid() {
                 return Ok(permit);
             }
+
             // The listing of a large archive takes minutes, and the next check reuses it. Only
             // that check can tell whether a suspicion is right.
             if let Some(renewed) = permit.renewed(repository, manifest).await? {
                 return Ok(renewed);
             }
         }
-        let why = "each listing has taken so long that its result was in doubt".to_owned();
-        Err(BackupError::outage("listing", format!("backup {id}"), why))
+
+        let reason = "each listing has taken so long that its result was in doubt".to_owned();
+        Err(BackupError::outage("listing", format!("backup {id}"), reason))
     }
 
-    /// Lists the marks again. Returns `None` if an object of `manifest` may have become unreadable
-    /// meanwhile. That is the backup's manifest, and may also name later increments.
+    /// Lists the damage marks again. Returns `None` if an object of `manifest` may have become
+    /// unreadable meanwhile. `manifest` is that of the backup, and may also name later increments.
     ///
     /// # Errors
     /// [`BackupError::Bucket`].
@@ -88,13 +93,14 @@ impl Permit {
     }
 }
 
+/// Fails unless the backup `id` counts as verified.
 async fn check_verified(repository: &Repository, id: &str) -> Result<(), BackupError> {
     // The catalog may stand in for a lost marker.
     if repository.markers().reread_cursor(id).await?.is_none() {
         let backups = repository.backups().list_with(Paging::Lazy).await?;
         if !backups.iter().any(|backup| backup.id == id && backup.verified) {
-            let why = "its last verification failed".to_owned();
-            return Err(BackupError::Damaged { object: format!("backup {id}"), why });
+            let reason = "its last verification failed".to_owned();
+            return Err(BackupError::Damaged { object: format!("backup {id}"), why: reason });
         }
     }
     Ok(())

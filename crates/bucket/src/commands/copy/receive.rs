@@ -31,6 +31,7 @@ pub async fn receive_history(
 ) -> Result<(), BackupError> {
     let source = Inventory::open(from).await?;
     to.identity().check_differs_from(from.identity()).await?;
+
     let ManifestView { sequence, chain_hash, .. } =
         TimelineView::load(from, LATEST, Paging::Eager).await?.manifest;
     if sequence > current.manifest.sequence
@@ -40,12 +41,14 @@ pub async fn receive_history(
             "the validators lack its record {sequence}, as after a rollback"
         )));
     }
+
     let has_all =
         |target: &Inventory| target.holes.is_empty() && permit_to_retire(target, &source).is_ok();
     let target = Inventory::open(to).await?;
     if !crate::guard!(ReceiveChecksTarget) {
         return Ok(());
     }
+
     // Holds are copied only once, because they may have been released here since.
     if has_all(&target)
         && (held_backups(&source).await?.0.is_empty()
@@ -56,11 +59,13 @@ pub async fn receive_history(
             return take_over(&target, &source).await;
         }
     }
+
     let (_, source) = copy_with(from, to).await?;
     take_over(&Inventory::open(to).await?, &source).await
 }
 
-/// Lets this archive take the place of `source`, unless that has records which it lacks.
+/// Lets the archive of `inventory` replace that of `source`, unless the source has records which it
+/// lacks.
 pub(crate) async fn take_over(
     inventory: &Inventory,
     source: &Inventory,
@@ -74,6 +79,7 @@ pub(crate) async fn take_over(
             ),
         })
     })?;
+
     let increments = source.repository().increments().list_readable().await?;
     let lacks_later = inventory.last() <= source.last()
         || increments.iter().any(|name| name.last > inventory.last())
@@ -85,18 +91,20 @@ pub(crate) async fn take_over(
         tail.check()?;
         check_increments_up_to(inventory, tail.timeline.manifest.sequence).await?;
     }
+
     copy_orders_to(source, inventory.repository()).await?;
     age::copy_log(source, inventory, inventory.repository()).await?;
     inventory.orders().await?.check(inventory.first())?;
     inventory.repository().identity().succeed(source.repository().identity(), permit).await
 }
 
-/// Fails unless the increments continue this inventory up to `end`. An increment that failed
-/// during a copy may be readable again when the source is checked.
+/// Fails unless the increments continue `inventory` up to `end`. An increment that failed during a
+/// copy may be readable again when the source is checked.
 async fn check_increments_up_to(inventory: &Inventory, end: u64) -> Result<(), BackupError> {
     if end <= inventory.last() {
         return Ok(());
     }
+
     let tail = inventory.tail(None).await?;
     let has_hole = tail.holes.iter().any(|hole| !hole.accepted && hole.first <= end);
     if has_hole || tail.timeline.manifest.sequence < end {
@@ -107,8 +115,8 @@ async fn check_increments_up_to(inventory: &Inventory, end: u64) -> Result<(), B
     Ok(())
 }
 
-/// Fails with the first span of `source` that this inventory lacks, and that `source` can
-/// supply or may supply after a repair.
+/// Returns the permit to retire `source`. Fails with its first span that `inventory` lacks, and
+/// that the source can supply or may supply after a repair.
 fn permit_to_retire<'a>(inventory: &Inventory, source: &'a Inventory) -> Result<Permit, &'a Span> {
     let of_hole = |is_accepted| if is_accepted { State::Accepted } else { State::Hole };
     let holes = inventory.holes.iter().map(|hole| (hole.first..=hole.last, of_hole(hole.accepted)));
@@ -118,6 +126,7 @@ fn permit_to_retire<'a>(inventory: &Inventory, source: &'a Inventory) -> Result<
         holes: holes.collect(),
         observed_at: inventory.observed_at,
     };
+
     let parts = source.spans.iter().map(|span| {
         let state = span.fault.map_or(State::Readable, |_| of_hole(span.is_accepted));
         (span, span.first..=span.last, state)

@@ -2,7 +2,8 @@
 //!
 //! Objects keep their names and bytes, unless only the target has a key. They are then encrypted on
 //! their way, and their backups get new manifests and so new IDs. Invariant: a target with a key
-//! gets no unencrypted object. What it already has is read, because a tool may have copied it badly.
+//! gets no unencrypted object. What it already has is read, because a tool may have copied it
+//! badly.
 
 use crate::{
     BackupError,
@@ -33,14 +34,14 @@ use tracing::{info, warn};
 /// A backup whose certificates have been copied.
 pub(super) struct PreparedBackup {
     source: SourceBackup,
-    /// Its ID in the target.
+    /// The ID of the backup in the target.
     id: String,
     /// The number of certificates that were written.
     written: usize,
     has_certificates: bool,
 }
 
-/// One source and one target.
+/// Copies objects from one repository to another. Its methods return the number of their writes.
 pub(super) struct Transfer<'a> {
     from: &'a Repository,
     to: &'a Repository,
@@ -107,9 +108,10 @@ impl<'a> Transfer<'a> {
         Ok(1)
     }
 
+    /// Returns the error for a copy that did not read back as it was written.
     fn bad_copy(&self, target: &Path) -> BackupError {
-        let why = "it differs from the source's".to_owned();
-        BackupError::outage("reading back", self.to.dir().shown(target), why)
+        let reason = "it differs from the source's".to_owned();
+        BackupError::outage("reading back", self.to.dir().shown(target), reason)
     }
 
     /// Returns the manifest that names the objects of `manifest` in the target, if that differs.
@@ -136,8 +138,10 @@ impl<'a> Transfer<'a> {
         Some(encrypted)
     }
 
+    /// Returns the path in the target for a path in the source.
     fn target(&self, path: &Path) -> Path {
-        let (source, target) = (self.from.dir().shared().1, self.to.dir().shared().1);
+        let source = self.from.dir().shared().1;
+        let target = self.to.dir().shared().1;
         target.parts().chain(path.parts().skip(source.parts().count())).collect()
     }
 
@@ -152,7 +156,8 @@ impl<'a> Transfer<'a> {
             return Box::pin(self.encrypt(path, object)).await;
         }
 
-        let (target, mut existing) = (self.target(path), None);
+        let target = self.target(path);
+        let mut existing = None;
         if self.present.contains(&target) {
             match self.to.blobs().read_stored(&target, content).await {
                 _ if !crate::guard!(CopyReadsTarget) => return Ok(0),
@@ -168,6 +173,7 @@ impl<'a> Transfer<'a> {
                 Err(error) => return Err(error),
             }
         }
+
         let stored = self.read_source(path, content).await?;
         let object = self.to.dir().shown(&target);
         match existing {
@@ -182,6 +188,7 @@ impl<'a> Transfer<'a> {
             Some(_) => return Ok(0),
             None => {}
         }
+
         self.to.dir().write_raw(&target, stored.to_vec()).await?;
         // A backup may write the same content meanwhile, under another nonce.
         let read_back = self.to.blobs().read_stored(&target, content).await;
@@ -202,6 +209,7 @@ impl<'a> Transfer<'a> {
         }
     }
 
+    /// Reads an object of the source, or else its second copy.
     async fn read_source(
         &self,
         path: &Path,
@@ -211,11 +219,13 @@ impl<'a> Transfer<'a> {
         if let Err(error) = &read {
             self.note_damage(self.from, path, error).await;
         }
+
         let chain: Path = path.parts().take(path.parts().count().saturating_sub(2)).collect();
         let replica = chain.join(Directory::Replicas).join(path.filename().unwrap_or_default());
         or_replica(read, self.from.blobs().read_stored(&replica, content)).await
     }
 
+    /// Marks an object or an increment as unreadable in the repository `side`.
     async fn note_damage(&self, side: &Repository, path: &Path, error: &BackupError) {
         if is_in(path, Directory::Objects) || is_in(path, Directory::Continuous) {
             side.marks().mark_unreadable(path, error).await;
@@ -228,7 +238,8 @@ impl<'a> Transfer<'a> {
         &self,
         objects: Vec<(Path, Option<Object>)>,
     ) -> Result<(usize, bool), BackupError> {
-        let (mut written, mut is_whole) = (0, true);
+        let mut written = 0;
+        let mut is_whole = true;
         for (path, content) in objects {
             match self.copy(&path, content.as_ref()).await {
                 Err(error) if error.is_unreadable() || matches!(error, BackupError::Key { .. }) => {
@@ -290,9 +301,8 @@ impl<'a> Transfer<'a> {
             manifest = to.backups().view_with(id, Paging::Eager).await?;
             info!(source = source.id, id, "the backup is encrypted now, and has a new ID");
         } else if is_new {
-            to.dir()
-                .write_raw(&to.manifests().path(id), from.manifests().read_bytes(id).await?.into())
-                .await?;
+            let bytes = from.manifests().read_bytes(id).await?;
+            to.dir().write_raw(&to.manifests().path(id), bytes.into()).await?;
         }
 
         to.blobs().recheck_unreadable().await?;
@@ -301,6 +311,7 @@ impl<'a> Transfer<'a> {
             && has_records
             && listing.first_fault(listing.suspects(&manifest)).await?.is_none();
         let is_whole = !crate::guard!(CopyMarksOnlyWholeBackups, !is_whole);
+
         let listed = from.backups().list().await?.into_iter().find(|listed| listed.id == source.id);
         // A merge may have replaced the backup during the copy.
         let is_verified =
@@ -308,9 +319,8 @@ impl<'a> Transfer<'a> {
         if is_verified && is_whole {
             mark_reread(&to, id, to.now()).await?;
         } else {
-            to.dir()
-                .overwrite(&to.dir().path_in(Directory::Damaged, id), to.now().to_string().into())
-                .await?;
+            let marker = to.dir().path_in(Directory::Damaged, id);
+            to.dir().overwrite(&marker, to.now().to_string().into()).await?;
             Replicator::new(&to).replicate_backup(id, &manifest).await?;
         }
         Ok(written + usize::from(is_new))
@@ -344,20 +354,22 @@ impl<'a> Transfer<'a> {
     /// Fails if neither copy of a tail has arrived. No inventory would miss it.
     pub(super) async fn check_tails(&self, chains: &[Hash]) -> Result<(), BackupError> {
         for chain in chains {
-            let (from, to) = (self.from.without_trash().of_chain(*chain), self.to.of_chain(*chain));
+            let from = self.from.without_trash().of_chain(*chain);
+            let to = self.to.of_chain(*chain);
             let arrived = to.dir().names(Directory::Tails).await?;
             for (name, found) in from.dir().list(Directory::Tails).await? {
                 // The name of a tail that was encrypted ends with the key's ID.
                 let name = name.trim_start_matches(COPY);
                 if !arrived.iter().any(|arrived| arrived.starts_with(name)) {
-                    let why = BackupError::Settings("it is a tail".to_owned());
-                    return Err(not_copied(&found.location, &why));
+                    let error = BackupError::Settings("it is a tail".to_owned());
+                    return Err(not_copied(&found.location, &error));
                 }
             }
         }
         Ok(())
     }
 
+    /// Copies objects concurrently, and fails if any of them fails.
     pub(super) async fn copy_all(
         &self,
         objects: Vec<(Path, Option<Object>)>,
@@ -381,7 +393,7 @@ fn is_in(path: &Path, directory: Directory) -> bool {
     parent_name(path) == Some(directory.name())
 }
 
-/// Whether this is a leaf of an anchor log.
+/// Returns true if `path` is a leaf of an anchor log.
 fn is_leaf(path: &Path) -> bool {
     parent_name(path) == Some("leaves")
 }

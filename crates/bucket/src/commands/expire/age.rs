@@ -23,62 +23,6 @@ const STATES: [(State, &str); 3] =
     [(State::Set, "set"), (State::Unconfirmed, "unconfirmed"), (State::Confirmed, "confirmed")];
 const DAY_SECONDS: u64 = 86_400;
 
-fn marker(change: Change, tag: &str) -> String {
-    let days = change.days.map_or_else(|| NO_AGE.to_owned(), |days| days.to_string());
-    let (_, state) = STATES[change.state as usize];
-    format!("{PREFIX}{}-{days}-{state}-{tag}", change.time_ms)
-}
-
-/// Returns the change that a marker names, and the tag of its owner.
-fn parse(name: &str) -> Option<(Change, &str)> {
-    let [time_ms, days, state, tag] = Vec::from_iter(name.strip_prefix(PREFIX)?.split('-'))[..]
-    else {
-        return None;
-    };
-    let days = if days == NO_AGE { None } else { Some(days.parse().ok()?) };
-    let (state, _) = STATES.into_iter().find(|(_, text)| *text == state)?;
-    Some((Change { time_ms: time_ms.parse().ok()?, days, state }, tag))
-}
-
-/// Returns the changes in one directory in their order, each in its latest state. Without a `tag`,
-/// those of all owners count.
-fn changes(markers: &BTreeSet<String>, tag: Option<&str>) -> Vec<Change> {
-    let parsed = markers.iter().filter_map(|name| parse(name));
-    let own = parsed.filter(|(_, owner)| tag.is_none_or(|tag| tag == *owner));
-    let sorted = Vec::from_iter(BTreeSet::from_iter(own.map(|(change, _)| change)));
-    let states = sorted.chunk_by(|one, next| (one.time_ms, one.days) == (next.time_ms, next.days));
-    states.filter_map(|states| states.last().copied()).collect()
-}
-
-/// Returns the log of the ledger, oldest chain first.
-fn log(inventory: &Inventory, tag: &str) -> Vec<Change> {
-    let Some((own, ancestors)) = inventory.markers().split_first() else { return Vec::new() };
-    let mut log = Vec::new();
-    for markers in ancestors.iter().rev() {
-        // A restore may give the cluster another name, and so another tag.
-        let same_owner = changes(markers, Some(tag));
-        log.extend(if same_owner.is_empty() { changes(markers, None) } else { same_owner });
-    }
-    log.extend(changes(own, Some(tag)));
-    log
-}
-
-/// Copies the log of a chain to the destination that takes the place of its archive. `target` is
-/// the inventory of `repository`.
-pub(crate) async fn copy_log(
-    source: &Inventory,
-    target: &Inventory,
-    repository: &Repository,
-) -> Result<(), BackupError> {
-    let markers = source.markers().first().into_iter().flatten();
-    for name in markers.filter(|name| parse(name).is_some()) {
-        if target.markers().first().is_none_or(|own| !own.contains(name)) {
-            repository.dir().mark_twice(Directory::Inventory, name).await?;
-        }
-    }
-    Ok(())
-}
-
 /// The result of [`AgeLog::review`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Review {
@@ -119,7 +63,8 @@ impl AgeLog {
         let mut new_entries = Vec::new();
         if log.is_empty() {
             let cutoff_days = cutoff.map(|cutoff| cutoff.max_age_seconds / DAY_SECONDS);
-            if let days @ Some(_) = cutoff_days.max(running_days) {
+            let days = cutoff_days.max(running_days);
+            if days.is_some() {
                 log.push(Change { time_ms: 0, days, state: State::Confirmed });
                 new_entries.extend(&log);
             }
@@ -160,8 +105,8 @@ impl AgeLog {
             };
             for object in objects {
                 let Some(path) = object.path() else { continue };
-                if let Some((known, first, time_ms)) = &self.oldest
-                    && (known, *first) == (&path, object.first)
+                if let Some((cached_path, first, time_ms)) = &self.oldest
+                    && (cached_path, *first) == (&path, object.first)
                 {
                     return Ok(Some(*time_ms));
                 }
@@ -176,6 +121,64 @@ impl AgeLog {
         }
         Ok(None)
     }
+}
+
+/// Copies the log of a chain to the destination that takes the place of its archive. `target` is
+/// the inventory of `repository`.
+pub(crate) async fn copy_log(
+    source: &Inventory,
+    target: &Inventory,
+    repository: &Repository,
+) -> Result<(), BackupError> {
+    let markers = source.markers().first().into_iter().flatten();
+    for name in markers.filter(|name| parse(name).is_some()) {
+        if target.markers().first().is_none_or(|own| !own.contains(name)) {
+            repository.dir().mark_twice(Directory::Inventory, name).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the log of the ledger, oldest chain first.
+fn log(inventory: &Inventory, tag: &str) -> Vec<Change> {
+    let Some((own, ancestors)) = inventory.markers().split_first() else { return Vec::new() };
+    let mut log = Vec::new();
+    for markers in ancestors.iter().rev() {
+        // A restore may give the cluster another name, and so another tag.
+        let same_owner = changes(markers, Some(tag));
+        log.extend(if same_owner.is_empty() { changes(markers, None) } else { same_owner });
+    }
+    log.extend(changes(own, Some(tag)));
+    log
+}
+
+/// Returns the changes in one directory in their order, each in its latest state. Without a `tag`,
+/// those of all owners count.
+fn changes(markers: &BTreeSet<String>, tag: Option<&str>) -> Vec<Change> {
+    let parsed = markers.iter().filter_map(|name| parse(name));
+    let own = parsed.filter(|(_, owner)| tag.is_none_or(|tag| tag == *owner));
+
+    let sorted = Vec::from_iter(BTreeSet::from_iter(own.map(|(change, _)| change)));
+    let states = sorted.chunk_by(|one, next| (one.time_ms, one.days) == (next.time_ms, next.days));
+    states.filter_map(|states| states.last().copied()).collect()
+}
+
+/// Returns the name of the marker for a change by the owner with this `tag`.
+fn marker(change: Change, tag: &str) -> String {
+    let days = change.days.map_or_else(|| NO_AGE.to_owned(), |days| days.to_string());
+    let (_, state) = STATES[change.state as usize];
+    format!("{PREFIX}{}-{days}-{state}-{tag}", change.time_ms)
+}
+
+/// Returns the change that a marker names, and the tag of its owner.
+fn parse(name: &str) -> Option<(Change, &str)> {
+    let [time_ms, days, state, tag] = Vec::from_iter(name.strip_prefix(PREFIX)?.split('-'))[..]
+    else {
+        return None;
+    };
+    let days = if days == NO_AGE { None } else { Some(days.parse().ok()?) };
+    let (state, _) = STATES.into_iter().find(|(_, text)| *text == state)?;
+    Some((Change { time_ms: time_ms.parse().ok()?, days, state }, tag))
 }
 
 #[cfg(test)]

@@ -57,7 +57,7 @@ enum Cause {
 pub struct Group {
     code: Cause,
     kept_by: String,
-    /// Their paths below the prefix.
+    /// The paths of the objects below the prefix.
     paths: Vec<String>,
 }
 
@@ -65,9 +65,10 @@ pub struct Group {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Leftovers {
-    /// Those that should be gone.
+    /// The objects that should be gone.
     pub remaining: Vec<Group>,
-    /// Those that keep their key by design: orders, client lists, tails and held backups.
+    /// The objects that keep their key by design: erasure orders, client lists, tails and held
+    /// backups.
     pub by_design: Vec<Group>,
     /// The chains under the same prefix that this one does not continue, such as an abandoned
     /// restore. Nothing is deleted there, and they may have copies of any record.
@@ -85,20 +86,16 @@ struct Keeper {
     is_expired: bool,
 }
 
+/// The state of one [`sweep`].
 struct Search<'a> {
     repository: &'a Repository,
-    /// The keys of the other clusters under this prefix, whose objects are not ours to judge.
+    /// The keys of the other clusters under this prefix, whose objects are left alone.
     foreign_keys: BTreeSet<Option<KeyId>>,
     /// The paths by whether they stay by design, their cause, and what keeps them.
     found: BTreeMap<(bool, Cause, String), Vec<String>>,
     /// The objects and increments that exist, with the cause of those that should be gone and
     /// whether they stay by design.
     objects: BTreeMap<String, Option<(bool, Cause)>>,
-}
-
-/// Returns the key in a name that ends with `.KEY`, or `None` if the object is not encrypted.
-fn key_in(name: &str) -> Option<KeyId> {
-    KeyId::try_from(name.rsplit_once('.')?.1.to_owned()).ok()
 }
 
 /// Removes the summaries and filters of what is gone, and returns what else is left. All writers
@@ -112,8 +109,10 @@ pub async fn sweep(repository: &Repository) -> Result<Leftovers, BackupError> {
     for (chain_id, end) in crate::replay::lineage::ancestors(repository).await? {
         directories.push((repository.of_chain(chain_id), cutoff.min(end)));
     }
-    let (foreign_keys, (found, objects)) = (foreign_keys(repository).await?, Default::default());
-    let mut search = Search { repository, foreign_keys, found, objects };
+
+    let foreign_keys = foreign_keys(repository).await?;
+    let mut search =
+        Search { repository, foreign_keys, found: BTreeMap::new(), objects: BTreeMap::new() };
     for (directory, expired) in &directories {
         Box::pin(search.add_records(directory, *expired)).await?;
         search.add_documents(directory, *expired).await?;
@@ -122,12 +121,14 @@ pub async fn sweep(repository: &Repository) -> Result<Leftovers, BackupError> {
     for (directory, expired) in &directories {
         search.sweep_summaries(directory, *expired).await?;
     }
+
     let mut leftovers = Leftovers::default();
     let chains = repository.dir().all_chains().await;
     leftovers.may_have_other_chains = chains.as_ref().is_err_and(BackupError::is_forbidden);
     let chains = if leftovers.may_have_other_chains { None } else { Some(chains?) };
     for chain_id in chains.into_iter().flatten() {
-        let (chain_id, directory) = (chain_id.to_string(), repository.of_chain(chain_id));
+        let directory = repository.of_chain(chain_id);
+        let chain_id = chain_id.to_string();
         if directories.iter().all(|(own, _)| !own.dir().is_of_chain(&chain_id)) {
             search.add_other_chain(&directory).await?;
             leftovers.other_chains.push(chain_id);
@@ -136,6 +137,7 @@ pub async fn sweep(repository: &Repository) -> Result<Leftovers, BackupError> {
     for (directory, _) in &directories {
         search.add_staged(directory)?;
     }
+
     for ((is_by_design, code, kept_by), paths) in search.found {
         let list = if is_by_design { &mut leftovers.by_design } else { &mut leftovers.remaining };
         list.push(Group { code, kept_by, paths });
@@ -158,9 +160,11 @@ pub async fn overdue(
     let Some(newest) = newest.filter(|_| settings.max_age_days.is_some()) else {
         return Ok(Vec::new());
     };
+
     let mut trash = TrashWatch::default();
     Box::pin(trash.report(repository, &newest.cluster, settings, true)).await?;
     let kept = Box::pin(OldestWatch::default().survey(repository, settings, &trash)).await?;
+
     let overdue = kept.into_iter().filter(|kept| kept.keeper != oldest::Keeper::Age);
     Ok(Vec::from_iter(overdue.map(|Kept { time, keeper, path }| Group {
         code: Cause::Overdue,
@@ -172,7 +176,8 @@ pub async fn overdue(
 impl Search<'_> {
     /// Adds what an old key of the ring reads in the directory of a chain that is no ancestor.
     async fn add_other_chain(&mut self, directory: &Repository) -> Result<(), BackupError> {
-        let (chain_id, current) = (directory.dir().chain_id()?, directory.keys().current_id());
+        let chain_id = directory.dir().chain_id()?;
+        let current = directory.keys().current_id();
         let is_old = |name: &str| {
             key_in(name)
                 .is_some_and(|key| Some(key) != current && directory.keys().decrypts(Some(key)))
@@ -181,28 +186,32 @@ impl Search<'_> {
             Err(error) if error.is_forbidden() => return Ok(()),
             paths => paths?,
         };
+
         for path in paths {
             let parts = Vec::from_iter(path.parts());
             let [.., kind, name] = &parts[..] else { continue };
             let key = format!("{}/{}", kind.as_ref(), name.as_ref());
             if is_old(&original(&key).unwrap_or_else(|| key.clone())) {
-                let why = "another chain under this prefix, such as an abandoned restore; run this \
-                           command with its --chain-id, or delete its directory";
-                self.add((false, Cause::OldKey), why.to_owned(), format!("{chain_id}/{key}"));
+                let kept_by = "another chain under this prefix, such as an abandoned restore; run \
+                               this command with its --chain-id, or delete its directory";
+                self.add((false, Cause::OldKey), kept_by.to_owned(), format!("{chain_id}/{key}"));
             }
         }
         Ok(())
     }
 
+    /// Adds the files that interrupted writes have left in a local directory.
     fn add_staged(&mut self, directory: &Repository) -> Result<(), BackupError> {
         let chain_id = directory.dir().chain_id()?;
         for file in staged_files(&directory.dir().location())? {
-            let why = "an interrupted write; delete the file".to_owned();
-            self.add((false, Cause::Staged), why, format!("{chain_id}/{file}"));
+            let kept_by = "an interrupted write; delete the file".to_owned();
+            self.add((false, Cause::Staged), kept_by, format!("{chain_id}/{file}"));
         }
         Ok(())
     }
 
+    /// Returns why the object `name` should be gone, if it should. Expiry takes precedence over an
+    /// old key, and the objects of other clusters have no cause.
     fn cause(&self, name: &str, is_expired: bool) -> Option<Cause> {
         let key = key_in(name);
         if self.foreign_keys.contains(&key) {
@@ -216,14 +225,16 @@ impl Search<'_> {
         self.found.entry((is_by_design, cause, kept_by)).or_default().push(path);
     }
 
+    /// Adds the objects and increments that have an old key, or records up to `expired`.
     async fn add_records(
         &mut self,
         directory: &Repository,
         expired: u64,
     ) -> Result<(), BackupError> {
-        let (chain_id, keepers) =
-            (directory.dir().chain_id()?, self.keepers(directory, expired).await?);
+        let chain_id = directory.dir().chain_id()?;
+        let keepers = self.keepers(directory, expired).await?;
         let is_ancestor = chain_id != self.repository.dir().chain_id()?;
+
         for name in directory.blobs().list().await?.into_keys() {
             let keeper = keepers.get(&name);
             let cause = self.cause(&name, keeper.is_some_and(|keeper| keeper.is_expired));
@@ -246,9 +257,10 @@ impl Search<'_> {
             }
             self.note_object(name, verdict);
         }
+
         for (name, found) in directory.dir().list(Directory::Continuous).await? {
             let Some(increment) = IncrementName::parse(&name, found.size) else { continue };
-            let verdict = self.cause(&name, increment.first <= expired).map(|it| (false, it));
+            let verdict = self.cause(&name, increment.first <= expired).map(|cause| (false, cause));
             if let Some(verdict) = verdict {
                 let kept_by = if is_ancestor {
                     of_ancestor(verdict.1)
@@ -275,20 +287,22 @@ impl Search<'_> {
                 // An object's name shows its key, but only a manifest shows that it has expired.
                 Err(error) if !error.is_outage() => {
                     if backup.manifest.as_ref().map_or(1, |summary| summary.first) <= expired {
-                        let why = format!("it may name expired records, but {error}");
+                        let kept_by = format!("it may name expired records, but {error}");
                         let path = format!(
                             "{}/{}/{}.json",
                             directory.dir().chain_id()?,
                             Directory::Backups,
                             backup.id
                         );
-                        self.add((false, Cause::Unreadable), why, path);
+                        self.add((false, Cause::Unreadable), kept_by, path);
                     }
                     continue;
                 }
                 manifest => manifest?,
             };
-            let (id, is_held) = (&backup.id, held.contains(&backup.id));
+
+            let id = &backup.id;
+            let is_held = held.contains(id);
             let mut first = manifest.first();
             let records = manifest.segments().map(|segment| {
                 let is_expired = first <= expired;
@@ -305,18 +319,19 @@ impl Search<'_> {
         Ok(keepers)
     }
 
-    /// The running chain comes first, so its verdict on an object stands.
+    /// Notes the verdict on an object. The running chain comes first, so its verdict stands.
     fn note_object(&mut self, name: String, verdict: Option<(bool, Cause)>) {
         self.objects.entry(name).or_insert(verdict);
     }
 
+    /// Adds the erasure orders, client lists and tails that have an old key or have expired.
     async fn add_documents(
         &mut self,
         directory: &Repository,
         expired: u64,
     ) -> Result<(), BackupError> {
         let chain_id = directory.dir().chain_id()?;
-        for (kind, why) in KEEP_THEIR_KEY {
+        for (kind, kept_by) in KEEP_THEIR_KEY {
             for (name, _) in directory.dir().list(kind).await? {
                 let tail = TailName::parse(name.trim_start_matches(COPY))
                     .filter(|_| kind == Directory::Tails);
@@ -325,10 +340,12 @@ impl Search<'_> {
                 let has_content = name.rsplit('-').next().and_then(Object::parse_name).is_some();
                 let path = format!("{chain_id}/{kind}/{name}");
                 match self.cause(&name, is_expired).filter(|_| has_content) {
-                    Some(Cause::OldKey) => self.add((true, Cause::OldKey), why.to_owned(), path),
+                    Some(Cause::OldKey) => {
+                        self.add((true, Cause::OldKey), kept_by.to_owned(), path)
+                    }
                     Some(Cause::Expired) => {
-                        let why = "the archiver removes a tail with its next cutoff".to_owned();
-                        self.add((false, Cause::Expired), why, path);
+                        let kept_by = "the archiver removes a tail with its next cutoff".to_owned();
+                        self.add((false, Cause::Expired), kept_by, path);
                     }
                     _ => {}
                 }
@@ -337,6 +354,8 @@ impl Search<'_> {
         Ok(())
     }
 
+    /// Removes the summaries of objects that are gone, and the filters that have an old key or
+    /// expired records. Adds the summaries of the objects that should be gone.
     async fn sweep_summaries(
         &mut self,
         directory: &Repository,
@@ -347,8 +366,12 @@ impl Search<'_> {
             let object = name.rsplit('-').next().filter(|name| Object::parse_name(name).is_some());
             match object.map(|object| self.objects.get(object).copied()) {
                 Some(Some(Some(verdict))) => {
-                    let why = "a summary stays as long as its object".to_owned();
-                    self.add(verdict, why, format!("{chain_id}/{}/{name}", Directory::Summaries));
+                    let kept_by = "a summary stays as long as its object".to_owned();
+                    self.add(
+                        verdict,
+                        kept_by,
+                        format!("{chain_id}/{}/{name}", Directory::Summaries),
+                    );
                 }
                 Some(Some(None)) if crate::guard!(SweepKeepsUsedSummaries) => {}
                 Some(_) if !self.foreign_keys.contains(&key_in(&name)) => {
@@ -357,6 +380,7 @@ impl Search<'_> {
                 _ => {}
             }
         }
+
         for (name, found) in directory.dir().list(Directory::Filters).await? {
             let first = name.split('-').next().and_then(|first| first.parse::<u64>().ok());
             let is_current =
@@ -376,17 +400,24 @@ async fn foreign_keys(repository: &Repository) -> Result<BTreeSet<Option<KeyId>>
     let summaries = backups.iter().flat_map(|backup| &backup.manifest);
     let readable = summaries.clone().filter(|summary| repository.keys().decrypts(summary.key));
     let own = BTreeSet::from_iter(readable.map(|summary| owner(&summary.cluster)));
-    let others = summaries.filter(|it| !own.is_empty() && !own.contains(owner(&it.cluster)));
+    let others =
+        summaries.filter(|summary| !own.is_empty() && !own.contains(owner(&summary.cluster)));
     Ok(others.map(|summary| summary.key).collect())
 }
 
+/// Returns what keeps an object in an ancestor's directory, and how to remove it.
 fn of_ancestor(cause: Cause) -> String {
-    let way_out = match cause {
+    let remedy = match cause {
         Cause::OldKey => {
             "its objects keep their key until its records expire with --expire-ancestors, or you \
              delete its directory"
         }
         _ => "run the archiver with --expire-ancestors",
     };
-    format!("an earlier chain; {way_out}")
+    format!("an earlier chain; {remedy}")
+}
+
+/// Returns the key in a name that ends with `.KEY`, or `None` if the object is not encrypted.
+fn key_in(name: &str) -> Option<KeyId> {
+    KeyId::try_from(name.rsplit_once('.')?.1.to_owned()).ok()
 }

@@ -1,6 +1,6 @@
 //! Removes the tails whose records have expired.
 
-use crate::{BackupError, repository::Repository};
+use crate::{BackupError, commands::gc::remove_expired, repository::Repository};
 use cretoai_archive_rules::expiry::Expired;
 
 /// Deletes the tails up to the stored cutoff of `cluster`, and returns the number of objects.
@@ -14,6 +14,6 @@ pub async fn remove_expired_tails(
 ) -> Result<usize, BackupError> {
     let Some(cutoff) = repository.cutoffs().newest(cluster).await? else { return Ok(0) };
     let expired = Expired { sequence: cutoff.sequence, discarded_before_ms: None };
-    crate::commands::gc::remove_expired(repository, &repository.tails().expired(expired).await?)
-        .await
+    let paths = repository.tails().expired(expired).await?;
+    remove_expired(repository, &paths).await
 }

@@ -35,7 +35,7 @@ const MAX_ANCESTOR_ENTRIES: usize = 1_000;
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct OnlyInTrash {
-    /// Their number.
+    /// The number of these records.
     pub records: u64,
     /// The time at which the first of them entered the trash.
     pub since: Timestamp,
@@ -51,7 +51,7 @@ pub struct OnlyInTrash {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ExpiryReport {
-    /// Those that only the trash has.
+    /// The expired records that only the trash has.
     pub only_in_trash: Option<OnlyInTrash>,
     /// Why the settings would keep records that the cutoff has given up, and that can return.
     pub objection: Option<Reason>,
@@ -91,8 +91,10 @@ impl TrashWatch {
         has_ancestors: bool,
     ) -> Result<Option<ExpiryReport>, BackupError> {
         let Some(cutoff) = repository.cutoffs().newest(cluster).await? else { return Ok(None) };
-        let (own, backed_up) = (ChainDecoder::new(repository), backed_up(repository).await?);
+        let own = ChainDecoder::new(repository);
+        let backed_up = backed_up(repository).await?;
         let now_ms = own.now_ms();
+
         // Each directory, with the last record that its own cutoff gives up, and that any does.
         let mut directories = vec![(own, cutoff.sequence, cutoff.sequence)];
         if has_ancestors {
@@ -105,9 +107,12 @@ impl TrashWatch {
                 directories.push((store, own_end, end.min(cutoff.sequence)));
             }
         }
-        let (mut remnants, mut listed) = (Vec::new(), BTreeSet::new());
+
+        let mut remnants = Vec::new();
+        let mut listed = BTreeSet::new();
         for (store, own_end, end) in directories.into_iter().filter(|(.., end)| *end > 0) {
-            let (directory, mut copies) = (&store.repository, backed_up.clone());
+            let directory = &store.repository;
+            let mut copies = backed_up.clone();
             let mut entries = directory.dir().trash().await?;
             entries.retain(|entry| entry.directory == Directory::Objects);
             // An ancestor's manifests go on naming the objects that have expired with this chain's.
@@ -118,6 +123,7 @@ impl TrashWatch {
                 }
                 copies.extend(self::backed_up(&directory.clone().narrowed()).await?);
             }
+
             self.read_new(&store, &entries).await?;
             for Entry { found, .. } in entries {
                 if let Some(Held::Records(records, times_ms)) = self.contents.get(&found.location) {
@@ -136,12 +142,14 @@ impl TrashWatch {
             }
         }
         self.contents.retain(|path, _| listed.contains(path));
+
         // Before they reach the trash, expired records wait for the last backup that names them.
         let waiting = backed_up.iter().any(|records| records.contains(&cutoff.sequence));
         let newest_ms = cutoff.before_ms.saturating_sub(1);
         let against_cutoff = settings.objection(newest_ms, false, now_ms);
         let objection = against_cutoff.filter(|_| waiting);
         let objection = objection.or_else(|| remnants.iter().find_map(|entry| entry.objection));
+
         let only_in_trash = summarize(repository, &remnants, &backed_up).await?;
         Ok(Some(ExpiryReport { only_in_trash, objection }))
     }
@@ -162,8 +170,10 @@ impl TrashWatch {
                 store.repository.blobs().list().await?.keys().filter_map(|name| hash_of(name)),
             );
         }
+
         for entry in new {
-            let (path, mut held) = (&entry.found.location, Held::Nothing);
+            let path = &entry.found.location;
+            let mut held = Held::Nothing;
             if hash_of(&entry.name).is_some_and(|hash| !live.contains(&hash)) {
                 held = read_held(&store.repository, path).await?;
             }
@@ -171,6 +181,34 @@ impl TrashWatch {
         }
         Ok(())
     }
+}
+
+/// Returns true if a retention policy has refused a delete.
+///
+/// A process that has tried none yet goes by what the refused deletes of other programs have left
+/// in the bucket. A lost permission leaves the same object, and must not pass for a policy, because
+/// records that a policy keeps raise no alert.
+pub(crate) async fn refuses_deletes_by_policy(
+    repository: &Repository,
+) -> Result<bool, BackupError> {
+    if repository.dir().state.is_delete_denied.load(Ordering::Relaxed) {
+        return Ok(false);
+    }
+    if repository.dir().state.has_retention_policy.load(Ordering::Relaxed) {
+        return Ok(true);
+    }
+
+    let probes = repository.dir().list(Directory::Probes).await?;
+    Ok(probes.iter().any(|(name, _)| name.starts_with("refused-")))
+}
+
+/// Returns true if [`refuses_deletes_by_policy`] does, or if a backup could not be removed.
+async fn has_retention_policy(repository: &Repository) -> Result<bool, BackupError> {
+    if repository.dir().state.is_delete_denied.load(Ordering::Relaxed) {
+        return Ok(false);
+    }
+    Ok(refuses_deletes_by_policy(repository).await?
+        || !repository.dir().list(Directory::Superseded).await?.is_empty())
 }
 
 /// Returns the records of the verified backups that the key ring reads.
@@ -181,33 +219,7 @@ async fn backed_up(directory: &Repository) -> Result<Vec<Records>, BackupError> 
     Ok(readable.map(|summary| summary.first..=summary.sequence).collect())
 }
 
-/// Whether a retention policy has refused a delete. A process that has tried none yet goes by what
-/// the refused deletes of other programs have left in the bucket. A lost permission leaves the same
-/// object, and must not pass for a policy, because records that a policy keeps raise no alert.
-pub(crate) async fn refuses_deletes_by_policy(
-    repository: &Repository,
-) -> Result<bool, BackupError> {
-    if repository.dir().state.is_delete_denied.load(Ordering::Relaxed) {
-        return Ok(false);
-    }
-    Ok(repository.dir().state.has_retention_policy.load(Ordering::Relaxed)
-        || repository
-            .dir()
-            .list(Directory::Probes)
-            .await?
-            .iter()
-            .any(|(name, _)| name.starts_with("refused-")))
-}
-
-/// As [`refuses_deletes_by_policy`], and also takes a backup that could not be removed as a sign.
-async fn has_retention_policy(repository: &Repository) -> Result<bool, BackupError> {
-    if repository.dir().state.is_delete_denied.load(Ordering::Relaxed) {
-        return Ok(false);
-    }
-    Ok(refuses_deletes_by_policy(repository).await?
-        || !repository.dir().list(Directory::Superseded).await?.is_empty())
-}
-
+/// Counts the records of `remnants` that no backup has, and finds when they go or what keeps them.
 async fn summarize(
     repository: &Repository,
     remnants: &[Remnant],
@@ -216,6 +228,7 @@ async fn summarize(
     let Some(since) = remnants.iter().map(|entry| entry.written).min() else { return Ok(None) };
     let all = remnants.iter().map(|entry| &entry.records).chain(backed_up).cloned();
     let records = count(all) - count(backed_up.iter().cloned());
+
     let leaving = remnants.iter().filter(|entry| entry.objection.is_none());
     let until = leaving.map(|entry| entry.due).min();
     let kept_by = if !repository.markers().held().await?.is_empty() {

@@ -33,20 +33,87 @@ pub struct Withdrawn {
 struct Remnant {
     first: Proposal,
     last: u64,
-    /// Its entries in the trash.
+    /// The entries of the object in the trash.
     entries: Vec<Entry>,
 }
 
-/// Reads the objects and increments of this directory that have records up to `end`.
+/// Moves the cutoff of `cluster` back to the oldest record that the bucket or its trash still
+/// has, and takes their objects back. A repair then gives them a manifest.
+///
+/// # Errors
+/// [`BackupError::Settings`] if there is no cutoff or its records are gone, and the bucket's.
+pub async fn withdraw_cutoff(
+    repository: &Repository,
+    cluster: &str,
+) -> Result<Withdrawn, BackupError> {
+    let Some(cutoff) = repository.cutoffs().newest(cluster).await? else {
+        return Err(BackupError::Settings(format!(
+            "cluster {cluster:?} has no cutoff in {}; check --cluster and the backup key, or run \
+             `cretoai-backup repair` to finish an earlier withdrawal",
+            repository.dir().location()
+        )));
+    };
+
+    let mut remnants = read_remnants(repository, cutoff.sequence).await?;
+    let mut directories = Vec::new();
+    for (ancestor, end) in ancestors(repository).await? {
+        let directory = repository.of_chain(ancestor);
+        remnants.extend(read_remnants(&directory, end.min(cutoff.sequence)).await?);
+        directories.push(repository.of_chain(ancestor));
+    }
+    remnants.sort_by_key(|remnant| remnant.last);
+
+    let mut earlier = cutoff.clone();
+    let mut entries = Vec::new();
+    // A lost object must not cost the records before it, so a gap becomes a hole.
+    while let Some(remnant) = remnants.pop() {
+        let Proposal { sequence, prev, time_ms, .. } = remnant.first;
+        entries.extend(remnant.entries);
+        if sequence.0 <= earlier.sequence {
+            earlier.sequence = sequence.0.saturating_sub(1);
+            earlier.chain_hash = prev.to_string();
+            earlier.before_ms = time_ms.saturating_add(1);
+            earlier.max_age_seconds = computed_ms(&cutoff).saturating_sub(earlier.before_ms) / 1000;
+        }
+    }
+    if earlier.sequence == cutoff.sequence {
+        return Err(BackupError::Settings(format!(
+            "no record up to {} is in the trash, so the cutoff stays; check the key ring, or \
+             run `cretoai-backup undelete` first in a versioned S3 bucket",
+            cutoff.sequence
+        )));
+    }
+
+    copy_back(repository, &entries).await?;
+    // A chain inherits the cutoffs of its ancestors.
+    for directory in directories.iter().chain([repository]) {
+        for old in directory.cutoffs().all().await? {
+            let is_inherited = directory.dir().root != repository.dir().root
+                && old.chain_hash == cutoff.chain_hash;
+            if old.sequence > earlier.sequence && (old.cluster == cutoff.cluster || is_inherited) {
+                directory.cutoffs().move_back(&old, &earlier).await?;
+            }
+        }
+    }
+    Ok(Withdrawn { first: earlier.sequence + 1, last: cutoff.sequence })
+}
+
+/// Reads the objects and increments with records up to `end`, in one chain's directory and in its
+/// trash.
 async fn read_remnants(repository: &Repository, end: u64) -> Result<Vec<Remnant>, BackupError> {
-    let (entries, mut later) = (repository.dir().trash().await?, BTreeSet::new());
+    let entries = repository.dir().trash().await?;
     let view = repository.with_entries(&entries, BTreeSet::new());
-    let look = |manifest: ManifestView, _| {
+
+    // The objects that a manifest shows to start after `end` need not be read.
+    let mut later = BTreeSet::new();
+    let note_later = |manifest: ManifestView, _| {
         let segments = manifest.segments().filter(|segment| segment.last > end).skip(1);
         later.extend(segments.map(|segment| segment.object.name()));
     };
-    repository.backups().visit_eagerly(look).await?;
-    let (mut names, mut remnants) = (view.dir().names(Directory::Objects).await?, Vec::new());
+    repository.backups().visit_eagerly(note_later).await?;
+
+    let mut remnants = Vec::new();
+    let mut names = view.dir().names(Directory::Objects).await?;
     names.append(&mut view.dir().names(Directory::Continuous).await?);
     for name in names.difference(&later) {
         let read = match (Object::parse_name(name), IncrementName::parse(name, 0)) {
@@ -68,61 +135,4 @@ async fn read_remnants(repository: &Repository, end: u64) -> Result<Vec<Remnant>
         }
     }
     Ok(remnants)
-}
-
-/// Moves the cutoff of `cluster` back to the oldest record that the bucket or its trash still
-/// has, and takes their objects back. A repair then gives them a manifest.
-///
-/// # Errors
-/// [`BackupError::Settings`] if there is no cutoff or its records are gone, and the bucket's.
-pub async fn withdraw_cutoff(
-    repository: &Repository,
-    cluster: &str,
-) -> Result<Withdrawn, BackupError> {
-    let Some(cutoff) = repository.cutoffs().newest(cluster).await? else {
-        return Err(BackupError::Settings(format!(
-            "cluster {cluster:?} has no cutoff in {}; check --cluster and the backup key, or run \
-             `cretoai-backup repair` to finish an earlier withdrawal",
-            repository.dir().location()
-        )));
-    };
-    let (mut remnants, mut directories) =
-        (read_remnants(repository, cutoff.sequence).await?, Vec::new());
-    for (ancestor, end) in ancestors(repository).await? {
-        remnants
-            .extend(read_remnants(&repository.of_chain(ancestor), end.min(cutoff.sequence)).await?);
-        directories.push(repository.of_chain(ancestor));
-    }
-    remnants.sort_by_key(|remnant| remnant.last);
-    let (mut earlier, mut entries) = (cutoff.clone(), Vec::new());
-    // A lost object must not cost the records before it, so a gap becomes a hole.
-    while let Some(remnant) = remnants.pop() {
-        let Proposal { sequence, prev, time_ms, .. } = remnant.first;
-        entries.extend(remnant.entries);
-        if sequence.0 <= earlier.sequence {
-            (earlier.sequence, earlier.chain_hash) =
-                (sequence.0.saturating_sub(1), prev.to_string());
-            earlier.before_ms = time_ms.saturating_add(1);
-            earlier.max_age_seconds = computed_ms(&cutoff).saturating_sub(earlier.before_ms) / 1000;
-        }
-    }
-    if earlier.sequence == cutoff.sequence {
-        return Err(BackupError::Settings(format!(
-            "no record up to {} is in the trash, so the cutoff stays; check the key ring, or \
-             run `cretoai-backup undelete` first in a versioned S3 bucket",
-            cutoff.sequence
-        )));
-    }
-    copy_back(repository, &entries).await?;
-    // A chain inherits the cutoffs of its ancestors.
-    for directory in directories.iter().chain([repository]) {
-        for old in directory.cutoffs().all().await? {
-            let is_inherited = directory.dir().root != repository.dir().root
-                && old.chain_hash == cutoff.chain_hash;
-            if old.sequence > earlier.sequence && (old.cluster == cutoff.cluster || is_inherited) {
-                directory.cutoffs().move_back(&old, &earlier).await?;
-            }
-        }
-    }
-    Ok(Withdrawn { first: earlier.sequence + 1, last: cutoff.sequence })
 }

@@ -47,7 +47,7 @@ const MIN_OBJECT_AGE_SECONDS: i64 = 24 * 3600;
 
 /// The reason why orphans were kept.
 pub(crate) enum Kept {
-    /// One may be the last copy of its records, so all stay. This describes it.
+    /// One may be the last copy of its records, so all stay. The string is the warning.
     LastCopy(String),
     /// No backup is known to replace the one with this name.
     Unreplaced(String),
@@ -59,7 +59,7 @@ pub(crate) struct Collector<'a> {
     references: References,
     /// The copies that a listing does not show to be intact.
     unusable: BTreeSet<String>,
-    /// The objects that only the backups which this run has removed have named.
+    /// The objects that were named only by backups which this run has removed.
     released: BTreeSet<String>,
     /// The number of removed objects.
     pub(crate) removed: usize,
@@ -67,14 +67,44 @@ pub(crate) struct Collector<'a> {
     pub(crate) not_moved: Option<BackupError>,
 }
 
+/// Returns the objects that no readable manifest names, and all backups.
+pub(crate) async fn unnamed_objects(
+    repository: &Repository,
+) -> Result<(Vec<Object>, Vec<Listed>), BackupError> {
+    let mut collector = Collector::new(repository);
+    let retain = |manifest, _| collector.retain(&manifest, false);
+    let backups = repository.backups().visit(Paging::Sparse, retain).await?;
+
+    let listing = repository.objects().checked_listing().await?;
+    Ok((collector.unreferenced(&listing, |_| true).await?, backups))
+}
+
+/// Removes objects whose records are before a stored cutoff, and returns their number.
+pub(crate) async fn remove_expired(
+    repository: &Repository,
+    paths: &[Path],
+) -> Result<usize, BackupError> {
+    let mut collector = Collector::new(repository);
+    for path in paths {
+        collector.note_removal(repository.dir().remove(path).await, 1)?;
+    }
+    Ok(collector.removed)
+}
+
 impl<'a> Collector<'a> {
     pub(crate) fn new(repository: &'a Repository) -> Self {
-        let (references, unusable, released) = Default::default();
-        Self { repository, references, unusable, released, removed: 0, not_moved: None }
+        Self {
+            repository,
+            references: References::default(),
+            unusable: BTreeSet::new(),
+            released: BTreeSet::new(),
+            removed: 0,
+            not_moved: None,
+        }
     }
 
-    /// Returns the age in seconds up to which an unnamed object stays. Whoever empties the trash now
-    /// has stopped all backups.
+    /// Returns the age in seconds up to which an unreferenced object stays. An order to empty the
+    /// trash now requires that all backups are stopped, so no object has to wait then.
     fn min_age(&self) -> i64 {
         if self.repository.dir().is_emptying_now() { i64::MIN } else { MIN_OBJECT_AGE_SECONDS }
     }
@@ -96,6 +126,7 @@ impl<'a> Collector<'a> {
         self.references.count(object)
     }
 
+    /// Returns true if a retained manifest names this object or page, or the original of this copy.
     fn is_referenced(&self, name: &str) -> bool {
         Object::parse_name(name.trim_start_matches(COPY)).is_some_and(|object| {
             self.count(&object) > Some(0)
@@ -111,6 +142,7 @@ impl<'a> Collector<'a> {
         successor: &ManifestView,
     ) -> Result<Vec<Object>, BackupError> {
         let exclusive = self.references.exclusive(self.repository, manifest).await?;
+
         let mut replaced = manifest.certificates();
         replaced.retain(|object| self.count(object) <= Some(1));
         if exclusive.is_empty() || self.repository.keys().decrypts(successor.lineage.key) {
@@ -128,13 +160,17 @@ impl<'a> Collector<'a> {
     }
 
     /// Returns the listed objects that `is_old` accepts and that no manifest names.
+    ///
+    /// An object's count is complete only once the pages with its records are loaded, so this loads
+    /// those that could name a candidate.
     async fn unreferenced(
         &mut self,
         listing: &CheckedListing<'_>,
         is_old: impl Fn(Stored) -> bool,
     ) -> Result<Vec<Object>, BackupError> {
-        let (repository, references, mut objects) =
-            (self.repository, &mut self.references, Vec::new());
+        let repository = self.repository;
+        let references = &mut self.references;
+        let mut objects = Vec::new();
         for page in listing.pages() {
             if references.has_page(page.hash) {
                 continue;
@@ -149,6 +185,7 @@ impl<'a> Collector<'a> {
             objects.extend(segments.iter().map(|segment| segment.object));
         }
         objects.retain(|object| listing.listed(object).is_some_and(&is_old));
+
         // The selection may include the objects of any page that is not intact.
         while references
             .load(repository, |named| !listing.is_page_intact(&named.page, named.key))
@@ -156,6 +193,7 @@ impl<'a> Collector<'a> {
         {}
         objects
             .extend(listing.select(|object, found| is_old(found) && self.count(object) <= Some(0)));
+
         objects.retain(|object| self.count(object) <= Some(0));
         objects.sort_by_key(|object| (object.hash, object.key));
         objects.dedup_by_key(|object| (object.hash, object.key));
@@ -173,12 +211,14 @@ impl<'a> Collector<'a> {
         let min_age = self.min_age();
         let is_old = |found: Stored| now.as_second() - found.modified > min_age;
         let candidates = self.unreferenced(&listing, is_old).await?;
+
         let copies: Vec<_> = self.references.copies().map(|(_, object)| *object).collect();
         for object in copies {
             if listing.fault(&object).await?.is_some() {
                 self.unusable.insert(object.name());
             }
         }
+
         let mut unused = Vec::new();
         for object in candidates {
             // The listing may be older than a backup that has replaced the object.
@@ -187,9 +227,10 @@ impl<'a> Collector<'a> {
         }
         // Oldest first, because a retention policy releases them in that order.
         unused.sort_by_key(|(_, found)| found.modified);
+
         let orphans: Vec<_> =
             unused.iter().filter(|(object, _)| !self.released.contains(&object.name())).collect();
-        let (mut unneeded, kept) = self.judge(verified, &orphans).await?;
+        let (mut unneeded, kept) = self.evaluate_orphans(verified, &orphans).await?;
         unneeded.append(&mut self.released);
         let garbage = unused.iter().filter_map(|(object, _)| unneeded.take(&object.name()));
         Ok((garbage.collect(), kept))
@@ -216,19 +257,25 @@ impl<'a> Collector<'a> {
         others
             .retain(|(name, found)| !self.is_referenced(name) && age(found, now) > self.min_age());
         others.sort_by_key(|(_, found)| found.last_modified);
+
         if garbage.is_empty() && others.is_empty() {
             return Ok(());
         }
-        let judged: BTreeSet<_> = self.references.unloaded().map(|named| named.page.hash).collect();
+
+        let already_checked: BTreeSet<_> =
+            self.references.unloaded().map(|named| named.page.hash).collect();
         for (name, _) in self.repository.dir().list(Directory::Backups).await? {
-            let new = name.strip_suffix(".json").filter(|id| known.iter().all(|old| old.id != *id));
-            if let Some(id) = new {
+            let id = name.strip_suffix(".json");
+            if let Some(id) = id.filter(|id| known.iter().all(|old| old.id != *id)) {
                 self.retain(&self.repository.backups().view(id).await?, false);
             }
         }
-        self.references.load(self.repository, |named| !judged.contains(&named.page.hash)).await?;
+        self.references
+            .load(self.repository, |named| !already_checked.contains(&named.page.hash))
+            .await?;
         garbage.retain(|name| !self.is_referenced(name));
         others.retain(|(name, _)| !self.is_referenced(name));
+
         for name in garbage {
             let result = self.repository.blobs().remove(&name).await;
             self.note_removal(result, 1)?;
@@ -257,7 +304,8 @@ impl<'a> Collector<'a> {
         Ok(())
     }
 
-    /// Whether objects that the key ring decrypts hold all these records, by their manifests.
+    /// Returns true if the manifests name copies of all these records that the key ring decrypts,
+    /// and that the listing shows to be intact.
     fn lists_all(&self, records: &RangeInclusive<u64>) -> bool {
         let readable = self.references.copies().filter(|(_, object)| {
             self.repository.keys().decrypts(object.key) && !self.unusable.contains(&object.name())
@@ -269,15 +317,18 @@ impl<'a> Collector<'a> {
 
     /// Returns the `orphans` that may go, and why others are kept. One last copy keeps them
     /// all, because its manifest needs its other objects once it is recovered.
-    async fn judge(
+    async fn evaluate_orphans(
         &mut self,
         verified: &[&Listed],
         orphans: &[&(Object, Stored)],
     ) -> Result<(BTreeSet<String>, Option<Kept>), BackupError> {
-        let (repository, mut unneeded, mut kept) = (self.repository, BTreeSet::new(), None);
+        let repository = self.repository;
+        let mut unneeded = BTreeSet::new();
+        let mut kept = None;
         if orphans.is_empty() {
             return Ok((unneeded, kept));
         }
+
         let start = cutoff(repository, verified).await?.saturating_add(1);
         let ends = verified.iter().flat_map(|backup| {
             backup.manifest.iter().map(|summary| (summary.sequence, &backup.id))
@@ -288,14 +339,15 @@ impl<'a> Collector<'a> {
             }
             None => (0, None),
         };
+
         for (object, found) in orphans {
             let name = object.name();
             let has_successor = published_at >= Some(found.modified);
-            let mut held = None;
+            let mut sequences = None;
             let orphan = match repository.blobs().get_unsized(object).await {
                 Ok(content) => {
-                    held = records_in(&content);
-                    match held {
+                    sequences = records_in(&content);
+                    match sequences {
                         Some((first, last)) if crate::guard!(OrphanNeedsCopy) => {
                             let records = first.max(start)..=last;
                             self.references
@@ -315,7 +367,8 @@ impl<'a> Collector<'a> {
                 }
                 Err(error) => return Err(error),
             };
-            match (orphans::judge(orphan, has_successor), held) {
+
+            match (orphans::judge(orphan, has_successor), sequences) {
                 (Verdict::Remove, _) => _ = unneeded.insert(name),
                 (Verdict::LastCopy, Some((first, last))) => {
                     tracing::warn!(object = name, first, last, "this may be the last copy");
@@ -329,55 +382,20 @@ impl<'a> Collector<'a> {
     }
 }
 
-async fn last_copy_warning(
-    repository: &Repository,
-    first: u64,
-    last: u64,
-) -> Result<String, BackupError> {
-    // The marker of a lost backup keeps orphans from expiring, even after a rebuild.
-    let lost = repository.backups().markers_without_manifest().await?;
-    let then = lost.first().map_or_else(String::new, |id| format!(", then `delete {id}`"));
-    Ok(format!(
-        "{LAST_COPY_WARNING}: no verified backup has all of records {first} to {last}; run \
-         `cretoai-backup repair`{then}"
-    ))
-}
-
-/// Returns the objects that no readable manifest names, and all backups.
-pub(crate) async fn unnamed_objects(
-    repository: &Repository,
-) -> Result<(Vec<Object>, Vec<Listed>), BackupError> {
-    let mut collector = Collector::new(repository);
-    let look = |manifest, _| collector.retain(&manifest, false);
-    let backups = repository.backups().visit(Paging::Sparse, look).await?;
-    let listing = repository.objects().checked_listing().await?;
-    Ok((collector.unreferenced(&listing, |_| true).await?, backups))
-}
-
-/// Removes objects whose records are before a stored cutoff, and returns their number.
-pub(crate) async fn remove_expired(
-    repository: &Repository,
-    paths: &[Path],
-) -> Result<usize, BackupError> {
-    let mut collector = Collector::new(repository);
-    for path in paths {
-        collector.note_removal(repository.dir().remove(path).await, 1)?;
-    }
-    Ok(collector.removed)
-}
-
 /// Returns the last sequence that has expired for every owner whose backups the key ring reads.
 async fn cutoff(repository: &Repository, verified: &[&Listed]) -> Result<u64, BackupError> {
     // A marker without its manifest shows a lost backup, whose owner may have no cutoff.
     if !repository.backups().markers_without_manifest().await?.is_empty() {
         return Ok(0);
     }
+
     let mut newest = BTreeMap::new();
     for backup in verified {
         let readable =
             backup.manifest.iter().filter(|summary| repository.keys().decrypts(summary.key));
         newest.extend(readable.map(|summary| (owner(&summary.cluster), &backup.id)));
     }
+
     let mut sequences = Vec::new();
     for (cluster, id) in newest {
         let Some(cutoff) = repository.cutoffs().newest(cluster).await? else { return Ok(0) };
@@ -392,12 +410,28 @@ async fn cutoff(repository: &Repository, verified: &[&Listed]) -> Result<u64, Ba
     Ok(sequences.into_iter().min().unwrap_or(0))
 }
 
+/// Returns the warning about an orphan with the records `first` to `last`, and what to run.
+async fn last_copy_warning(
+    repository: &Repository,
+    first: u64,
+    last: u64,
+) -> Result<String, BackupError> {
+    // The marker of a lost backup keeps orphans from expiring, even after a rebuild.
+    let lost = repository.backups().markers_without_manifest().await?;
+    let next_step = lost.first().map_or_else(String::new, |id| format!(", then `delete {id}`"));
+    Ok(format!(
+        "{LAST_COPY_WARNING}: no verified backup has all of records {first} to {last}; run \
+         `cretoai-backup repair`{next_step}"
+    ))
+}
+
 /// Returns the first and the last sequence in an object, unless it holds something else.
 fn records_in(bytes: &Bytes) -> Option<(u64, u64)> {
     Content::detect(bytes).map(|(_, first, last)| (first.sequence.0, last))
 }
 
-/// Whether an object holds certificates, without which no records of its backup can be verified.
+/// Returns true if an object holds certificates, without which no records of its backup can be
+/// verified.
 fn is_certificate(content: &[u8]) -> bool {
     decode::<Lineage>(content).is_ok() || decode::<Snapshot>(content).is_ok()
 }

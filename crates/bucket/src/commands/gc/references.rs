@@ -21,33 +21,6 @@ type ObjectId = (Hash, Option<KeyId>);
 /// Records, and the object that has them.
 pub(super) type Located = (RangeInclusive<u64>, Object);
 
-const fn id_of(object: &Object) -> ObjectId {
-    (object.hash, object.key)
-}
-
-fn locate<'a>(
-    mut first: u64,
-    segments: impl Iterator<Item = &'a Segment>,
-) -> impl Iterator<Item = Located> {
-    segments.map(move |segment| {
-        (
-            std::mem::replace(&mut first, segment.last.saturating_add(1))..=segment.last,
-            segment.object,
-        )
-    })
-}
-
-/// Returns the segments that a manifest names without a page.
-fn unpaged(manifest: &ManifestView) -> impl Iterator<Item = Located> {
-    let first = manifest.pages.last().map_or(manifest.first(), |page| page.last.saturating_add(1));
-    locate(first, manifest.unpaged())
-}
-
-/// Returns the objects that a manifest names without a page.
-fn named(manifest: &ManifestView) -> impl Iterator<Item = Object> {
-    unpaged(manifest).map(|(_, object)| object).chain(manifest.certificates())
-}
-
 /// A page that a manifest names.
 pub(super) struct NamedPage {
     pub(super) page: Page,
@@ -58,26 +31,20 @@ pub(super) struct NamedPage {
     pub(super) is_copy: bool,
     /// The number of manifests that name it.
     count: u32,
-    /// Its objects, once it is loaded. It then has one reference to each.
+    /// The objects of the page, once it is loaded. The page then has one reference to each.
     objects: Option<Vec<Located>>,
 }
 
+/// The reference counts of one run of the collector.
 #[derive(Default)]
 pub(super) struct References {
-    /// The count is 0 if this run has released the object.
+    /// The number of references to each object. It is 0 if this run has released the object.
     counts: BTreeMap<ObjectId, u32>,
-    /// By hash and records, which two manifests state differently only if one is forged.
+    /// The pages by hash, first and last sequence. Two manifests state different records for one
+    /// hash only if one of them is forged.
     pages: BTreeMap<(Hash, u64, u64), NamedPage>,
     /// The objects outside pages that may stand in for orphans.
     copies: BTreeMap<ObjectId, Located>,
-}
-
-/// Returns the pages of a manifest, each with its key in [`References::pages`].
-fn pages_of(manifest: &ManifestView) -> impl Iterator<Item = ((Hash, u64, u64), Page)> {
-    let mut first = manifest.first();
-    manifest.pages.iter().map(move |page| {
-        ((page.hash, std::mem::replace(&mut first, page.last.saturating_add(1)), page.last), *page)
-    })
 }
 
 impl References {
@@ -86,8 +53,10 @@ impl References {
         for object in named(manifest) {
             *self.counts.entry(id_of(&object)).or_default() += 1;
         }
+
         for (id @ (_, first, last), page) in pages_of(manifest) {
-            let (records, key) = (first..=last, manifest.lineage.key);
+            let records = first..=last;
+            let key = manifest.lineage.key;
             let new = NamedPage { page, records, key, is_copy: false, count: 0, objects: None };
             self.pages.entry(id).or_insert(new).count += 1;
         }
@@ -103,24 +72,24 @@ impl References {
         }
     }
 
-    /// Loads the pages that `is_wanted` accepts. Returns whether there was one to load.
+    /// Loads the pages that `should_load` accepts. Returns whether there was one to load.
     pub(super) async fn load(
         &mut self,
         repository: &Repository,
-        is_wanted: impl Fn(&NamedPage) -> bool,
+        should_load: impl Fn(&NamedPage) -> bool,
     ) -> Result<bool, BackupError> {
-        let is_wanted = |page: &NamedPage| crate::guard!(PruneLoadsPages, is_wanted(page));
-        let wanted: Vec<_> = self
+        let should_load = |page: &NamedPage| crate::guard!(PruneLoadsPages, should_load(page));
+        let pending: Vec<_> = self
             .pages
             .values_mut()
-            .filter(|page| page.objects.is_none() && is_wanted(page))
+            .filter(|page| page.objects.is_none() && should_load(page))
             .collect();
+
         let loaded =
-            repository.pages().get_all(wanted.iter().map(|named| named.page).collect()).await?;
-        for (page, segments) in wanted.into_iter().zip(&loaded) {
-            for (_, object) in
-                page.objects.insert(locate(*page.records.start(), segments.iter()).collect())
-            {
+            repository.pages().get_all(pending.iter().map(|named| named.page).collect()).await?;
+        for (page, segments) in pending.into_iter().zip(&loaded) {
+            let objects = locate(*page.records.start(), segments.iter()).collect();
+            for (_, object) in page.objects.insert(objects) {
                 *self.counts.entry(id_of(object)).or_default() += 1;
             }
         }
@@ -145,6 +114,7 @@ impl References {
         self.load(repository, |page| ranges.iter().any(|range| overlap(range, &page.records)))
             .await?;
         objects.extend(own.iter().flat_map(|id| &self.pages[id].objects).flatten().cloned());
+
         let is_shared =
             |object: &Object| crate::guard!(PruneKeepsSharedObjects, self.count(object) > Some(1));
         objects.retain(|(_, object)| !is_shared(object));
@@ -160,6 +130,7 @@ impl References {
         for (_, page) in self.pages.extract_if(.., |_, page| page.count == 0) {
             released.extend(page.objects.into_iter().flatten().map(|(_, object)| object));
         }
+
         for object in released {
             self.counts.entry(id_of(&object)).and_modify(|count| {
                 *count =
@@ -173,19 +144,57 @@ impl References {
         self.counts.get(&id_of(object)).copied()
     }
 
-    /// Whether a manifest names the page with this hash.
+    /// Returns true if a manifest names the page with this hash.
     pub(super) fn has_page(&self, hash: Hash) -> bool {
         self.pages.range((hash, 0, 0)..=(hash, u64::MAX, u64::MAX)).next().is_some()
     }
 
-    /// Returns the objects that stay and may stand in for orphans, apart from unloaded pages'.
+    /// Returns the objects that stay and may stand in for orphans, except those of unloaded pages.
     pub(super) fn copies(&self) -> impl Iterator<Item = &Located> {
         let pages = self.pages.values().filter(|page| page.is_copy);
         let all = pages.flat_map(|page| &page.objects).flatten().chain(self.copies.values());
         all.filter(|(_, object)| self.count(object) > Some(0))
     }
 
+    /// Returns the pages whose objects are not counted yet.
     pub(super) fn unloaded(&self) -> impl Iterator<Item = &NamedPage> {
         self.pages.values().filter(|page| page.objects.is_none())
     }
+}
+
+const fn id_of(object: &Object) -> ObjectId {
+    (object.hash, object.key)
+}
+
+/// Pairs each of some consecutive segments with its records, which begin at `first`.
+fn locate<'a>(
+    mut first: u64,
+    segments: impl Iterator<Item = &'a Segment>,
+) -> impl Iterator<Item = Located> {
+    segments.map(move |segment| {
+        let records = first..=segment.last;
+        first = segment.last.saturating_add(1);
+        (records, segment.object)
+    })
+}
+
+/// Returns the segments that a manifest names without a page.
+fn unpaged(manifest: &ManifestView) -> impl Iterator<Item = Located> {
+    let first = manifest.pages.last().map_or(manifest.first(), |page| page.last.saturating_add(1));
+    locate(first, manifest.unpaged())
+}
+
+/// Returns the objects that a manifest names without a page.
+fn named(manifest: &ManifestView) -> impl Iterator<Item = Object> {
+    unpaged(manifest).map(|(_, object)| object).chain(manifest.certificates())
+}
+
+/// Returns the pages of a manifest, each with its key in [`References::pages`].
+fn pages_of(manifest: &ManifestView) -> impl Iterator<Item = ((Hash, u64, u64), Page)> {
+    let mut first = manifest.first();
+    manifest.pages.iter().map(move |page| {
+        let id = (page.hash, first, page.last);
+        first = page.last.saturating_add(1);
+        (id, *page)
+    })
 }

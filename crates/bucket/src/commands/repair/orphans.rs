@@ -26,7 +26,7 @@ use tracing::warn;
 #[derive(Default)]
 pub(crate) struct Orphans {
     pub(crate) spans: Vec<Span>,
-    /// Each has the end that its certificates prove.
+    /// The certificates that were found, each with the end that they prove.
     pub(crate) lineages: Vec<(Position, Lineage)>,
     /// The objects that hold those certificates.
     certificates: Vec<Object>,
@@ -46,7 +46,7 @@ struct Unreadable {
 }
 
 impl Orphans {
-    /// Skips the objects with the content that is `used` already.
+    /// Reads the orphans of a chain and of its ancestors, except those whose hash is in `used`.
     pub(crate) async fn read(
         repository: &Repository,
         chain_id: Hash,
@@ -54,6 +54,7 @@ impl Orphans {
     ) -> Result<Self, BackupError> {
         let view = repository.with_trash().await?;
         let mut orphans = Self::read_directory(view.clone(), chain_id, used).await?;
+
         let proofs = orphans.lineages.iter().flat_map(|(_, lineage)| &lineage.0);
         let origins = proofs.flat_map(|chain| &chain.genesis.genesis.origin);
         let ancestors =
@@ -68,37 +69,38 @@ impl Orphans {
         Ok(orphans)
     }
 
+    /// Reads the orphans of one chain's directory. `view` includes its trash.
     async fn read_directory(
         view: Repository,
         chain_id: Hash,
         used: &BTreeSet<Hash>,
     ) -> Result<Self, BackupError> {
-        let (live, mut named, mut described) =
-            (view.without_trash(), BTreeSet::new(), BTreeSet::new());
-        let look = |manifest: ManifestView, is_verified: bool| {
+        let live = view.without_trash();
+        let mut named = BTreeSet::new();
+        let mut described = BTreeSet::new();
+        let note_names = |manifest: ManifestView, is_verified: bool| {
             let names = if is_verified { &mut named } else { &mut described };
             names.extend(manifest.segments().map(|segment| segment.object.name()));
             described.extend(manifest.certificates().iter().map(Object::name));
         };
-        live.backups().visit_eagerly(look).await?;
+        live.backups().visit_eagerly(note_names).await?;
+
         // A manifest that has lost a page still names its cluster.
         let backups = live.backups().list_with(Paging::Lazy).await?;
         let summaries = Vec::from_iter(backups.iter().flat_map(|backup| &backup.manifest));
         let cluster =
             summaries.last().map(|summary| owner(&summary.cluster).to_owned()).unwrap_or_default();
-        let verified_at = live
-            .dir()
-            .list(Directory::Catalog)
-            .await?
-            .iter()
-            .map(|(_, found)| found.last_modified)
-            .max();
-        let (source, mut orphans) = (Arc::new(view), Self { cluster, ..Self::default() });
+        let catalog = live.dir().list(Directory::Catalog).await?;
+        let verified_at = catalog.into_iter().map(|(_, found)| found.last_modified).max();
+
+        let source = Arc::new(view);
+        let mut orphans = Self { cluster, ..Self::default() };
         for (name, found) in source.blobs().list().await? {
             let object = Object::parse_name(&name).filter(|_| !named.contains(&name));
             let Some(object) = object.filter(|object| !used.contains(&object.hash)) else {
                 continue;
             };
+
             let is_in_trash = found.last_modified.timestamp() == 0;
             // A mark would blame the place that the object has left.
             let read = if is_in_trash {
@@ -114,8 +116,8 @@ impl Orphans {
                 Err(error) if error.is_outage() => return Err(error),
                 Err(BackupError::Missing(_)) => {}
                 // Other owners who share the bucket have keys of their own.
-                Err(BackupError::Key { .. }) if summaries.iter().any(|it| it.key == object.key) => {
-                }
+                Err(BackupError::Key { .. })
+                    if summaries.iter().any(|summary| summary.key == object.key) => {}
                 Err(error) => {
                     warn!(%error, "skipping an object");
                     let is_replaced = is_in_trash || verified_at >= Some(found.last_modified);
@@ -136,6 +138,7 @@ impl Orphans {
         Ok(orphans)
     }
 
+    /// Adds certificates with the end that they prove, if they are valid for `chain_id`.
     fn add_lineage(&mut self, chain_id: Hash, lineage: Lineage) {
         if let Ok(replay) = Replay::begin(&lineage, chain_id, Arc::new(MlDsa87)) {
             let (sequence, chain_hash) = replay.end();
@@ -149,6 +152,7 @@ impl Orphans {
     pub(crate) async fn add_ends_of_runs(&mut self, chain_id: Hash) -> Result<(), BackupError> {
         let longest = self.lineages.iter().max_by_key(|(end, _)| end.sequence);
         let Some((_, longest)) = longest.cloned() else { return Ok(()) };
+
         let starts: BTreeSet<u64> = self.spans.iter().map(|span| span.first).collect();
         for span in self.spans.clone() {
             if !starts.contains(&(span.last + 1))
@@ -160,6 +164,7 @@ impl Orphans {
         Ok(())
     }
 
+    /// Adds an orphan as records, certificates or a snapshot, depending on its content.
     fn add(&mut self, source: &Arc<Repository>, chain_id: Hash, object: Object, bytes: Bytes) {
         if let Some((content, first, last)) = Content::detect(&bytes) {
             let span = Span::new(source, Place::Object(object), first.sequence.0, last);
@@ -173,9 +178,9 @@ impl Orphans {
     }
 }
 
-/// Returns the objects that no verified backup names, and that have records which this
-/// inventory cannot supply. They may be last copies, so the certificates that a rebuild would
-/// need come with them. Also returns the error for an unreadable one that may be a last copy.
+/// Returns the objects that no verified backup names, and that have records which `inventory`
+/// cannot supply. They may be last copies, so the certificates that a rebuild would need come with
+/// them. Also returns the error for an unreadable one that may be a last copy.
 pub(crate) async fn unreplaced_orphans(
     inventory: &Inventory,
 ) -> Result<(Vec<(Path, Option<Object>)>, Option<BackupError>), BackupError> {
@@ -185,12 +190,14 @@ pub(crate) async fn unreplaced_orphans(
     let used = BTreeSet::from_iter(whole.filter_map(Span::object).map(|object| object.hash));
     let Orphans { mut spans, certificates, mut unreadable, .. } =
         Orphans::read(inventory.repository(), inventory.head.chain_id, &used).await?;
+
     // An object that keeps failing or is archived may be intact, so it always counts.
     unreadable.retain(|orphan| {
         !orphan.is_replaced
             || !matches!(orphan.error, BackupError::Damaged { .. } | BackupError::Key { .. })
     });
     let error = unreadable.first().map(|orphan| not_copied(&orphan.path, &orphan.error));
+
     let start = if inventory.is_expired { inventory.first() } else { 1 };
     spans.retain(|span| {
         span.last >= start && !inventory.supplies(span.first.max(start)..=span.last)

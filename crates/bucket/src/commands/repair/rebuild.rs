@@ -33,8 +33,31 @@ pub struct Rebuild {
     snapshot: Option<Bytes>,
 }
 
+/// Publishes and verifies a backup with the newest records that only orphans hold. It reaches back
+/// as far as objects adjoin, and belongs to `cluster`, or else to that of the newest manifest.
+///
+/// # Errors
+/// [`BackupError::Settings`] if there are no such records or no certificates lead to them, and the
+/// errors of [`verify`].
+pub async fn rebuild(
+    repository: &Repository,
+    chain_id: Hash,
+    cluster: Option<&str>,
+) -> Result<Verified, BackupError> {
+    let all = 0..=u64::MAX;
+    match Box::pin(Rebuild::find(repository, chain_id, cluster, std::slice::from_ref(&all))).await?
+    {
+        Some(rebuild) => Box::pin(rebuild.run()).await,
+        None => Err(BackupError::Settings(format!(
+            "nothing to rebuild in {}: of the readable objects that no verified backup names, none \
+             has missing records to which certificates lead; check the prefix and the key ring",
+            repository.dir().location()
+        ))),
+    }
+}
+
 impl Rebuild {
-    /// Finds the newest backup that would bring back any of the `wanted` records. It reaches back
+    /// Finds the newest backup that would bring back any of the `missing` records. It reaches back
     /// as far as objects adjoin, and belongs to `cluster`, or else to that of the newest manifest.
     ///
     /// # Errors
@@ -43,20 +66,23 @@ impl Rebuild {
         repository: &Repository,
         chain_id: Hash,
         cluster: Option<&str>,
-        wanted: &[Records],
+        missing: &[Records],
     ) -> Result<Option<Self>, BackupError> {
         let mut found = Orphans::read(repository, chain_id, &BTreeSet::new()).await?;
         found.add_ends_of_runs(chain_id).await?;
         let Orphans { spans, mut lineages, snapshots, cluster: newest, .. } = found;
+
         // Such a backup is replaced by the first merge that contains it.
         let cluster = format!("{}{MERGED}", cluster.unwrap_or(&newest));
+
         let orphans: BTreeSet<_> = spans.iter().filter_map(Span::path).collect();
         if !spans
             .iter()
-            .any(|span| wanted.iter().any(|wanted| overlap(wanted, &(span.first..=span.last))))
+            .any(|span| missing.iter().any(|range| overlap(range, &(span.first..=span.last))))
         {
             return Ok(None);
         }
+
         lineages.sort_by_key(|(end, ..)| end.sequence);
         for (end, lineage) in lineages.into_iter().rev() {
             let manifest = ManifestView {
@@ -82,10 +108,11 @@ impl Rebuild {
                 Paging::Eager,
             )
             .await?;
-            let Some(records) = regained(&inventory, &orphans, wanted) else { continue };
+            let Some(records) = regained(&inventory, &orphans, missing) else { continue };
             if !can_adopt_newest(&inventory).await? {
                 continue;
             }
+
             let fitting = snapshots.iter().filter(|(sequence, bytes)| {
                 *sequence <= end.sequence
                     && check_snapshot(&inventory.lineage, chain_id, bytes).is_ok()
@@ -97,7 +124,7 @@ impl Rebuild {
         Ok(None)
     }
 
-    /// Returns the range of the wanted records that it brings back.
+    /// Returns the range of the missing records that it brings back.
     #[must_use]
     pub fn records(&self) -> Records {
         self.records.clone()
@@ -113,15 +140,17 @@ impl Rebuild {
         let repository = inventory.repository();
         prepend_to(&inventory, &mut manifest).await?;
         if manifest.parts.is_empty() {
-            let why = "an object was lost during the rebuild; run the command again";
-            return Err(BackupError::Settings(why.to_owned()));
+            let reason = "an object was lost during the rebuild; run the command again";
+            return Err(BackupError::Settings(reason.to_owned()));
         }
+
         manifest.lineage = repository.blobs().write(encode(&inventory.lineage).into()).await?.0;
         if let Some(snapshot) = snapshot {
             manifest.snapshot = Some(repository.blobs().write(snapshot).await?.0);
         }
         attach_orders(repository, &mut manifest, &inventory.lineage).await?;
         manifest.set_version();
+
         // If nothing tells where the archive began, the oldest object that is left must not pass
         // for its start.
         repository.markers().require_whole_ledger().await?;
@@ -134,40 +163,17 @@ impl Rebuild {
     }
 }
 
-/// Returns the range of the `wanted` records that a backup would take from `orphans`.
+/// Returns the range of the `missing` records that a backup would take from `orphans`.
 fn regained(
     inventory: &Inventory,
     orphans: &BTreeSet<Path>,
-    wanted: &[Records],
+    missing: &[Records],
 ) -> Option<Records> {
     let mut spans = inventory.adjoining().iter().filter(|span| {
         let records = span.first..=span.last;
         span.path().is_some_and(|path| orphans.contains(&path))
-            && wanted.iter().any(|wanted| overlap(wanted, &records))
+            && missing.iter().any(|range| overlap(range, &records))
     });
     let oldest = spans.next()?;
     Some(oldest.first..=spans.next_back().unwrap_or(oldest).last)
-}
-
-/// Publishes and verifies a backup with the newest records that only orphans hold. It reaches back
-/// as far as objects adjoin, and belongs to `cluster`, or else to that of the newest manifest.
-///
-/// # Errors
-/// [`BackupError::Settings`] if there are no such records or no certificates lead to them, and the
-/// errors of [`verify`].
-pub async fn rebuild(
-    repository: &Repository,
-    chain_id: Hash,
-    cluster: Option<&str>,
-) -> Result<Verified, BackupError> {
-    let all = 0..=u64::MAX;
-    match Box::pin(Rebuild::find(repository, chain_id, cluster, std::slice::from_ref(&all))).await?
-    {
-        Some(rebuild) => Box::pin(rebuild.run()).await,
-        None => Err(BackupError::Settings(format!(
-            "nothing to rebuild in {}: of the readable objects that no verified backup names, none \
-             has missing records to which certificates lead; check the prefix and the key ring",
-            repository.dir().location()
-        ))),
-    }
 }

@@ -20,6 +20,7 @@ use tracing::warn;
 /// The newest documents of a directory that are repaired. Outdated ones pile up in a bucket that
 /// refuses deletes.
 const MAX_DOCUMENTS: usize = 16;
+
 /// The two paths of each thing that is stored twice.
 type Pairs = BTreeMap<[Path; 2], Expected>;
 
@@ -41,7 +42,7 @@ pub enum CopyFault {
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct BadCopy {
-    /// Its path.
+    /// The path of the bad copy.
     pub object: String,
     /// What was wrong with it.
     pub fault: CopyFault,
@@ -53,11 +54,12 @@ pub struct BadCopy {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Rewrite {
-    /// None of them.
+    /// No copy is rewritten.
     Nothing,
-    /// Those that are there. This adds no object to a bucket that an earlier release writes to.
+    /// Only the copies that exist are rewritten. This adds no object to a bucket that an earlier
+    /// release writes to.
     Existing,
-    /// All of them.
+    /// Missing copies are written too.
     All,
 }
 
@@ -104,6 +106,7 @@ impl<'a> Replicator<'a> {
         }
     }
 
+    /// Reads one copy, and checks it against what is `expected`.
     async fn read_as(self, path: &Path, expected: &Expected) -> Result<Bytes, BackupError> {
         whole(|| async move {
             match expected {
@@ -143,6 +146,7 @@ impl<'a> Replicator<'a> {
         let Some(Repair { path, error, bytes }) = self.compare(paths, &expected).await? else {
             return Ok(());
         };
+
         if path != second || !matches!(error, BackupError::Missing(_)) {
             warn!(%error, "repairing this object from its other copy");
         }
@@ -156,9 +160,8 @@ impl<'a> Replicator<'a> {
     /// Returns what the backups that count store twice: manifests, pages and certificates.
     async fn backup_pairs(self) -> Result<Pairs, BackupError> {
         let mut pairs = Pairs::new();
-        for (backup, state) in
-            self.backups.counted(&self.backups.list_with(Paging::Lazy).await?).await?
-        {
+        let backups = self.backups.list_with(Paging::Lazy).await?;
+        for (backup, state) in self.backups.counted(&backups).await? {
             let manifest = match self.backups.view_with(&backup.id, Paging::Lazy).await {
                 Err(error) if error.is_unreadable() => continue,
                 manifest => manifest?,
@@ -166,6 +169,7 @@ impl<'a> Replicator<'a> {
             for page in &manifest.pages {
                 pairs.insert(self.pages.paths(page), Expected::Content(page.object()));
             }
+
             // The other copies are written by the first verification that succeeds.
             if state.justifies_deletes() {
                 for object in manifest.certificates() {
@@ -195,6 +199,7 @@ impl<'a> Replicator<'a> {
                 pairs.insert(self.dir.both_paths(directory, &name), Expected::Content(object));
             }
         }
+
         let key = self.dir.keys().current_id();
         let suffix = key.map(|key| format!(".{key}")).unwrap_or_default();
         for name in self.dir.names(Directory::Erasures).await? {
@@ -208,6 +213,7 @@ impl<'a> Replicator<'a> {
                 );
             }
         }
+
         for (paths, object) in self.tails.pairs().await? {
             pairs.insert(paths, Expected::Content(object));
         }
@@ -225,8 +231,10 @@ impl<'a> Replicator<'a> {
     /// Reads both copies of all that this chain's directory stores twice, and returns the bad ones.
     /// What has no intact copy is left out: the inventory reports it if the ledger needs it.
     pub(crate) async fn bad_copies(self, rewrite: Rewrite) -> Result<Vec<BadCopy>, BackupError> {
-        let (mut pairs, mut bad) = (self.backup_pairs().await?, Vec::new());
+        let mut pairs = self.backup_pairs().await?;
         pairs.append(&mut self.metadata_pairs().await?);
+
+        let mut bad = Vec::new();
         for (paths, expected) in pairs {
             let Repair { path, error, bytes } = match self.compare(paths, &expected).await {
                 Ok(Some(repair)) => repair,
@@ -238,6 +246,7 @@ impl<'a> Replicator<'a> {
                 error if error.is_failing() => CopyFault::Failing,
                 _ => CopyFault::Damaged,
             };
+
             let is_due = rewrite == Rewrite::All
                 || (rewrite == Rewrite::Existing && fault != CopyFault::Missing);
             let mut repaired = false;
@@ -270,11 +279,12 @@ impl<'a> Replicator<'a> {
                 replicated => replicated?,
             }
         }
+
         let paths = [self.manifests.path(id), self.manifests.entry_path(id, manifest)];
         self.replicate(paths, Expected::Manifest(id.to_owned())).await
     }
 
-    /// Does the same for the documents, and for the markers in these directories.
+    /// Makes sure that the documents, and the markers in these directories, each have two copies.
     pub(crate) async fn replicate_metadata(
         self,
         markers: [Directory; 2],
@@ -289,6 +299,7 @@ impl<'a> Replicator<'a> {
                 }
             }
         }
+
         for directory in DOCUMENTS {
             let names = self.documents.list(directory).await?;
             for (name, object) in names.into_iter().take(MAX_DOCUMENTS) {

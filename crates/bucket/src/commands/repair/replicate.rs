@@ -37,10 +37,12 @@ pub async fn bad_copies(
 pub async fn replicate(inventory: &Inventory) -> Result<(), BackupError> {
     inventory.repository().orders().doubt_stored();
     inventory.repository().orders().store().await?;
+
     Replicator::new(inventory.repository())
         .replicate_metadata([Directory::Inventory, Directory::Identity])
         .await?;
     inventory.repository().pages().store(&inventory.head, true).await?;
+
     for SourceBackup { directory, id } in &inventory.older {
         match directory.backups().view_with(id, inventory.paging).await {
             // Pruning has removed it, because a newer backup contains it.
@@ -52,6 +54,7 @@ pub async fn replicate(inventory: &Inventory) -> Result<(), BackupError> {
             }
         }
     }
+
     Box::pin(reencrypt_tails(inventory)).await
 }
 

@@ -17,9 +17,9 @@ use std::ops::RangeInclusive;
 /// What an object or an entry of the trash holds.
 #[derive(Clone, Debug)]
 pub(crate) enum Held {
-    /// These records, of these times in Unix milliseconds.
+    /// It holds these records, of these times in Unix milliseconds.
     Records(Records, RangeInclusive<u64>),
-    /// No records: it has certificates, repeats an object outside the trash, or is gone.
+    /// It holds no records: it has certificates, repeats an object outside the trash, or is gone.
     Nothing,
     /// It cannot be read or decrypted.
     Unknown,
@@ -33,6 +33,7 @@ pub(crate) async fn read_held(repository: &Repository, path: &Path) -> Result<He
     let read = || async {
         store.store().open(&source, &store.repository.blobs().read_stored(path, None).await?).await
     };
+
     match whole(read).await {
         Ok(content) => Ok(records_in(&source, &content).unwrap_or(Held::Nothing)),
         Err(BackupError::Missing(_)) => Ok(Held::Nothing),
@@ -44,6 +45,7 @@ pub(crate) async fn read_held(repository: &Repository, path: &Path) -> Result<He
     }
 }
 
+/// Returns the records in the decrypted `content` of the object at `key`, if it has any.
 fn records_in(key: &str, content: &Bytes) -> Option<Held> {
     match Directory::split_key(key)? {
         (Directory::Continuous, name) => {

@@ -29,85 +29,11 @@ use std::{
 };
 use tokio::sync::{Mutex, OnceCell};
 
-/// The backups in which another copy is sought. They share most of their objects.
+/// The most backups in which another copy is sought. Backups share most of their objects.
 const MAX_SUGGESTED: usize = 3;
 
-const fn lasting(subject: Subject, records: Records) -> Fact {
-    Fact { subject, records, time_ms: None }
-}
-
-/// The names of objects expire with their records, whatever the age of the manifest.
-fn names_of(records: Records) -> Vec<Fact> {
-    let fact = Fact { subject: Subject::Manifest, records, time_ms: Some(0) };
-    Vec::from_iter(Some(fact).filter(|fact| !fact.records.is_empty()))
-}
-
-/// Returns one fact for each record. Its digest leaves out the signatures of vertices, which only
-/// some formats keep.
-fn records_in(bytes: &[u8]) -> Option<Vec<Fact>> {
-    let mut facts = Vec::<Fact>::new();
-    let mut add = |frame: Frame| {
-        if let Frame::Record(record) = &frame {
-            let (sequence, time_ms) = (record.proposal.sequence.0, Some(record.proposal.time_ms));
-            let subject = Subject::Record(Hash::of_bytes(&encode(record)).0);
-            facts.push(Fact { subject, records: sequence..=sequence, time_ms });
-        } else if let Some((mut vertex, outcomes)) = frame.into_vertex() {
-            let Subject::Record(digest) = &mut facts.last_mut()?.subject else { return None };
-            vertex.signature = None;
-            *digest = Hash::of_bytes(&encode(&(*digest, Frame::of_vertex(vertex, outcomes)))).0;
-        }
-        Some(())
-    };
-    if cretoai_archive::Block::has_magic(bytes) {
-        for block in Blocks::new(bytes) {
-            block.ok()?.frames().ok()?.into_iter().try_for_each(&mut add)?;
-        }
-    } else {
-        Frames::of(bytes).try_for_each(|frame| add(frame.ok()?))?;
-    }
-    Some(facts).filter(|facts| !facts.is_empty())
-}
-
-/// Nodes collect different signatures, so a certificate is identified by what it certifies.
-fn certificates_in(bytes: &[u8]) -> Option<Vec<Fact>> {
-    let Ok(Lineage(chains)) = decode(bytes) else {
-        let end = decode::<Snapshot>(bytes).ok()?.certificate.state.sequence.0;
-        return Some(vec![lasting(Subject::Snapshot, 0..=end)]);
-    };
-    let mut facts = Vec::new();
-    for chain in &chains {
-        let epochs = chain.epochs.iter().map(|end| Hash::of_bytes(&encode(&end.certificate.state)));
-        let digests = epochs.chain([chain.genesis.genesis.chain_id()]);
-        facts.extend(digests.map(|digest| lasting(Subject::Certificate(digest.0), 0..=0)));
-    }
-    let checkpoint = chains.last().and_then(|chain| chain.checkpoint.as_ref());
-    facts.extend(checkpoint.map(|end| lasting(Subject::Checkpoint, 0..=end.state.sequence.0)));
-    Some(facts)
-}
-
-/// An increment also names and proves its records.
-fn increment_in(bytes: &[u8]) -> Option<Vec<Fact>> {
-    let (_, increment): (i64, Increment) = decode(bytes).ok()?;
-    let mut facts = records_in(&increment.blocks)?;
-    let (first, last) = (*facts.first()?.records.start(), facts.last()?.clone());
-    facts.extend(names_of(first..=*last.records.end()));
-    facts.push(Fact { subject: Subject::Checkpoint, ..last });
-    Some(facts)
-}
-
-fn page_in(bytes: &[u8]) -> Option<Vec<Fact>> {
-    let segments: Vec<Segment> = serde_json::from_slice(bytes).ok()?;
-    Some(names_of(segments.first()?.last..=segments.last()?.last))
-}
-
-/// No other object has the commit certificates of a tail, so it can only expire.
-fn tail_in(name: &str) -> Option<Vec<Fact>> {
-    let TailName { records, time_ms, object } = TailName::parse(name.trim_start_matches(COPY))?;
-    let records = records.first..=records.last.max(records.first);
-    Some(vec![Fact { subject: Subject::Tail(object.hash.0), records, time_ms: Some(time_ms) }])
-}
-
-/// The directory of one chain, with the backups in which other copies are sought.
+/// Gives [`cretoai_trash`] access to one chain's directory, decodes its objects, and suggests other
+/// copies from its backups.
 pub(crate) struct ChainDecoder {
     pub(crate) repository: Repository,
     /// Whether a failed read leaves a mark for other programs.
@@ -150,14 +76,12 @@ impl ChainDecoder {
     async fn backups(&self) -> Result<&Vec<Listed>, BackupError> {
         let repository = &self.repository;
         let list = || async {
-            let mut counted = repository
-                .backups()
-                .counted(&repository.backups().list_with(Paging::Lazy).await?)
-                .await?;
+            let listed = repository.backups().list_with(Paging::Lazy).await?;
+            let mut counted = repository.backups().counted(&listed).await?;
             counted.retain(|(_, state)| state.justifies_deletes());
             let mut backups = Vec::from_iter(counted.into_iter().rev().map(|(backup, _)| backup));
             backups.retain(|backup| {
-                backup.manifest.iter().any(|it| repository.keys().decrypts(it.key))
+                backup.manifest.iter().any(|summary| repository.keys().decrypts(summary.key))
             });
             backups.sort_by_key(|backup| {
                 let summary = backup.manifest.as_ref().ok();
@@ -179,11 +103,10 @@ impl ChainDecoder {
     ) -> Result<Vec<String>, BackupError> {
         let mut manifests = self.manifests.lock().await;
         if !manifests.contains_key(id) {
-            manifests.insert(
-                id.to_owned(),
-                self.repository.backups().view_with(id, Paging::Lazy).await?,
-            );
+            let manifest = self.repository.backups().view_with(id, Paging::Lazy).await?;
+            manifests.insert(id.to_owned(), manifest);
         }
+
         let manifest = &manifests[id];
         let object = match subject {
             Subject::Record(_) => self
@@ -206,8 +129,8 @@ impl ChainDecoder {
 #[async_trait]
 impl Decoder for ChainDecoder {
     async fn facts(&self, key: &str, bytes: &Bytes) -> Result<Option<Vec<Fact>>, BackupError> {
-        let (repository, source) =
-            (&self.repository, original(key).unwrap_or_else(|| key.to_owned()));
+        let repository = &self.repository;
+        let source = original(key).unwrap_or_else(|| key.to_owned());
         let (directory, name) = Directory::split_key(&source).unzip();
         let name = name.unwrap_or_default();
         let id = directory.and_then(|directory| directory.backup_id(name));
@@ -217,6 +140,7 @@ impl Decoder for ChainDecoder {
         {
             return Ok(Some(Vec::new()));
         }
+
         let content = match self.store().open(&source, bytes).await {
             Ok(content) => content,
             Err(error) => {
@@ -224,6 +148,7 @@ impl Decoder for ChainDecoder {
                 return Ok(None);
             }
         };
+
         Ok(match (directory, id) {
             _ if is_entry && !crate::guard!(TrashNeedsCopy) => Some(Vec::new()),
             (_, Some(id)) => {
@@ -255,6 +180,7 @@ impl Decoder for ChainDecoder {
             _ => None,
         };
         let object = object.ok_or_else(|| BackupError::Missing(key.to_owned()))?;
+
         let bytes = self
             .repository
             .blobs()
@@ -264,7 +190,8 @@ impl Decoder for ChainDecoder {
         Ok((bytes, records))
     }
 
-    /// Clusters that share a key share their objects, so each of them must have given a record up.
+    /// Returns the earliest cutoff of all clusters. Clusters that share a key share their objects,
+    /// so each of them must have given a record up.
     async fn expiry(&self) -> Result<Expiry, BackupError> {
         let mut all = Vec::new();
         if !self.repository.documents().list(Directory::Cutoffs).await?.is_empty() {
@@ -292,12 +219,16 @@ impl Decoder for ChainDecoder {
             let names = self.repository.documents().list(Directory::Cutoffs).await?;
             return Ok(names.iter().map(|(name, _)| Directory::Cutoffs.key(name)).collect());
         }
+
         let is_ranged = matches!(subject, Subject::Record(_) | Subject::Manifest);
         let spanning = self.backups().await?.iter().filter(|backup| {
-            let mut summary = backup.manifest.iter();
-            summary.any(|it| sequence <= it.sequence && (!is_ranged || it.first <= sequence))
+            backup.manifest.iter().any(|summary| {
+                sequence <= summary.sequence && (!is_ranged || summary.first <= sequence)
+            })
         });
-        let (spanning, mut keys) = (Vec::from_iter(spanning.take(MAX_SUGGESTED)), Vec::new());
+        let spanning = Vec::from_iter(spanning.take(MAX_SUGGESTED));
+
+        let mut keys = Vec::new();
         for backup in spanning {
             match self.keys_in(&backup.id, subject, sequence).await {
                 Err(error) if error.is_unreadable() => tracing::info!(%error, "skipping a backup"),
@@ -358,4 +289,87 @@ impl Store for ChainDecoder {
     fn empty_now(&self) -> Option<EmptyNow> {
         self.store().empty_now()
     }
+}
+
+/// Returns one fact for each record. Its digest leaves out the signatures of vertices, which only
+/// some formats keep.
+fn records_in(bytes: &[u8]) -> Option<Vec<Fact>> {
+    let mut facts = Vec::<Fact>::new();
+    let mut add = |frame: Frame| {
+        if let Frame::Record(record) = &frame {
+            let sequence = record.proposal.sequence.0;
+            let time_ms = Some(record.proposal.time_ms);
+            let subject = Subject::Record(Hash::of_bytes(&encode(record)).0);
+            facts.push(Fact { subject, records: sequence..=sequence, time_ms });
+        } else if let Some((mut vertex, outcomes)) = frame.into_vertex() {
+            let Subject::Record(digest) = &mut facts.last_mut()?.subject else { return None };
+            vertex.signature = None;
+            *digest = Hash::of_bytes(&encode(&(*digest, Frame::of_vertex(vertex, outcomes)))).0;
+        }
+        Some(())
+    };
+
+    if cretoai_archive::Block::has_magic(bytes) {
+        for block in Blocks::new(bytes) {
+            block.ok()?.frames().ok()?.into_iter().try_for_each(&mut add)?;
+        }
+    } else {
+        Frames::of(bytes).try_for_each(|frame| add(frame.ok()?))?;
+    }
+    Some(facts).filter(|facts| !facts.is_empty())
+}
+
+/// Returns the facts of a lineage or a snapshot. Nodes collect different signatures, so a
+/// certificate is identified by what it certifies.
+fn certificates_in(bytes: &[u8]) -> Option<Vec<Fact>> {
+    let Ok(Lineage(chains)) = decode(bytes) else {
+        let end = decode::<Snapshot>(bytes).ok()?.certificate.state.sequence.0;
+        return Some(vec![lasting(Subject::Snapshot, 0..=end)]);
+    };
+
+    let mut facts = Vec::new();
+    for chain in &chains {
+        let epochs = chain.epochs.iter().map(|end| Hash::of_bytes(&encode(&end.certificate.state)));
+        let digests = epochs.chain([chain.genesis.genesis.chain_id()]);
+        facts.extend(digests.map(|digest| lasting(Subject::Certificate(digest.0), 0..=0)));
+    }
+    let checkpoint = chains.last().and_then(|chain| chain.checkpoint.as_ref());
+    facts.extend(checkpoint.map(|end| lasting(Subject::Checkpoint, 0..=end.state.sequence.0)));
+    Some(facts)
+}
+
+/// Returns the facts of an increment, which holds its records, and also names and proves them.
+fn increment_in(bytes: &[u8]) -> Option<Vec<Fact>> {
+    let (_, increment): (i64, Increment) = decode(bytes).ok()?;
+    let mut facts = records_in(&increment.blocks)?;
+    let first = *facts.first()?.records.start();
+    let last = facts.last()?.clone();
+    facts.extend(names_of(first..=*last.records.end()));
+    facts.push(Fact { subject: Subject::Checkpoint, ..last });
+    Some(facts)
+}
+
+/// Returns the facts of a manifest's page, which only names records.
+fn page_in(bytes: &[u8]) -> Option<Vec<Fact>> {
+    let segments: Vec<Segment> = serde_json::from_slice(bytes).ok()?;
+    Some(names_of(segments.first()?.last..=segments.last()?.last))
+}
+
+/// Returns the fact of a tail. No other object has its commit certificates, so it can only expire.
+fn tail_in(name: &str) -> Option<Vec<Fact>> {
+    let TailName { records, time_ms, object } = TailName::parse(name.trim_start_matches(COPY))?;
+    let records = records.first..=records.last.max(records.first);
+    Some(vec![Fact { subject: Subject::Tail(object.hash.0), records, time_ms: Some(time_ms) }])
+}
+
+/// Returns the fact that a manifest names `records`. The names of objects expire with their
+/// records, whatever the age of the manifest.
+fn names_of(records: Records) -> Vec<Fact> {
+    let fact = Fact { subject: Subject::Manifest, records, time_ms: Some(0) };
+    Vec::from_iter(Some(fact).filter(|fact| !fact.records.is_empty()))
+}
+
+/// Returns a fact that has no time.
+const fn lasting(subject: Subject, records: Records) -> Fact {
+    Fact { subject, records, time_ms: None }
 }

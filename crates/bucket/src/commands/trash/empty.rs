@@ -13,7 +13,7 @@ pub(crate) const ANCESTORS_EXPIRE: &str = "ancestors-expire";
 /// directory is a replica with years of entries, and the new archiver's merge waits for the run.
 const ANCESTOR_BATCH: usize = 1_000;
 
-/// The result of [`Repository::empty_trash`].
+/// The result of [`empty_trash`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Emptied {
@@ -21,7 +21,7 @@ pub struct Emptied {
     pub deleted: usize,
     /// The paths of the entries that are older than the delay and stay, each with the reason.
     pub kept: Vec<(String, &'static str)>,
-    /// The same entries, with their records and the commands that apply.
+    /// The entries of [`Self::kept`], with their records and the commands that apply.
     pub entries: Vec<KeptEntry>,
     /// The first and the last expired record in the entries that were deleted for good.
     pub expired: Option<Records>,
@@ -43,11 +43,49 @@ impl Emptied {
     #[must_use]
     pub fn warning(&self) -> Option<String> {
         let mut faults = self.entries.iter().filter(|entry| !entry.reason.is_setting());
-        let (why, count) = (faults.next()?.explanation(), 1 + faults.count());
+        let reason = faults.next()?.explanation();
+        let count = 1 + faults.count();
         Some(format!(
-            "kept {count} old entries in the trash, the first because {why}; the log names each"
+            "kept {count} old entries in the trash, the first because {reason}; the log names each"
         ))
     }
+}
+
+/// Deletes for good the entries that are older than the delay and that the rules release, in this
+/// chain and in its ancestors. That includes the expired records that `settings` give up.
+pub async fn empty_trash(
+    repository: &Repository,
+    mut settings: Settings,
+) -> Result<Emptied, BackupError> {
+    let mut emptied = Emptied::default();
+    let is_urgent = repository.dir().is_emptying_now();
+    Box::pin(ChainDecoder::new(repository).empty(settings, usize::MAX, &mut emptied)).await?;
+
+    let stores = ancestor_stores(repository).await?;
+    if stores.is_empty() {
+        return Ok(emptied);
+    }
+
+    // A restored cluster may lack permissions in its ancestors' directories.
+    let tolerate = |error: BackupError| {
+        if is_urgent || !error.is_forbidden() {
+            return Err(error);
+        }
+        warn!(%error, "the trash of an earlier chain stays");
+        Ok(())
+    };
+    // The purge of an ancestor sees only the markers of its own directory.
+    settings.has_hold |= match has_any_hold(repository, &stores).await {
+        Ok(has_hold) => has_hold,
+        Err(error) => return tolerate(error).and(Ok(emptied)),
+    };
+
+    for store in stores {
+        let has_deadline = is_urgent || store.inherited_expiry.sequence > 0;
+        let limit = if has_deadline { usize::MAX } else { ANCESTOR_BATCH };
+        Box::pin(store.empty(settings, limit, &mut emptied)).await.or_else(tolerate)?;
+    }
+    Ok(emptied)
 }
 
 impl ChainDecoder {
@@ -78,6 +116,8 @@ impl ChainDecoder {
         }
     }
 
+    /// Takes back the entries that are still needed, and deletes at most `limit` of those that are
+    /// due. Then removes the old markers of deleted backups that have left the trash.
     async fn delete_due(
         &mut self,
         settings: Settings,
@@ -93,6 +133,7 @@ impl ChainDecoder {
         if !entries.iter().any(|entry| is_old(&entry.found)) {
             return Ok(());
         }
+
         // A replica also keeps the manifest of every merge. Reading only a few of them loses no
         // record, because an entry stays unless another copy is found.
         if entries.len() > limit
@@ -101,8 +142,10 @@ impl ChainDecoder {
         {
             self.repository = repository.clone().narrowed();
         }
+
         // The rules keep every record, but not every backup: its certificates may have successors.
         copy_back(&repository, &self.needed_entries().await?).await?;
+
         let mut purge = self.purge(settings).await?;
         let deleted_before = emptied.deleted;
         for entry in purge.due() {
@@ -124,15 +167,13 @@ impl ChainDecoder {
                 }
             }
         }
+
         for (id, found) in repository.dir().list(Directory::Deleted).await? {
-            if is_old(&found)
-                && repository
-                    .dir()
-                    .trash()
-                    .await?
-                    .iter()
-                    .all(|entry| entry.backup_id() != Some(&id))
-            {
+            if !is_old(&found) {
+                continue;
+            }
+            let entries = repository.dir().trash().await?;
+            if entries.iter().all(|entry| entry.backup_id() != Some(&id)) {
                 repository.dir().remove(&found.location).await?;
             }
         }
@@ -140,18 +181,19 @@ impl ChainDecoder {
     }
 }
 
-/// Returns the directories of this chain's ancestors.
+/// Returns a decoder for each ancestor of this chain, with the expiry that it inherits.
 pub(crate) async fn ancestor_stores(
     repository: &Repository,
 ) -> Result<Vec<ChainDecoder>, BackupError> {
-    let (ancestors, mut expiry) =
-        (crate::replay::lineage::ancestors(repository).await?, Expiry::default());
+    let ancestors = crate::replay::lineage::ancestors(repository).await?;
+    let mut expiry = Expiry::default();
     if !ancestors.is_empty()
         && repository.dir().names(Directory::Inventory).await?.contains(ANCESTORS_EXPIRE)
         && repository.markers().held().await?.is_empty()
     {
         expiry = ChainDecoder::new(repository).expiry().await?;
     }
+
     Ok(Vec::from_iter(ancestors.into_iter().map(|(chain_id, end)| {
         // The records that a restore has discarded expire by their age alone, after all others.
         let sequence =
@@ -162,8 +204,8 @@ pub(crate) async fn ancestor_stores(
     })))
 }
 
-/// Whether a backup is held in this chain or in one of its `ancestors`. Any such hold protects the
-/// directories of all ancestors, because the held backup's ledger begins there.
+/// Returns true if a backup is held in this chain or in one of its `ancestors`. Any such hold
+/// protects the directories of all ancestors, because the held backup's ledger begins there.
 pub(crate) async fn has_any_hold(
     repository: &Repository,
     ancestors: &[ChainDecoder],
@@ -173,37 +215,4 @@ pub(crate) async fn has_any_hold(
         has_hold |= !ancestor.repository.markers().held().await?.is_empty();
     }
     Ok(has_hold)
-}
-
-/// As [`Repository::empty_trash`], and also deletes the expired records that `settings` give up.
-pub async fn empty_trash(
-    repository: &Repository,
-    mut settings: Settings,
-) -> Result<Emptied, BackupError> {
-    let mut emptied = Emptied::default();
-    let is_urgent = repository.dir().is_emptying_now();
-    Box::pin(ChainDecoder::new(repository).empty(settings, usize::MAX, &mut emptied)).await?;
-    let stores = ancestor_stores(repository).await?;
-    if stores.is_empty() {
-        return Ok(emptied);
-    }
-    // A restored cluster may lack permissions in its ancestors' directories.
-    let tolerate = |error: BackupError| {
-        if is_urgent || !error.is_forbidden() {
-            return Err(error);
-        }
-        warn!(%error, "the trash of an earlier chain stays");
-        Ok(())
-    };
-    // The purge of an ancestor sees only the markers of its own directory.
-    settings.has_hold |= match has_any_hold(repository, &stores).await {
-        Ok(has_hold) => has_hold,
-        Err(error) => return tolerate(error).and(Ok(emptied)),
-    };
-    for store in stores {
-        let has_deadline = is_urgent || store.inherited_expiry.sequence > 0;
-        let limit = if has_deadline { usize::MAX } else { ANCESTOR_BATCH };
-        Box::pin(store.empty(settings, limit, &mut emptied)).await.or_else(tolerate)?;
-    }
-    Ok(emptied)
 }

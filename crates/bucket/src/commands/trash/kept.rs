@@ -7,11 +7,11 @@ use cretoai_trash::{Reason, Records};
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct KeptEntry {
-    /// Its path below the prefix.
+    /// The path of the entry below the prefix.
     pub path: String,
     /// The reason why it stays.
     pub reason: Reason,
-    /// Its records, unless it has none or cannot be decoded.
+    /// The records of the entry, unless it has none or cannot be decoded.
     pub records: Option<Records>,
     /// Whether a backup is held, so that `discard` would refuse it.
     pub(crate) has_hold: bool,
@@ -84,11 +84,13 @@ impl KeptEntry {
 
     /// Logs it. An entry that waits for other settings is no fault, and causes no warning.
     pub(crate) fn log(&self) {
-        let (path, why, command) = (&self.path, self.explanation(), self.command());
+        let path = &self.path;
+        let explanation = self.explanation();
+        let command = self.command();
         if self.reason.is_setting() {
-            tracing::debug!(path, "kept an object, because {why}");
+            tracing::debug!(path, "kept an object, because {explanation}");
         } else {
-            tracing::warn!(path, command, "kept an object, because {why}");
+            tracing::warn!(path, command, "kept an object, because {explanation}");
         }
     }
 }

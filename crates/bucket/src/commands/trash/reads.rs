@@ -10,12 +10,7 @@ use bytes::Bytes;
 use cretoai_trash::Reader;
 use std::sync::{Arc, PoisonError};
 
-fn reader(repository: &Repository) -> Arc<Reader> {
-    let mut readers = repository.caches.readers.lock().unwrap_or_else(PoisonError::into_inner);
-    Arc::clone(readers.entry(repository.dir().root.clone()).or_default())
-}
-
-/// As `BlobStore::get`, and lets a watermark advance over the records in the object.
+/// Reads an object, and lets a watermark advance over the records in it.
 pub(crate) async fn get_for_watermark(
     repository: &Repository,
     object: &Object,
@@ -39,7 +34,9 @@ pub(crate) async fn confirm_read(
     if !crate::guard!(WatermarkNeedsRead) {
         return Ok(());
     }
-    let (mut store, records) = (ChainDecoder::new(repository), backup.first()..=backup.sequence);
+
+    let records = backup.first()..=backup.sequence;
+    let mut store = ChainDecoder::new(repository);
     store.suggested_backup = Some(id.to_owned());
     match Box::pin(reader(repository).first_unread(&store, records)).await? {
         Some(sequence) => Err(BackupError::Damaged {
@@ -48,4 +45,10 @@ pub(crate) async fn confirm_read(
         }),
         None => Ok(()),
     }
+}
+
+/// Returns the shared [`Reader`] of this chain's directory.
+fn reader(repository: &Repository) -> Arc<Reader> {
+    let mut readers = repository.caches.readers.lock().unwrap_or_else(PoisonError::into_inner);
+    Arc::clone(readers.entry(repository.dir().root.clone()).or_default())
 }

@@ -24,7 +24,7 @@ pub async fn request_write(
 }
 
 /// Asks to delete any object for good, and then all entries of its chain that are due. Unlike
-/// [`Self::empty_trash`], it takes nothing back first.
+/// [`super::empty_trash`], it takes nothing back first.
 pub async fn request_purge(repository: &Repository, path: &Path) -> Result<(), BackupError> {
     let (store, key) = ChainDecoder::locate(repository, path);
     let mut purge = store.purge(Settings::default()).await?;

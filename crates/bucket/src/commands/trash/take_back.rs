@@ -22,45 +22,6 @@ use jiff::Timestamp;
 use std::collections::{BTreeMap, BTreeSet, btree_map};
 use tracing::warn;
 
-/// Copies entries to their places, manifests last. Returns the paths that it has written.
-pub(crate) async fn copy_back(
-    repository: &Repository,
-    entries: &[Entry],
-) -> Result<Vec<String>, BackupError> {
-    let (mut entries, mut written) = (Vec::from_iter(entries), Vec::new());
-    entries.sort_by_key(|entry| entry.backup_id().is_some());
-    for entry in entries {
-        let (mut store, key) = ChainDecoder::locate(repository, &entry.found.location);
-        store.marks_damage = false;
-        let path = store.repository.dir().path_in(entry.directory, &entry.name);
-        match Box::pin(cretoai_trash::take_back(&store, &key)).await {
-            Ok(true) => {
-                warn!(%path, "took an object back from the trash");
-                repository.indexes().all().clear();
-                written.push(path.into());
-            }
-            Ok(false) | Err(Error::Refused) => {}
-            Err(Error::Store(error)) if is_immutable(&error) => {
-                warn!(%error, "a damaged object cannot be replaced from the trash");
-            }
-            Err(error) => return Err(repository.dir().explain("replacing", &path, error)),
-        }
-    }
-    if !written.is_empty() {
-        repository.blobs().recheck_unreadable().await?;
-    }
-    Ok(written)
-}
-
-async fn needed_in_lineage(repository: &Repository) -> Result<Vec<Entry>, BackupError> {
-    let mut needed = Box::pin(ChainDecoder::new(repository).needed_entries()).await?;
-    let view = if needed.is_empty() { repository.clone() } else { repository.with_trash().await? };
-    for store in ancestor_stores(&view).await? {
-        needed.extend(Box::pin(store.needed_entries()).await?);
-    }
-    Ok(needed)
-}
-
 /// Returns the number of entries that `take_back` would copy.
 ///
 /// # Errors
@@ -80,8 +41,8 @@ pub async fn take_back(repository: &Repository) -> Result<Vec<String>, BackupErr
     Box::pin(copy_back(repository, &needed)).await
 }
 
-/// As `take_back`, and also takes back all else that was removed at or after `since`,
-/// apart from outdated cutoffs.
+/// Takes back all that was removed at or after `since`, apart from outdated cutoffs, and then runs
+/// [`take_back`]. Returns the paths of those objects.
 ///
 /// # Errors
 /// [`BackupError::Bucket`].
@@ -97,6 +58,51 @@ pub async fn take_back_since(
     Ok(written)
 }
 
+/// Copies entries to their original paths, manifests last. Returns the paths that it has written.
+pub(crate) async fn copy_back(
+    repository: &Repository,
+    entries: &[Entry],
+) -> Result<Vec<String>, BackupError> {
+    let mut entries = Vec::from_iter(entries);
+    entries.sort_by_key(|entry| entry.backup_id().is_some());
+
+    let mut written = Vec::new();
+    for entry in entries {
+        let (mut store, key) = ChainDecoder::locate(repository, &entry.found.location);
+        store.marks_damage = false;
+        let path = store.repository.dir().path_in(entry.directory, &entry.name);
+        match Box::pin(cretoai_trash::take_back(&store, &key)).await {
+            Ok(true) => {
+                warn!(%path, "took an object back from the trash");
+                repository.indexes().all().clear();
+                written.push(path.into());
+            }
+            Ok(false) | Err(Error::Refused) => {}
+            Err(Error::Store(error)) if is_immutable(&error) => {
+                warn!(%error, "a damaged object cannot be replaced from the trash");
+            }
+            Err(error) => return Err(repository.dir().explain("replacing", &path, error)),
+        }
+    }
+
+    if !written.is_empty() {
+        repository.blobs().recheck_unreadable().await?;
+    }
+    Ok(written)
+}
+
+/// Returns the entries that this chain and its ancestors need back.
+async fn needed_in_lineage(repository: &Repository) -> Result<Vec<Entry>, BackupError> {
+    let mut needed = Box::pin(ChainDecoder::new(repository).needed_entries()).await?;
+    let view = if needed.is_empty() { repository.clone() } else { repository.with_trash().await? };
+    for store in ancestor_stores(&view).await? {
+        needed.extend(Box::pin(store.needed_entries()).await?);
+    }
+    Ok(needed)
+}
+
+/// Takes back what one chain's directory has removed since `since`. A backup that returns loses the
+/// marker of its deletion.
 async fn take_back_own(
     repository: &Repository,
     since: Timestamp,
@@ -106,6 +112,7 @@ async fn take_back_own(
         entry.found.last_modified.timestamp() >= since.as_second()
             && entry.directory != Directory::Cutoffs
     });
+
     for (id, found) in repository.dir().list(Directory::Deleted).await? {
         if entries.iter().any(|entry| entry.backup_id() == Some(&id)) {
             repository.dir().remove(&found.location).await?;
@@ -117,16 +124,20 @@ async fn take_back_own(
 impl ChainDecoder {
     /// Returns the entries whose originals the directory needs, and lacks or has damaged.
     pub(crate) async fn needed_entries(&self) -> Result<Vec<Entry>, BackupError> {
-        let (live, entries) = (&self.repository, self.repository.dir().trash().await?);
+        let live = &self.repository;
+        let entries = live.dir().trash().await?;
         if entries.is_empty() {
             return Ok(entries);
         }
+
         let backups = live.removed_backups().needed(&entries).await?;
         let view = live.with_entries(&entries, backups.clone());
-        let (mut named, mut pages, mut ranges) = (BTreeSet::new(), BTreeMap::new(), Vec::new());
+        let mut named = BTreeSet::new();
+        let mut pages = BTreeMap::new();
+        let mut ranges = Vec::new();
         // An ancestor's manifests go on naming the objects that have expired.
         let given_up = self.inherited_expiry.sequence;
-        let look = |manifest: ManifestView, is_verified: bool| {
+        let note_names = |manifest: ManifestView, is_verified: bool| {
             let segments = manifest.segments().filter(|segment| segment.last > given_up);
             named.extend(segments.map(|segment| segment.object.name()));
             named.extend(manifest.certificates().iter().map(Object::name));
@@ -135,7 +146,8 @@ impl ChainDecoder {
             );
             ranges.extend(is_verified.then(|| manifest.first()..=manifest.sequence));
         };
-        view.backups().visit(Paging::Lazy, look).await?;
+        view.backups().visit(Paging::Lazy, note_names).await?;
+
         let listing = live.objects().checked_listing().await?;
         for (page, key) in pages.into_values() {
             named.insert(page.hash.to_string());
@@ -143,17 +155,23 @@ impl ChainDecoder {
                 match view.pages().get(page).await {
                     Err(error) if error.is_unreadable() => {}
                     segments => named.extend(
-                        segments?.iter().filter(|it| it.last > given_up).map(|it| it.object.name()),
+                        segments?
+                            .iter()
+                            .filter(|segment| segment.last > given_up)
+                            .map(|segment| segment.object.name()),
                     ),
                 }
             }
         }
-        let (expired, mut listed) = (self.expiry().await?.sequence.max(given_up), BTreeMap::new());
+
+        let expired = self.expiry().await?.sequence.max(given_up);
         ranges.push(0..=expired);
+        let mut listed = BTreeMap::new();
         let mut needed = Vec::new();
         for entry in entries {
-            let (directory, name) = (entry.directory, entry.name.trim_start_matches(COPY));
-            let is_wanted = match directory {
+            let directory = entry.directory;
+            let name = entry.name.trim_start_matches(COPY);
+            let is_needed = match directory {
                 Directory::Objects | Directory::Pages => named.contains(name),
                 Directory::Continuous => IncrementName::parse(name, 0)
                     .is_some_and(|name| !covers(ranges.clone(), &(name.first..=name.last))),
@@ -162,9 +180,10 @@ impl ChainDecoder {
                 Directory::Cutoffs => self.is_newest_cutoff(&entry, expired).await?,
                 _ => entry.backup_id().is_some_and(|id| backups.contains(id)),
             };
-            if !is_wanted {
+            if !is_needed {
                 continue;
             }
+
             let size = match Object::parse_name(name).filter(|_| directory == Directory::Objects) {
                 Some(object) if listing.unrecorded(&object).is_none() => None,
                 Some(object) => listing.current(&object).await?.map(|found| found.size),
@@ -185,19 +204,22 @@ impl ChainDecoder {
         Ok(needed)
     }
 
-    /// Whether an entry is a cutoff that is neither withdrawn nor replaced by a later one.
+    /// Returns true if an entry is a cutoff that is neither withdrawn nor replaced by a later one.
     async fn is_newest_cutoff(&self, entry: &Entry, expired: u64) -> Result<bool, BackupError> {
-        let (repository, name) = (&self.repository, entry.name.trim_start_matches(COPY));
+        let repository = &self.repository;
+        let name = entry.name.trim_start_matches(COPY);
         let Some((_, object)) = parse_revision(name).filter(|(sequence, _)| *sequence > expired)
         else {
             return Ok(false);
         };
+
         let cutoff: Option<cretoai_control::archiver::Cutoff> =
             match repository.blobs().get_at(entry.found.location.clone(), &object).await {
                 Err(error) if error.is_outage() => return Err(error),
                 read => read.ok().and_then(|content| serde_json::from_slice(&content).ok()),
             };
         let Some(cutoff) = cutoff else { return Ok(false) };
+
         let current = repository.cutoffs().newest(&cutoff.cluster).await?;
         Ok(current.is_none_or(|current| current.sequence < cutoff.sequence)
             && !repository.cutoffs().is_withdrawn(&cutoff).await?)

@@ -9,7 +9,7 @@ use jiff::Timestamp;
 /// [`crate::commands::verify::verify`] does both.
 ///
 /// # Errors
-/// Those of `Backups::manifest`.
+/// The bucket failed, or the manifest is missing or cannot be read.
 pub async fn mark_verified(repository: &Repository, id: &str) -> Result<(), BackupError> {
     mark_reread(repository, id, repository.now()).await
 }
@@ -20,13 +20,12 @@ pub(crate) async fn mark_reread(
     id: &str,
     cursor: Timestamp,
 ) -> Result<(), BackupError> {
-    Box::pin(
-        Replicator::new(repository).replicate_backup(id, &repository.backups().view(id).await?),
-    )
-    .await?;
+    let manifest = repository.backups().view(id).await?;
+    Box::pin(Replicator::new(repository).replicate_backup(id, &manifest)).await?;
+
     let content = format!("{cursor}{}", repository.markers().destination_annotation());
-    match repository.dir().write_raw(&repository.markers().verified_path(id), content.into()).await
-    {
+    let marker = repository.markers().verified_path(id);
+    match repository.dir().write_raw(&marker, content.into()).await {
         // The marker of an earlier verification stays.
         Err(error) if is_immutable(&error) => Ok(()),
         written => written,

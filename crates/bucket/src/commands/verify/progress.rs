@@ -24,12 +24,12 @@ use tokio::time::Instant;
 use tracing::warn;
 
 const SAVE_INTERVAL: Duration = Duration::from_secs(30);
-/// The time since it was saved for which progress counts.
+/// Saved progress counts for this long.
 const MAX_AGE: SignedDuration = SignedDuration::from_hours(3 * 24);
 /// The most documents that are read. They pile up in a bucket that refuses deletes.
 const MAX_READ: usize = 4;
 
-/// The objects `from..until` of a backup were replayed.
+/// The stored progress: the objects `from..until` of a backup were replayed.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Replayed {
@@ -50,54 +50,14 @@ pub(crate) struct Resumed {
     pub(super) started_at: Timestamp,
 }
 
-/// Yields the number of objects that each part stands for.
-fn counts(manifest: &ManifestView) -> impl Iterator<Item = usize> {
-    manifest.parts.iter().map(|it| it.page().map_or(1, |page| page.segments))
-}
-
-fn objects_before(manifest: &ManifestView, index: usize) -> usize {
-    counts(manifest).take(index).sum()
-}
-
-/// Returns the index of the segment with the object that has so many before it.
-fn index_of(manifest: &ManifestView, objects: usize) -> usize {
-    let left = counts(manifest).scan(objects, |left, count| {
-        *left = left.checked_sub(count)?;
-        Some(())
-    });
-    left.count()
-}
-
-/// Returns the digest of these objects of a backup, if it has them.
-async fn digest(
-    repository: &Repository,
-    manifest: &ManifestView,
-    objects: Range<usize>,
-) -> Result<Option<String>, BackupError> {
-    let index = index_of(manifest, objects.start);
-    let skipped = objects.start - objects_before(manifest, index);
-    let (end, mut segments) = (skipped + objects.len(), Vec::new());
-    for part in &manifest.parts[index..] {
-        match *part {
-            _ if segments.len() >= end => break,
-            Part::Page(page, _) => {
-                segments.extend_from_slice(&Box::pin(repository.pages().get(page)).await?)
-            }
-            _ => segments.extend(part.segment()),
-        }
-    }
-    let previous = skipped.checked_sub(1).and_then(|previous| segments.get(previous));
-    let before = previous.map(Segment::end).or(manifest.before(index));
-    let encoded =
-        segments.get(skipped..end).and_then(|own| serde_json::to_vec(&(before, own)).ok());
-    Ok(encoded.map(|encoded| Hash::of_bytes(&encoded).to_string()))
-}
-
-async fn documents(repository: &Repository) -> Result<Vec<(String, Object)>, BackupError> {
-    if repository.keys().current_id().is_none() {
-        return Ok(Vec::new());
-    }
-    repository.documents().list(Directory::Verifying).await
+/// The progress of a running replay. Failures to save or remove it only cost time, and are logged.
+pub(super) struct Progress<'a> {
+    repository: &'a Repository,
+    from: usize,
+    started_at: Timestamp,
+    saved_at: Instant,
+    /// Whether the bucket may have a document of this replay.
+    is_stored: bool,
 }
 
 /// Returns the longest interrupted replay that has passed the segment `index` of this backup. It
@@ -109,6 +69,7 @@ pub(crate) async fn load(
 ) -> Result<Option<Resumed>, BackupError> {
     let mut names = documents(repository).await?;
     names.retain(|(_, object)| object.key == repository.keys().current_id());
+
     for (name, object) in names.iter().take(MAX_READ) {
         if let Some(replayed) =
             repository.documents().get::<Replayed>(Directory::Verifying, name, object).await?
@@ -123,16 +84,6 @@ pub(crate) async fn load(
         }
     }
     Ok(None)
-}
-
-/// The progress of a running replay. Failures to save or remove it only cost time, and are logged.
-pub(super) struct Progress<'a> {
-    repository: &'a Repository,
-    from: usize,
-    started_at: Timestamp,
-    saved_at: Instant,
-    /// Whether the bucket may have a document of this replay.
-    is_stored: bool,
 }
 
 impl<'a> Progress<'a> {
@@ -159,6 +110,7 @@ impl<'a> Progress<'a> {
         if !is_due || repository.keys().current_id().is_none() {
             return;
         }
+
         let until = objects_before(manifest, until);
         let saved = async {
             let Some(digest) = digest(repository, manifest, from..until).await? else {
@@ -175,7 +127,9 @@ impl<'a> Progress<'a> {
         if let Err(error) = saved.await {
             warn!(%error, "a restart would repeat a part of this verification");
         }
-        (self.saved_at, self.is_stored) = (Instant::now(), true);
+
+        self.saved_at = Instant::now();
+        self.is_stored = true;
     }
 
     /// Removes the progress of a replay that has a result.
@@ -192,4 +146,57 @@ impl<'a> Progress<'a> {
             warn!(%error, "the progress of a verification was not removed");
         }
     }
+}
+
+/// Yields the number of objects that each part stands for.
+fn counts(manifest: &ManifestView) -> impl Iterator<Item = usize> {
+    manifest.parts.iter().map(|part| part.page().map_or(1, |page| page.segments))
+}
+
+fn objects_before(manifest: &ManifestView, index: usize) -> usize {
+    counts(manifest).take(index).sum()
+}
+
+/// Returns the index of the part that holds the object at the position `objects`.
+fn index_of(manifest: &ManifestView, objects: usize) -> usize {
+    let left = counts(manifest).scan(objects, |left, count| {
+        *left = left.checked_sub(count)?;
+        Some(())
+    });
+    left.count()
+}
+
+/// Returns the digest of these objects of a backup, if it has them.
+async fn digest(
+    repository: &Repository,
+    manifest: &ManifestView,
+    objects: Range<usize>,
+) -> Result<Option<String>, BackupError> {
+    let index = index_of(manifest, objects.start);
+    let skipped = objects.start - objects_before(manifest, index);
+    let end = skipped + objects.len();
+    let mut segments = Vec::new();
+    for part in &manifest.parts[index..] {
+        match *part {
+            _ if segments.len() >= end => break,
+            Part::Page(page, _) => {
+                segments.extend_from_slice(&Box::pin(repository.pages().get(page)).await?)
+            }
+            _ => segments.extend(part.segment()),
+        }
+    }
+
+    let previous = skipped.checked_sub(1).and_then(|previous| segments.get(previous));
+    let before = previous.map(Segment::end).or(manifest.before(index));
+    let encoded =
+        segments.get(skipped..end).and_then(|own| serde_json::to_vec(&(before, own)).ok());
+    Ok(encoded.map(|encoded| Hash::of_bytes(&encoded).to_string()))
+}
+
+/// Lists the saved progress. Without a backup key nothing authenticates it, so none counts.
+async fn documents(repository: &Repository) -> Result<Vec<(String, Object)>, BackupError> {
+    if repository.keys().current_id().is_none() {
+        return Ok(Vec::new());
+    }
+    repository.documents().list(Directory::Verifying).await
 }

@@ -15,14 +15,6 @@ use crate::{
 };
 use std::collections::BTreeMap;
 
-/// Returns the manifest of a backup, unless it cannot be read.
-async fn manifest(directory: &Repository, id: &str) -> Result<Option<ManifestView>, BackupError> {
-    match directory.backups().view_with(id, Paging::Lazy).await {
-        Err(error) if error.is_unreadable() => Ok(None),
-        manifest => manifest.map(Some),
-    }
-}
-
 impl Survey<'_> {
     /// Adds the backups that start before the ledger, and the objects that no backup names.
     pub(super) async fn add_backups(
@@ -30,21 +22,24 @@ impl Survey<'_> {
         directory: &ChainContents,
         inventory: &Inventory,
     ) -> Result<(), BackupError> {
-        let (repository, cluster) = (&directory.repository, owner(&inventory.head.cluster));
+        let repository = &directory.repository;
+        let cluster = owner(&inventory.head.cluster);
         let (unnamed, backups) = unnamed_objects(repository).await?;
-        let (held, superseded) =
-            (repository.markers().held().await?, repository.backups().hidden().await?);
+        let held = repository.markers().held().await?;
+        let superseded = repository.backups().hidden().await?;
+
         // The hold of another backup keeps none that pruning has tried to remove.
         let unpruned = if directory.has_retention_policy {
             Keeper::RetentionPolicy
         } else {
             Keeper::NotRemoved
         };
-        let (cutoff, cutoff_ms) = (self.cutoff, self.cutoff_ms);
+        let cutoff = self.cutoff;
+        let cutoff_ms = self.cutoff_ms;
         let keeper_of = |id: &String, summary: &Summary| {
-            let made_ms = summary.made_at.as_millisecond().unsigned_abs();
+            let created_ms = summary.made_at.as_millisecond().unsigned_abs();
             let is_too_young = summary.sequence < cutoff
-                && !has_backup_expired(summary.sequence, made_ms, cutoff, cutoff_ms);
+                && !has_backup_expired(summary.sequence, created_ms, cutoff, cutoff_ms);
             let keeper = match () {
                 () if held.contains(id) => Keeper::Hold,
                 () if owner(&summary.cluster) != cluster => Keeper::OtherCluster,
@@ -54,12 +49,12 @@ impl Survey<'_> {
             let is_ours = keeper != Keeper::OtherCluster || repository.keys().decrypts(summary.key);
             (is_ours && summary.first < inventory.first()).then_some(keeper)
         };
+
         let mut oldest = BTreeMap::new();
         for Listed { id, manifest, .. } in &backups {
             let Ok(summary) = manifest else { continue };
-            let (Some(keeper), own) = (keeper_of(id, summary), (summary.first, id)) else {
-                continue;
-            };
+            let Some(keeper) = keeper_of(id, summary) else { continue };
+            let own = (summary.first, id);
             oldest.entry(keeper).and_modify(|other| *other = own.min(*other)).or_insert(own);
         }
         for (keeper, (_, id)) in oldest {
@@ -67,6 +62,7 @@ impl Survey<'_> {
                 self.add_backup(repository, id, &manifest, keeper).await?;
             }
         }
+
         // There may be thousands, so the search ends with the first one that pruning should have
         // removed, or that has no expired records. The archiver prunes no scheduled backup.
         for id in &superseded {
@@ -82,6 +78,7 @@ impl Survey<'_> {
                 break;
             }
         }
+
         // Superseded backups name the objects that would seem to have no name.
         if superseded.is_empty() && !unnamed.is_empty() {
             let listing = repository.objects().listing().await?;
@@ -94,6 +91,7 @@ impl Survey<'_> {
         Ok(())
     }
 
+    /// Adds the first record of a backup. If its time cannot be read, that of the backup counts.
     async fn add_backup(
         &mut self,
         directory: &Repository,
@@ -106,9 +104,22 @@ impl Survey<'_> {
             first => first?,
         };
         let Some(first) = first else { return Ok(()) };
+
         let times = self.times_of(directory, &first.object).await?;
-        let made_ms = manifest.made_at.as_millisecond().unsigned_abs();
-        self.add(times.map_or(made_ms, |it| *it.start()), keeper, &directory.manifests().path(id));
+        let created_ms = manifest.made_at.as_millisecond().unsigned_abs();
+        self.add(
+            times.map_or(created_ms, |times| *times.start()),
+            keeper,
+            &directory.manifests().path(id),
+        );
         Ok(())
+    }
+}
+
+/// Returns the manifest of a backup, unless it cannot be read.
+async fn manifest(directory: &Repository, id: &str) -> Result<Option<ManifestView>, BackupError> {
+    match directory.backups().view_with(id, Paging::Lazy).await {
+        Err(error) if error.is_unreadable() => Ok(None),
+        manifest => manifest.map(Some),
     }
 }

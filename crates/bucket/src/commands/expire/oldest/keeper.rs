@@ -27,7 +27,7 @@ pub enum Keeper {
     RetentionPolicy,
     /// Its entry in the trash cannot be read. The trash keeps such an entry, and names it.
     UnreadableEntry,
-    /// Its object cannot be read, so it can neither be judged nor moved to the trash.
+    /// Its object cannot be read, so it can neither be checked nor moved to the trash.
     UnreadableObject,
     /// No rule keeps it, but the cutoff has not passed it.
     NotExpired,
@@ -36,7 +36,8 @@ pub enum Keeper {
 }
 
 impl Keeper {
-    /// Whether no rule explains the record, so that the next steps of the archiver must remove it.
+    /// Returns true if no rule explains the record, so that the next steps of the archiver must
+    /// remove it.
     #[must_use]
     pub const fn is_unexplained(self) -> bool {
         matches!(self, Self::NotExpired | Self::NotRemoved)
@@ -45,16 +46,16 @@ impl Keeper {
     /// Returns a code for scripts.
     #[must_use]
     pub const fn code(self) -> &'static str {
-        self.words().0
+        self.code_and_explanation().0
     }
 
     /// Returns the reason and any way out, as a clause that follows "because".
     #[must_use]
     pub const fn explanation(self) -> &'static str {
-        self.words().1
+        self.code_and_explanation().1
     }
 
-    const fn words(self) -> (&'static str, &'static str) {
+    const fn code_and_explanation(self) -> (&'static str, &'static str) {
         match self {
             Self::Age => ("age", "they are within the age"),
             Self::Hold => ("hold", "a backup is held"),

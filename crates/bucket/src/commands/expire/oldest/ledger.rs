@@ -15,11 +15,6 @@ use object_store::path::Path;
 
 const DAY_MS: u64 = 86_400_000;
 
-/// A merge may be late, so an ordinary object can span somewhat more than its limit.
-const fn is_long(times: &Times) -> bool {
-    times.end().saturating_sub(*times.start()) >= 2 * MAX_OBJECT_SPAN_MS
-}
-
 impl Survey<'_> {
     /// Adds the first record of the newest backup, and that of the older records before it.
     pub(super) async fn add_ledger(
@@ -30,14 +25,18 @@ impl Survey<'_> {
         let start = inventory.spans.partition_point(|span| span.last < inventory.head.first());
         let (older, newest) = inventory.spans.split_at(start);
         // Older records expire by themselves only together with those of ancestors.
-        let older_blocker = directories.get(1).map_or(Some(Keeper::Backup), |it| it.blocker);
+        let older_blocker =
+            directories.get(1).map_or(Some(Keeper::Backup), |ancestor| ancestor.blocker);
+
         for (spans, blocker) in [(older, older_blocker), (newest, directories[0].blocker)] {
             let mut first_two = self.first_two(spans).await?.into_iter();
             let Some((path, first)) = first_two.next() else { continue };
             let keeper = match blocker {
                 _ if *first.start() >= self.overdue_ms => Keeper::Age,
                 Some(blocker) => blocker,
-                None => self.rule(inventory, &first, first_two.next().map(|it| it.1)).await?,
+                None => {
+                    self.rule(inventory, &first, first_two.next().map(|(_, times)| times)).await?
+                }
             };
             self.add(*first.start(), keeper, &path);
         }
@@ -62,6 +61,7 @@ impl Survey<'_> {
         Ok(found)
     }
 
+    /// Returns the path of a span's object and the times of its records, if it can be read.
     async fn times_in(&mut self, span: &Span) -> Result<Option<(Path, Times)>, BackupError> {
         let Some(path) = span.path() else { return Ok(None) };
         let times = self.times(path.clone(), async { span.download().await.map(Some) }).await?;
@@ -75,14 +75,17 @@ impl Survey<'_> {
         first: &Times,
         second: Option<Times>,
     ) -> Result<Keeper, BackupError> {
-        let (repository, head) = (self.repository, &inventory.head);
+        let repository = self.repository;
+        let head = &inventory.head;
         let backups = repository.backups().list_with(Paging::Lazy).await?;
         let mut summaries = backups.iter().flat_map(|backup| &backup.manifest);
-        if summaries.any(|it| {
-            owner(&it.cluster) != owner(&head.cluster) && repository.keys().decrypts(it.key)
+        if summaries.any(|summary| {
+            owner(&summary.cluster) != owner(&head.cluster)
+                && repository.keys().decrypts(summary.key)
         }) {
             return Ok(Keeper::OtherCluster);
         }
+
         let last = match repository.pages().segment_at(head, head.sequence).await? {
             Some(segment) => self.times_of(repository, &segment.object).await?,
             None => None,
@@ -92,6 +95,7 @@ impl Survey<'_> {
         let are_both_old_at = |time_ms: u64| {
             second.as_ref().is_some_and(|second| second.end().saturating_add(age_ms) < time_ms)
         };
+
         Ok(if are_both_old_at(chain_ms) {
             Keeper::NotExpired
         } else if are_both_old_at(self.now_ms) || chain_ms.saturating_add(age_ms) < self.now_ms {
@@ -102,4 +106,10 @@ impl Survey<'_> {
             Keeper::LastOldObject
         })
     }
+}
+
+/// Returns true if an object spans unusually much time. A merge may be late, so an ordinary object
+/// can span somewhat more than its limit.
+const fn is_long(times: &Times) -> bool {
+    times.end().saturating_sub(*times.start()) >= 2 * MAX_OBJECT_SPAN_MS
 }

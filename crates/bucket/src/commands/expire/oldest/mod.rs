@@ -46,7 +46,8 @@ type Times = RangeInclusive<u64>;
 /// The oldest record that one cause keeps.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Kept {
-    /// Its time. If its object cannot be read, this is the time at which that was written.
+    /// The time of the record. If its object cannot be read, this is the time of that object's
+    /// write.
     pub time: Timestamp,
     /// The cause. It is [`Keeper::Age`] unless the record is overdue.
     pub keeper: Keeper,
@@ -79,12 +80,7 @@ impl ChainContents {
     }
 }
 
-/// Parses the name of an increment, unless that needs a key which the key ring lacks.
-fn readable_increment(directory: &Repository, name: &str) -> Option<IncrementName> {
-    IncrementName::parse(name, 0).filter(|name| directory.keys().decrypts(name.object.key))
-}
-
-/// One look at a bucket.
+/// The state of one scan of a bucket.
 struct Survey<'a> {
     repository: &'a Repository,
     settings: ExpirySettings,
@@ -95,8 +91,11 @@ struct Survey<'a> {
     cutoff: u64,
     /// The time before which those records lie, in Unix milliseconds.
     cutoff_ms: u64,
+    /// The times of the objects that this scan or an earlier one has read.
     known: BTreeMap<Path, Option<Times>>,
+    /// The objects whose times this scan has used. Only these stay cached.
     needed: BTreeSet<Path>,
+    /// The time and the path of the oldest record that each cause keeps.
     found: BTreeMap<Keeper, (u64, String)>,
 }
 
@@ -121,6 +120,7 @@ impl OldestWatch {
         };
         let delay_ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
         let cutoff = repository.cutoffs().newest(&inventory.head.cluster).await?;
+
         let mut survey = Survey {
             repository,
             settings,
@@ -135,9 +135,11 @@ impl OldestWatch {
             found: BTreeMap::new(),
         };
         let result = Box::pin(survey.run(&inventory, trash)).await;
+
         let Survey { mut known, needed, found, .. } = survey;
         known.retain(|path, _| result.is_err() || needed.contains(path));
         self.times = known;
+
         let describe = |(keeper, (time_ms, path))| Kept { time: timestamp(time_ms), keeper, path };
         let mut kept = Vec::from_iter(found.into_iter().map(describe));
         kept.sort_by_key(|kept| kept.time);
@@ -169,6 +171,7 @@ impl Survey<'_> {
         let own = repository.clone();
         let mut directories =
             vec![ChainContents { repository: own, end: None, blocker: hold, has_retention_policy }];
+
         let geneses = inventory.lineage.0.iter().map(|chain| &chain.genesis.genesis);
         let origins = Vec::from_iter(geneses.filter_map(|genesis| genesis.origin.as_ref()));
         let mut do_expire = self.settings.expires_ancestors;
@@ -180,6 +183,7 @@ impl Survey<'_> {
                 checked => checked.and(Ok(true))?,
             };
         }
+
         let mut blocker = if do_expire { hold } else { Some(Keeper::Ancestor) };
         if self.settings.expires_ancestors && !do_expire {
             // A hold of any ancestor keeps the records of all.
@@ -191,6 +195,7 @@ impl Survey<'_> {
                 }
             }
         }
+
         directories.extend(origins.into_iter().map(|origin| ChainContents {
             repository: repository.of_chain(origin.chain_id),
             end: Some(origin.sequence().0),
@@ -200,6 +205,7 @@ impl Survey<'_> {
         Ok(directories)
     }
 
+    /// Adds the records of one chain's directory that the ledger does not use.
     async fn add_directory(
         &mut self,
         directory: &ChainContents,
@@ -220,6 +226,7 @@ impl Survey<'_> {
         Ok(())
     }
 
+    /// Notes a record, if it is the oldest one of its cause. The age keeps any that is not overdue.
     fn add(&mut self, time_ms: u64, keeper: Keeper, path: &Path) {
         let keeper = if time_ms < self.overdue_ms { keeper } else { Keeper::Age };
         if self.found.get(&keeper).is_none_or(|(oldest_ms, _)| time_ms < *oldest_ms) {
@@ -239,6 +246,7 @@ impl Survey<'_> {
         if let Some(times) = self.known.get(&path) {
             return Ok(times.clone());
         }
+
         let times = match Box::pin(read).await {
             Err(error) if error.is_unreadable() || matches!(error, BackupError::Key { .. }) => {
                 return Ok(None);
@@ -249,6 +257,7 @@ impl Survey<'_> {
         Ok(times)
     }
 
+    /// Returns the times of the records in an object of `directory`.
     async fn times_of(
         &mut self,
         directory: &Repository,
@@ -263,7 +272,8 @@ impl Survey<'_> {
 
     /// Adds the oldest object of an ancestor. Its manifests also name those that have expired.
     async fn add_ancestor(&mut self, directory: &ChainContents) -> Result<(), BackupError> {
-        let (repository, end) = (&directory.repository, directory.end.unwrap_or_default());
+        let repository = &directory.repository;
+        let end = directory.end.unwrap_or_default();
         let keeper_of = |last| match directory.blocker {
             Some(blocker) => blocker,
             // The records that a restore has discarded go after all others.
@@ -272,25 +282,31 @@ impl Survey<'_> {
             // It belongs to the ledger, or repeats records of it.
             None => Keeper::LastOldObject,
         };
-        let (listing, mut oldest) = (repository.objects().listing().await?, BTreeMap::new());
-        let look = |manifest: ManifestView, _| {
-            let segments =
-                manifest.segments().filter(|it| repository.keys().decrypts(it.object.key));
-            let listed = segments.filter_map(|it| {
-                let found =
-                    Candidate::of_object(repository, &listing, &it.object, keeper_of(it.last))?;
-                Some(((it.last, it.object.hash), found))
+
+        let listing = repository.objects().listing().await?;
+        let mut oldest = BTreeMap::new();
+        let note_oldest = |manifest: ManifestView, _| {
+            let segments = manifest
+                .segments()
+                .filter(|segment| repository.keys().decrypts(segment.object.key));
+            let listed = segments.filter_map(|segment| {
+                let keeper = keeper_of(segment.last);
+                let candidate =
+                    Candidate::of_object(repository, &listing, &segment.object, keeper)?;
+                Some(((segment.last, segment.object.hash), candidate))
             });
             oldest.extend(listed.take(ANCESTOR_CANDIDATES));
         };
         // A replica may have the manifests of many years, of which the oldest is enough.
-        repository.with_superseded().narrowed().backups().visit_eagerly(look).await?;
+        repository.with_superseded().narrowed().backups().visit_eagerly(note_oldest).await?;
+
         let oldest = oldest.into_iter().map(|((last, _), candidate)| (last, candidate));
         self.add_first(repository, oldest.take(ANCESTOR_CANDIDATES).collect()).await
     }
 
     async fn add_increments(&mut self, directory: &ChainContents) -> Result<(), BackupError> {
-        let (repository, mut increments) = (&directory.repository, Vec::new());
+        let repository = &directory.repository;
+        let mut increments = Vec::new();
         for (name, found) in repository.dir().list(Directory::Continuous).await? {
             let Some(name) = readable_increment(repository, &name) else { continue };
             let keeper = self.keeper_outside_backups(directory, name.last);
@@ -321,12 +337,14 @@ impl Survey<'_> {
         }
     }
 
+    /// Adds the entries of the trash. `watch` has read those of objects already.
     async fn add_trash(
         &mut self,
         directory: &ChainContents,
         watch: &TrashWatch,
     ) -> Result<(), BackupError> {
-        let (repository, mut increments) = (&directory.repository, BTreeMap::<_, Vec<_>>::new());
+        let repository = &directory.repository;
+        let mut increments = BTreeMap::<_, Vec<_>>::new();
         for entry in repository.dir().trash().await? {
             let path = entry.found.location;
             let written_ms = entry.found.last_modified.timestamp_millis().max(0).unsigned_abs();
@@ -334,6 +352,7 @@ impl Survey<'_> {
             let is_due = repository.dir().is_emptying_now()
                 || u128::from(self.now_ms.saturating_sub(written_ms)) >= delay.as_millis();
             let keeper = if is_due { directory.keeper_of_expired() } else { Keeper::Trash };
+
             match (entry.directory, watch.held_by(&path)) {
                 (_, Some(Held::Records(_, times))) => {
                     let objection = self.settings.objection(*times.end(), false, self.now_ms);
@@ -356,9 +375,15 @@ impl Survey<'_> {
                 _ => {}
             }
         }
+
         for increments in increments.into_values() {
             self.add_first(repository, increments).await?;
         }
         Ok(())
     }
+}
+
+/// Parses the name of an increment, unless that needs a key which the key ring lacks.
+fn readable_increment(directory: &Repository, name: &str) -> Option<IncrementName> {
+    IncrementName::parse(name, 0).filter(|name| directory.keys().decrypts(name.object.key))
 }

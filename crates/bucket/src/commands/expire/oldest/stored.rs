@@ -1,7 +1,7 @@
 //! Adds single stored objects to a survey, and tells those that cannot be read from the others.
 //!
-//! Nothing deletes an object that it cannot read, so that is a rule which keeps records. The time of
-//! an object may be known from before its damage. So the oldest one that seems to stay without a
+//! Nothing deletes an object that it cannot read, so that is a rule which keeps records. The time
+//! of an object may be known from before its damage. So the oldest one that seems to stay without a
 //! cause is read again in each survey.
 
 use super::{Keeper, Survey};
@@ -24,6 +24,7 @@ pub(super) struct Candidate {
 }
 
 impl Candidate {
+    /// Returns the candidate for an entry of a listing.
     pub(super) fn listed(found: ObjectMeta, keeper: Keeper) -> Self {
         let written_ms = found.last_modified.timestamp_millis().max(0).unsigned_abs();
         Self { path: found.location, written_ms, keeper }
@@ -57,6 +58,7 @@ impl Survey<'_> {
             Some(None) => return Ok(false),
             None => {}
         }
+
         let times = match Box::pin(read_held(directory, path)).await? {
             Held::Records(_, times) => Some(times),
             Held::Nothing => None,
@@ -65,12 +67,17 @@ impl Survey<'_> {
                 return Ok(false);
             }
         };
+
         let start_ms = times.as_ref().map(|times| *times.start());
         self.known.insert(path.clone(), times);
-        Ok(start_ms.inspect(|time_ms| self.add(*time_ms, *keeper, path)).is_some())
+        if let Some(time_ms) = start_ms {
+            self.add(time_ms, *keeper, path);
+        }
+        Ok(start_ms.is_some())
     }
 
-    /// As [`Self::add_stored`], for an object whose first record is known to be of `time_ms`.
+    /// Adds an object whose first record is known to be of `time_ms`, and returns whether it was
+    /// added as readable. It is read again only if it would be the oldest one that no rule keeps.
     pub(super) async fn add_known(
         &mut self,
         directory: &Repository,
@@ -106,8 +113,8 @@ impl Survey<'_> {
         self.add(time_ms, keeper, path);
     }
 
-    /// Adds the oldest of some objects, each of which comes with a sequence of its records. One that
-    /// cannot be read must not hide a later one that stays without a cause.
+    /// Adds the oldest of some objects, each of which comes with a sequence of its records. One
+    /// that cannot be read must not hide a later one that stays without a cause.
     pub(super) async fn add_first(
         &mut self,
         directory: &Repository,
