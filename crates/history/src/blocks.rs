@@ -26,15 +26,17 @@ use std::{
 use tokio::{runtime::Handle, task::JoinHandle};
 use tracing::warn;
 
-/// The blocks that a page has announced are fetched in batches, whose size doubles between these.
+/// The blocks that a result page has announced are fetched in batches. Their size starts at this,
+/// and doubles up to [`MAX_BATCH_BYTES`].
 const FIRST_BATCH_BYTES: u64 = 512 << 10;
 const MAX_BATCH_BYTES: u64 = 4 << 20;
 
 /// Blocks by their numbers in a table. Each has matched its hash.
-type Checked = BTreeMap<usize, Bytes>;
+type CheckedBlocks = BTreeMap<usize, Bytes>;
 
-/// Whether a span's object is stored in a raw frame. The manifest is not authenticated, but a false
-/// claim only yields blocks that fail their hashes.
+/// Returns true if a span's object can be read by ranges, which needs a raw frame and a table of
+/// blocks. The manifest is not authenticated, but a false claim only yields blocks that fail their
+/// hashes.
 pub(crate) fn is_ranged(span: &Span) -> bool {
     let is_raw = span
         .object()
@@ -42,7 +44,7 @@ pub(crate) fn is_ranged(span: &Span) -> bool {
     is_raw && span.fault.is_none() && BlockTable::is_kept_for(span)
 }
 
-/// What it takes to fetch the blocks of one object.
+/// Fetches and checks the blocks of one object.
 struct Source {
     span: Span,
     table: BlockTable,
@@ -54,29 +56,36 @@ impl Source {
     fn stored_range(&self, number: usize) -> Option<Range<u64>> {
         let mut pieces = raw_ranges(self.table.entry(number).bytes.clone());
         let first = pieces.next()?;
-        Some(
-            first.start - first.start % CIPHER_BLOCK
-                ..pieces.last().map_or(first.end, |last| last.end),
-        )
+        let start = first.start - first.start % CIPHER_BLOCK;
+        let end = pieces.last().map_or(first.end, |last| last.end);
+        Some(start..end)
     }
 
-    async fn fetch(&self, numbers: Vec<usize>) -> Option<Checked> {
+    /// Fetches and decrypts these blocks. Returns `None` if a request fails or a hash differs.
+    async fn fetch(&self, numbers: Vec<usize>) -> Option<CheckedBlocks> {
         if numbers.is_empty() {
-            return Some(Checked::new());
+            return Some(CheckedBlocks::new());
         }
-        let (span, object) = (&self.span, self.span.object()?);
-        let (key, path) = (span.source.keys().key_of(&object).ok()??, span.path()?);
+
+        let span = &self.span;
+        let object = self.span.object()?;
+        let key = span.source.keys().key_of(&object).ok()??;
+        let path = span.path()?;
         let ranges = numbers.iter().map(|number| self.stored_range(*number));
         let ranges = coalesce(ranges.collect::<Option<_>>()?, MAX_GAP);
+
         // The nonce is read each time, because a repair or a copy writes the object with a new one.
         let nonce = object.stored - NONCE_BYTES as u64..object.stored;
         let all = ranges.iter().cloned().chain([nonce]).collect();
         let mut responses = self.requests.read(&span.source, &path, all).await.ok()?;
         let nonce = responses.pop()?[..].try_into().ok()?;
-        let (mut blocks, mut numbers) = (Checked::new(), BTreeSet::from_iter(numbers));
+
+        let mut blocks = CheckedBlocks::new();
+        let mut numbers = BTreeSet::from_iter(numbers);
         for (range, response) in ranges.into_iter().zip(responses) {
             let mut plain = Vec::from(response);
             key.decrypt_unauthenticated(nonce, range.start, &mut plain)?;
+
             while let Some(&number) = numbers.first()
                 && self.stored_range(number)?.end <= range.end
             {
@@ -85,6 +94,7 @@ impl Source {
                 let pieces = raw_ranges(entry.bytes.clone());
                 let pieces = pieces.map(|piece| plain.get(local(piece.start)..local(piece.end)));
                 let block = pieces.collect::<Option<Vec<_>>>()?.concat();
+
                 if Hash::of_bytes(&block) != entry.hash {
                     warn!(object = %span, "a block does not match its summary; reading the whole object");
                     return None;
@@ -97,8 +107,8 @@ impl Source {
     }
 }
 
-/// A batch that is on its way. Dropping it ends its requests.
-struct Batch(JoinHandle<Option<Checked>>);
+/// A batch that is being fetched. Dropping it cancels its requests.
+struct Batch(JoinHandle<Option<CheckedBlocks>>);
 
 impl Drop for Batch {
     fn drop(&mut self) {
@@ -106,14 +116,14 @@ impl Drop for Batch {
     }
 }
 
-/// One object, as a request reads it block by block.
+/// Reads one object block by block for a request, and fetches the announced blocks ahead.
 pub(crate) struct BlockReader {
     source: Arc<Source>,
     /// The blocks that the page has announced and that have not arrived yet.
-    wanted: BTreeSet<usize>,
+    pending: BTreeSet<usize>,
     is_descending: bool,
     /// The current batch. The shared cache has it too, but may evict it at any time.
-    held: Checked,
+    held: CheckedBlocks,
     batch_bytes: u64,
     next: Option<Batch>,
 }
@@ -124,8 +134,10 @@ impl BlockReader {
         let table = BlockTable::decode(&summary.attachment().ok()?)?;
         let source =
             Arc::new(Source { span: span.clone(), table, requests: archive.requests.clone() });
-        let (wanted, held, batch_bytes) = (BTreeSet::new(), Checked::new(), FIRST_BATCH_BYTES);
-        Some(Self { source, wanted, is_descending: false, held, batch_bytes, next: None })
+        let pending = BTreeSet::new();
+        let held = CheckedBlocks::new();
+        let batch_bytes = FIRST_BATCH_BYTES;
+        Some(Self { source, pending, is_descending: false, held, batch_bytes, next: None })
     }
 
     pub(crate) fn span(&self) -> &Span {
@@ -144,17 +156,19 @@ impl BlockReader {
     /// Notes which blocks a page is going to read, and returns their size.
     pub(crate) fn announce(&mut self, demand: &Demand, is_descending: bool) -> u64 {
         let positions = demand.positions.iter().cloned();
-        self.wanted = positions.flat_map(|range| self.source.table.blocks(range)).collect();
+        self.pending = positions.flat_map(|range| self.source.table.blocks(range)).collect();
         self.is_descending = is_descending;
-        self.wanted.iter().map(|number| self.size(*number)).sum()
+        self.pending.iter().map(|number| self.size(*number)).sum()
     }
 
     /// Returns the announced blocks that come next, up to the size of a batch.
     fn next_batch(&self) -> Vec<usize> {
-        let (mut wanted, mut batch, mut bytes) = (self.wanted.iter().copied(), Vec::new(), 0);
+        let mut pending = self.pending.iter().copied();
+        let mut batch = Vec::new();
+        let mut bytes = 0;
         while bytes < self.batch_bytes
             && let Some(number) =
-                if self.is_descending { wanted.next_back() } else { wanted.next() }
+                if self.is_descending { pending.next_back() } else { pending.next() }
         {
             bytes += self.size(number);
             batch.push(number);
@@ -166,15 +180,16 @@ impl BlockReader {
         archive.cached_bytes((self.table().entry(number).hash, 0))
     }
 
-    fn hold(&mut self, archive: &Archive, blocks: Checked) {
+    /// Adds `blocks` to the current batch and to the shared cache.
+    fn hold(&mut self, archive: &Archive, blocks: CheckedBlocks) {
         for (number, block) in blocks {
             archive.cache_bytes((self.table().entry(number).hash, 0), &block);
-            self.wanted.remove(&number);
+            self.pending.remove(&number);
             self.held.insert(number, block);
         }
     }
 
-    /// Holds those of some blocks that the cache has, and returns the others.
+    /// Holds those of the blocks `numbers` that the cache has, and returns the others.
     fn uncached(&mut self, archive: &Archive, mut numbers: Vec<usize>) -> Vec<usize> {
         let cached =
             numbers.iter().filter_map(|&number| Some((number, self.cached(archive, number)?)));
@@ -196,7 +211,7 @@ impl BlockReader {
         self.fetch(archive, waiter, self.next_batch())
     }
 
-    /// Returns some blocks, whose numbers are in ascending order.
+    /// Returns the blocks `numbers`, which must be in ascending order.
     pub(crate) fn read(
         &mut self,
         archive: &Archive,
@@ -204,24 +219,29 @@ impl BlockReader {
         numbers: &[usize],
     ) -> Option<Vec<Bytes>> {
         let waiter = &Waiter::new(runtime);
-        if let Some(&reached) = numbers.iter().rfind(|number| self.wanted.contains(number)) {
+        if let Some(&reached) = numbers.iter().rfind(|number| self.pending.contains(number)) {
             // The page has used its batch up. It has also passed the announced blocks before these.
-            let (first, is_descending) = (numbers[0], self.is_descending);
+            let first = numbers[0];
+            let is_descending = self.is_descending;
             let is_ahead =
                 |number: &usize| if is_descending { *number <= reached } else { *number >= first };
             self.held.retain(|number, _| is_ahead(number));
-            self.wanted.retain(is_ahead);
+            self.pending.retain(is_ahead);
+
             match self.next.take() {
                 Some(mut batch) => self.hold(archive, runtime.block_on(&mut batch.0).ok()??),
                 None => self.fetch(archive, waiter, [numbers, &self.next_batch()].concat())?,
             }
+
+            // The next batch is fetched while the page uses this one.
             self.batch_bytes = MAX_BATCH_BYTES.min(2 * self.batch_bytes);
-            let (missing, source) =
-                (self.uncached(archive, self.next_batch()), Arc::clone(&self.source));
+            let missing = self.uncached(archive, self.next_batch());
+            let source = Arc::clone(&self.source);
             if !missing.is_empty() {
                 self.next = Some(Batch(runtime.spawn(async move { source.fetch(missing).await })));
             }
         }
+
         let missing = numbers.iter().copied().filter(|number| !self.held.contains_key(number));
         self.fetch(archive, waiter, missing.collect())?;
         numbers.iter().map(|number| self.held.get(number).cloned()).collect()

@@ -1,4 +1,5 @@
-//! The inventory as a reader uses it: which object holds which records, and their certificates.
+//! Turns the bucket's inventory into the map that a reader uses: the object that holds each record,
+//! and the certificates that prove them.
 
 use crate::{filter_pages::ListedFilter, spans::Spans};
 use cretoai_archive::{ChainProof, Era, Lineage};
@@ -56,30 +57,37 @@ impl Catalog {
         Self::open_in(&repository.assuming_verified(true)).await
     }
 
-    /// As [`Self::open`], in the given view of the repository.
+    /// Takes the inventory through `repository` as it is, without changing what that assumes.
     pub(crate) async fn open_in(repository: &Repository) -> Result<Self, BackupError> {
         let inventory = Inventory::open_sparse(repository).await?;
-        let (mut holes, problem) = (inventory.holes(), inventory.problem());
+        let mut holes = inventory.holes();
+        let problem = inventory.problem();
+
         let orders = inventory.orders().await?;
         orders.check(inventory.first())?;
         let masks = Arc::new(orders.masks());
+
         let Inventory { head, lineage, eras, mut spans, is_expired, .. } = inventory;
         // An accepted loss of the oldest records is a later start.
         let lost = spans.iter().take_while(|span| span.is_accepted).count();
         spans.drain(..lost);
         let first = spans.first().map_or(head.sequence.saturating_add(1), |span| span.first);
         holes.retain(|hole| hole.first >= first);
-        let (chain_id, last, chain_hash) = (head.chain_id, head.sequence, head.chain_hash);
+
+        let chain_id = head.chain_id;
+        let last = head.sequence;
+        let chain_hash = head.chain_hash;
         let expired = is_expired && lost == 0;
         let range = CatalogRange { chain_id, first, last, chain_hash, expired };
+
         let spans = Spans::new(spans, Arc::clone(&masks));
-        let filters =
-            ListedFilter::among(repository, repository.dir().list(Directory::Filters).await?);
+        let listed = repository.dir().list(Directory::Filters).await?;
+        let filters = ListedFilter::among(repository, listed);
         Ok(Self { range, lineage, holes, problem, masks, spans, eras: eras.into(), filters })
     }
 
-    /// Whether a hole starts at `sequence`. A page ends there, so that the records before it are
-    /// delivered.
+    /// Returns true if a hole starts at `sequence`. A result page ends there, so that the records
+    /// before it are delivered.
     pub(crate) fn starts_hole(&self, sequence: u64) -> bool {
         self.holes.iter().any(|hole| hole.first == sequence)
     }
@@ -94,7 +102,7 @@ impl Catalog {
         self.lineage.0.iter().find(|chain| chain.genesis.genesis.chain_id() == id)
     }
 
-    /// The certificate of an era that ends at `sequence`. Objects may leave it out.
+    /// Returns the certificate of an era that ends at `sequence`. Objects may leave it out.
     pub(crate) fn boundary(&self, sequence: u64) -> Option<&CheckpointCertificate> {
         let domain = self.era(sequence).filter(|era| era.end.0 == sequence)?.domain;
         let chain = self.chain(domain.chain_id)?;

@@ -13,7 +13,7 @@ pub enum ReadError {
         object: String,
         /// The cause.
         source: Box<BackupError>,
-        /// Whether it is lost or damaged although the catalog took it for intact.
+        /// Whether the object is lost or damaged although the catalog lists it as intact.
         is_new_damage: bool,
     },
     /// The records are in a hole that an administrator has accepted.
@@ -21,7 +21,7 @@ pub enum ReadError {
     Lost {
         /// The first sequence of the span that was needed.
         first: u64,
-        /// Its last sequence.
+        /// The last sequence of that span.
         last: u64,
     },
     /// The record is before the first or after the last one of the archive.
@@ -42,6 +42,7 @@ pub enum ReadError {
 }
 
 impl ReadError {
+    /// Describes the failure to read the object of `span`.
     pub(crate) fn of(span: &Span, source: BackupError) -> Self {
         if span.is_accepted && !source.is_outage() {
             return Self::Lost { first: span.first, last: span.last };
@@ -59,7 +60,7 @@ impl ReadError {
         }
     }
 
-    /// Whether the error concerns one object, so that others may still be read.
+    /// Returns true if the error concerns one object, so that others may still be read.
     #[must_use]
     pub fn is_local(&self) -> bool {
         match self {

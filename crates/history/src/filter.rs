@@ -1,5 +1,5 @@
-//! Merged filters: one Bloom filter over the terms and words of many consecutive summaries, stored as
-//! `filters/FIRST-LAST-PAGES-DIGEST[.KEY]`.
+//! Defines merged filters. Each is one Bloom filter over the terms and words of many consecutive
+//! summaries, stored as `filters/FIRST-LAST-PAGES-DIGEST[.KEY]`.
 //!
 //! The hash of a term selects a page. In that page, the term sets other bits for each span that has
 //! it, so one range request tells which spans may have the term. A filter is only a shortcut: where
@@ -23,9 +23,9 @@ use std::{cmp::Reverse, ops::Range};
 /// With 12 bits and 8 probes for each term, one span in 300 is a false positive.
 const TERMS_PER_PAGE: usize = PAGE * 8 / 12;
 const PROBES: u64 = 8;
-/// A filter is full at so many spans or terms. The latter bounds the memory to build it: such a filter
-/// has 48 MiB, and covers about 40 full objects.
+/// A filter is full at this many spans, or at [`MAX_TERMS`].
 pub(crate) const MAX_SPANS: usize = 1_024;
+/// Bounds the memory to build a filter. A full one has 48 MiB, and covers about 40 full objects.
 const MAX_TERMS: usize = 1 << 25;
 /// The pages of a filter that are checked at a time.
 const CHECKED_PAGES: usize = 2_048;
@@ -54,13 +54,14 @@ pub(crate) fn probes(hash: u32, first: u64) -> impl Iterator<Item = usize> {
         let state = (state ^ (state >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         state ^ (state >> 31)
     };
+
     let seed = mix(first) ^ u64::from(hash);
     (1..=PROBES)
         .map(move |step| mix(seed.wrapping_add(GAMMA.wrapping_mul(step))) as usize % (PAGE * 8))
 }
 
 impl Filter {
-    /// Describes the filter of some `spans` of `all`, which have so many terms together.
+    /// Describes the filter for the positions `spans` of `all`, which have `terms` terms together.
     pub(crate) fn new(all: &[Span], spans: Range<usize>, terms: usize) -> Option<Self> {
         // A term that all spans have takes a fifth of its page, so such pages must be rare.
         let pages = terms.div_ceil(TERMS_PER_PAGE).max(spans.len().div_ceil(4));
@@ -69,16 +70,19 @@ impl Filter {
 
     fn with_pages(all: &[Span], spans: Range<usize>, pages: usize) -> Option<Self> {
         let is_plausible = spans.len() <= MAX_SPANS && (1..=MAX_PAGES).contains(&pages);
-        let own = all.get(spans.clone()).filter(|_| is_plausible)?;
-        let (first, last) = (own.first()?, own.last()?);
+        let covered = all.get(spans.clone()).filter(|_| is_plausible)?;
+        let first = covered.first()?;
+        let last = covered.last()?;
+
         // The name of a summary covers its format, its records and its key.
-        let digest = Hash::of_bytes(&encode(&Vec::from_iter(own.iter().map(summary::name))));
+        let digest = Hash::of_bytes(&encode(&Vec::from_iter(covered.iter().map(summary::name))));
         let key = first.key().ok()?.map(|key| format!(".{}", key.id())).unwrap_or_default();
         let name = format!("{}-{}-{pages}-{digest}{key}", first.first, last.last);
         Some(Self { name, spans, pages })
     }
 
-    /// Returns the filter with this name, if it was built from these very spans.
+    /// Returns the filter with this name, if it was built from exactly the spans that `all` has for
+    /// its records.
     pub(crate) fn parse(name: &str, all: &[Span]) -> Option<Self> {
         let (first, last, pages) = parse_name(name)?;
         let start = all.partition_point(|span| span.first < first);
@@ -87,11 +91,11 @@ impl Filter {
         Self::with_pages(all, start..end, pages).filter(|filter| filter.name == name)
     }
 
-    /// Returns the listed filters that have their full size and were built from these very spans.
+    /// Returns the listed filters that have their full size and match the spans in `all`.
     pub(crate) fn listed(listed: &[(String, ObjectMeta)], all: &[Span]) -> Vec<Self> {
-        let parse = |(name, found): &(String, ObjectMeta)| {
+        let parse = |(name, metadata): &(String, ObjectMeta)| {
             Self::parse(name, all)
-                .filter(|filter| (filter.pages * SEALED_PAGE) as u64 == found.size)
+                .filter(|filter| (filter.pages * SEALED_PAGE) as u64 == metadata.size)
         };
         Self::choose(listed.iter().filter_map(parse).collect())
     }
@@ -117,28 +121,32 @@ impl Filter {
         Hash::of_bytes(self.name.as_bytes())
     }
 
-    /// Returns its stored bytes. `terms` has the hashes of each span.
+    /// Builds and seals the filter's pages. `terms` has the term hashes of each span.
     pub(crate) fn build(
         &self,
         all: &[Span],
         terms: Vec<PackedSet>,
     ) -> Result<Vec<u8>, BackupError> {
-        let (mut bits, unindexed) = (vec![0_u8; self.pages * PAGE], unindexed_hash(&summary::SEED));
+        let mut bits = vec![0_u8; self.pages * PAGE];
+        let unindexed = unindexed_hash(&summary::SEED);
+
         for (span, hashes) in all[self.spans.clone()].iter().zip(terms) {
             let hashes =
                 hashes.numbers().map_err(|error| BackupError::Settings(error.to_string()))?;
             for hash in hashes {
-                let own = page_of(hash, self.pages);
-                for page in if hash == unindexed { 0..self.pages } else { own..own + 1 } {
+                let number = page_of(hash, self.pages);
+                let pages = if hash == unindexed { 0..self.pages } else { number..number + 1 };
+                for page in pages {
                     let page = &mut bits[page * PAGE..][..PAGE];
                     probes(hash, span.first).for_each(|bit| page[bit / 8] |= 1 << (bit % 8));
                 }
             }
         }
+
         summary::seal(self.id(), all[self.spans.start].key()?, &bits).map_err(BackupError::Settings)
     }
 
-    /// Whether all its pages can be read.
+    /// Returns true if all pages of the filter can be read.
     pub(crate) async fn is_intact(&self, repository: &Repository) -> Result<bool, BackupError> {
         for start in (0..self.pages).step_by(CHECKED_PAGES) {
             let pages = start..self.pages.min(start + CHECKED_PAGES);
@@ -153,7 +161,9 @@ impl Filter {
 /// Returns the first and the last sequence, and the number of pages, that a filter's name states.
 pub(crate) fn parse_name(name: &str) -> Option<(u64, u64, usize)> {
     let mut numbers = name.split('-').map(|number| number.parse::<u64>().ok());
-    let (first, last, pages) = (numbers.next()??, numbers.next()??, numbers.next()??);
+    let first = numbers.next()??;
+    let last = numbers.next()??;
+    let pages = numbers.next()??;
     Some((first, last, usize::try_from(pages).ok().filter(|pages| *pages <= MAX_PAGES)?))
 }
 
@@ -162,7 +172,7 @@ pub(crate) fn key_in(name: &str) -> Option<KeyId> {
     KeyId::try_from(name.split_once('.')?.1.to_owned()).ok()
 }
 
-/// Returns the one of so many pages that has a term.
+/// Returns the page that has the term `hash`, in a filter of `pages` pages.
 pub(crate) const fn page_of(hash: u32, pages: usize) -> usize {
     ((hash as u64 * pages as u64) >> 32) as usize
 }
@@ -174,14 +184,12 @@ pub(crate) async fn read(
     pages: Range<usize>,
 ) -> Result<Option<Vec<u8>>, BackupError> {
     let range = (pages.start * SEALED_PAGE) as u64..(pages.end * SEALED_PAGE) as u64;
-    let sealed = match repository
-        .dir()
-        .read_range(&repository.dir().path_in(Directory::Filters, name), range)
-        .await
-    {
+    let path = repository.dir().path_in(Directory::Filters, name);
+    let sealed = match repository.dir().read_range(&path, range).await {
         Err(error) if error.is_unreadable() => return Ok(None),
         sealed => sealed?,
     };
+
     let hash = Hash::of_bytes(name.as_bytes());
     let key = repository.keys().key_of(&Object { hash, bytes: 0, stored: 0, key: key_in(name) })?;
     let plain = summary::open(hash, key, pages.start as u64, &sealed);

@@ -1,4 +1,5 @@
-//! Reads the merged filters for a request.
+//! Reads the pages of the merged filters for a request, so that it can skip the summaries of spans
+//! that lack a term.
 
 use crate::{
     Archive, FAN_OUT,
@@ -25,7 +26,7 @@ use std::{
 };
 use tokio::{runtime::Handle, sync::OnceCell};
 
-/// For each filter that a page has used, it reads so many further ones at a time.
+/// For each filter that a result page has used, it reads this many further ones at a time.
 const PAGE_GROWTH: usize = 8;
 
 /// The records that a page goes through, and their order.
@@ -43,26 +44,29 @@ pub(crate) struct ListedFilter {
 }
 
 impl ListedFilter {
-    /// Returns those that have their full size and a key of the ring, in ascending order.
+    /// Returns the listed filters that have their full size and a key of the ring, in ascending
+    /// order.
     pub(crate) fn among(repository: &Repository, listed: Vec<(String, ObjectMeta)>) -> Vec<Self> {
-        let parse = |(name, found): (String, ObjectMeta)| {
+        let parse = |(name, metadata): (String, ObjectMeta)| {
             let (first, last, pages) = filter::parse_name(&name)?;
             let is_usable = pages > 0
-                && (pages * SEALED_PAGE) as u64 == found.size
+                && (pages * SEALED_PAGE) as u64 == metadata.size
                 && repository.keys().decrypts(filter::key_in(&name));
             is_usable.then(|| Self { name, records: first..=last, pages, matches: OnceCell::new() })
         };
+
         let mut filters: Vec<_> = listed.into_iter().filter_map(parse).collect();
         filters.sort_by_key(|filter| (*filter.records.start(), Reverse(*filter.records.end())));
         filters
     }
 
-    /// Whether it was built from these very spans.
+    /// Returns true if the filter was built from exactly the spans that the catalog has for its
+    /// records. The result is cached.
     async fn matches(&self, spans: &Spans) -> Result<bool, BackupError> {
         let compare = || async {
-            let own = spans.overlapping(*self.records.start(), *self.records.end()).await?;
-            Ok(own.len() <= MAX_SPANS
-                && Filter::parse(&self.name, &spans.cloned(own).await?).is_some())
+            let positions = spans.overlapping(*self.records.start(), *self.records.end()).await?;
+            Ok(positions.len() <= MAX_SPANS
+                && Filter::parse(&self.name, &spans.cloned(positions).await?).is_some())
         };
         match self.matches.get_or_try_init(compare).await {
             // A lost page of the manifest must not fail the spans beside it.
@@ -75,7 +79,7 @@ impl ListedFilter {
 /// The bits of a page, or `None` if it is lost.
 type Page = Option<Bytes>;
 
-/// The pages that one request has read of the filters of a catalog. Reading blocks.
+/// The pages that one request has read of the filters of a catalog. A read blocks the thread.
 pub(crate) struct Pages<'a> {
     archive: &'a Archive,
     runtime: &'a Handle,
@@ -133,6 +137,7 @@ impl<'a> Pages<'a> {
     fn ahead(&self, filter: usize, hash: u32, direction: Option<&Direction>) -> Vec<usize> {
         let read = self.read.borrow();
         let is_read = |other: &usize| read.contains_key(&(hash, *other));
+
         let (width, is_descending) = match direction {
             Some(page) => (PAGE_GROWTH * (self.used.borrow().len() + 1), page.is_descending),
             None => {
@@ -141,16 +146,18 @@ impl<'a> Pages<'a> {
                 (4 * earlier.max(later), later > earlier)
             }
         };
+
         let width = width.clamp(1, FAN_OUT);
         let ahead = if is_descending {
             (filter + 1).saturating_sub(width)..filter + 1
         } else {
             filter..self.filters.len().min(filter + width)
         };
+
         let is_needed = |other: &usize| {
-            let own = &self.filters[*other].records;
+            let covered = &self.filters[*other].records;
             direction.is_none_or(|Direction { records, .. }| {
-                own.start() <= records.end() && records.start() <= own.end()
+                covered.start() <= records.end() && records.start() <= covered.end()
             })
         };
         ahead.filter(|other| *other == filter || (is_needed(other) && !is_read(other))).collect()
@@ -162,18 +169,21 @@ impl<'a> Pages<'a> {
         if let Some(page) = self.archive.pages.get(&key) {
             return Ok(Some(page));
         }
+
         let page = filter::read(&self.archive.repository, &filter.name, number..number + 1).await?;
         Ok(page
             .map(Bytes::from)
             .inspect(|page| self.archive.pages.insert(key, page.clone(), page.len())))
     }
 
+    /// Returns the page of a filter that has the term `hash`, and reads ahead in its neighbours.
     fn page(
         &self,
         filter: usize,
         hash: u32,
         direction: Option<&Direction>,
     ) -> Result<Page, BackupError> {
+        // The term of the unindexed events is set in every page, so any page serves.
         if let Some(page) = self.used.borrow().get(&filter).filter(|_| hash == self.unindexed) {
             return Ok(page.clone());
         }
@@ -184,14 +194,15 @@ impl<'a> Pages<'a> {
                 self.read.borrow_mut().insert((hash, *other), page?);
             }
         }
+
         let page = self.read.borrow().get(&(hash, filter)).cloned().flatten();
         self.used.borrow_mut().insert(filter, page.clone());
         Ok(page)
     }
 }
 
-/// The index of a span, as far as a merged filter knows it: only which terms and words it lacks. Any
-/// other question fails with [`io::ErrorKind::WouldBlock`], and has to go to the summary.
+/// The index of a span, as far as a merged filter knows it: only which terms and words it lacks.
+/// Any other query fails with [`io::ErrorKind::WouldBlock`], and has to go to the summary.
 pub(crate) struct Filtered<'a> {
     pages: &'a Pages<'a>,
     filter: usize,
@@ -200,6 +211,7 @@ pub(crate) struct Filtered<'a> {
 }
 
 impl Filtered<'_> {
+    /// Returns false if the span certainly lacks the term `hash`. A lost page rules nothing out.
     fn may_have(&self, hash: u32) -> io::Result<bool> {
         let page = self.pages.page(self.filter, hash, self.direction).map_err(io::Error::other)?;
         let mut bits = probes(hash, self.extent.start);

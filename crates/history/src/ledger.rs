@@ -54,11 +54,14 @@ impl RecordSource for Scan<'_> {
     }
 }
 
-fn share_of(span: &Span, records: &RangeInclusive<u64>) -> RangeInclusive<u64> {
+/// Returns those of `records` that are in `span`.
+fn records_in(span: &Span, records: &RangeInclusive<u64>) -> RangeInclusive<u64> {
     span.first.max(*records.start())..=span.last.min(*records.end())
 }
 
 impl Scan<'_> {
+    /// Runs `query` on the summary of each span with some of `records`, and passes the results to
+    /// `visit` in order until that breaks.
     fn visit_summaries<T: Send>(
         &self,
         records: &RangeInclusive<u64>,
@@ -70,13 +73,17 @@ impl Scan<'_> {
         let Range { start, end } = self.overlapping(*records.start(), *records.end())?;
         let positions = (start..end)
             .map(|position| if descending { start + end - 1 - position } else { position });
+
         let mut following = positions.clone().skip(1);
         let visit = |span: &Span, result: Result<T, ReadError>| {
-            self.is_before_hole
-                .set(following.next().is_some_and(|next| self.catalog.spans.has_fault(next)));
-            let coverage = Coverage { records: share_of(span, records), holes: Vec::new() };
+            let next_has_fault =
+                following.next().is_some_and(|next| self.catalog.spans.has_fault(next));
+            self.is_before_hole.set(next_has_fault);
+
+            let coverage = Coverage { records: records_in(span, records), holes: Vec::new() };
             Ok(visit(coverage, result?)?.break_value())
         };
+
         self.pass(positions, page, |summary| query(summary, records), visit).map(drop)
     }
 }
@@ -104,7 +111,7 @@ impl EntryIndex for Scan<'_> {
         demand: impl Fn(&mut T, &RangeInclusive<u64>) -> Demand + Sync,
         visit: impl FnMut(Coverage, T) -> Result<ControlFlow<()>, ReadError>,
     ) -> Result<(), ReadError> {
-        let demand = &|result: &mut T, span: &Span| demand(result, &share_of(span, &records));
+        let demand = &|result: &mut T, span: &Span| demand(result, &records_in(span, &records));
         let direction = Direction { records: records.clone(), is_descending: descending };
         self.visit_summaries(&records, descending, Some(Page { direction, demand }), query, visit)
     }
@@ -125,8 +132,8 @@ impl EntryIndex for Scan<'_> {
     }
 
     fn payload(&self, id: Hash) -> Result<Option<Payload>, ReadError> {
-        let found = lookup(self, &id)?.filter(|(place, payload)| {
-            place.outcome == Outcome::Executed && !is_hidden(self.masks(), place, payload)
+        let found = lookup(self, &id)?.filter(|(location, payload)| {
+            location.outcome == Outcome::Executed && !is_hidden(self.masks(), location, payload)
         });
         Ok(found.map(|(_, payload)| payload))
     }
@@ -147,13 +154,18 @@ impl EntryScan for Scan<'_> {
     ) -> Result<(), ReadError> {
         for task in tasks {
             self.check_deadline()?;
-            let result = work(task, &|sequence, wanted, each| {
-                executed_as_stored(&self.read_entries(sequence, wanted)?, wanted, &mut |payload| {
-                    if is_visible(self.masks(), &payload) {
-                        each(payload);
-                    }
-                })
+            let result = work(task, &|sequence, indexes, visit| {
+                executed_as_stored(
+                    &self.read_entries(sequence, indexes)?,
+                    indexes,
+                    &mut |payload| {
+                        if is_visible(self.masks(), &payload) {
+                            visit(payload);
+                        }
+                    },
+                )
             });
+
             if consume(task, result)?.is_break() {
                 break;
             }

@@ -1,4 +1,5 @@
-//! An object that was replayed. It stays compressed, and is decoded one chunk at a time.
+//! Holds an object whose records were verified by a replay. It stays compressed, and is decoded one
+//! chunk at a time.
 
 use crate::{
     ReadError,
@@ -17,6 +18,7 @@ use tokio::task::spawn_blocking;
 /// The size from which uncompressed frames start a new chunk.
 const CHUNK_BYTES: usize = 256 << 10;
 
+/// An object whose content leads from its span's first chain hash to the last one.
 pub(crate) struct Replayed {
     pub(crate) span: Span,
     /// The last record that a certificate in this object covers, or 0.
@@ -28,8 +30,11 @@ pub(crate) struct Replayed {
     chunks: Vec<(u64, Range<usize>)>,
 }
 
+/// Splits the content into runs of whole records. Returns the first sequence and the bytes of each.
 fn chunks(content: &Content) -> Result<Vec<(u64, Range<usize>)>, Fault> {
-    let (mut starts, mut offset) = (Vec::<(u64, usize)>::new(), 0);
+    let mut starts = Vec::<(u64, usize)>::new();
+    let mut offset = 0;
+
     if content.blocks {
         for block in Blocks::new(&*content.bytes) {
             let block = block?;
@@ -48,6 +53,7 @@ fn chunks(content: &Content) -> Result<Vec<(u64, Range<usize>)>, Fault> {
             offset += length;
         }
     }
+
     let ends = starts.iter().skip(1).map(|(_, start)| *start).chain([offset]);
     Ok(starts.iter().zip(ends).map(|(&(first, start), end)| (first, start..end)).collect())
 }
@@ -70,13 +76,14 @@ impl Replayed {
 
     fn replay(eras: &[Era], span: &Span, content: &Content) -> Result<Self, Fault> {
         let mut times = Vec::new();
-        let (content, replay) = span.replay(eras, content, |taken| {
-            times.extend(taken.finished.map(|it| it.record.proposal.time_ms));
+        let (content, replay) = span.replay(eras, content, |step| {
+            times.extend(step.finished.map(|finished| finished.record.proposal.time_ms));
         })?;
         let certified = replay.certified().map_or(0, |sequence| sequence.0);
         Ok(Self { span: span.clone(), certified, times, chunks: chunks(&content)?, content })
     }
 
+    /// Returns the bytes of memory that the object takes in a cache.
     pub(crate) fn size(&self) -> usize {
         size_of::<Self>()
             + self.content.bytes.len()
@@ -84,12 +91,12 @@ impl Replayed {
             + size_of_val(&*self.chunks)
     }
 
-    /// The first sequence of each chunk.
+    /// Returns the first sequence of each chunk.
     pub(crate) fn chunk_starts(&self) -> impl Iterator<Item = u64> {
         self.chunks.iter().map(|(first, _)| *first)
     }
 
-    /// The records of the chunk that holds `sequence`.
+    /// Decodes the records of the chunk that holds `sequence`.
     pub(crate) fn chunk(
         &self,
         catalog: &Catalog,
@@ -102,7 +109,9 @@ impl Replayed {
     fn decode(&self, catalog: &Catalog, sequence: u64) -> Result<Vec<ArchivedRecord>, Fault> {
         let unproven = || ArchiveError::Unproven(Sequence(sequence));
         let chunk = self.chunks.iter().rfind(|(first, _)| *first <= sequence);
-        let bytes = &self.content.bytes[chunk.ok_or_else(unproven)?.1.clone()];
+        let (_, range) = chunk.ok_or_else(unproven)?;
+        let bytes = &self.content.bytes[range.clone()];
+
         let mut decoder = Decoder::new(catalog);
         if self.content.blocks {
             for block in Blocks::new(bytes) {
@@ -110,6 +119,7 @@ impl Replayed {
             }
             return Ok(decoder.finish());
         }
+
         for frame in Frames::of(bytes) {
             match (frame?, decoder.records.last_mut()) {
                 (Frame::Record(record), _) => decoder.begin(record)?,
@@ -127,7 +137,7 @@ impl Replayed {
     }
 }
 
-/// Collects consecutive records.
+/// Assembles consecutive records from blocks or frames.
 pub(crate) struct Decoder<'a> {
     catalog: &'a Catalog,
     records: Vec<FullRecord>,
@@ -138,10 +148,12 @@ impl<'a> Decoder<'a> {
         Self { catalog, records: Vec::new() }
     }
 
+    /// Starts the next record, whose vertices follow.
     fn begin(&mut self, record: Record) -> Result<(), Fault> {
         let sequence = record.proposal.sequence;
         let domain = self.catalog.era(sequence.0).ok_or(ArchiveError::Unproven(sequence))?.domain;
-        let (chain_hash, vertices) = (record.chain_hash(&domain), Vec::new());
+        let chain_hash = record.chain_hash(&domain);
+        let vertices = Vec::new();
         self.records.push(FullRecord {
             domain,
             record,
@@ -153,27 +165,31 @@ impl<'a> Decoder<'a> {
         Ok(())
     }
 
-    /// Adds the next block. If blocks of its record were skipped, `first_index` must be the index of
-    /// its first payload.
+    /// Adds the next block. If blocks of its record were skipped, `first_index` must be the index
+    /// of its first payload.
     pub(crate) fn add_block(
         &mut self,
         block: &Block,
         first_index: Option<u32>,
     ) -> Result<(), Fault> {
-        let (decoded, info) = (block.decode()?, block.info());
+        let decoded = block.decode()?;
+        let info = block.info();
         let unproven = || ArchiveError::Unproven(info.first);
         if let Some(index) = first_index.filter(|_| !info.starts_record()) {
             self.records.last_mut().ok_or_else(unproven)?.next_index = index;
         }
+
         for (record, _) in decoded.records {
             self.begin(record)?;
         }
+
         let first = self.records.first().ok_or_else(unproven)?.record.proposal.sequence.0;
         for vertex in decoded.vertices {
             let position = vertex.sequence.0.checked_sub(first);
             let owner = position.and_then(|position| self.records.get_mut(position as usize));
             owner.ok_or_else(unproven)?.push(ArchivedVertex::Stored(vertex));
         }
+
         if let Some(certificate) = block.certificate()? {
             self.records.last_mut().ok_or_else(unproven)?.certificate = Some(certificate);
         }

@@ -13,10 +13,10 @@ use tokio::{runtime::Handle, task::JoinHandle};
 /// The most objects that a reader holds ahead of all its requests together.
 pub(crate) const MAX_AHEAD: usize = 2;
 
-/// A download that ends when it is dropped.
+/// A download that is cancelled when it is dropped.
 struct Download {
     span: Hash,
-    /// The request that has started it, while that lasts.
+    /// The request that has started the download. It has no strong count once that has ended.
     owner: Weak<()>,
     task: JoinHandle<Result<Replayed, BackupError>>,
 }
@@ -44,7 +44,8 @@ pub(crate) struct Prefetch<'a> {
     catalog: &'a Catalog,
     runtime: &'a Handle,
     alive: Arc<()>,
-    /// The download of the object that the request needs next. It leaves its place to a later one.
+    /// The download of the object that the request needs next. It no longer counts towards
+    /// [`MAX_AHEAD`], so that a later one can start.
     claimed: std::cell::Cell<Option<Download>>,
 }
 
@@ -55,32 +56,39 @@ impl<'a> Prefetch<'a> {
 
     /// Takes over the download of a span's object, if one has been started.
     pub(crate) fn claim(&self, span: &Span) {
-        let (id, mut ahead) = (span.id(), self.archive.ahead.lock());
+        let id = span.id();
+        let mut ahead = self.archive.ahead.lock();
         if let Some(position) = ahead.iter().position(|download| download.span == id) {
             self.claimed.set(Some(ahead.remove(position)));
         }
     }
 
-    /// Starts the download of a span's object, unless other requests leave no room for it.
+    /// Starts the download of a span's object, unless running requests hold [`MAX_AHEAD`]
+    /// downloads.
     pub(crate) fn start(&self, span: &Span) {
-        let (id, owner, mut ahead) =
-            (span.id(), Arc::downgrade(&self.alive), self.archive.ahead.lock());
+        let id = span.id();
+        let owner = Arc::downgrade(&self.alive);
+        let mut ahead = self.archive.ahead.lock();
+
         if let Some(started) = ahead.iter_mut().find(|download| download.span == id) {
             started.owner = owner;
             return;
         }
+
+        // Only the download of a request that has ended may be replaced.
         if ahead.len() >= MAX_AHEAD {
             let abandoned = ahead.iter().rposition(|download| download.owner.strong_count() == 0);
             let Some(position) = abandoned else { return };
             ahead.remove(position);
         }
+
         self.archive.downloads.fetch_add(1, Ordering::Relaxed);
         let download = Replayed::download(Arc::clone(&self.catalog.eras), span.clone());
         let task = self.runtime.spawn(async { Ok(download.await?.0) });
         ahead.push(Download { span: id, owner, task });
     }
 
-    /// Returns the replayed object of a span. Blocks.
+    /// Blocks until a span's object is downloaded and replayed, and returns it.
     pub(crate) fn replayed(&self, span: &Span) -> Result<Replayed, BackupError> {
         self.claim(span);
         match self.claimed.take() {
@@ -92,7 +100,9 @@ impl<'a> Prefetch<'a> {
             }
             other => self.claimed.set(other),
         }
+
         self.archive.downloads.fetch_add(1, Ordering::Relaxed);
-        Replayed::new(&self.catalog.eras, span, &self.runtime.block_on(span.download())?)
+        let content = self.runtime.block_on(span.download())?;
+        Replayed::new(&self.catalog.eras, span, &content)
     }
 }

@@ -1,4 +1,4 @@
-//! Range requests: joins those that are close, and bounds how many are in flight.
+//! Sends range requests. It joins ranges that are close, and bounds the requests in flight.
 
 use bytes::Bytes;
 use cretoai_bucket::{BackupError, repository::Repository};
@@ -9,24 +9,24 @@ use tokio::{runtime::Handle, sync::Semaphore};
 
 /// The most range requests of a reader that are in flight.
 const MAX_IN_FLIGHT: usize = 128;
-/// Ranges with at most so many bytes between them share a request.
+/// Ranges with at most this many bytes between them share a request.
 pub(crate) const MAX_GAP: u64 = 16 << 10;
 
 /// Sorts ranges, and joins those with at most `gap` between them.
 pub(crate) fn coalesce(mut ranges: Vec<Range<u64>>, gap: u64) -> Vec<Range<u64>> {
     ranges.retain(|range| !range.is_empty());
     ranges.sort_by_key(|range| range.start);
-    ranges.dedup_by(|next, open| {
-        let is_close = next.start <= open.end.saturating_add(gap);
+    ranges.dedup_by(|next, current| {
+        let is_close = next.start <= current.end.saturating_add(gap);
         if is_close {
-            open.end = open.end.max(next.end);
+            current.end = current.end.max(next.end);
         }
         is_close
     });
     ranges
 }
 
-/// The range requests of one reader.
+/// Limits the range requests of one reader to [`MAX_IN_FLIGHT`].
 #[derive(Clone)]
 pub(crate) struct Requests(Arc<Semaphore>);
 
@@ -55,7 +55,7 @@ impl Requests {
 /// Lets threads wait for requests until their results are no longer needed.
 pub(crate) struct Waiter<'a> {
     runtime: &'a Handle,
-    /// It has no permits, and is closed to wake all threads.
+    /// A semaphore without permits, which is closed to wake all threads.
     end: Semaphore,
 }
 
@@ -64,7 +64,8 @@ impl<'a> Waiter<'a> {
         Self { runtime, end: Semaphore::new(0) }
     }
 
-    /// Blocks until `work` is done, or fails with [`io::ErrorKind::Interrupted`] after [`Self::end`].
+    /// Blocks until `work` is done. After [`Self::end`], it fails with
+    /// [`io::ErrorKind::Interrupted`].
     pub(crate) fn wait<T>(&self, work: impl Future<Output = T>) -> io::Result<T> {
         match self.runtime.block_on(select(pin!(self.end.acquire()), pin!(work))) {
             Either::Left(_) => Err(io::ErrorKind::Interrupted.into()),
@@ -72,6 +73,7 @@ impl<'a> Waiter<'a> {
         }
     }
 
+    /// Interrupts all current and future waits.
     pub(crate) fn end(&self) {
         self.end.close();
     }

@@ -1,4 +1,4 @@
-//! A record that was decoded from an object.
+//! Holds a record that was decoded from an object, and exposes it to [`cretoai_ledger`].
 
 use crate::ReadError;
 use cretoai_archive::StoredVertex;
@@ -17,6 +17,7 @@ pub(crate) enum ArchivedVertex {
 }
 
 impl ArchivedVertex {
+    /// Returns the header, the payloads and their outcomes.
     pub(crate) fn parts(&self) -> (&VertexHeader, Payloads<'_, ReadError>, &[Outcome]) {
         match self {
             Self::Framed(vertex, outcomes) => {
@@ -29,11 +30,12 @@ impl ArchivedVertex {
     }
 }
 
+/// A record with its vertices, and the certificate that follows it, if there is one.
 pub(crate) struct FullRecord {
     pub(crate) domain: Domain,
     pub(crate) record: Record,
     pub(crate) chain_hash: Hash,
-    /// Each vertex, after the index of its first payload.
+    /// The vertices, each with the index of its first payload.
     pub(crate) vertices: Vec<(u32, ArchivedVertex)>,
     /// The index of the payload after those of `vertices`.
     pub(crate) next_index: u32,
@@ -43,13 +45,14 @@ pub(crate) struct FullRecord {
 impl FullRecord {
     pub(crate) fn push(&mut self, vertex: ArchivedVertex) {
         let first_index = self.next_index;
-        self.next_index += vertex.parts().2.len() as u32;
+        let (_, _, outcomes) = vertex.parts();
+        self.next_index += outcomes.len() as u32;
         self.vertices.push((first_index, vertex));
     }
 }
 
 /// A record whose vertices are in memory. Clones share them. A record that was read for some of its
-/// entries may lack the vertices of the others, and never leaves this module.
+/// entries may lack the vertices of the others, and never leaves this crate.
 #[derive(Clone)]
 pub struct ArchivedRecord(pub(crate) Rc<FullRecord>);
 

@@ -1,4 +1,5 @@
-//! One request's access to records and summaries, with its limits. Everything here blocks.
+//! Gives one request access to records and summaries, and limits its time and its downloads. Every
+//! read here blocks the thread.
 
 use crate::{
     Archive, ReadError,
@@ -32,15 +33,16 @@ use std::{
 };
 use tokio::runtime::Handle;
 
-/// A page ends after so many downloaded objects or read summaries, or after this time. Released
-/// clients wait 4 s, and the step that is under way still has to finish.
+/// A result page ends after this many downloaded objects, after [`PAGE_SUMMARIES`] summaries, or
+/// after [`PAGE_TIME`]. Released clients wait 4 s, and the step that is under way still has to
+/// finish.
 pub(crate) const PAGE_OBJECTS: usize = 8;
 const PAGE_SUMMARIES: usize = 2_048;
 const PAGE_TIME: Duration = Duration::from_millis(1_500);
 /// After this time a page starts no further read of a summary, and ends with the last that is in
 /// flight. The next page then has none to repeat.
 const CLOSING_TIME: Duration = Duration::from_millis(1_150);
-/// A request without pages fails after so many objects that have no summary, or after this time.
+/// A request without pages fails after this many objects without a summary, or after [`TIMEOUT`].
 const MAX_UNSUMMARIZED: usize = 16;
 const TIMEOUT: Duration = Duration::from_secs(50);
 
@@ -54,7 +56,9 @@ struct Chunk {
 
 impl Chunk {
     fn get(&self, sequence: u64) -> Option<ArchivedRecord> {
-        self.records.get(sequence.checked_sub(self.records.first()?.sequence())? as usize).cloned()
+        let first = self.records.first()?.sequence();
+        let index = sequence.checked_sub(first)?;
+        self.records.get(index as usize).cloned()
     }
 }
 
@@ -76,8 +80,9 @@ pub struct Scan<'a> {
     /// The share of the page that is filled.
     pub(crate) fill: Cell<f64>,
     pub(crate) prefetch: Prefetch<'a>,
-    /// The object whose blocks the page has announced last, and the last other one that was opened.
+    /// The object whose blocks the page has announced last.
     pub(crate) announced: RefCell<Option<BlockReader>>,
+    /// The last other object that was opened by blocks.
     opened: RefCell<Option<BlockReader>>,
     /// The first sequences of the spans that cannot be read by blocks.
     pub(crate) unranged: RefCell<BTreeSet<u64>>,
@@ -118,8 +123,9 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// Reads single blocks of the objects whose summaries vouch for them, instead of replaying these
-    /// objects. The results then rest on the backup key, so receipts and extracts must not use this.
+    /// Reads single blocks of the objects whose summaries vouch for them, instead of replaying
+    /// these objects. The results then rest on the backup key, so receipts and extracts must not
+    /// use this.
     #[must_use]
     pub fn by_blocks(self) -> Self {
         Self { reads_blocks: true, ..self }
@@ -143,7 +149,7 @@ impl<'a> Scan<'a> {
         &self.catalog.masks
     }
 
-    /// Whether a page has to end with a cursor.
+    /// Returns true if the result page has to end with a cursor.
     pub(crate) fn is_over_budget(&self) -> bool {
         self.downloads.get().max(self.unsummarized.get()) >= PAGE_OBJECTS
             || self.summaries.get() >= PAGE_SUMMARIES
@@ -172,7 +178,7 @@ impl<'a> Scan<'a> {
         self.runtime.block_on(self.catalog.spans.get(position)).map_err(ReadError::of_page)
     }
 
-    /// As [`Self::span`], for a position that may be the one after all spans.
+    /// Returns the span at `position`, or `None` if that is after all spans.
     pub(crate) fn span_unless_end(&self, position: usize) -> Result<Option<&'a Span>, ReadError> {
         (position < self.catalog.spans.len()).then(|| self.span(position)).transpose()
     }
@@ -184,7 +190,8 @@ impl<'a> Scan<'a> {
             .map_err(ReadError::of_page)
     }
 
-    /// As [`Self::span`]. If the span is in an unreadable page, it returns the span of that page.
+    /// Returns the span at `position`. If that is in an unreadable page of the manifest, it returns
+    /// the span of that page.
     pub(crate) fn span_or_page(&self, position: usize) -> Result<&'a Span, ReadError> {
         match self.span(position) {
             Err(error) if error.is_local() => Ok(self.catalog.spans.enclosing(position)),
@@ -192,7 +199,8 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// As [`Self::overlapping`]. If a bound is in an unreadable page, it returns whole pages.
+    /// Returns positions that include all spans with records from `first` to `last`. If a bound is
+    /// in an unreadable page of the manifest, they cover whole pages.
     pub(crate) fn at_least(&self, first: u64, last: u64) -> Result<Range<usize>, ReadError> {
         match self.overlapping(first, last) {
             Err(error) if error.is_local() => Ok(self.catalog.spans.enclosing_range(first, last)),
@@ -200,17 +208,21 @@ impl<'a> Scan<'a> {
         }
     }
 
+    /// Returns the replayed object with a record, from a cache if possible. No certificate need
+    /// cover that record yet.
     fn load(&self, sequence: u64) -> Result<Arc<Replayed>, ReadError> {
-        let has_it =
+        let has_record =
             |object: &Arc<Replayed>| (object.span.first..=object.span.last).contains(&sequence);
-        if let Some(current) = self.object.borrow().clone().filter(has_it) {
+        if let Some(current) = self.object.borrow().clone().filter(has_record) {
             return Ok(current);
         }
+
         let span = self.span_of(sequence)?;
         self.archive.recent.insert(span.first, span.first, 0);
         if let Some(object) = self.archive.cached_object(span.id()) {
             return Ok(object);
         }
+
         self.check_deadline()?;
         self.downloads.update(|count| count + 1);
         let object = self.prefetch.replayed(span).map_err(|error| ReadError::of(span, error))?;
@@ -224,18 +236,21 @@ impl<'a> Scan<'a> {
         self.span(position.ok_or(ReadError::OutOfRange(sequence))?)
     }
 
-    /// The object with a record, after following that record to a certificate.
+    /// Returns the object with a record, after following that record to a certificate.
     pub(crate) fn object(&self, sequence: u64) -> Result<Arc<Replayed>, ReadError> {
         let object = self.load(sequence)?;
         self.object.replace(Some(Arc::clone(&object)));
+
         if !self.certified.borrow().contains(&sequence) {
-            let (mut certified, mut last) = (object.certified, object.span.last);
+            let mut certified = object.certified;
+            let mut last = object.span.last;
             while certified < sequence {
                 if last >= self.catalog.range.last || last - sequence > MAX_FOLLOWING as u64 {
                     return Err(ReadError::Uncertified(sequence));
                 }
                 let next = self.load(last + 1)?;
-                (certified, last) = (next.certified, next.span.last);
+                certified = next.certified;
+                last = next.span.last;
             }
             self.certified.replace(object.span.first..certified + 1);
         }
@@ -250,7 +265,7 @@ impl<'a> Scan<'a> {
         self.read_entries(sequence, None)
     }
 
-    /// As [`Self::read`]. With `indexes`, the record may lack the vertices of other entries.
+    /// Returns a certified record. With `indexes`, it may lack the vertices of other entries.
     pub(crate) fn read_entries(
         &self,
         sequence: u64,
@@ -260,6 +275,7 @@ impl<'a> Scan<'a> {
         if let Some(record) = self.with_blocks(sequence, from_blocks)? {
             return Ok(record);
         }
+
         let object = self.object(sequence)?;
         let mut chunk = self.chunk.borrow_mut();
         if chunk.blocks.is_some() || chunk.get(sequence).is_none() {
@@ -279,8 +295,8 @@ impl<'a> Scan<'a> {
         self.with_blocks(sequence, |reader| Some(read(reader.table())))
     }
 
-    /// Runs `read` on the blocks of the object that has a record. Returns `None` if the whole object
-    /// has to be read. After a failure, that holds for the rest of the request.
+    /// Runs `read` on the blocks of the object that has a record. Returns `None` if the whole
+    /// object has to be read. After a failure, that holds for the rest of the request.
     fn with_blocks<T>(
         &self,
         sequence: u64,
@@ -289,11 +305,13 @@ impl<'a> Scan<'a> {
         if !self.reads_blocks {
             return Ok(None);
         }
-        let has_it =
+
+        let has_record =
             |reader: &BlockReader| (reader.span().first..=reader.span().last).contains(&sequence);
-        let is_announced = self.announced.borrow().as_ref().is_some_and(has_it);
+        let is_announced = self.announced.borrow().as_ref().is_some_and(has_record);
         let mut slot = if is_announced { &self.announced } else { &self.opened }.borrow_mut();
-        if !slot.as_ref().is_some_and(has_it) {
+
+        if !slot.as_ref().is_some_and(has_record) {
             let span = self.span_of(sequence)?;
             if !is_ranged(span)
                 || self.unranged.borrow().contains(&span.first)
@@ -301,6 +319,7 @@ impl<'a> Scan<'a> {
             {
                 return Ok(None);
             }
+
             self.check_deadline()?;
             let waiter = Waiter::new(self.runtime);
             let summary =
@@ -311,11 +330,14 @@ impl<'a> Scan<'a> {
                 self.unranged.borrow_mut().insert(span.first);
             }
         }
+
         let Some(reader) = slot.as_mut().filter(|reader| reader.table().has(sequence)) else {
             return Ok(None);
         };
         self.check_deadline()?;
-        let (first, result) = (reader.span().first, read(reader));
+        let first = reader.span().first;
+        let result = read(reader);
+
         self.archive.recent.insert(first, first, 0);
         if result.is_none() {
             *slot = None;
@@ -324,26 +346,32 @@ impl<'a> Scan<'a> {
         Ok(result)
     }
 
+    /// Decodes a record from its blocks. With `indexes`, it needs only the record's first block and
+    /// those with these entries.
     fn decode_blocks(
         &self,
         reader: &mut BlockReader,
         sequence: u64,
         indexes: Option<&[u32]>,
     ) -> Option<ArchivedRecord> {
-        let (table, at) = (reader.table(), |index| Cursor { sequence, index });
-        let mut numbers: Vec<usize> = table.blocks(at(0)..=at(u32::MAX)).collect();
+        let table = reader.table();
+        let cursor = |index| Cursor { sequence, index };
+        let mut numbers: Vec<usize> = table.blocks(cursor(0)..=cursor(u32::MAX)).collect();
         if let Some(indexes) = indexes.filter(|_| numbers.len() > 1) {
-            let others = indexes.iter().flat_map(|index| table.blocks(at(*index)..=at(*index)));
+            let others =
+                indexes.iter().flat_map(|index| table.blocks(cursor(*index)..=cursor(*index)));
             numbers = Vec::from_iter(BTreeSet::from_iter(others.chain([numbers[0]])));
         }
+
         let mut chunk = self.chunk.borrow_mut();
         let has_all = |held: &Vec<usize>| numbers.iter().all(|number| held.contains(number));
         if chunk.get(sequence).is_none() || !chunk.blocks.as_ref().is_none_or(has_all) {
-            let (blocks, mut decoder) =
-                (reader.read(self.archive, self.runtime, &numbers)?, Decoder::new(self.catalog));
+            let blocks = reader.read(self.archive, self.runtime, &numbers)?;
+            let mut decoder = Decoder::new(self.catalog);
             for (number, bytes) in numbers.iter().zip(blocks) {
                 let first_index = reader.table().entry(*number).indexes.start;
-                decoder.add_block(&Blocks::new(&*bytes).next()?.ok()?, Some(first_index)).ok()?;
+                let block = Blocks::new(&*bytes).next()?.ok()?;
+                decoder.add_block(&block, Some(first_index)).ok()?;
             }
             *chunk = Chunk { records: decoder.finish(), blocks: Some(numbers) };
         }
@@ -357,6 +385,7 @@ impl<'a> Scan<'a> {
         if let Some(built) = self.archive.pages.get(&(span.id(), BUILT)) {
             return Ok(Storage::Built(built));
         }
+
         match (cause.kind(), cause.downcast::<BackupError>()) {
             (io::ErrorKind::Other, Ok(error)) => return Err(ReadError::of(span, error)),
             (io::ErrorKind::NotFound | io::ErrorKind::Unsupported, _) => {}
@@ -365,10 +394,12 @@ impl<'a> Scan<'a> {
                 "damaged summary; delete it to have it rewritten at the next merge"
             ),
         }
+
         self.unsummarized.update(|count| count + usize::from(span.fault.is_none()));
         if self.unsummarized.get() > MAX_UNSUMMARIZED {
             return Err(ReadError::Unsummarized(span.to_string()));
         }
+
         let object = self.object(span.last)?;
         let built = bytes::Bytes::from(index::build(self.catalog, &object, &[])?);
         self.archive.pages.insert((span.id(), BUILT), built.clone(), built.len());

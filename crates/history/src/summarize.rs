@@ -33,18 +33,19 @@ use tokio::{task::spawn_blocking, time::Instant};
 use tracing::{info, warn};
 
 /// The size of the sample of summaries that each call reads again, to find damaged ones.
-const SCRUBBED: usize = 32;
-/// A run of spans is merged again once so many of them have no filter.
+const SCRUB_SAMPLE: usize = 32;
+/// A run of spans is merged again once this many of them have no filter.
 const MIN_UNMERGED: usize = 16;
 const CONCURRENT_READS: usize = 4;
 /// How long a filter of other spans stays, because the reader of another owner may use it.
-const FOREIGN_SECONDS: i64 = 24 * 3600;
+const FOREIGN_FILTER_TTL_SECONDS: i64 = 24 * 3600;
 /// The time between two passes over all summaries of a large archive.
 const FULL_PASS_INTERVAL: Duration = Duration::from_hours(24);
 
 /// Writes the missing summaries, newest first, rewrites damaged ones, merges their filters, and
-/// removes what belongs to deleted objects. Returns how many summaries it wrote. It skips unreadable
-/// objects, which verification and the reader report.
+/// removes what belongs to deleted objects. Returns how many summaries it wrote.
+///
+/// It skips unreadable objects, which verification and the reader report.
 ///
 /// # Errors
 /// The bucket failed, or has no verified backup.
@@ -59,7 +60,7 @@ pub struct Summarizer {
     last: Option<Pass>,
 }
 
-/// What the last pass has covered.
+/// The state of the archive at the last pass, from which the next one may continue.
 struct Pass {
     /// The start of the last full pass.
     listed_at: Instant,
@@ -73,13 +74,14 @@ struct Pass {
 }
 
 impl Pass {
-    /// Whether `catalog` differs only by new and expired records.
+    /// Returns true if `catalog` differs from this pass's only by new and expired records.
     async fn is_continued_by(&self, catalog: &Catalog) -> Result<bool, BackupError> {
         let Self { first, settled, .. } = self;
         let Some(position) = catalog.spans.overlapping(settled.first, settled.first).await?.next()
         else {
             return Ok(false);
         };
+
         Ok(summary::name(catalog.spans.get(position).await?) == summary::name(settled)
             && catalog.range.first >= *first
             && catalog.holes == self.holes
@@ -104,18 +106,24 @@ impl Summarizer {
             }
             _ => None,
         };
+
         let (listed_at, from) =
             last.map_or((Instant::now(), 0), |last| (last.listed_at, last.open_from));
-        let spans =
-            Arc::new(catalog.spans.cloned(catalog.spans.overlapping(from, u64::MAX).await?).await?);
-        let (sample, written) = (RandomState::new().hash_one(()) as usize, AtomicUsize::new(0));
-        let (is_full, confirmed) = (last.is_none(), Mutex::default());
+        let positions = catalog.spans.overlapping(from, u64::MAX).await?;
+        let spans = Arc::new(catalog.spans.cloned(positions).await?);
+
+        let sample = RandomState::new().hash_one(()) as usize;
+        let written = AtomicUsize::new(0);
+        let is_full = last.is_none();
+        let confirmed = Mutex::default();
         let job = Job { repository, catalog, spans, is_full, sample, written, confirmed };
+
         let has_summary = match last {
             Some(last) => job.write_after(last.settled.last).await?,
             None => job.write_missing().await?,
         };
         let open_from = job.merge_filters(&has_summary).await?.unwrap_or(from);
+
         self.last = job.spans.iter().nth_back(1).map(|settled| Pass {
             listed_at,
             first: job.catalog.range.first,
@@ -128,12 +136,12 @@ impl Summarizer {
     }
 }
 
+/// Removes the `unused` objects of a directory. It stops with a warning at the first failure.
 async fn remove(repository: &Repository, directory: Directory, unused: Vec<String>) {
     for name in unused {
-        // A retention policy would refuse the others too.
-        if let Err(error) =
-            repository.dir().remove(&repository.dir().path_in(directory, &name)).await
-        {
+        let path = repository.dir().path_in(directory, &name);
+        if let Err(error) = repository.dir().remove(&path).await {
+            // A retention policy would refuse the others too.
             warn!(%error, "unused {directory} were not removed");
             break;
         }
@@ -141,7 +149,7 @@ async fn remove(repository: &Repository, directory: Directory, unused: Vec<Strin
     }
 }
 
-/// One pass.
+/// One run of the [`Summarizer`].
 struct Job<'a> {
     repository: &'a Repository,
     catalog: Arc<Catalog>,
@@ -151,20 +159,23 @@ struct Job<'a> {
     /// A random number that selects what is scrubbed.
     sample: usize,
     written: AtomicUsize,
-    /// A sequence and a chain hash that lead to a certificate. Summaries are written newest first, so
-    /// this is mostly the end of the next span.
+    /// A sequence and a chain hash that lead to a certificate. Summaries are written newest first,
+    /// so this is mostly the end of the next span.
     confirmed: Mutex<Option<(u64, Hash)>>,
 }
 
 impl Job<'_> {
     /// Compares the spans with a listing of the summaries. Returns whether each has one afterwards.
     async fn write_missing(&self) -> Result<Vec<bool>, BackupError> {
-        let (repository, count) = (self.repository, self.spans.len());
+        let repository = self.repository;
+        let count = self.spans.len();
         let listed = repository.dir().list(Directory::Summaries).await?.into_iter();
-        let mut unused: BTreeMap<_, _> = listed.map(|(name, found)| (name, found.size)).collect();
+        let mut unused: BTreeMap<_, _> =
+            listed.map(|(name, metadata)| (name, metadata.size)).collect();
+
         let mut has_summary = vec![false; count];
         for (position, span) in self.spans.iter().enumerate().rev() {
-            let is_due = (position + count - self.sample % count) % count < SCRUBBED;
+            let is_due = (position + count - self.sample % count) % count < SCRUB_SAMPLE;
             has_summary[position] = match unused.remove(&summary::name(span)) {
                 None => self.reencrypt(span, &unused).await? || self.write(span).await?,
                 // The header alone fills a page.
@@ -174,6 +185,7 @@ impl Job<'_> {
                 Some(_) => true,
             };
         }
+
         if !unused.is_empty() {
             // Another owner's reader may use an object that this catalog lacks.
             let objects = repository.blobs().list().await?;
@@ -185,7 +197,8 @@ impl Job<'_> {
         Ok(has_summary)
     }
 
-    /// As [`Self::write_missing`] without a listing, after a pass that has reached `sequence`.
+    /// Writes the missing summaries after `sequence`, which the last pass has reached, and checks a
+    /// sample of all summaries. It needs no listing. Returns whether each span has a summary.
     async fn write_after(&self, sequence: u64) -> Result<Vec<bool>, BackupError> {
         let mut has_summary: Vec<_> = self.spans.iter().map(|span| span.fault.is_none()).collect();
         for (position, span) in self.spans.iter().enumerate().rev() {
@@ -196,8 +209,11 @@ impl Job<'_> {
                 has_summary[position] = self.write(span).await?;
             }
         }
-        let (all, count) = (&self.catalog.spans, self.catalog.spans.len());
-        for offset in 0..SCRUBBED.min(count) {
+
+        // A random sample is read again, which rewrites the damaged ones.
+        let all = &self.catalog.spans;
+        let count = self.catalog.spans.len();
+        for offset in 0..SCRUB_SAMPLE.min(count) {
             let span = all.get((self.sample % count + offset) % count).await?;
             if span.fault.is_none() {
                 self.terms(span).await?;
@@ -211,6 +227,7 @@ impl Job<'_> {
         if span.fault.is_some() {
             return Ok(false);
         }
+
         let sealed = match self.build(span).await {
             Ok(sealed) => sealed,
             Err(error) if error.is_outage() => return Err(error),
@@ -251,13 +268,15 @@ impl Job<'_> {
         Ok(is_written)
     }
 
-    /// Returns the last record of an object that a certificate covers, or 0. That certificate may be
-    /// in a later object.
+    /// Returns the last record of an object that a certificate covers, or 0. That certificate may
+    /// be in a later object.
     async fn certified(&self, object: &Replayed) -> Result<u64, BackupError> {
-        let (span, catalog) = (&object.span, &self.catalog);
+        let span = &object.span;
+        let catalog = &self.catalog;
         let confirmed = *self.confirmed.lock().unwrap_or_else(PoisonError::into_inner);
-        let (mut end, mut is_confirmed) =
-            ((span.last, span.chain_hash), object.certified == span.last);
+        let mut end = (span.last, span.chain_hash);
+        let mut is_confirmed = object.certified == span.last;
+
         while !is_confirmed && confirmed != Some(end) {
             let position = catalog.spans.overlapping(end.0 + 1, end.0 + 1).await?.next();
             let Some(position) = position.filter(|_| end.0 - span.last <= MAX_FOLLOWING as u64)
@@ -268,6 +287,7 @@ impl Job<'_> {
             if (next.first, next.previous) != (end.0 + 1, Some(end.1)) || next.fault.is_some() {
                 return Ok(object.certified);
             }
+
             match Replayed::download(Arc::clone(&catalog.eras), next.clone()).await {
                 Ok((next, _)) => is_confirmed = next.certified > 0,
                 Err(error) if error.is_outage() => return Err(error),
@@ -278,15 +298,19 @@ impl Job<'_> {
         Ok(span.last)
     }
 
+    /// Downloads and replays a span's object, and returns its sealed summary.
     async fn build(&self, span: &Span) -> Result<Vec<u8>, BackupError> {
-        let (catalog, span) = (Arc::clone(&self.catalog), span.clone());
+        let catalog = Arc::clone(&self.catalog);
+        let span = span.clone();
         let (object, content) = Replayed::download(Arc::clone(&catalog.eras), span.clone()).await?;
+
         let certified =
             if BlockTable::is_kept_for(&span) { self.certified(&object).await? } else { 0 };
         if certified > 0 {
             let start = span.previous.map(|chain_hash| (span.first - 1, chain_hash));
             *self.confirmed.lock().unwrap_or_else(PoisonError::into_inner) = start;
         }
+
         let sealed = spawn_blocking(move || {
             let table =
                 (certified > 0).then(|| BlockTable::encode(&content, &(span.first..=certified)));
@@ -306,6 +330,7 @@ impl Job<'_> {
         if let Some(terms) = summary::terms(self.repository, span).await? {
             return Ok(Some(terms));
         }
+
         warn!(name = summary::name(span), "rewriting a damaged summary");
         if self.write(span).await? { summary::terms(self.repository, span).await } else { Ok(None) }
     }
@@ -313,7 +338,8 @@ impl Job<'_> {
     /// Merges the runs of spans that have no full filter, and removes the outdated filters. Returns
     /// the first sequence of the newest filter.
     async fn merge_filters(&self, has_summary: &[bool]) -> Result<Option<u64>, BackupError> {
-        let (repository, spans) = (self.repository, &self.spans);
+        let repository = self.repository;
+        let spans = &self.spans;
         let mut unused = repository.dir().list(Directory::Filters).await?;
         let mut filters = Filter::listed(&unused, spans);
         if let Some(due) = self.sample.checked_rem(filters.len())
@@ -322,7 +348,9 @@ impl Job<'_> {
             let damaged = filters.remove(due);
             warn!(name = damaged.name, "rewriting a damaged filter");
         }
-        let filter_of = |position| Filter::covering(&filters, position).map(|at| &filters[at]);
+
+        let filter_of =
+            |position| Filter::covering(&filters, position).map(|index| &filters[index]);
         // A new filter could not replace one that has a span without a summary.
         let is_final = |filter: &Filter| {
             filter.is_full() || has_summary[filter.spans.clone()].contains(&false)
@@ -335,7 +363,9 @@ impl Job<'_> {
                 && !filter_of(position).is_some_and(is_final);
             spans[position].key().ok().filter(|_| is_open).map(|key| key.map(BackupKey::id))
         };
-        let (positions, mut merged) = (Vec::from_iter(0..spans.len()), Vec::new());
+
+        let positions = Vec::from_iter(0..spans.len());
+        let mut merged = Vec::new();
         let runs: Vec<&[usize]> =
             positions.chunk_by(|one, next| group(*one) == group(*next)).collect();
         for run in runs {
@@ -344,33 +374,42 @@ impl Job<'_> {
                 merged.extend(self.merge(run[0]..run[0] + run.len()).await?);
             }
         }
+
         let kept = Filter::choose([merged, filters].concat());
-        unused.retain(|(name, found)| {
-            !kept.iter().any(|filter| filter.name == *name) && self.is_outdated(name, found)
+        unused.retain(|(name, metadata)| {
+            !kept.iter().any(|filter| filter.name == *name) && self.is_outdated(name, metadata)
         });
         let unused = unused.into_iter().map(|(name, _)| name).collect();
         remove(repository, Directory::Filters, unused).await;
         Ok(kept.last().map(|filter| spans[filter.spans.start].first))
     }
 
-    /// Whether a filter that this catalog does not use may go.
-    fn is_outdated(&self, name: &str, found: &ObjectMeta) -> bool {
+    /// Returns true if a filter that this catalog does not use may be removed. That needs its key
+    /// in the ring. The filter must also start before the catalog, or cover the catalog's own
+    /// spans, or be too old for another owner to need it.
+    fn is_outdated(&self, name: &str, metadata: &ObjectMeta) -> bool {
         let first = name.split('-').next().and_then(|first| first.parse::<u64>().ok());
         self.repository.keys().decrypts(filter::key_in(name))
             && (first.is_some_and(|first| first < self.catalog.range.first)
                 || Filter::parse(name, &self.spans).is_some()
-                || (self.is_full && age(found, self.repository.now()) >= FOREIGN_SECONDS))
+                || (self.is_full
+                    && age(metadata, self.repository.now()) >= FOREIGN_FILTER_TTL_SECONDS))
     }
 
     /// Writes the filters of a run of spans, and returns them.
     async fn merge(&self, run: Range<usize>) -> Result<Vec<Filter>, BackupError> {
         let reads = run.clone().map(|position| self.terms(&self.spans[position]));
         let mut reads = stream::iter(Vec::from_iter(reads)).buffered(CONCURRENT_READS);
-        let (mut filters, mut start, mut terms, mut count) = (Vec::new(), run.start, Vec::new(), 0);
-        while let Some(own) = reads.next().await.transpose()? {
-            let is_unreadable = own.is_none();
-            count += own.as_ref().map_or(0, PackedSet::count);
-            terms.extend(own);
+
+        let mut filters = Vec::new();
+        let mut start = run.start;
+        let mut terms = Vec::new();
+        let mut count = 0;
+        while let Some(span_terms) = reads.next().await.transpose()? {
+            let is_unreadable = span_terms.is_none();
+            count += span_terms.as_ref().map_or(0, PackedSet::count);
+            terms.extend(span_terms);
+
             let end = start + terms.len();
             if is_unreadable || end == run.end || filter::is_full(terms.len(), count) {
                 let terms = std::mem::take(&mut terms);
@@ -378,7 +417,8 @@ impl Job<'_> {
                     self.write_filter(filter.clone(), terms).await?;
                     filters.push(filter);
                 }
-                (start, count) = (end + usize::from(is_unreadable), 0);
+                start = end + usize::from(is_unreadable);
+                count = 0;
             }
         }
         Ok(filters)

@@ -1,8 +1,10 @@
-//! The search summary of an object, as the bucket stores it: `summaries/FORMAT.LAYOUT.SPAN-OBJECT`.
+//! Names, seals and reads the search summary of an object, which the bucket stores as
+//! `summaries/FORMAT.LAYOUT.SPAN-OBJECT`.
 //!
 //! It is the time of the last record, then a summary as nodes write it, with keys for payloads,
-//! topics and vertices, and with the table of its object's blocks. Pages are sealed one by one with the object's key, so that a lookup reads
-//! two or three ranges. Each is bound to its number and to the span's chain hashes.
+//! topics and vertices, and with the table of its object's blocks. Pages are sealed one by one with
+//! the object's key, so that a lookup reads two or three ranges. Each is bound to its number and to
+//! the span's chain hashes.
 
 use crate::{
     Archive,
@@ -34,7 +36,8 @@ pub(crate) const SEED: [u8; 32] = [0; 32];
 /// The page number under which a summary that the reader has built is cached.
 pub(crate) const BUILT: u64 = u64::MAX;
 
-/// Each format has its own name, so that readers of two releases can share a bucket.
+/// Returns the name of a span's summary. Each format has its own name, so that readers of two
+/// releases can share a bucket.
 pub(crate) fn name(span: &Span) -> String {
     name_in(SUMMARY_FORMAT, span)
 }
@@ -80,7 +83,7 @@ fn page_id(span: Hash, number: u64) -> Hash {
     Hash::of_bytes(&encode(&("creto summary page v1", span, number)))
 }
 
-/// Takes the place of tag and nonce where there is no key.
+/// Returns the checksum that replaces the tag and the nonce of a page if there is no key.
 fn checksum(id: Hash, page: &[u8]) -> Vec<u8> {
     blake3::keyed_hash(&id.0, page).as_bytes()[..ADDED as usize].to_vec()
 }
@@ -89,7 +92,8 @@ fn checksum(id: Hash, page: &[u8]) -> Vec<u8> {
 pub(crate) fn seal(id: Hash, key: Option<&BackupKey>, plain: &[u8]) -> Result<Vec<u8>, String> {
     let mut sealed = Vec::with_capacity(plain.len().div_ceil(PAGE) * SEALED_PAGE);
     for (content, number) in plain.chunks(PAGE).zip(0..) {
-        let (id, mut page) = (page_id(id, number), content.to_vec());
+        let id = page_id(id, number);
+        let mut page = content.to_vec();
         match key {
             Some(key) => key.seal(id, &mut page)?,
             None => page.extend(checksum(id, content)),
@@ -139,14 +143,17 @@ pub(crate) async fn read(
         Err(error) if error.is_unreadable() => None,
         sealed => sealed?,
     };
+
     let plain = sealed.and_then(|sealed| open(span.id(), key, 0, &sealed)).map(Bytes::from);
     let is_whole = |plain: &Bytes| {
-        Summary::open(Storage::Built(plain.clone())).is_ok_and(|own| *own.extent().seed() == SEED)
+        Summary::open(Storage::Built(plain.clone()))
+            .is_ok_and(|summary| *summary.extent().seed() == SEED)
     };
     Ok(plain.filter(is_whole))
 }
 
-/// Returns the hashes of the terms and words of a span's summary, or `None` if that is missing or damaged.
+/// Returns the hashes of the terms and words of a span's summary, or `None` if that is missing or
+/// damaged.
 pub(crate) async fn terms(
     repository: &Repository,
     span: &Span,
@@ -156,7 +163,7 @@ pub(crate) async fn terms(
     Ok(plain.and_then(|plain| Summary::open(Storage::Built(plain)).ok()?.filter_hashes().ok()))
 }
 
-/// What a request can learn about a span without downloading its object.
+/// The facts about a span that a request can read without downloading its object.
 pub(crate) trait SpanIndex: Part {
     /// Returns the time of its last record.
     fn last_time_ms(&self) -> io::Result<u64>;
@@ -177,13 +184,13 @@ impl SpanIndex for Summary<Storage<'_>> {
     }
 }
 
-/// The bytes of a summary. Reading blocks.
+/// The bytes of a summary, in the bucket or in memory. A read blocks the thread.
 pub(crate) enum Storage<'a> {
     Bucket(Stored<'a>),
     Built(Bytes),
 }
 
-/// The stored summary of a span, in a format.
+/// Reads the summary of a span from the bucket, page by page, in one format.
 pub(crate) struct Stored<'a> {
     archive: &'a Archive,
     waiter: &'a Waiter<'a>,
@@ -199,6 +206,7 @@ const fn pages_of(bytes: &Range<u64>) -> Range<u64> {
 }
 
 impl Stored<'_> {
+    /// Returns a cached page. The header, page 0, is in the cache that passes do not evict.
     fn cached(&self, number: u64) -> Option<Bytes> {
         let key = (self.cache_key, number);
         if number == 0 { self.archive.pages.get(&key) } else { self.archive.cached_bytes(key) }
@@ -211,9 +219,10 @@ impl Stored<'_> {
         }
     }
 
-    /// Makes it hold the pages of some ranges. An outage is [`io::ErrorKind::Other`].
+    /// Loads the pages with these byte ranges into `held`. An outage is [`io::ErrorKind::Other`].
     fn load(&self, ranges: &[Range<u64>]) -> io::Result<()> {
-        let (mut held, mut missing) = (self.held.borrow_mut(), Vec::new());
+        let mut held = self.held.borrow_mut();
+        let mut missing = Vec::new();
         for number in ranges.iter().filter(|range| !range.is_empty()).flat_map(pages_of) {
             match held.get(&number).cloned().or_else(|| self.cached(number)) {
                 Some(page) => drop(held.insert(number, page)),
@@ -223,13 +232,16 @@ impl Stored<'_> {
         if missing.is_empty() {
             return Ok(());
         }
+
         let Self { archive, span, .. } = *self;
-        let (repository, key) = (&archive.repository, span.key().map_err(io::Error::other)?);
+        let repository = &archive.repository;
+        let key = span.key().map_err(io::Error::other)?;
         let path = repository.dir().path_in(Directory::Summaries, &name_in(self.format, span));
         let runs = coalesce(missing, MAX_GAP / PAGE as u64);
         let sealed =
             |run: &Range<u64>| run.start * SEALED_PAGE as u64..run.end * SEALED_PAGE as u64;
         let reads = archive.requests.read(repository, &path, runs.iter().map(sealed).collect());
+
         let responses = match self.waiter.wait(reads)? {
             Err(BackupError::Missing(_)) => return Err(io::ErrorKind::NotFound.into()),
             Err(error) if error.is_unreadable() => {
@@ -237,6 +249,7 @@ impl Stored<'_> {
             }
             responses => responses.map_err(io::Error::other)?,
         };
+
         let id = span.id();
         for (run, response) in runs.into_iter().zip(responses) {
             for (number, sealed) in run.zip(response.chunks(SEALED_PAGE)) {
@@ -252,15 +265,19 @@ impl Stored<'_> {
     fn read(&self, offset: u64, mut buffer: &mut [u8]) -> io::Result<()> {
         let bytes = offset..offset.saturating_add(buffer.len() as u64);
         self.load(std::slice::from_ref(&bytes))?;
-        let (held, mut at) = (self.held.borrow(), offset as usize);
+
+        let held = self.held.borrow();
+        let mut position = offset as usize;
         while !buffer.is_empty() {
-            let (start, length) = (at % PAGE, buffer.len().min(PAGE - at % PAGE));
-            let piece =
-                held.get(&((at / PAGE) as u64)).and_then(|page| page.get(start..start + length));
+            let start = position % PAGE;
+            let length = buffer.len().min(PAGE - position % PAGE);
+            let piece = held
+                .get(&((position / PAGE) as u64))
+                .and_then(|page| page.get(start..start + length));
             let target;
             (target, buffer) = buffer.split_at_mut(length);
             target.copy_from_slice(piece.ok_or(io::ErrorKind::InvalidData)?);
-            at += length;
+            position += length;
         }
         Ok(())
     }
@@ -282,8 +299,8 @@ impl<'a> Storage<'a> {
         match self {
             Self::Bucket(stored) => stored.read(offset as u64, buffer),
             Self::Built(bytes) => {
-                let own = bytes.get(offset..offset + buffer.len());
-                buffer.copy_from_slice(own.ok_or(io::ErrorKind::InvalidData)?);
+                let source = bytes.get(offset..offset + buffer.len());
+                buffer.copy_from_slice(source.ok_or(io::ErrorKind::InvalidData)?);
                 Ok(())
             }
         }
@@ -321,6 +338,7 @@ mod tests {
         const OBJECT_BYTES_PER_EVENT: u64 = 32;
         let member = |number: u8| format!(r#""m{number}":"{}""#, Hash::of_bytes(&[number]));
         let event = format!("{{{}}}", (0..20).map(member).collect::<Vec<_>>().join(","));
+
         let mut builder = Builder::new(1, SEED);
         let mut record = builder.record();
         for index in 0..TOPICS {
@@ -328,6 +346,7 @@ mod tests {
             record.add_event(entry, Some(event.as_bytes()));
         }
         builder.push(1, Some(Hash::ZERO), record);
+
         let sealed = seal(Hash::ZERO, None, &builder.encode()).unwrap().len() as u64;
         let limit = max_sealed_bytes(OBJECT_BYTES_PER_EVENT * u64::from(TOPICS));
         assert!(sealed <= limit, "{sealed} bytes");

@@ -1,9 +1,9 @@
-//! How many summaries a pass reads at a time.
+//! Decides how many summaries a pass reads at a time.
 //!
-//! Reading ahead hides the latency of the bucket, and is wasted if the page ends early. So the window
-//! is the number of summaries that the page is expected to need still. For example, a page for 1,000
-//! entries that finds four in each object keeps the full window in flight, and one that finds 400
-//! reads two objects ahead.
+//! Reading ahead hides the latency of the bucket, and is wasted if the page ends early. So the
+//! window is the number of summaries that the page is still expected to need. For example, a page
+//! for 1,000 entries that finds four in each object keeps the full window in flight, and one that
+//! finds 400 reads two objects ahead.
 
 use crate::FAN_OUT;
 
@@ -23,7 +23,7 @@ impl Window {
         Self { size, used: 0, first_fill: 0.0 }
     }
 
-    /// Returns its size while so many passes are under way.
+    /// Returns the size of the window while `passes` passes are under way.
     pub(crate) fn size(&self, passes: usize) -> usize {
         self.size.clamp(1, (FAN_OUT / passes.max(1)).max(MIN_SHARE))
     }
@@ -39,11 +39,12 @@ impl Window {
         self.size += 1;
     }
 
-    /// Notes the use of a summary by a page, of which the share `fill` is taken now.
+    /// Notes the use of a summary by a result page, of which the share `fill` is now filled.
     pub(crate) fn adapt(&mut self, fill: f64) {
         self.used += 1;
-        // The first summary says little about a count: it brings most of the values, which the later
-        // ones only repeat.
+
+        // The first summary says little about a count: it brings most of the values, which the
+        // later ones only repeat.
         let rate = if self.used == 1 {
             self.first_fill = fill;
             fill

@@ -20,9 +20,9 @@ use std::path::Path;
 pub struct Drilled {
     /// The inventory after all its objects were replayed.
     pub checked: Checked,
-    /// What the extract proves, if it verified. A ledger without events has no extract.
+    /// The summary of the extract, if it has verified. A ledger without events has no extract.
     pub extract: Option<String>,
-    /// What is missing or damaged, apart from accepted losses.
+    /// Descriptions of what is missing or damaged, apart from accepted losses.
     pub problems: Vec<String>,
 }
 
@@ -39,17 +39,20 @@ pub async fn drill(
     let inventory = Inventory::open(repository).await?.replay_all().await?;
     let mut problems = inventory.problems().await?;
     let checked = inventory.report();
-    let extracted = async {
+
+    let extraction = async {
         let timeline =
             TimelineView::load_with(repository, LATEST, BUFFERED, false, Paging::Eager).await?;
         // An extract ends with the proof of a payload, so it cannot be made without any.
         if timeline.manifest.payloads() == 0 && timeline.manifest.first() <= checked.first {
             return Ok(None);
         }
+
         let scope = Scope { topic, since_ms: inventory.provable_since().await?, until_ms: None };
         extract_view(repository, &timeline, (scope, 0), path).await.map(Some)
     };
-    let extracted = extracted.await;
+    let extracted = extraction.await;
+
     problems.extend(extracted.as_ref().err().map(|error| format!("the extract: {error}")));
     let extract = extracted.ok().flatten().map(|extracted| extracted.summary);
     Ok(Drilled { checked, extract, problems })

@@ -1,4 +1,7 @@
-//! Writes an extract from a bucket alone, also for records that the nodes have pruned.
+//! Writes an extract from a bucket alone, also for records that the nodes have pruned. An extract
+//! is a file with the payloads of one topic and period, and the proof that they are complete.
+//!
+//! The file gets its name only after it has been verified.
 
 use crate::{
     BackupError,
@@ -31,7 +34,7 @@ use tempfile::NamedTempFile;
 pub struct Extracted {
     /// The chain whose genesis verifies it. A period before a restore belongs to the older chain.
     pub chain_id: Hash,
-    /// What it proves, for people.
+    /// A sentence for people that says what the extract proves.
     pub summary: String,
 }
 
@@ -40,8 +43,9 @@ struct Feed<'a> {
     writer: Writer<'a, File>,
     orders: Orders,
     masks: Masks,
+    /// The payloads of the current record, which wait until that record is complete.
     payloads: Vec<(Hash, Payload, Outcome)>,
-    /// The first failure of the writer ends the feed.
+    /// The result of the last write. The first failure ends the feed.
     written: io::Result<()>,
 }
 
@@ -58,6 +62,7 @@ impl Feed<'_> {
         let lineage = read_lineage(repository, id, &manifest.lineage).await?;
         let inventory = &Inventory::up_to(repository, manifest, lineage, Paging::Eager).await?;
         let spans = inventory.spans_since(since_ms).await?;
+
         let reads = (0..spans.len()).map(|index| async move {
             let span = &spans[index];
             if span.fault.is_some() {
@@ -65,14 +70,15 @@ impl Feed<'_> {
             }
             Ok((span, span.download().await?))
         });
-        let mut contents = pin!(read_ahead(reads, |read: &Result<_, _>| read
-            .as_ref()
-            .is_err_and(BackupError::is_unreadable)));
+        let mut contents = pin!(read_ahead(reads, |read: &Result<_, _>| {
+            read.as_ref().is_err_and(BackupError::is_unreadable)
+        }));
+
         while self.needs_records()
             && let Some((span, content)) = contents.try_next().await?
         {
-            let replayed = span.replay(&inventory.eras, &content, |taken| self.take(taken));
-            replayed.map_err(|why| span.error(why))?;
+            let replayed = span.replay(&inventory.eras, &content, |step| self.take(step));
+            replayed.map_err(|reason| span.error(reason))?;
         }
         Ok(())
     }
@@ -81,23 +87,26 @@ impl Feed<'_> {
         self.written.is_ok() && !self.writer.is_complete()
     }
 
-    fn take(&mut self, taken: Taken) {
+    /// Passes one step of the replay to the writer, unless that is complete or has failed.
+    fn take(&mut self, step: Taken) {
         if self.needs_records() {
-            self.written = self.write(taken);
+            self.written = self.write(step);
         }
     }
 
-    fn write(&mut self, taken: Taken) -> io::Result<()> {
-        if let Some(placed) = taken.vertex {
+    fn write(&mut self, step: Taken) -> io::Result<()> {
+        if let Some(placed) = step.vertex {
             let payloads = placed.vertex.payloads().zip(placed.outcomes);
-            self.payloads.extend(payloads.map(|((id, it), outcome)| (id, it.clone(), outcome)));
+            self.payloads
+                .extend(payloads.map(|((id, payload), outcome)| (id, payload.clone(), outcome)));
         }
-        if let Some(placed) = taken.unsigned {
+        if let Some(placed) = step.unsigned {
             let payloads = placed.payload_ids.into_iter().zip(placed.vertex.payloads);
             let payloads = payloads.zip(placed.outcomes);
             self.payloads.extend(payloads.map(|((id, payload), outcome)| (id, payload, outcome)));
         }
-        if let Some(finished) = taken.finished {
+
+        if let Some(finished) = step.finished {
             let sequence = finished.record.proposal.sequence.0;
             self.orders.check(sequence).map_err(io::Error::other)?;
             self.writer.record(finished.domain, &finished.record)?;
@@ -108,7 +117,8 @@ impl Feed<'_> {
                 }
             }
         }
-        taken.checkpoint.map_or(Ok(()), |certificate| self.writer.certificate(&certificate))
+
+        step.checkpoint.map_or(Ok(()), |certificate| self.writer.certificate(&certificate))
     }
 }
 
@@ -145,18 +155,21 @@ pub async fn extract_view(
     // If chain time is ahead, the entries of a future period are yet to come.
     let now_ms = repository.now().as_millisecond().unsigned_abs();
     scope.until_ms = cretoai_verify::extract::Bounds::passed(scope.until_ms, now_ms);
-    let failed = |source| BackupError::File { path: path.display().to_string(), source };
+    let file_error = |source| BackupError::File { path: path.display().to_string(), source };
     if path.exists() {
-        return Err(failed(io::ErrorKind::AlreadyExists.into()));
+        return Err(file_error(io::ErrorKind::AlreadyExists.into()));
     }
+
     let TimelineView { id, manifest, lineage, .. } = timeline;
     let since_ms = scope.since_ms;
     let start = segment_before(repository, timeline, since_ms).await?;
     let index = start.unwrap_or(0);
-    let chains: Vec<_> = lineage.0.iter().map(|it| (&it.genesis.genesis, &it.epochs[..])).collect();
+
+    let chains: Vec<_> =
+        lineage.0.iter().map(|chain| (&chain.genesis.genesis, &chain.epochs[..])).collect();
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     let directory = directory.unwrap_or(Path::new("."));
-    let spool = tempfile::tempfile_in(directory).map_err(failed)?;
+    let spool = tempfile::tempfile_in(directory).map_err(file_error)?;
     let orders = timeline_orders(repository, timeline, 1).await?;
     let mut feed = Feed {
         masks: orders.masks(),
@@ -165,6 +178,7 @@ pub async fn extract_view(
         payloads: Vec::new(),
         written: Ok(()),
     };
+
     if start.is_none() && manifest.start.is_some() && !manifest.parts.is_empty() {
         feed.take_older(repository, id, since_ms).await?;
     }
@@ -173,29 +187,36 @@ pub async fn extract_view(
     while feed.needs_records()
         && let Some((segment, content)) = contents.try_next().await?
     {
-        check.visit(&segment, &content, |taken| feed.take(taken))?;
+        check.visit(&segment, &content, |step| feed.take(step))?;
     }
-    feed.written.map_err(|error| error.downcast().unwrap_or_else(failed))?;
+    feed.written.map_err(|error| error.downcast().unwrap_or_else(file_error))?;
+
     if !feed.writer.is_complete() {
         timeline.check_complete()?;
         check.finish()?;
         if let Some(last) = lineage.0.last().and_then(|chain| chain.checkpoint.as_ref()) {
-            feed.writer.certificate(last).map_err(failed)?;
+            feed.writer.certificate(last).map_err(file_error)?;
         }
     }
-    let part = NamedTempFile::new_in(directory).map_err(failed)?;
-    let mut output = BufWriter::new(part.as_file());
-    let chain_id = feed.writer.finish(false, &mut output).map_err(failed)?.chain_id;
-    output.flush().and_then(|()| part.as_file().sync_all()).map_err(failed)?;
+
+    let temporary = NamedTempFile::new_in(directory).map_err(file_error)?;
+    let mut output = BufWriter::new(temporary.as_file());
+    let chain_id = feed.writer.finish(false, &mut output).map_err(file_error)?.chain_id;
+    output.flush().and_then(|()| temporary.as_file().sync_all()).map_err(file_error)?;
     drop(output);
-    let invalid = |why: String| failed(io::Error::other(why));
-    let genesis =
-        chains.iter().map(|chain| chain.0).find(|it: &&Genesis| it.chain_id() == chain_id);
+
+    // The file is verified as its reader will verify it, before it gets its name.
+    let invalid = |reason: String| file_error(io::Error::other(reason));
+    let genesis = chains
+        .iter()
+        .map(|chain| chain.0)
+        .find(|genesis: &&Genesis| genesis.chain_id() == chain_id);
     let genesis = genesis.ok_or_else(|| invalid(format!("chain {chain_id} is unknown")))?;
-    let input = BufReader::new(part.reopen().map_err(failed)?);
+    let input = BufReader::new(temporary.reopen().map_err(file_error)?);
     let summary =
         Options::default().allowing_erased().verify_extract(path, input, genesis, |_| Ok(()));
     let summary = summary.map_err(|error| invalid(error.to_string()))?.to_string();
-    part.persist_noclobber(path).map_err(|error| failed(error.error))?;
+
+    temporary.persist_noclobber(path).map_err(|error| file_error(error.error))?;
     Ok(Extracted { chain_id, summary })
 }

@@ -1,5 +1,8 @@
-//! One backup as one file: a tar archive of its objects and its manifest, as they are in the
-//! bucket, compressed with zstd or gzip. The erasure orders of its lineage follow the objects.
+//! Exports, imports and verifies a backup as one file.
+//!
+//! The file is a tar archive, compressed with zstd or gzip. It holds the backup's ID, its manifest,
+//! the objects in the order in which the manifest names them, and then the erasure orders of its
+//! lineage.
 
 use crate::{
     BackupError,
@@ -29,14 +32,14 @@ use std::{
 };
 use tempfile::NamedTempFile;
 
-/// The name of the manifest in a file.
+/// The name of the entry that holds the manifest.
 const MANIFEST: &str = "backup.json";
-/// The file that holds the id, so that a renamed file stays the same backup.
+/// The name of the entry that holds the ID, so that a renamed file stays the same backup.
 const ID: &str = "id";
 /// The size of the pieces that are compressed on their own.
-const PIECE: usize = 1 << 20;
+const PIECE_BYTES: usize = 1 << 20;
 
-/// The format by the file's name.
+/// The compression of a file, which its name determines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Format {
     Zstd,
@@ -51,104 +54,111 @@ impl Format {
         } else if name.ends_with(".tar.gz") || name.ends_with(".tgz") {
             Ok(Self::Gzip)
         } else {
-            let why = format!(
+            let reason = format!(
                 "{name} ends with neither .tar.zst nor .tar.gz, so its format is not known; rename \
                  it"
             );
-            Err(BackupError::Settings(why))
+            Err(BackupError::Settings(reason))
         }
     }
 }
 
-/// Writes one zstd frame for each piece, which is a zstd file as any other.
+/// Compresses each piece into a zstd frame of its own. Together they form an ordinary zstd file.
 struct ZstdWriter<W: Write> {
-    to: W,
+    output: W,
     piece: Vec<u8>,
 }
 
 impl<W: Write> ZstdWriter<W> {
     fn finish(mut self) -> io::Result<W> {
         self.pack()?;
-        Ok(self.to)
+        Ok(self.output)
     }
 
     fn pack(&mut self) -> io::Result<()> {
         let packed = crate::format::pack::pack(&self.piece).map_err(io::Error::other)?;
         self.piece.clear();
-        self.to.write_all(&packed)
+        self.output.write_all(&packed)
     }
 }
 
 impl<W: Write> Write for ZstdWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.piece.extend_from_slice(bytes);
-        if self.piece.len() >= PIECE {
+        if self.piece.len() >= PIECE_BYTES {
             self.pack()?;
         }
         Ok(bytes.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.to.flush()
+        self.output.flush()
     }
 }
 
 /// Reads a zstd file of any number of frames.
 struct ZstdReader<R: Read> {
-    from: R,
+    input: R,
     context: zstd_safe::DCtx<'static>,
+    /// The compressed bytes that were read last.
     packed: Vec<u8>,
-    at: usize,
-    whole: bool,
+    /// The offset of the first of them that is not yet decompressed.
+    offset: usize,
+    /// Whether the last frame is complete, so that the file may end here.
+    is_at_frame_end: bool,
 }
 
 impl<R: Read> ZstdReader<R> {
-    fn new(from: R) -> Self {
+    fn new(input: R) -> Self {
         let context = zstd_safe::DCtx::create();
-        Self { from, context, packed: Vec::new(), at: 0, whole: true }
+        Self { input, context, packed: Vec::new(), offset: 0, is_at_frame_end: true }
     }
 }
 
 impl<R: Read> Read for ZstdReader<R> {
-    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        if into.is_empty() {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if buffer.is_empty() {
             return Ok(0);
         }
+
         loop {
-            let mut input = zstd_safe::InBuffer::around(self.packed.get(self.at..).unwrap_or(&[]));
-            let mut output = zstd_safe::OutBuffer::around(&mut *into);
-            let ended = input.src.is_empty();
-            if !ended || !self.whole {
-                let left = self
+            let mut input =
+                zstd_safe::InBuffer::around(self.packed.get(self.offset..).unwrap_or(&[]));
+            let mut output = zstd_safe::OutBuffer::around(&mut *buffer);
+            let has_input = !input.src.is_empty();
+            if has_input || !self.is_at_frame_end {
+                let remaining = self
                     .context
                     .decompress_stream(&mut output, &mut input)
                     .map_err(|code| io::Error::other(zstd_safe::get_error_name(code)))?;
-                self.whole = left == 0;
-                self.at += input.pos();
+                self.is_at_frame_end = remaining == 0;
+                self.offset += input.pos();
                 if output.pos() > 0 {
                     return Ok(output.pos());
                 }
             }
-            if self.at < self.packed.len() {
+            if self.offset < self.packed.len() {
                 continue;
             }
-            self.packed.resize(PIECE, 0);
-            let read = self.from.read(&mut self.packed)?;
+
+            self.packed.resize(PIECE_BYTES, 0);
+            let read = self.input.read(&mut self.packed)?;
             self.packed.truncate(read);
-            self.at = 0;
+            self.offset = 0;
             if read == 0 {
                 let cut = io::Error::new(io::ErrorKind::UnexpectedEof, "the file was cut off");
-                return if self.whole { Ok(0) } else { Err(cut) };
+                return if self.is_at_frame_end { Ok(0) } else { Err(cut) };
             }
         }
     }
 }
 
-fn of_file(path: &Path) -> impl Fn(io::Error) -> BackupError + '_ {
+fn file_error(path: &Path) -> impl Fn(io::Error) -> BackupError + '_ {
     move |source| BackupError::File { path: path.display().to_string(), source }
 }
 
-/// Whether an order hides an entry of the backup `id`. An export of it has that entry's content.
+/// Returns true if an erasure order hides an entry of the backup `id`. An export of the backup has
+/// that entry's content.
 ///
 /// # Errors
 /// The backup or its orders cannot be read.
@@ -160,17 +170,18 @@ pub async fn has_hidden(repository: &Repository, id: &str) -> Result<bool, Backu
     Ok(orders.masks().last_hidden(manifest.first()..=manifest.sequence).is_some())
 }
 
-/// Writes the backup `id` into a file that must not exist. The file is not encrypted, so other
-/// users cannot read it.
+/// Writes the backup `id` into a file that must not exist, and returns the file's size. The file is
+/// not encrypted, so its permissions keep other users from reading it.
 ///
 /// # Errors
 /// [`BackupError`].
 pub async fn export(repository: &Repository, id: &str, path: &Path) -> Result<u64, BackupError> {
     let format = Format::of(path)?;
-    let wrong = of_file(path);
+    let io_error = file_error(path);
     if path.exists() {
-        return Err(wrong(io::ErrorKind::AlreadyExists.into()));
+        return Err(io_error(io::ErrorKind::AlreadyExists.into()));
     }
+
     let mut manifest = repository.backups().view_with(id, Paging::Eager).await?;
     let lineage = read_lineage(repository, id, &manifest.lineage).await?;
     if repository.trust().pin.is_some() {
@@ -179,45 +190,53 @@ pub async fn export(repository: &Repository, id: &str, path: &Path) -> Result<u6
     let orders = backup_orders(repository, &manifest, &lineage).await?;
     orders.check(manifest.first())?;
     let orders = orders.readable;
+
     // A file has no pages. An import makes the same ones again, and so restores the ID.
     let has_pages = !std::mem::take(&mut manifest.pages).is_empty();
     let manifest = manifest.to_stored();
     let id = &if has_pages { manifest.id() } else { id.to_owned() };
-    // The file gets its name when it is whole. Before that it goes with this value.
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-    let part = NamedTempFile::new_in(folder.unwrap_or(Path::new("."))).map_err(&wrong)?;
-    let file = BufWriter::new(part);
+
+    // The file gets its name once it is complete. Until then, a failure deletes it.
+    let directory = path.parent().filter(|directory| !directory.as_os_str().is_empty());
+    let temporary =
+        NamedTempFile::new_in(directory.unwrap_or(Path::new("."))).map_err(&io_error)?;
+    let file = BufWriter::new(temporary);
     let file = match format {
         Format::Zstd => {
-            let to = ZstdWriter { to: file, piece: Vec::new() };
-            write(repository, id, &manifest, &orders, to, &wrong).await?.finish().map_err(&wrong)?
+            let encoder = ZstdWriter { output: file, piece: Vec::new() };
+            let encoder = write(repository, id, &manifest, &orders, encoder, &io_error).await?;
+            encoder.finish().map_err(&io_error)?
         }
         Format::Gzip => {
-            let to = GzEncoder::new(file, Compression::fast());
-            write(repository, id, &manifest, &orders, to, &wrong).await?.finish().map_err(&wrong)?
+            let encoder = GzEncoder::new(file, Compression::fast());
+            let encoder = write(repository, id, &manifest, &orders, encoder, &io_error).await?;
+            encoder.finish().map_err(&io_error)?
         }
     };
-    let part = file.into_inner().map_err(|error| wrong(error.into_error()))?;
-    part.as_file().sync_all().map_err(&wrong)?;
-    let file = part.persist_noclobber(path).map_err(|error| wrong(error.error))?;
-    Ok(file.metadata().map_err(&wrong)?.len())
+
+    let temporary = file.into_inner().map_err(|error| io_error(error.into_error()))?;
+    temporary.as_file().sync_all().map_err(&io_error)?;
+    let file = temporary.persist_noclobber(path).map_err(|error| io_error(error.error))?;
+    Ok(file.metadata().map_err(&io_error)?.len())
 }
 
+/// Writes the tar archive into `output`, and returns `output`.
 async fn write<W: Write>(
     repository: &Repository,
     id: &str,
     manifest: &Manifest,
     orders: &[ChainOrder],
-    to: W,
-    wrong: &impl Fn(io::Error) -> BackupError,
+    output: W,
+    io_error: &impl Fn(io::Error) -> BackupError,
 ) -> Result<W, BackupError> {
-    let mut tar = tar::Builder::new(to);
+    let mut tar = tar::Builder::new(output);
     let mut add = |name: &str, content: &[u8]| {
         let mut header = tar::Header::new_ustar();
         header.set_size(content.len() as u64);
         header.set_mode(0o644);
-        tar.append_data(&mut header, name, content).map_err(wrong)
+        tar.append_data(&mut header, name, content).map_err(io_error)
     };
+
     add(ID, id.as_bytes())?;
     add(MANIFEST, &manifest.encode())?;
     for object in manifest.named_objects() {
@@ -228,7 +247,7 @@ async fn write<W: Write>(
         let content = encode(order);
         add(&order_name(&content), &content)?;
     }
-    tar.into_inner().map_err(wrong)
+    tar.into_inner().map_err(io_error)
 }
 
 fn order_name(content: &[u8]) -> String {
@@ -253,68 +272,73 @@ fn decode_order(name: &str, content: &[u8]) -> Option<ChainOrder> {
 pub fn inspect(path: &Path) -> Result<(String, Manifest), BackupError> {
     let mut archive = tar::Archive::new(open(path)?);
     let mut entries = entries(path, &mut archive)?;
-    head(path, &mut entries)
+    read_header(path, &mut entries)
 }
 
 fn open(path: &Path) -> Result<Box<dyn Read>, BackupError> {
     let format = Format::of(path)?;
-    let file = BufReader::new(File::open(path).map_err(of_file(path))?);
+    let file = BufReader::new(File::open(path).map_err(file_error(path))?);
     Ok(match format {
         Format::Zstd => Box::new(ZstdReader::new(file)),
         Format::Gzip => Box::new(MultiGzDecoder::new(file)),
     })
 }
 
-fn damaged(path: &Path, why: impl Into<String>) -> BackupError {
-    BackupError::Damaged { object: path.display().to_string(), why: why.into() }
+fn damaged(path: &Path, reason: impl Into<String>) -> BackupError {
+    BackupError::Damaged { object: path.display().to_string(), why: reason.into() }
 }
 
-/// The files of an archive. Extensions of the format, such as long names, count as files here, and
-/// no backup has them: the library would read one of any size into memory.
+/// Returns the entries of an archive. Extensions of the format, such as long names, count as
+/// entries here. No backup has them, and the library would read one of any size into memory.
 fn entries<'a>(
     path: &Path,
     archive: &'a mut tar::Archive<Box<dyn Read>>,
 ) -> Result<tar::Entries<'a, Box<dyn Read>>, BackupError> {
-    Ok(archive.entries().map_err(of_file(path))?.raw(true))
+    Ok(archive.entries().map_err(file_error(path))?.raw(true))
 }
 
-fn head<R: Read>(
+/// Reads the first two entries, which are the backup's ID and its manifest.
+fn read_header<R: Read>(
     path: &Path,
     entries: &mut tar::Entries<'_, R>,
 ) -> Result<(String, Manifest), BackupError> {
     let (name, id) = next(path, entries)?.ok_or_else(|| damaged(path, "it is empty"))?;
     let manifest = next(path, entries)?.filter(|(other, _)| name == ID && other == MANIFEST);
     let (_, manifest) = manifest.ok_or_else(|| damaged(path, "it is not an exported backup"))?;
+
     let id = String::from_utf8_lossy(&id).into_owned();
-    let manifest = Manifest::read(&id, &manifest).map_err(|why| damaged(path, why))?;
+    let manifest = Manifest::read(&id, &manifest).map_err(|reason| damaged(path, reason))?;
     Ok((id, manifest))
 }
 
+/// Reads the name and the content of the next entry. It refuses one that is larger than any object.
 fn next<R: Read>(
     path: &Path,
     entries: &mut tar::Entries<'_, R>,
 ) -> Result<Option<(String, Vec<u8>)>, BackupError> {
-    let wrong = of_file(path);
+    let io_error = file_error(path);
     let Some(entry) = entries.next() else { return Ok(None) };
-    let mut entry = entry.map_err(&wrong)?;
-    let name = entry.path().map_err(&wrong)?.to_string_lossy().into_owned();
+    let mut entry = entry.map_err(&io_error)?;
+    let name = entry.path().map_err(&io_error)?.to_string_lossy().into_owned();
     if entry.size() > MAX_OBJECT {
         return Err(damaged(path, format!("{name} is larger than any object")));
     }
+
     let mut content = Vec::new();
-    entry.read_to_end(&mut content).map_err(&wrong)?;
+    entry.read_to_end(&mut content).map_err(&io_error)?;
     Ok(Some((name, content)))
 }
 
-/// Puts the backup of a file into a bucket, encrypted with the key of the repository. If it had
-/// another key before, it becomes another backup. Returns its id.
+/// Puts the backup of a file into a bucket, encrypted with the repository's key, and returns its
+/// ID. If the backup had another key before, it gets another ID.
 ///
 /// # Errors
 /// [`BackupError`]; then there is no such backup in the bucket.
 pub async fn import(repository: &Repository, path: &Path) -> Result<String, BackupError> {
     let mut archive = tar::Archive::new(open(path)?);
     let mut entries = entries(path, &mut archive)?;
-    let (_, mut manifest) = head(path, &mut entries)?;
+    let (_, mut manifest) = read_header(path, &mut entries)?;
+
     let key = repository.keys().current_id();
     if key.is_none() {
         // Encrypted records never go out unencrypted.
@@ -329,30 +353,34 @@ pub async fn import(repository: &Repository, path: &Path) -> Result<String, Back
     for segment in &mut manifest.segments {
         segment.object.key = key;
     }
-    let mut wanted: Vec<Object> = manifest.named_objects().copied().collect();
+
+    let mut missing_objects: Vec<Object> = manifest.named_objects().copied().collect();
     let mut orders = Vec::new();
     while let Some((name, content)) = next(path, &mut entries)? {
         if let Some(order) = decode_order(&name, &content) {
             orders.push(order);
             continue;
         }
+
         let hash = name
             .strip_prefix(&Directory::Objects.key(""))
             .and_then(|name| name.parse::<Hash>().ok());
-        let object = wanted.iter().find(|object| Some(object.hash) == hash).copied();
+        let object = missing_objects.iter().find(|object| Some(object.hash) == hash).copied();
         let object =
             object.ok_or_else(|| damaged(path, format!("{name} does not belong to it")))?;
         let content = Bytes::from(content);
         if Hash::of_bytes(&content) != object.hash {
             return Err(damaged(path, format!("the content of {name} does not match its name")));
         }
-        // It may be there, and be the damaged one for which somebody brings the file.
+
+        // The bucket may have the object, but its copy may be the damage that this import repairs.
         repository.blobs().write(content).await?;
-        wanted.retain(|wanted| wanted.hash != object.hash);
+        missing_objects.retain(|missing| missing.hash != object.hash);
     }
-    if let Some(object) = wanted.first() {
+    if let Some(object) = missing_objects.first() {
         return Err(damaged(path, format!("objects/{} is missing", object.hash)));
     }
+
     repository.orders().remember(orders);
     repository.orders().store().await?;
     // The file of an earlier release has an id of another form.
@@ -368,7 +396,8 @@ pub fn verify(path: &Path, chain: Hash) -> Result<Verified, BackupError> {
     verify_pinned(path, chain, None)
 }
 
-/// Like [`verify`]. With a `pin`, the backup must be signed in that epoch or a later one.
+/// Verifies the backup of a file, as [`verify`] does. With a `pin`, the backup must also be signed
+/// in that epoch or a later one.
 ///
 /// # Errors
 /// [`BackupError`], with what is wrong.
@@ -379,31 +408,36 @@ pub fn verify_pinned(
 ) -> Result<Verified, BackupError> {
     let mut archive = tar::Archive::new(open(path)?);
     let mut entries = entries(path, &mut archive)?;
-    let (id, manifest) = head(path, &mut entries)?;
+    let (id, manifest) = read_header(path, &mut entries)?;
     if manifest.chain_id != chain {
         return Err(damaged(path, format!("it is of chain {}, not {chain}", manifest.chain_id)));
     }
+
     let mut content = |object: &Object| {
         let missing = || damaged(path, format!("objects/{} is missing", object.hash));
         let (name, content) = next(path, &mut entries)?.ok_or_else(missing)?;
         if Hash::of_bytes(&content) != object.hash {
-            let why =
+            let reason =
                 format!("{name} is in the place of {}, which the manifest names next", object.hash);
-            return Err(damaged(path, why));
+            return Err(damaged(path, reason));
         }
         Ok(content)
     };
+
     let lineage = decode_lineage(&id, &manifest.lineage, &content(&manifest.lineage)?)?;
     Trust { pin, confirmed: None }.check_pin(&format!("backup {id}"), &lineage)?;
+
     let view = ManifestView::of_stored(&manifest);
     let mut check = Check::of(&id, &view, &lineage)?;
     if let Some(object) = &manifest.snapshot {
-        check_snapshot(&lineage, chain, &content(object)?).map_err(|why| damaged(path, why))?;
+        check_snapshot(&lineage, chain, &content(object)?)
+            .map_err(|reason| damaged(path, reason))?;
     }
     for segment in &manifest.segments {
         check.take(segment, &Content::of(segment, content(&segment.object)?.into()), drop)?;
     }
-    // A file that was cut off is told only by reading it to its end.
+
+    // Only reading the file to its end shows that it was cut off.
     while let Some((name, bytes)) = next(path, &mut entries)? {
         if decode_order(&name, &bytes).is_none() {
             return Err(damaged(path, format!("{name} does not belong to it")));
@@ -442,16 +476,17 @@ mod tests {
 
     #[tokio::test]
     async fn a_file_replaces_what_is_damaged_in_the_bucket() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("backup.tar.gz");
-        let (chain, store) = (Hash([1; 32]), Arc::new(InMemory::new()));
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("backup.tar.gz");
+        let chain = Hash([1; 32]);
+        let store = Arc::new(InMemory::new());
         let bucket = Repository::new(store.clone(), "bucket", "", chain, None);
         let content = Bytes::from(encode(&cretoai_archive::Lineage(Vec::new())));
         let (lineage, _) = bucket.blobs().write(content.clone()).await.unwrap();
         let id = bucket.manifests().publish(&manifest(chain, lineage)).await.unwrap();
         export(&bucket, &id, &path).await.unwrap();
-        let place = format!("{chain}/objects/{}", lineage.name());
-        store.put(&place.into(), "damage".into()).await.unwrap();
+        let location = format!("{chain}/objects/{}", lineage.name());
+        store.put(&location.into(), "damage".into()).await.unwrap();
         bucket.blobs().get(&lineage).await.unwrap_err();
         assert_eq!(import(&bucket, &path).await.unwrap(), id);
         assert_eq!(bucket.blobs().get(&lineage).await.unwrap(), content);
@@ -459,9 +494,10 @@ mod tests {
 
     #[tokio::test]
     async fn a_file_of_an_earlier_release_gets_the_id_under_which_it_is_found() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("backup.tar.gz");
-        let (chain, content) = (Hash([1; 32]), b"lineage");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("backup.tar.gz");
+        let chain = Hash([1; 32]);
+        let content = b"lineage";
         let lineage = Object { hash: Hash::of_bytes(content), bytes: 7, stored: 7, key: None };
         let manifest = manifest(chain, lineage);
         let id = manifest.id().replacen("000z", "z", 1);
@@ -485,8 +521,8 @@ mod tests {
 
     #[test]
     fn a_long_name_is_not_read_into_memory() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("backup.tar.gz");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("backup.tar.gz");
         let mut header = tar::Header::new_gnu();
         header.set_entry_type(tar::EntryType::GNULongName);
         header.set_path(ID).unwrap();
@@ -495,7 +531,7 @@ mod tests {
         let mut file = GzEncoder::new(File::create(&path).unwrap(), Compression::fast());
         file.write_all(header.as_bytes()).unwrap();
         file.finish().unwrap();
-        let refused = inspect(&path).unwrap_err().to_string();
-        assert!(refused.contains("larger than any object"), "{refused}");
+        let error = inspect(&path).unwrap_err().to_string();
+        assert!(error.contains("larger than any object"), "{error}");
     }
 }

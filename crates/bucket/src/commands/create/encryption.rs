@@ -10,7 +10,8 @@ use crate::{
 };
 use cretoai_archive::Lineage;
 
-/// Fails if no key is set, and `cluster` has so far encrypted this chain or its ancestor.
+/// Fails if no key is set, and `cluster` has so far encrypted this chain or its ancestor. The
+/// newest chain that shows how it was stored decides.
 ///
 /// # Errors
 /// [`BackupError::Plaintext`] or [`BackupError::Bucket`].
@@ -26,9 +27,10 @@ pub async fn check_encryption(
     if !needs_consent {
         return Ok(());
     }
+
     for chain in lineage.0.iter().rev() {
         let directory = repository.of_chain(chain.genesis.genesis.chain_id()).narrowed();
-        match encryption(&directory, cluster).await? {
+        match previous_key(&directory, cluster).await? {
             Some(Some(key)) => return Err(BackupError::Plaintext(key)),
             Some(None) => break,
             None => {}
@@ -37,9 +39,11 @@ pub async fn check_encryption(
     Ok(())
 }
 
-/// Returns the key of a cluster's longest backup. Without a backup, it is that of any object
-/// which no other cluster accounts for, or `None` if there is no such object.
-async fn encryption(
+/// Returns the key with which `cluster` has encrypted this chain, or `Some(None)` for plaintext.
+///
+/// The cluster's longest backup decides. Without a backup, any encrypted object does whose key no
+/// other cluster uses. Returns `None` if there is no such object either.
+async fn previous_key(
     repository: &Repository,
     cluster: &str,
 ) -> Result<Option<Option<KeyId>>, BackupError> {
@@ -51,6 +55,7 @@ async fn encryption(
     if let Some(longest) = own.iter().max_by_key(|summary| summary.sequence) {
         return Ok(Some(longest.key));
     }
+
     let objects = repository.blobs().list().await?;
     let mut keys = objects.keys().filter_map(|name| Object::parse_name(name)?.key).map(Some);
     Ok(keys.find(|key| foreign.iter().all(|summary| summary.key != *key)))

@@ -1,12 +1,15 @@
-//! Makes a backup from the archive of a node. It neither reads nor writes again the segments that
-//! the newest backup or an unfinished one has already. It replays the rest before anything of it
-//! counts, so that it notices a lying node. If the newest backup was not verified, it reads that
-//! one back first, and replaces what is damaged. It skips what a verified backup shares with it,
-//! unless a verification found damage.
+//! Makes a backup from the archive of a node.
 //!
-//! Once in a while a backup notes its segments in the bucket. Each node has other segments of the
-//! same records, because a checkpoint has the signatures that came to that node first. So without
-//! the note a backup that breaks off would begin anew at the next node.
+//! It neither reads nor writes again the segments that the newest backup or an unfinished one
+//! already has. It replays all other records before they count, so that it notices a lying node.
+//!
+//! If the newest backup was not verified, it reads that one back first, and replaces what is
+//! damaged. That read skips what a verified backup shares with it, unless a verification has found
+//! damage.
+//!
+//! A running backup periodically lists its segments in a resume marker in the bucket. Each node has
+//! other segments of the same records, because a checkpoint has the signatures that reached that
+//! node first. So without the marker, an interrupted backup would start again at the next node.
 
 mod encryption;
 mod reuse;
@@ -46,43 +49,45 @@ use std::{pin::pin, time::Duration};
 use tracing::{info, warn};
 use upload::{Made, Upload};
 
-/// Segments that are uploaded at a time. Two more are in memory: one is replayed while the next one
-/// is read.
+/// The number of segments that are uploaded at a time. Two more are in memory: one is replayed
+/// while the next one is read.
 pub const UPLOADS: usize = 3;
-/// The number of requests for one segment, and the pause between them.
-const TRIES: u32 = 5;
-const WAIT: Duration = Duration::from_secs(2);
-/// The default of [`ArchiveSource::grace`]. One segment at the least rate takes less.
-const GRACE: Duration = Duration::from_secs(300);
-/// How often the node is asked for something while only the bucket is at work.
+/// The most requests to a node for one segment.
+const MAX_ATTEMPTS: u32 = 5;
+/// The pause after the first failed request. It grows by this much with each further one.
+const RETRY_BACKOFF: Duration = Duration::from_secs(2);
+/// The default of [`ArchiveSource::grace`]. One segment at the minimum rate takes less.
+const DEFAULT_GRACE: Duration = Duration::from_secs(300);
+/// The interval of the keep-alive requests to the node while the backup waits for the bucket.
 const AWAKE: Duration = Duration::from_secs(120);
 
 /// The open archive of a node.
 #[async_trait]
 pub trait ArchiveSource: Sync {
-    /// The encoded [`Lineage`].
+    /// Returns the encoded [`Lineage`].
     async fn lineage(&self) -> Result<Bytes, ControlError>;
-    /// The frames of one segment, starting at the record `from`.
+    /// Returns the frames of one segment, starting at the record `from`.
     async fn records(&self, from: u64) -> Result<Bytes, ControlError>;
-    /// Its range and format. `None` stands for frames from the first record on.
+    /// Returns the archive's range and format. `None` stands for frames from the first record on.
     async fn info(&self) -> Result<Option<ArchiveInfo>, ControlError> {
         Ok(None)
     }
-    /// The blocks of one segment, starting at the record `from`. Used if [`Self::info`] says so.
+    /// Returns the blocks of one segment, starting at the record `from`. It is called only if
+    /// [`Self::info`] says that the archive has blocks.
     async fn blocks(&self, from: u64) -> Result<Bytes, ControlError> {
         self.records(from).await
     }
-    /// The encoded snapshot, if there is one.
+    /// Returns the encoded snapshot, if there is one.
     async fn snapshot(&self) -> Result<Option<Bytes>, ControlError> {
         Ok(None)
     }
-    /// The encoded tail, if the archive lacks records that were final when it was opened.
+    /// Returns the encoded tail, if the archive lacks records that were final when it was opened.
     async fn tail(&self) -> Result<Option<Bytes>, ControlError> {
         Ok(None)
     }
-    /// The time by which the node may fall behind the least rate before a backup gives it up.
+    /// Returns the time by which the node may fall behind the minimum rate before a backup fails.
     fn grace(&self) -> Duration {
-        GRACE
+        DEFAULT_GRACE
     }
 }
 
@@ -118,9 +123,9 @@ impl ArchiveSource for ArchiveClient {
 pub struct Subject {
     /// The chain.
     pub chain_id: Hash,
-    /// The cluster, for people.
+    /// The name of the cluster.
     pub cluster: String,
-    /// The node, for people.
+    /// The name of the node.
     pub node: String,
     /// When the archive was opened. It lacks what became final later.
     pub opened_at: Timestamp,
@@ -130,20 +135,20 @@ pub struct Subject {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Created {
-    /// The backup.
+    /// The ID of the backup.
     pub id: String,
-    /// Its first sequence.
+    /// The first sequence of the backup.
     pub first: u64,
     /// The last sequence that has expired in the bucket.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expired: Option<u64>,
-    /// Its last sequence.
+    /// The last sequence of the backup.
     pub sequence: u64,
-    /// The chain hash there.
+    /// The chain hash after the last record.
     pub chain_hash: String,
     /// The number of payloads.
     pub payloads: u64,
-    /// The bytes that it takes in the bucket.
+    /// The bytes that the backup takes in the bucket.
     pub size: u64,
     /// The bytes that were new.
     pub new_data: u64,
@@ -161,8 +166,9 @@ pub struct Created {
 }
 
 impl Created {
-    /// Names the records that the node had `executed` before the backup, and of which it has
-    /// supplied no tail. A node before 0.7 never does.
+    /// Reports the records up to `executed` that the backup lacks, if the node has supplied no
+    /// tail. It adds a warning, and stores their range in the bucket as an unproved tail.
+    /// `executed` is the last record that the node had executed before the backup.
     ///
     /// # Errors
     /// [`BackupError::Bucket`].
@@ -199,11 +205,12 @@ pub async fn create(
 pub struct Outcome {
     /// The backup.
     pub created: Created,
-    /// The one of its warnings which says that the Object Locks were not extended.
+    /// The warning that the Object Locks were not extended. It is also among the backup's warnings.
     pub lock_warning: Option<String>,
 }
 
-/// As [`create`], for a caller that acts on a warning.
+/// Makes a backup like [`create`], and also returns the warning about Object Locks by itself, so
+/// that the caller can act on it.
 ///
 /// # Errors
 /// Those of [`create`].
@@ -224,6 +231,8 @@ pub async fn create_with_outcome(
     }
 }
 
+/// Makes one attempt at a backup. The manifest is published after all that it names, so a failed
+/// attempt leaves no backup.
 async fn attempt(
     node: &dyn ArchiveSource,
     repository: &Repository,
@@ -233,13 +242,15 @@ async fn attempt(
     let lineage: Lineage =
         decode(&encoded).map_err(|error| BackupError::Archive(error.to_string()))?;
     repository.trust().check_pin("the node's archive", &lineage)?;
-    Box::pin(crate::commands::create::check_encryption(repository, &subject.cluster, &lineage))
-        .await?;
+    Box::pin(check_encryption(repository, &subject.cluster, &lineage)).await?;
+
     let info = tried(|| node.info()).await?;
     let (blocks, first) = info.map_or((false, 1), |info| (info.blocks, info.first));
     if crate::guard!(NewArchiveOwesAll, info.is_some_and(|info| info.requires_archived)) {
         repository.markers().require_whole_ledger().await?;
     }
+
+    // Find the segments in the bucket that this backup can reuse.
     let cutoff = if blocks { repository.cutoffs().newest(&subject.cluster).await? } else { None };
     let is_archiver = is_merged(&subject.cluster);
     let writer =
@@ -248,12 +259,16 @@ async fn attempt(
     let expired = crate::stores::expired(cutoff.as_ref(), known.start, &known.parts);
     // A node may still have records that have expired in the bucket.
     let first = first.max(expired.saturating_add(1));
-    let lineage = completed(repository, &known.lineages, lineage).await?;
+
+    let lineage = with_ancestors(repository, &known.lineages, lineage).await?;
     let certificates = Bytes::from(encode(&lineage));
+
+    // The snapshot is checked before any record is uploaded.
     let snapshot = if blocks { tried(|| node.snapshot()).await? } else { None };
     if let Some(snapshot) = &snapshot {
         check_snapshot(&lineage, subject.chain_id, snapshot).map_err(BackupError::Archive)?;
     }
+
     let empty = ManifestView {
         version: Manifest::least_version(&lineage),
         chain_id: subject.chain_id,
@@ -272,6 +287,7 @@ async fn attempt(
     let pace = Pace::new(&empty.node, node.grace());
     let upload = Upload { node, pace, blocks, first, repository, lineage: &lineage, empty };
     let Made { mut manifest, mut new_data } = upload.run(&mut known).await?;
+
     // The cutoff may have moved during the upload.
     let cutoff =
         if blocks { repository.cutoffs().reencrypt(&manifest.cluster).await? } else { None };
@@ -283,18 +299,20 @@ async fn attempt(
         let older = Box::pin(prepend_older_records(repository, &mut manifest, &lineage));
         awake(node, AWAKE, older).await?;
     }
+
     let signed_by = lineage.0.last().and_then(|chain| {
         let epoch = chain.checkpoint.as_ref()?.state.epoch;
         Some(EpochPin { epoch, validators: chain.signing_validators(epoch)? }.to_string())
     });
-    let (object, new) = repository.blobs().write(certificates).await?;
+    let (object, is_new) = repository.blobs().write(certificates).await?;
     manifest.lineage = object;
-    new_data += if new { object.stored } else { 0 };
+    new_data += if is_new { object.stored } else { 0 };
     if let Some(snapshot) = snapshot {
-        let (object, new) = repository.blobs().write(snapshot).await?;
+        let (object, is_new) = repository.blobs().write(snapshot).await?;
         manifest.snapshot = Some(object);
-        new_data += if new { object.stored } else { 0 };
+        new_data += if is_new { object.stored } else { 0 };
     }
+
     // A restored chain has its ancestors' orders at any protocol version.
     let is_restored = lineage.0.iter().any(|chain| chain.genesis.genesis.origin.is_some());
     if blocks && (manifest.version >= VERSION_3 || is_restored) {
@@ -305,6 +323,7 @@ async fn attempt(
         // The marks of the objects that were rewritten are obsolete.
         repository.blobs().recheck_unreadable().await?;
     }
+
     // The tail precedes the manifest, so that no restore finds the backup without it.
     let tail = Box::pin(store_tail(node, repository, &lineage)).await?;
     if let Some(tail) = tail {
@@ -312,33 +331,41 @@ async fn attempt(
     }
     let id = repository.manifests().publish_view(&manifest).await?;
     info!(id, sequence = manifest.sequence, "backup created");
+
     let lost = known.lost.map(|lost| match manifest.start {
         None => format!("replaced a lost object: {lost}"),
         Some(_) => format!("an object was lost: {lost}"),
     });
-    let stored =
+    let stored_tail =
         tail.filter(|tail| tail.first <= tail.last).map(|TailRecords { first, last, .. }| {
             format!(
                 "no checkpoint covers the final records {first} to {last}, so they are stored as a \
              tail; after a restore, `resubmit` writes their events"
             )
         });
-    let unproved = tail.and_then(TailRecords::unproved_warning);
-    let mut warnings = Vec::from_iter([unproved, stored, lost].into_iter().flatten());
+    let unproved_tail = tail.and_then(TailRecords::unproved_warning);
+    let mut warnings = Vec::from_iter([unproved_tail, stored_tail, lost].into_iter().flatten());
     warnings.extend(manifest.start.filter(|start| start.sequence > expired).map(|_| {
-        let place =
+        let location =
             if is_restored { "pruned, or in the archive of an earlier chain" } else { "pruned" };
-        format!("the backup starts at sequence {}; earlier records are {place}", manifest.first())
+        format!(
+            "the backup starts at sequence {}; earlier records are {location}",
+            manifest.first()
+        )
     }));
-    // That takes a request per object, and an archiver may merge every few minutes.
+
+    // Extending the locks takes a request per object, and an archiver may merge every few minutes.
+    // So it extends them only once a day.
     let day = |time: Timestamp| time.as_second() / 86_400;
     let is_locked = writer.is_archiver && known.merged_at.map(day) == Some(day(manifest.made_at));
     let lock_warning = if is_locked { None } else { extend_locks_of(repository, &id).await.err() };
     warnings.extend(lock_warning.clone());
     warnings.iter().for_each(|warning| warn!("{warning}"));
+
     if let Err(error) = repository.manifests().remove_note(&note_of(&manifest.cluster)).await {
         info!(%error, "cannot remove the resume marker; prune removes it later");
     }
+
     let created = Created {
         id,
         sequence: manifest.sequence,
@@ -365,7 +392,8 @@ async fn store_tail(
     let Some((encoded, chain)) = tried(|| node.tail()).await?.zip(lineage.0.last()) else {
         return Ok(None);
     };
-    let tail = decode(&encoded).map_err(|why| BackupError::Archive(format!("its tail: {why}")))?;
+    let tail =
+        decode(&encoded).map_err(|error| BackupError::Archive(format!("its tail: {error}")))?;
     repository.tails().write_verified(chain, tail).await.map(Some)
 }
 
@@ -381,10 +409,12 @@ async fn reencrypt(
     if manifest.parts.iter().all(|part| part.key() == key) {
         return Ok(0);
     }
+
     repository.pages().load_records(manifest, 0..=u64::MAX).await?;
     let repository = &repository.assuming_verified(false);
     let listing = &repository.objects().listing().await?;
     let objects = Vec::from_iter(manifest.segments().map(|segment| segment.object));
+
     let copies = stream::iter(objects).map(|object| async move {
         if let Some(copy) =
             listing.unrecorded(&Object { key, ..object }).filter(|_| object.key != key)
@@ -400,6 +430,7 @@ async fn reencrypt(
         }
     });
     let copies: Vec<Result<_, BackupError>> = copies.buffered(UPLOADS).try_collect().await?;
+
     let mut written = 0;
     let segments = manifest.parts.iter_mut().filter_map(Part::segment_mut);
     for (segment, copy) in segments.zip(copies) {
@@ -410,9 +441,10 @@ async fn reencrypt(
     Ok(written)
 }
 
-/// Completes the certificates of a validator that joined a restored chain: it has nothing of the
-/// chains before, and the `backups` of this one have their certificates, too.
-async fn completed(
+/// Adds the certificates of the earlier chains to `lineage`. A validator that has joined a restored
+/// chain has none of them, but the chain's existing backups do. `backups` are the objects with the
+/// certificates of those backups.
+async fn with_ancestors(
     repository: &Repository,
     backups: &[Object],
     mut lineage: Lineage,
@@ -420,6 +452,7 @@ async fn completed(
     if lineage.0.first().is_none_or(|chain| chain.genesis.genesis.origin.is_none()) {
         return Ok(lineage);
     }
+
     for object in backups {
         let content = match repository.blobs().get(object).await {
             Err(error) if error.is_unreadable() => {
@@ -437,13 +470,13 @@ async fn completed(
     Ok(lineage)
 }
 
-/// Does `work`, and asks the node for something after each `pause`, because it closes an archive
+/// Runs `work`, and sends the node a request after each `pause`, because a node closes an archive
 /// that nobody reads.
 async fn awake<T>(node: &dyn ArchiveSource, pause: Duration, work: impl Future<Output = T>) -> T {
     let mut work = pin!(work);
     loop {
-        if let Ok(done) = tokio::time::timeout(pause, &mut work).await {
-            return done;
+        if let Ok(output) = tokio::time::timeout(pause, &mut work).await {
+            return output;
         }
         if let Err(error) = node.lineage().await {
             warn!(%error, "the node may close its archive");
@@ -451,23 +484,25 @@ async fn awake<T>(node: &dyn ArchiveSource, pause: Duration, work: impl Future<O
     }
 }
 
-/// Asks a node again while it does not answer. A refusal is final.
-async fn tried<T, F>(ask: impl Fn() -> F) -> Result<T, BackupError>
+/// Sends a request to a node, at most [`MAX_ATTEMPTS`] times. A rejection is final, unless it is a
+/// server error.
+async fn tried<T, F>(request: impl Fn() -> F) -> Result<T, BackupError>
 where
     F: Future<Output = Result<T, ControlError>>,
 {
-    let mut tries = 1;
+    let mut attempts = 1;
     loop {
-        match ask().await {
-            Ok(answer) => return Ok(answer),
+        match request().await {
+            Ok(response) => return Ok(response),
             Err(error @ ControlError::Refused { status, .. }) if !status.is_server_error() => {
                 return Err(error.into());
             }
-            Err(error) if tries >= TRIES => return Err(error.into()),
+            Err(error) if attempts >= MAX_ATTEMPTS => return Err(error.into()),
             Err(error) => warn!(%error, "request to the node failed; retrying"),
         }
-        tokio::time::sleep(WAIT * tries).await;
-        tries += 1;
+
+        tokio::time::sleep(RETRY_BACKOFF * attempts).await;
+        attempts += 1;
     }
 }
 
@@ -517,9 +552,13 @@ mod tests {
     }
 
     /// Makes such a backup. Returns its id and its object.
-    async fn backup(to: &Repository, second: i64, content: &'static [u8]) -> (String, Object) {
-        let (object, _) = to.blobs().write(Bytes::from_static(content)).await.unwrap();
-        (to.manifests().publish(&manifest(second, object)).await.unwrap(), object)
+    async fn backup(
+        repository: &Repository,
+        second: i64,
+        content: &'static [u8],
+    ) -> (String, Object) {
+        let (object, _) = repository.blobs().write(Bytes::from_static(content)).await.unwrap();
+        (repository.manifests().publish(&manifest(second, object)).await.unwrap(), object)
     }
 
     #[tokio::test]
@@ -529,8 +568,8 @@ mod tests {
         let (id, object) = backup(&bucket, 1, b"records").await;
         let again = bucket.manifests().publish(&manifest(1, object)).await;
         assert_eq!(again.unwrap(), id, "the first answer was lost");
-        let place = Path::from(format!("{}/backups/{id}.json", Hash::ZERO));
-        store.put(&place, "another write".into()).await.unwrap();
+        let location = Path::from(format!("{}/backups/{id}.json", Hash::ZERO));
+        store.put(&location, "another write".into()).await.unwrap();
         assert_eq!(bucket.manifests().publish(&manifest(1, object)).await.unwrap(), id);
         assert_eq!(
             bucket.backups().manifest(&id).await.unwrap(),
@@ -570,10 +609,10 @@ mod tests {
         let (object, _) = bucket.blobs().write("until tuesday".into()).await.unwrap();
         bucket.manifests().note_view(&manifest(2, object).to_view()).await.unwrap();
         assert_eq!(known(&bucket).await.unwrap().rest.unwrap().last(), 2);
-        let place = format!("{}/unfinished/{}", Hash::ZERO, note_of(""));
-        let note = store.get(&Path::from(place.as_str())).await.unwrap().bytes().await.unwrap();
+        let location = format!("{}/unfinished/{}", Hash::ZERO, note_of(""));
+        let note = store.get(&Path::from(location.as_str())).await.unwrap().bytes().await.unwrap();
         let other = String::from_utf8(note.into()).unwrap().replace("\"last\": 2", "\"last\": 3");
-        store.put(&Path::from(place), other.into()).await.unwrap();
+        store.put(&Path::from(location), other.into()).await.unwrap();
         assert_eq!(known(&bucket).await.unwrap().rest.unwrap().last(), 1);
     }
 
@@ -583,7 +622,8 @@ mod tests {
         let (id, object) = backup(&bucket, 3, b"records").await;
         mark_verified(&bucket, &id).await.unwrap();
         let mut behind = manifest(4, object);
-        (behind.sequence, behind.segments[0].last) = (1, 1);
+        behind.sequence = 1;
+        behind.segments[0].last = 1;
         let id = bucket.manifests().publish(&behind).await.unwrap();
         mark_verified(&bucket, &id).await.unwrap();
         assert_eq!(known(&bucket).await.unwrap().rest.unwrap().last(), 3);

@@ -1,4 +1,4 @@
-//! Requires a least rate of a node, so that one slow or Byzantine node cannot hold up a backup.
+//! Requires a minimum rate of a node, so that one slow or Byzantine node cannot hold up a backup.
 
 use crate::BackupError;
 use bytes::Bytes;
@@ -8,7 +8,7 @@ use std::{
 };
 use tokio::time::{Instant, timeout};
 
-/// The least rate, in bytes per second.
+/// The minimum rate, in bytes per second.
 const MIN_RATE: u32 = 64 << 10;
 
 /// A token bucket of time: waiting for the node spends it, and each byte earns some back.
@@ -32,11 +32,14 @@ impl Pace {
         &self,
         response: impl Future<Output = Result<Bytes, BackupError>>,
     ) -> Result<Bytes, BackupError> {
-        let (credit, started) = (*self.credit(), Instant::now());
+        let credit = *self.credit();
+        let started = Instant::now();
         let Ok(response) = timeout(credit, response).await else {
-            let (node, seconds) = (self.node.clone(), self.grace.as_secs());
+            let node = self.node.clone();
+            let seconds = self.grace.as_secs();
             return Err(BackupError::SlowNode { node, seconds, rate: MIN_RATE });
         };
+
         let bytes = response.as_ref().map_or(0, Bytes::len);
         let earned = Duration::from_secs(bytes as u64) / MIN_RATE;
         *self.credit() = (credit.saturating_sub(started.elapsed()) + earned).min(self.grace);

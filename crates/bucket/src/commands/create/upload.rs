@@ -25,29 +25,32 @@ use tokio::{
 };
 use tracing::{info, warn};
 
-/// The least time between two notes about the segments of an unfinished backup.
-const NOTES: Duration = Duration::from_secs(60);
+/// The minimum time between two writes of the resume marker.
+const RESUME_MARKER_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Room for a day's new segments, so that they do not double the memory of a long list.
+/// The capacity for a day's new segments, so that they do not double the memory of a long list.
 const SPARE_SEGMENTS: usize = 1024;
 
 /// The uploads of one attempt.
 #[derive(Default)]
 struct Uploads {
-    /// Each yields its index among the parts, its segment, and whether the object was new.
+    /// The running uploads. Each yields its index among the parts, its segment, and whether the
+    /// object was new.
     running: JoinSet<Result<(usize, Segment, bool), BackupError>>,
     /// The segments whose uploads have overtaken an earlier one, by their index.
     early: BTreeMap<usize, Segment>,
+    /// The stored bytes of the objects that were new.
     new_data: u64,
 }
 
 impl Uploads {
     /// Waits for an upload, and appends the segments that now continue `parts`.
-    async fn land(&mut self, parts: &mut Vec<Part>) -> Result<(), BackupError> {
+    async fn collect_next(&mut self, parts: &mut Vec<Part>) -> Result<(), BackupError> {
         let Some(upload) = self.running.join_next().await else { return Ok(()) };
         let (index, segment, is_new) =
-            upload.map_err(|error| wrong(format!("an upload: {error}")))??;
+            upload.map_err(|error| archive_error(format!("an upload: {error}")))??;
         self.new_data += if is_new { segment.object.stored } else { 0 };
+
         self.early.insert(index, segment);
         while let Some(segment) = self.early.remove(&parts.len()) {
             parts.push(Part::Object(segment));
@@ -62,23 +65,25 @@ pub(super) struct Made {
     pub(super) new_data: u64,
 }
 
-/// The note in the bucket about an unfinished backup.
-struct Note {
-    /// Its last sequence.
+/// The manifest of an unfinished backup, which is stored so that another run can resume it.
+struct ResumeMarker {
+    /// The last sequence that the stored marker covers.
     last: u64,
     written: Option<Instant>,
 }
 
-impl Note {
-    /// Notes the segments that are uploaded. Only the first ones that are `certified` count: a
-    /// checkpoint came after them, so that every honest node continues them.
+impl ResumeMarker {
+    /// Stores the segments that are uploaded, unless it has done so recently. Only the first
+    /// `certified` ones count: a checkpoint came after them, so every honest node continues them.
     async fn write(&mut self, repository: &Repository, manifest: &ManifestView, certified: usize) {
         let parts = &manifest.parts[..certified.min(manifest.parts.len())];
-        let is_recent = self.written.is_some_and(|written| written.elapsed() < NOTES);
+        let is_recent =
+            self.written.is_some_and(|written| written.elapsed() < RESUME_MARKER_INTERVAL);
         let last = parts.last().map_or(0, Part::last);
         if last <= self.last || is_recent {
             return;
         }
+
         let mut unfinished = manifest.with_parts(parts.to_vec());
         unfinished.set_version();
         match repository.manifests().note_view(&unfinished).await {
@@ -103,12 +108,15 @@ pub(super) struct Upload<'a> {
     pub(super) empty: ManifestView,
 }
 
-fn wrong(why: impl ToString) -> BackupError {
-    BackupError::Archive(why.to_string())
+fn archive_error(reason: impl ToString) -> BackupError {
+    BackupError::Archive(reason.to_string())
 }
 
 impl Upload<'_> {
     /// Continues the longest history that the bucket and the node have between them.
+    ///
+    /// It tries the attempts of [`plan`] in order, until one needs no record that the node has
+    /// pruned.
     pub(super) async fn run(&self, known: &mut Known) -> Result<Made, BackupError> {
         let attempts = plan(Observation {
             node_first: self.first,
@@ -117,29 +125,35 @@ impl Upload<'_> {
             has_rest: known.rest.is_some(),
             remainder_first: known.remainder.as_ref().map(ManifestView::first),
         });
-        let mut made = Err(BackupError::Pruned(self.first));
+
+        let mut result = Err(BackupError::Pruned(self.first));
         for attempt in attempts {
-            made = self.attempt(attempt, known).await;
-            if !is_pruned(&made) {
+            result = self.attempt(attempt, known).await;
+            if !is_pruned(&result) {
                 break;
             }
             info!(?attempt, "the node has pruned records that this attempt needs");
         }
-        match made {
-            made if is_pruned(&made) && !self.blocks => match known.lost.take() {
+
+        match result {
+            result if is_pruned(&result) && !self.blocks => match known.lost.take() {
                 Some(lost) => Err(BackupError::Irreplaceable(lost)),
                 None if self.first > 1 => Err(BackupError::Pruned(self.first)),
-                None => made,
+                None => result,
             },
             // The newest backup is of a history that this node does not know.
-            Err(BackupError::Archive(why)) if !known.parts.is_empty() => {
-                warn!(why, "the node does not continue the newest backup; making a whole one");
+            Err(BackupError::Archive(reason)) if !known.parts.is_empty() => {
+                warn!(
+                    why = reason,
+                    "the node does not continue the newest backup; making a whole one"
+                );
                 self.whole(known).await
             }
-            made => made,
+            result => result,
         }
     }
 
+    /// Selects the parts of `known` on which `attempt` builds, and uploads the records after them.
     async fn attempt(&self, attempt: Attempt, known: &mut Known) -> Result<Made, BackupError> {
         match attempt {
             Attempt::Base => {
@@ -148,7 +162,8 @@ impl Upload<'_> {
             }
             Attempt::BaseWithRest => known.parts.extend(known.rest.take()),
             Attempt::Remainder => {
-                let remainder = known.remainder.take().map(|it| (it.start, it.parts));
+                let remainder =
+                    known.remainder.take().map(|manifest| (manifest.start, manifest.parts));
                 (known.start, known.parts) = remainder.unwrap_or_default();
             }
             Attempt::Whole => return self.whole(known).await,
@@ -162,6 +177,7 @@ impl Upload<'_> {
     async fn reopen_rest(&self, known: &mut Known) -> Result<Option<Content>, BackupError> {
         let checkpoint = self.lineage.0.last().and_then(|chain| chain.checkpoint.as_ref());
         let Some(checkpoint) = checkpoint.filter(|_| known.rest.is_some()) else { return Ok(None) };
+
         let start = known.start.map_or(0, |start| start.sequence);
         let before = Sequence(known.parts.last().map_or(start, Part::last));
         let content = self.segment_after(before, checkpoint.state.sequence).await?;
@@ -171,13 +187,17 @@ impl Upload<'_> {
         if !is_too_long {
             return Ok(content);
         }
+
         known.parts.extend(known.rest.take());
         Ok(None)
     }
 
-    /// Uploads all that the node has. The next certificate confirms the chain hash before that.
+    /// Uploads all records that the node has. If it has pruned the oldest ones, the next
+    /// certificate confirms the chain hash before its first record.
     async fn whole(&self, known: &mut Known) -> Result<Made, BackupError> {
-        (known.start, known.parts, known.rest) = (None, Vec::new(), None);
+        known.start = None;
+        known.parts = Vec::new();
+        known.rest = None;
         if self.blocks && self.first > 1 {
             let (end, end_hash) = self.replay()?.end();
             let sequence = Sequence(self.first - 1);
@@ -191,13 +211,16 @@ impl Upload<'_> {
     }
 
     fn replay(&self) -> Result<Replay, BackupError> {
-        Replay::begin(self.lineage, self.empty.chain_id, Arc::new(MlDsa87)).map_err(wrong)
+        Replay::begin(self.lineage, self.empty.chain_id, Arc::new(MlDsa87)).map_err(archive_error)
     }
 
-    /// Uploads the records after those that are `known`. `read` has the first of them, if the node
-    /// has sent those already.
+    /// Replays and uploads the records after those that are `known`. `read` has the first of them,
+    /// if the node has sent those already.
+    ///
+    /// Each segment is replayed before it is uploaded, and the next one is read meanwhile.
     async fn records(&self, known: &Known, read: Option<Content>) -> Result<Made, BackupError> {
-        let (node, repository) = (self.node, self.repository);
+        let node = self.node;
+        let repository = self.repository;
         let mut replay = self.replay()?;
         let (end, chain_hash) = replay.end();
         let mut manifest =
@@ -210,59 +233,74 @@ impl Upload<'_> {
             replay = position.resume(replay);
             info!(sequence = position.sequence, "resuming after the existing segments");
         }
-        // A restored chain without a record of its own ends with its ID, and not with a record's hash.
+
+        // A restored chain without a record of its own ends with its ID, not with a record's hash.
         let has_own_record = chain_hash != manifest.chain_id;
         if has_own_record && replay.sequence() == end && replay.chain_hash() != chain_hash {
-            return Err(wrong(format!("the newest backup has another record {end}")));
+            return Err(archive_error(format!("the newest backup has another record {end}")));
         }
-        let (mut uploads, mut index, mut orders) =
-            (Uploads::default(), manifest.parts.len(), Vec::new());
-        let (mut note, mut certified) = (Note { last: known.last, written: None }, 0);
+
+        let mut uploads = Uploads::default();
+        let mut index = manifest.parts.len();
+        let mut orders = Vec::new();
+        let mut marker = ResumeMarker { last: known.last, written: None };
+        let mut certified = 0;
         let mut next = match read {
             None => self.segment_after(replay.sequence(), end).await?,
             read => read,
         };
+
         while let Some(content) = next {
             let from = replay.sequence().next();
-            let (last, _) =
-                content.last().ok_or_else(|| wrong(format!("record {from} did not come")))?;
+            let (last, _) = content
+                .last()
+                .ok_or_else(|| archive_error(format!("record {from} did not come")))?;
+
             let bytes = content.bytes.clone();
-            let replayed = spawn_blocking(move || {
-                let (mut has_checkpoint, mut finder) = (false, OrderFinder::default());
-                content.replay(&mut replay, |taken| {
-                    has_checkpoint |= taken.checkpoint.is_some();
-                    finder.visit(&taken);
+            let replay_task = spawn_blocking(move || {
+                let mut has_checkpoint = false;
+                let mut finder = OrderFinder::default();
+                content.replay(&mut replay, |step| {
+                    has_checkpoint |= step.checkpoint.is_some();
+                    finder.visit(&step);
                 })?;
                 Ok::<_, Fault>((replay, has_checkpoint, finder))
             });
-            let (read, replayed) = tokio::join!(self.segment_after(last, end), replayed);
-            let replayed = replayed.map_err(|error| wrong(format!("the replay: {error}")))?;
-            let (replayed, has_checkpoint, finder) = replayed.map_err(wrong)?;
-            replay = replayed;
+
+            let (read, joined) = tokio::join!(self.segment_after(last, end), replay_task);
+            let outcome = joined.map_err(|error| archive_error(format!("the replay: {error}")))?;
+            let (advanced, has_checkpoint, finder) = outcome.map_err(archive_error)?;
+            replay = advanced;
             orders.extend(finder.orders(self.lineage));
             next = read?;
             info!(sequence = %replay.sequence(), of = %end, "read");
+
             if uploads.running.len() >= UPLOADS {
-                awake(node, AWAKE, uploads.land(&mut manifest.parts)).await?;
-                awake(node, AWAKE, note.write(repository, &manifest, certified)).await;
+                awake(node, AWAKE, uploads.collect_next(&mut manifest.parts)).await?;
+                awake(node, AWAKE, marker.write(repository, &manifest, certified)).await;
             }
             if has_checkpoint {
                 certified = index;
             }
-            let (last, chain_hash, payloads) =
-                (replay.sequence().0, replay.chain_hash(), replay.payloads());
-            let (repository, blocks) = (repository.clone(), self.blocks);
+
+            let last = replay.sequence().0;
+            let chain_hash = replay.chain_hash();
+            let payloads = replay.payloads();
+            let repository = repository.clone();
+            let blocks = self.blocks;
             uploads.running.spawn(async move {
                 let (object, is_new) = repository.blobs().write(bytes).await?;
                 Ok((index, Segment { object, last, chain_hash, payloads, blocks }, is_new))
             });
             index += 1;
         }
+
         while !uploads.running.is_empty() {
-            uploads.land(&mut manifest.parts).await?;
-            note.write(repository, &manifest, certified).await;
+            uploads.collect_next(&mut manifest.parts).await?;
+            marker.write(repository, &manifest, certified).await;
         }
-        replay.finish().map_err(wrong)?;
+
+        replay.finish().map_err(archive_error)?;
         repository.orders().remember(orders);
         Ok(Made { manifest, new_data: uploads.new_data })
     }
@@ -276,17 +314,20 @@ impl Upload<'_> {
         if last >= end {
             return Ok(None);
         }
-        let (node, blocks, from) = (self.node, self.blocks, last.next().0);
+
+        let node = self.node;
+        let blocks = self.blocks;
+        let from = last.next().0;
         let read = tried(|| if blocks { node.blocks(from) } else { node.records(from) });
         let bytes = self.pace.read(read).await?;
         Ok(Some(Content { bytes, blocks }))
     }
 }
 
-/// Whether the node has deleted a record that it was asked for.
-fn is_pruned(made: &Result<Made, BackupError>) -> bool {
+/// Returns true if the attempt has failed because the node has deleted a record that it needs.
+fn is_pruned(result: &Result<Made, BackupError>) -> bool {
     matches!(
-        made,
+        result,
         Err(BackupError::Node(ControlError::Refused { code, .. })) if code == "pruned"
     )
 }

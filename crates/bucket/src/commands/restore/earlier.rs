@@ -1,4 +1,5 @@
-//! Extends `latest` backwards, so that its start does not depend on which backup has its end.
+//! Extends `latest` backwards with the records of other backups, so that its start does not depend
+//! on which backup has its end.
 
 use crate::{
     BackupError,
@@ -45,11 +46,8 @@ pub(super) async fn last_expired(
     repository: &Repository,
     timeline: &TimelineView,
 ) -> Result<u64, BackupError> {
-    Ok(repository
-        .cutoffs()
-        .newest(&timeline.manifest.cluster)
-        .await?
-        .map_or(0, |cutoff| cutoff.sequence))
+    let cutoff = repository.cutoffs().newest(&timeline.manifest.cluster).await?;
+    Ok(cutoff.map_or(0, |cutoff| cutoff.sequence))
 }
 
 /// Opens the longest backup that starts before `timeline`, to stand in for `latest`, unless the
@@ -62,6 +60,7 @@ pub(super) async fn open_earlier(
     let usable = usable_backups(&repository.widened(), timeline).await?;
     let backups = usable.iter().map(|(id, summary)| (id, summary.first..=summary.sequence));
     let Some(id) = stand_in(backups, timeline.manifest.first(), expired) else { return Ok(None) };
+
     let mut earlier = TimelineView::load_across_gaps(repository, id, Paging::Lazy).await?;
     earlier.is_latest = true;
     prepend_earlier(repository, &mut earlier).await?;
@@ -77,15 +76,19 @@ pub(super) async fn prepend_earlier(
     if !crate::guard!(RestoreJoinsBackups) {
         return Ok(());
     }
+
     let expired = last_expired(repository, timeline).await?;
     let Some(end) = timeline.manifest.start.filter(|start| start.sequence > expired) else {
         return Ok(());
     };
+
     let ledger = Ledger::part(&(expired + 1..=end.sequence), end.chain_hash);
     let candidates = candidates(repository, timeline, end.sequence).await?;
     let mut map = RecordMap::new(timeline.manifest.chain_id, ledger, empty(), candidates);
+
     // Until they are reversed, the segments are newest first, and count only their own payloads.
-    let (mut segments, mut start) = (Vec::new(), None);
+    let mut segments = Vec::new();
+    let mut start = None;
     while let Some(span) = map.next_object().await?
         && let Some(object) = span.object()
     {
@@ -101,6 +104,7 @@ pub(super) async fn prepend_earlier(
                 payloads => payloads?,
             },
         };
+
         timeline.joints.extend(span.payloads.is_none().then_some(span.last));
         segments.push(span.segment(object, payloads));
         start = position_before(&span);
@@ -108,26 +112,32 @@ pub(super) async fn prepend_earlier(
     if segments.is_empty() {
         return Ok(());
     }
+
+    // In a manifest, the segments are oldest first, and their payload counts are cumulative.
     segments.reverse();
     let mut total = 0_u64;
     for segment in &mut segments {
         total = total.saturating_add(segment.payloads);
         segment.payloads = total;
     }
+
     repository.pages().load_records(&mut timeline.manifest, 0..=u64::MAX).await?;
     timeline.manifest.prepend(start, &segments);
     info!(first = timeline.manifest.first(), "taking earlier records from other backups");
     Ok(())
 }
 
-/// Returns the objects and pages in which the cluster's backups have records up to `last`. It asks
-/// no listing about them, because the restore reads each one anyway.
+/// Returns the objects and pages in which the cluster's backups have records up to `last`. It does
+/// not check them against a listing, because the restore reads each one anyway.
 async fn candidates(
     repository: &Repository,
     timeline: &TimelineView,
     last: u64,
 ) -> Result<Vec<Candidate>, BackupError> {
-    let (source, mut seen, mut all) = (Arc::new(repository.clone()), BTreeSet::new(), Vec::new());
+    let source = Arc::new(repository.clone());
+    let mut seen = BTreeSet::new();
+    let mut all = Vec::new();
+
     // A late start is permanent, so it must not make every check read all manifests of a replica.
     let is_explained = repository.backups().omitted_backups() > MANY_OMITTED
         && Box::pin(Inventory::open_sparse(repository))
@@ -136,6 +146,7 @@ async fn candidates(
     let view = if is_explained { repository.clone() } else { repository.widened() };
     let mut usable = usable_backups(&view, timeline).await?;
     usable.retain(|(_, summary)| summary.first <= last);
+
     for (rank, (id, _)) in (1..).zip(usable.into_iter().rev()) {
         let manifest = match repository.backups().view_with(&id, Paging::Lazy).await {
             // Pruning may have removed it since the listing.
@@ -159,14 +170,16 @@ fn position_before(span: &Span) -> Option<Position> {
 
 /// Replays the records of a span, whose object may have more, and returns their number of payloads.
 async fn count_payloads(timeline: &TimelineView, span: &Span) -> Result<u64, BackupError> {
-    let damaged = |why: String| BackupError::Damaged { object: span.to_string(), why };
+    let damaged = |reason: String| BackupError::Damaged { object: span.to_string(), why: reason };
     let content = span.download().await?;
+
     // The timeline's certificates also prove these records, even if the backup has lost its own.
     let from_span =
         ManifestView { start: position_before(span), ..timeline.manifest.with_parts(Vec::new()) };
     let check = Check::of(&timeline.id, &from_span, &timeline.lineage)?;
     let replayed = content.clip(0..=span.last).and_then(|records| check.position_after(&records));
-    let end = replayed.map_err(|why| damaged(why.to_string()))?;
+    let end = replayed.map_err(|fault| damaged(fault.to_string()))?;
+
     if (end.sequence, end.chain_hash) != (span.last, span.chain_hash) {
         return Err(damaged("it has another chain hash".to_owned()));
     }

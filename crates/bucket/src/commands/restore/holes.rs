@@ -20,6 +20,7 @@ pub(super) async fn holes(
         }
         None => Box::pin(inventory_for(repository, timeline)).await?,
     };
+
     let holes = inventory.holes().into_iter().chain(inventory.gaps_of(timeline));
     Ok(holes.map(|hole| (hole.first..=hole.last, hole.accepted)).collect())
 }
@@ -45,6 +46,7 @@ async fn inventory_for(
     if manifest.sequence <= inventory.last() {
         return Ok(inventory);
     }
+
     let paging = match repository.backups().view(&timeline.id).await {
         Err(error) if error.is_unreadable() => {
             if !crate::guard!(PreflightSeeksBehindLostPage) {

@@ -1,9 +1,13 @@
-//! Brings a backup into nodes that have no chain yet.
+//! Restores a backup into nodes that have no chain yet.
 //!
 //! This program verifies the backup, and each node verifies it once more: no node believes the
 //! bucket, this program or another node. An interrupted restore continues at the progress of each
-//! node. `latest` starts after the newest records that have no intact copy, and says so. Any
-//! restore starts after the entries that only the erasure orders which it leaves out hide.
+//! node.
+//!
+//! A restore may leave out old records. `latest` starts after the newest records that have no
+//! intact copy, and says so. If a restore leaves out an erasure order, it starts after the entries
+//! that only this order hides, so that the nodes do not publish them again.
+//!
 //! Every restore starts with [`run_preflight`], which finds every such loss before it decides.
 //! [`cretoai_archive_rules::restore`] and [`cretoai_archive_rules::preflight`] have the rules.
 
@@ -56,15 +60,16 @@ use start::Trimmed;
 use std::pin::pin;
 use tracing::{info, warn};
 
-/// So many headers fit into a request with any number of validators.
+/// This many headers fit into a request with any number of validators.
 const EPOCH_ENDS_PER_REQUEST: usize = 128;
 
-/// A node without a chain that takes an archive. Each response is its progress.
+/// A node without a chain that accepts an archive. Each [`Restored`] that it returns is its
+/// progress.
 #[async_trait]
 pub trait RestoreSink: Send + Sync {
     /// Sends the encoded [`Lineage`].
     async fn put_lineage(&self, lineage: Bytes) -> Result<Restored, ControlError>;
-    /// Announces what follows.
+    /// Announces the records that follow.
     async fn plan_restore(&self, plan: &RestorePlan) -> Result<Restored, ControlError>;
     /// Sends the next records as frames.
     async fn put_records(&self, records: Bytes) -> Result<Restored, ControlError>;
@@ -183,10 +188,12 @@ async fn execute(
     let Selection { source, mark, checkpoint, first, own_first, retained, checked } = selection;
     let repository = &source.repository.clone();
     let end = checkpoint.state.sequence.0;
+
     let mut orders = timeline_orders(repository, &source.timeline, first).await?;
     orders.ends.insert(source.timeline.manifest.chain_id, end);
     // A refusal must come before the nodes are bound to this end.
     last_hidden(&orders, first, end)?;
+
     let lineage = source.timeline.lineage.clone().up_to(checkpoint);
     let mut targets = try_join_all(nodes.iter().map(|node| begin(&**node, &lineage))).await?;
     let progress = targets.iter().map(|target| target.sequence);
@@ -198,6 +205,7 @@ async fn execute(
              which a later order hides an entry; give the nodes empty volumes"
         ))
     })?;
+
     let scope = PlanScope { retained, end, hides_entries: orders.has_kept_hide(first) };
     // A resumed restore may need other records than those that the preflight has read.
     let trimmed = match checked.filter(|checked| checked.records == (first..=end)) {
@@ -212,24 +220,24 @@ async fn execute(
             trimmed
         }
     };
+
     let late = trimmed.late_start().await?;
     let late =
         late.map(|(cause, text)| Warning::new(Concern::<Hash>::LateStart(cause).code(), text));
+
     let Trimmed { source, payloads, .. } = trimmed;
     plan_all(&mut targets, &source.timeline, scope).await?;
     Box::pin(send_epoch_ends(&source, nodes)).await?;
     let check = send(&source, end, targets).await?;
+
     let Some(Mark { checkpoint, payloads: up_to_mark, time }) = mark else {
         return Ok((check.finish()?, late));
     };
+    let after_mark = payloads.saturating_sub(up_to_mark);
     let restored = Verified {
         sequence: end,
         chain_hash: checkpoint.state.chain_hash.to_string(),
-        payloads: source
-            .timeline
-            .manifest
-            .payloads()
-            .saturating_sub(payloads.saturating_sub(up_to_mark)),
+        payloads: source.timeline.manifest.payloads().saturating_sub(after_mark),
         time,
         ..check.progress()
     };
@@ -258,6 +266,8 @@ struct Selection {
 }
 
 impl Selection {
+    /// Selects the records of `timeline`. If a page of `latest` is lost, it opens `latest` again
+    /// with all pages loaded, which may give another backup.
     async fn select(
         repository: &Repository,
         timeline: TimelineView,
@@ -277,13 +287,15 @@ impl Selection {
                             BackupError::Unreadable { .. } | BackupError::Gap { .. }
                         )) =>
             {
-                select(Box::pin(open_view(repository, LATEST, expected, Paging::Eager)).await?)
-                    .await
+                let timeline =
+                    Box::pin(open_view(repository, LATEST, expected, Paging::Eager)).await?;
+                select(timeline).await
             }
             selection => selection,
         }
     }
 
+    /// Finds the checkpoint at which the restore ends, and the first record that retention keeps.
     async fn new(
         repository: &Repository,
         mut timeline: TimelineView,
@@ -302,6 +314,7 @@ impl Selection {
                 Box::pin(earlier::prepend_earlier(repository, &mut timeline)).await?;
             }
         }
+
         // Locating may switch to another backup, which knows nothing of later records.
         let completeness = timeline.check_complete();
         let mut source = Source::new(repository, timeline);
@@ -314,12 +327,14 @@ impl Selection {
             }
             None => None,
         };
+
         let last = last_checkpoint(&source.timeline.id, &source.timeline.lineage)?;
         match &mark {
             Some(mark) => source.check_linked(&mark.checkpoint).await?,
             None if crate::guard!(RestoreRefusesGap, completeness.is_err()) => completeness?,
             None => {}
         }
+
         let checkpoint = mark.as_ref().map_or(last, |mark| mark.checkpoint.clone());
         let expired = source
             .timeline
@@ -344,7 +359,9 @@ impl Selection {
     }
 }
 
-/// Returns the last of these records that the restored nodes would reveal, unless it is `end`.
+/// Returns the last record from `first` on with an entry that the restored nodes would reveal,
+/// because the restore leaves out its erasure order. Fails if no record up to `end` would remain
+/// after it.
 fn last_hidden(orders: &Orders, first: u64, end: u64) -> Result<Option<u64>, BackupError> {
     let hidden =
         orders.last_hidden_by_discarded(first)?.filter(|_| crate::guard!(RestoreWithholdsHidden));
@@ -354,7 +371,7 @@ fn last_hidden(orders: &Orders, first: u64, end: u64) -> Result<Option<u64>, Bac
     Ok(hidden)
 }
 
-/// What the plans of all nodes share.
+/// The values that the plans of all nodes share.
 #[derive(Clone, Copy)]
 struct PlanScope {
     retained: Retained,
@@ -362,6 +379,7 @@ struct PlanScope {
     hides_entries: bool,
 }
 
+/// Sends every node its plan, concurrently.
 async fn plan_all(
     targets: &mut [Target<'_>],
     timeline: &TimelineView,
@@ -371,13 +389,15 @@ async fn plan_all(
     Ok(())
 }
 
-/// Refuses a backup that no chain can continue. The nodes would take all of it, and their operator
-/// would wait for its checkpoint for ever.
+/// Returns the certificate at the end of a backup. It refuses a backup without one, which no chain
+/// can continue: the nodes would take all of it, and their operator would wait for its checkpoint
+/// for ever.
 fn last_checkpoint(id: &str, lineage: &Lineage) -> Result<CheckpointCertificate, BackupError> {
     let newest = lineage.0.last();
     if let Some(checkpoint) = newest.and_then(|chain| chain.checkpoint.clone()) {
         return Ok(checkpoint);
     }
+
     let fix = match newest.and_then(|chain| chain.genesis.genesis.origin.as_ref()) {
         Some(origin) => format!(
             "restore the one with which that chain began, of chain {} up to sequence {}",
@@ -413,21 +433,26 @@ async fn send<'a>(
     mut targets: Vec<Target<'_>>,
 ) -> Result<Check<'a>, BackupError> {
     let manifest = &source.timeline.manifest;
-    let done = targets.iter().map(|target| target.sequence).min().unwrap_or_default();
+    let min_progress = targets.iter().map(|target| target.sequence).min().unwrap_or_default();
     // The segment with the end is always read, because the result names its time.
-    let skipped = manifest.count_through(done).min(manifest.index_of(end));
-    let (mut check, mut batch) = (source.check_from(skipped)?, Vec::new());
+    let skipped = manifest.count_through(min_progress).min(manifest.index_of(end));
+
+    let mut check = source.check_from(skipped)?;
+    let mut batch = Vec::new();
     let mut contents = pin!(source.read_all(skipped..manifest.parts.len()));
     let mut batched = 0;
+
     while let Some((_, read)) = contents.next().await {
         let (segment, content) = read?;
         check.take(&segment, &content, drop)?;
+
         let last = segment.last.min(end);
         if content.blocks {
             // Each request becomes a file on the node, so small objects are sent together.
             batch.extend_from_slice(&content.bytes);
             batched = last;
         }
+
         let is_full = batch.len() >= SEGMENT && ends_with_certificate(&content);
         if !batch.is_empty() && (is_full || last == end || !content.blocks) {
             let batch = Content::of_blocks(std::mem::take(&mut batch).into());
@@ -448,7 +473,7 @@ fn ends_with_certificate(content: &Content) -> bool {
     last.is_some_and(|block| block.info().certified)
 }
 
-/// Sends a node the certificates. It responds with its progress.
+/// Sends a node the certificates, and returns it with the progress that it reports.
 async fn begin<'a>(
     client: &'a dyn RestoreSink,
     lineage: &Lineage,
@@ -457,7 +482,7 @@ async fn begin<'a>(
     Ok(Target { client, sequence })
 }
 
-/// Sends a node the plan. It refuses one that does not fit its volume or its records.
+/// Sends a node the plan. The node refuses one that does not fit its volume or its records.
 async fn plan(
     target: &mut Target<'_>,
     timeline: &TimelineView,
@@ -466,11 +491,13 @@ async fn plan(
     let manifest = &timeline.manifest;
     let count = |sequence| manifest.count_through(sequence);
     let (bytes, payloads) = manifest.volume(count(target.sequence.min(end))..count(end));
-    let (mut first, sealed) = (manifest.first(), manifest.has_blocks());
+    let mut first = manifest.first();
+    let sealed = manifest.has_blocks();
     if retained != Retained::default() {
         // After a merge, retention may keep the first segment although the node started later.
         first = first.max(target.sequence.saturating_add(1).min(end));
     }
+
     let plan = RestorePlan { first, bytes, payloads, sealed, hides_entries };
     target.sequence = target.client.plan_restore(&plan).await?.sequence;
     Ok(())
@@ -485,7 +512,7 @@ async fn deliver(
     let behind = targets.iter_mut().filter(|target| target.sequence < last);
     let delivered = behind.map(|target| async move {
         let part = content.clip(target.sequence + 1..=last);
-        let part = part.map_err(|why| BackupError::Archive(why.to_string()))?;
+        let part = part.map_err(|fault| BackupError::Archive(fault.to_string()))?;
         let restored = if part.blocks {
             target.client.put_blocks(part.bytes).await?
         } else {
@@ -494,6 +521,7 @@ async fn deliver(
         target.sequence = restored.sequence;
         Ok::<_, BackupError>(())
     });
+
     try_join_all(delivered).await?;
     info!(sequence = last, "restored");
     Ok(())

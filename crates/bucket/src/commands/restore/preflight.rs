@@ -38,7 +38,7 @@ use tracing::warn;
 /// The pause between two checks of a bucket that lacks something.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What a restore would deliver.
+/// A checked restore: the records that it would deliver, and those that it would leave out.
 pub struct Preflight {
     /// The directory of the chain.
     pub repository: Repository,
@@ -75,24 +75,30 @@ pub struct Preflight {
     trimmed: Option<Trimmed>,
 }
 
-/// What the nodes have after a restore.
+/// The state of the nodes after a restore.
 #[non_exhaustive]
 pub struct Delivered {
-    /// Their records.
+    /// The records that the nodes have.
     pub restored: Verified,
-    /// Set if a node has not taken the tail.
+    /// Set if the nodes have not got the tail of an earlier restore, because they start too late.
     pub warning: Option<Warning>,
-    /// Set if they start late. Unless the preflight has read the records, that can be news.
+    /// Set if the nodes start late. Unless the preflight has read the records, it may not have
+    /// known that.
     pub late_start: Option<Warning>,
 }
 
 impl Preflight {
+    /// Selects the records for `request`, and finds all that the restore would leave out: holes,
+    /// hidden entries, tails and unverified records. It decides nothing about those losses.
     async fn read(mut repository: Repository, request: &Request) -> Result<Self, Failure> {
         Box::pin(ignore_stale_marks(&repository)).await;
         let (timeline, mut selection, mut unverified) = select(&mut repository, request).await?;
-        let (is_newly_verified, head) = (unverified.taken.is_some(), unverified.taken.take());
+        let is_newly_verified = unverified.taken.is_some();
+        let head = unverified.taken.take();
+
         let selected = &selection.source.timeline;
-        let (first, last) = (selection.first, selection.checkpoint.state.sequence.0);
+        let first = selection.first;
+        let last = selection.checkpoint.state.sequence.0;
         let chain_id = selected.manifest.chain_id;
         if let Some(end) = request.end.filter(|end| end.chain_id == chain_id && end.sequence > last)
         {
@@ -103,6 +109,7 @@ impl Preflight {
             ));
             return Err(Failure { error, may_be_lag: true });
         }
+
         let needed = if request.needs_whole_history() { 1 } else { first };
         let mut orders = timeline_orders(&repository, selected, needed).await?;
         orders.ends.insert(chain_id, last);
@@ -111,6 +118,7 @@ impl Preflight {
             orders.check(needed)?;
         }
         let hidden = last_hidden(&orders, first, last)?;
+
         // After a lost page, the selection is an older backup, whose increments may have gaps.
         let read = if crate::guard!(PreflightFindsSelectedGaps) { selected } else { &timeline };
         let head = head.filter(|_| read.id == timeline.id);
@@ -122,9 +130,11 @@ impl Preflight {
             }
             holes => holes.map_err(Failure::of_search)?,
         };
+
         let wants_all =
             timeline.is_latest && request.point.is_none() && request.chain_hash.is_none();
-        let origins = selected.lineage.0.iter().filter_map(|it| it.genesis.genesis.origin.as_ref());
+        let origins =
+            selected.lineage.0.iter().filter_map(|chain| chain.genesis.genesis.origin.as_ref());
         let ancestors = Vec::from_iter(origins.map(|origin| origin.chain_id));
         let Plan { records, missing, unaccepted } = plan(Observation {
             records: first..=last,
@@ -135,9 +145,12 @@ impl Preflight {
             hidden_earlier: orders.kept_or_recorded_by(&ancestors).last_hidden_by_discarded(1)?,
             last_order: orders.last_recorded_by(chain_id).filter(|_| wants_all),
         });
+
         let trimmed = selection.trimmed(hidden).await?;
         let late_start = trimmed.late_start().await?;
-        let (hidden, may_hide_tail) = (unaccepted, orders.may_hide_tail(last, last));
+        let hidden = unaccepted;
+        let may_hide_tail = orders.may_hide_tail(last, last);
+
         // The records after a tail show whether it has been resubmitted, so the nodes need them.
         let is_deliverable = |checkpoint: u64| {
             request.point.is_none()
@@ -146,11 +159,13 @@ impl Preflight {
         };
         let (ancestor_tails, mut tail_notes) =
             Box::pin(ancestor_tails(&repository, selected, is_deliverable)).await?;
+
         let mut tail = None;
         let whole = if request.point.is_some() { &timeline } else { selected };
         if let Some(chain) = whole.lineage.0.last().filter(|_| whole.is_listed) {
             tail = repository.tails().find(chain, wants_all).await?;
         }
+
         let stored = tail.as_ref().map_or(last, |tail| tail.stored);
         let announced = selected.manifest.announced_tail().max(unverified.announced_tail(last));
         let expects_tail = whole.is_listed && request.point.is_none();
@@ -162,13 +177,17 @@ impl Preflight {
             )
         });
         tail_notes.extend(missing_tail.clone().map(|text| Warning::new("tail_missing", text)));
+
         let is_left_out = may_hide_tail || request.point.is_some();
         if is_left_out && tail.as_ref().is_some_and(|tail| tail.has_orders) {
             let message = "the tail that is left out has erasure orders, so the entries that they \
                            hide are served until you hide them again";
             tail_notes.push(Warning::new("tail_orders", message.to_owned()));
         }
-        let (mut later, mut omitted) = (None, None);
+
+        // Find the records that exist after the restored ones.
+        let mut later = None;
+        let mut omitted = None;
         if let Some(point) = request.point {
             let tail = tail.as_ref();
             omitted = Some(last + 1..=last_record_at(point, &mut selection, tail).await?);
@@ -179,6 +198,7 @@ impl Preflight {
             }
             later = unverified.describe(&repository, last, known).await?;
         }
+
         // A restore to a point leaves the later records out on purpose.
         let tail = tail.filter(|_| request.point.is_none());
         Ok(Self {
@@ -208,6 +228,7 @@ impl Preflight {
         self.late_start = trimmed.late_start().await?;
         let first = trimmed.first();
         self.records = first..=*self.records.end();
+
         for ancestor in self.ancestor_tails.iter_mut().filter(|tail| first > tail.records.first) {
             ancestor.encoded = None;
         }
@@ -216,7 +237,7 @@ impl Preflight {
     }
 
     /// Describes what the bucket lacks, and may still receive.
-    fn lack(&self, request: &Request) -> Option<String> {
+    fn describe_missing(&self, request: &Request) -> Option<String> {
         // A chain hash selects the end, so later records are of no interest.
         let later = self.unverified.clone().filter(|_| request.chain_hash.is_none());
         self.missing_warning().or(later).or_else(|| self.missing_tail.clone())
@@ -234,10 +255,11 @@ impl Preflight {
         })
     }
 
-    /// As [`Self::deliver`], for the clients of nodes.
+    /// Delivers the restore to `nodes` through their clients, and returns the records that they
+    /// have.
     ///
     /// # Errors
-    /// The same.
+    /// Those of [`Self::deliver`].
     pub async fn restore(self, nodes: Vec<ArchiveClient>) -> Result<Verified, BackupError> {
         Ok(self.deliver(&sinks(nodes)).await?.restored)
     }
@@ -264,6 +286,7 @@ impl Preflight {
         let late = late_start.clone().map(|late| late.message);
         let losses = [late, self.unverified, self.repository.orders().unseen_warning()];
         restored.warning = joined(losses.into_iter().flatten());
+
         let mut warning = None;
         let first = restored.first.unwrap_or(1);
         let mut tails = Vec::from_iter(tail);
@@ -280,14 +303,16 @@ impl Preflight {
         Ok(Delivered { restored, warning, late_start })
     }
 
-    /// Whether the bucket has final records after the restored ones, which can be resubmitted.
+    /// Returns true if the bucket has final records after the restored ones, which can be
+    /// resubmitted.
     #[doc(hidden)]
     #[must_use]
     pub fn has_tail(&self) -> bool {
         self.tail.as_ref().is_some_and(|tail| tail.encoded.is_some())
     }
 
-    /// Names the final records after the restored ones. `command` is the one that resubmits them.
+    /// Returns warnings about the final records after the restored ones. `command` is the one that
+    /// resubmits them.
     #[must_use]
     pub fn tail_warnings(&self, command: &str) -> Vec<Warning> {
         let ancestors = self.ancestor_tails.iter().map(|tail| tail.warning(command));
@@ -295,6 +320,7 @@ impl Preflight {
         let Some(FoundTail { records, encoded, has_orders, .. }) = &self.tail else {
             return notes.collect();
         };
+
         let lacks = format!(
             "the restore ends before the final records {} to {}",
             records.first, records.last
@@ -333,7 +359,8 @@ impl Preflight {
     }
 }
 
-/// A mark that cannot be checked stands. Credentials for a restore may not allow the listing.
+/// Ignores the marks on objects that have become readable again. If that cannot be checked, the
+/// marks stay: credentials for a restore may not allow the listing.
 async fn ignore_stale_marks(directory: &Repository) {
     if let Err(error) = directory.blobs().ignore_stale_marks().await {
         tracing::debug!(%error, "cannot read the marked objects");
@@ -347,22 +374,26 @@ async fn select(
     request: &Request,
 ) -> Result<(TimelineView, Selection, Unverified), Failure> {
     let select = async |repository: &Repository| {
-        let (expected, mut unverified) = (request.chain_hash, Unverified::default());
+        let expected = request.chain_hash;
+        let mut unverified = Unverified::default();
         let mut timeline = open_view(repository, &request.id, expected, Paging::Lazy).await;
         if request.id == LATEST {
             timeline = Box::pin(unverified.prefer_longer(repository, timeline, expected)).await;
         }
         let mut timeline = timeline.map_err(Failure::of_search)?;
+
         // The selection already seeks copies of lost objects, which an ancestor may have.
         for ancestor in timeline.lineage.0.iter().rev().skip(1) {
             let directory = repository.of_chain(ancestor.genesis.genesis.chain_id());
             Box::pin(ignore_stale_marks(&directory)).await;
         }
+
         timeline.newest_object = request.keeps_newest_object.then(Default::default);
         let selection =
             Selection::select(repository, timeline.clone(), request.point, request.limits());
         Ok::<_, Failure>((timeline, selection.await?, unverified))
     };
+
     let selected = Box::pin(select(repository)).await;
     let reached = match &selected {
         Ok((timeline, ..)) if !timeline.is_latest => u64::MAX,
@@ -375,6 +406,7 @@ async fn select(
     if repository.backups().omitted_up_to().is_none_or(|omitted| omitted <= reached) {
         return selected;
     }
+
     drop(selected);
     *repository = repository.widened();
     Box::pin(select(repository)).await
@@ -394,7 +426,7 @@ async fn last_record_at(
     Ok(tail.and_then(|tail| tail.last_until(time_ms)).map_or(last, |in_tail| in_tail.max(last)))
 }
 
-/// Why one attempt has failed.
+/// The error of one attempt at a preflight.
 struct Failure {
     error: BackupError,
     /// Whether an object that has yet to reach a replica can be the cause.
@@ -430,7 +462,8 @@ impl From<BackupError> for Failure {
 pub struct Outcome {
     /// The approval with its warnings, or the refusal.
     pub decision: Result<Approval, BackupError>,
-    /// What the restore would deliver. If that is an error, the decision covers only other chains.
+    /// The records that the restore would deliver. If this is an error, the decision covers only
+    /// the other chains.
     pub contents: Result<Preflight, BackupError>,
 }
 
@@ -444,9 +477,10 @@ impl Outcome {
     }
 }
 
-/// Finds out what `request` would restore, and decides whether it may. While the bucket lacks
-/// something, it tells `on_wait` and tries again, for at most [`Request::wait`]. `open` must return
-/// a repository with empty caches.
+/// Finds out what `request` would restore, and decides whether it may.
+///
+/// While the bucket lacks something, it passes a description to `on_wait` and tries again, for at
+/// most [`Request::wait`]. `open` must return a repository with empty caches.
 ///
 /// # Errors
 /// Those of `open`.
@@ -455,21 +489,24 @@ pub async fn run_preflight(
     request: &Request,
     on_wait: impl Fn(&str),
 ) -> Result<Outcome, BackupError> {
-    let (started, mut told) = (Instant::now(), String::new());
+    let started = Instant::now();
+    let mut last_reported = String::new();
     loop {
         let repository = open().await?.with_trash().await?.narrowed();
         let chain_id = repository.dir().chain_id()?;
         let mut relatives = Relatives::new(&repository, chain_id, &request.unrelated)
             .with_abandoned(&request.abandoned)
             .with_related(&request.related);
+
         let mut findings = Box::pin(Findings::read(&mut relatives, chain_id, request)).await;
         let result = Box::pin(Preflight::read(repository, request)).await;
-        let lack = match &result {
-            Ok(preflight) => preflight.lack(request),
+
+        let missing = match &result {
+            Ok(preflight) => preflight.describe_missing(request),
             Err(failure) => failure.may_be_lag.then(|| failure.error.to_string()),
         };
-        let left = request.wait.saturating_sub(started.elapsed());
-        let Some(lack) = lack.filter(|_| !left.is_zero()) else {
+        let time_left = request.wait.saturating_sub(started.elapsed());
+        let Some(missing) = missing.filter(|_| !time_left.is_zero()) else {
             let mut contents = result.map_err(|failure| failure.error);
             let mut decision = findings.judge(relatives.family(), contents.as_ref().ok(), request);
             // The read is costly, and what it finds can never lift a refusal.
@@ -479,10 +516,11 @@ pub async fn run_preflight(
             }
             return Ok(Outcome { decision, contents });
         };
-        if lack != told {
-            on_wait(&lack);
-            told = lack;
+
+        if missing != last_reported {
+            on_wait(&missing);
+            last_reported = missing;
         }
-        sleep(left.min(POLL_INTERVAL)).await;
+        sleep(time_left.min(POLL_INTERVAL)).await;
     }
 }

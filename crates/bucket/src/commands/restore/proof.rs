@@ -17,9 +17,9 @@ use std::{ops::RangeInclusive, pin::pin};
 #[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Proved {
-    /// Their sequences, including those of the tail.
+    /// The sequences of the records, including those of the tail.
     pub records: RangeInclusive<u64>,
-    /// The time of the last one.
+    /// The time of the last record.
     pub time: Option<Timestamp>,
 }
 
@@ -33,10 +33,12 @@ pub(super) async fn prove(
     let Source { repository, mut timeline, .. } = source;
     let end = timeline.manifest.sequence;
     let first = first.min(end);
+
     // A restore leaves out the records that retention would drop, but a volume may still have them.
     if timeline.is_latest && first < timeline.manifest.first() {
         Box::pin(prepend_earlier(&repository, &mut timeline)).await?;
     }
+
     let mut trimmed = Trimmed::new(Source::new(&repository, timeline), first..=end, None).await?;
     let verified = match replay(&trimmed.source, &on_progress).await {
         // Other backups may have the records of a lost object. If not, the proof starts after it.
@@ -46,6 +48,7 @@ pub(super) async fn prove(
         }
         verified => verified?,
     };
+
     let (last, time) = match tail.filter(|tail| tail.encoded.is_some()) {
         Some(tail) => (tail.records.last, end_time(&tail)),
         None => (verified.sequence, verified.time),

@@ -1,4 +1,4 @@
-//! The request for a restore.
+//! Defines the request for a restore: the backup, its end, and the losses that the user accepts.
 
 use crate::{format::point::Point, replay::timeline::Retained};
 use cretoai_archive_rules::preflight::Intent;
@@ -11,7 +11,7 @@ use std::{fmt, str::FromStr, time::Duration};
 pub struct End {
     /// The chain.
     pub chain_id: Hash,
-    /// Its last sequence.
+    /// The chain's last sequence.
     pub sequence: u64,
 }
 
@@ -32,21 +32,21 @@ impl FromStr for End {
     }
 }
 
-/// What a person asks of a restore.
+/// The parameters of a restore.
 #[derive(Clone, Debug, Default)]
 pub struct Request {
     /// The backup ID, or `latest`.
     pub id: String,
     /// The chain hash at which the backup must end.
     pub chain_hash: Option<Hash>,
-    /// The point up to which it is restored.
+    /// The point up to which the backup is restored.
     pub point: Option<Point>,
     /// The retention of the nodes.
     pub retained: Retained,
-    /// Makes it a short restore: the nodes get about this many bytes of the newest records, and a
-    /// history reader serves the others.
+    /// The size of a short restore. The nodes then get about this many bytes of the newest records,
+    /// and a history reader serves the others.
     pub newest: Option<u64>,
-    /// The bucket must end exactly here, and lack no record.
+    /// The record at which the bucket must end exactly. It may then lack no record.
     pub end: Option<End>,
     /// How long to wait for what the bucket lacks.
     pub wait: Duration,
@@ -84,7 +84,8 @@ impl Request {
         Retained { max_size, ..self.retained }
     }
 
-    /// Whether the restore depends on the whole history, and not only on what the nodes get.
+    /// Returns true if the restore depends on the whole history, and not only on what the nodes
+    /// get.
     #[must_use]
     pub const fn needs_whole_history(&self) -> bool {
         self.newest.is_some() || self.end.is_some()

@@ -35,10 +35,11 @@ use tracing::warn;
 /// The copies of a segment's records that are tried after its own object.
 const MAX_COPIES: usize = 3;
 
-/// A segment, and its records. They are not verified yet.
+/// A segment and its records, which are not verified yet.
 type Read = (Segment, Content);
 
-/// A timeline. For `latest`, other copies in the bucket stand in for its lost objects.
+/// Reads the segments of a timeline. For `latest`, other copies in the bucket replace its lost
+/// objects.
 pub(super) struct Source {
     pub(super) repository: Repository,
     pub(super) timeline: TimelineView,
@@ -79,23 +80,28 @@ impl Source {
         if sequence <= self.sequence_before(0) {
             return Ok(());
         }
-        let invalid = |why: Fault| BackupError::Damaged {
+
+        let invalid = |fault: Fault| BackupError::Damaged {
             object: format!("the object with record {sequence}"),
-            why: why.to_string(),
+            why: fault.to_string(),
         };
+
         let (segment, content) = self.read(0).await?;
         let start =
             self.check_from(0)?.position_after(&content.clip(0..=sequence).map_err(invalid)?);
         self.timeline.manifest.start = Some(start.map_err(invalid)?);
+
         let kept = content.clip(sequence + 1..=u64::MAX).map_err(invalid)?;
         self.clipped.insert(segment.last, (segment, kept));
         Ok(())
     }
 
+    /// Reads the segment `index`, or for `latest` another copy of its records if it is lost.
     async fn read(&self, index: usize) -> Result<Read, BackupError> {
         if let Some(read) = self.clipped.get(&self.sequence_before(index + 1)) {
             return Ok(read.clone());
         }
+
         let part = &self.timeline.manifest.parts[index];
         match self.timeline.content(&self.repository, index, part).await {
             Err(error) if error.is_unreadable() && self.timeline.is_latest => {
@@ -110,12 +116,15 @@ impl Source {
         &self,
         indexes: impl Iterator<Item = usize>,
     ) -> impl Stream<Item = (usize, Result<Read, BackupError>)> {
-        let reads = indexes.map(move |at| async move { (at, self.read(at).await) });
+        let reads = indexes.map(move |index| async move { (index, self.read(index).await) });
         read_ahead(reads, |(_, read)| read.as_ref().is_err_and(BackupError::is_unreadable))
     }
 
+    /// Reads the records of the segment `index` from other objects, which the inventory names.
+    /// Returns `None` if it finds no intact copy in [`MAX_COPIES`] attempts.
     async fn other_copy(&self, index: usize) -> Result<Option<Read>, BackupError> {
-        let (first, part) = (self.sequence_before(index) + 1, &self.timeline.manifest.parts[index]);
+        let first = self.sequence_before(index) + 1;
+        let part = &self.timeline.manifest.parts[index];
         let mut cached = self.inventory.lock().await;
         for _ in 0..MAX_COPIES {
             let inventory = match cached.take() {
@@ -159,13 +168,13 @@ impl Source {
         self.timeline.manifest.skip(index + 1);
         self.clipped = self.clipped.split_off(&self.timeline.manifest.first());
         Box::pin(prepend_earlier(&self.repository, &mut self.timeline)).await?;
-        let unwanted = self.index_of(first);
-        self.timeline.manifest.skip(unwanted);
+        let skipped = self.index_of(first);
+        self.timeline.manifest.skip(skipped);
         Ok(())
     }
 
-    /// As [`Self::locate`]. For a point before the start of `latest`, a backup from before the hole
-    /// becomes the timeline.
+    /// Finds the last checkpoint up to `point`, with [`Self::locate`]. For a point before the start
+    /// of `latest`, a backup from before the hole becomes the timeline.
     pub(super) async fn locate_across_holes(&mut self, point: Point) -> Result<Mark, BackupError> {
         let found = self.locate(point).await;
         let latest = self.timeline.lineage.clone();
@@ -177,12 +186,14 @@ impl Source {
             && let Some(earlier) = Box::pin(open_earlier(&self.repository, &self.timeline)).await?
         {
             *self = Self::new(&self.repository, earlier);
-            let (end, made_at) = (self.timeline.manifest.sequence, self.timeline.manifest.made_at);
+            let end = self.timeline.manifest.sequence;
+            let made_at = self.timeline.manifest.made_at;
             let located = Box::pin(self.locate(point)).await;
+
             let may_lie_after_end = match (point, &located) {
                 (Point::Time(_), Ok(mark)) => mark.checkpoint.state.sequence.0 == end,
                 (Point::Time(time), Err(BackupError::Outside { .. })) => time > made_at,
-                (Point::Sequence(wanted), Err(BackupError::Outside { .. })) => wanted > end,
+                (Point::Sequence(target), Err(BackupError::Outside { .. })) => target > end,
                 _ => false,
             };
             if may_lie_after_end {
@@ -212,10 +223,12 @@ impl Source {
         let (mut continued, _) = self.end_of(&self.timeline.id, Some(u64::MAX)).await?;
         let chains = latest.0.last().zip(continued.timeline.lineage.0.last());
         if let Some(epoch) = chains.and_then(|(latest, continued)| latest.conflict(continued)) {
-            let (one, other) = (LATEST.to_owned(), format!("an increment of {}", self.timeline.id));
+            let one = LATEST.to_owned();
+            let other = format!("an increment of {}", self.timeline.id);
             let why = format!("their certificates disagree in epoch {epoch}");
             return Err(BackupError::Conflict { one, other, why });
         }
+
         let mark = continued.find(point).await?;
         let state = &mark.checkpoint.state;
         if state.sequence.0 > self.timeline.manifest.sequence && state.epoch < latest.next_epoch() {
@@ -226,55 +239,60 @@ impl Source {
     }
 
     /// Finds the last checkpoint up to `point`. Few objects hold one, so after a loss the end of an
-    /// older backup may be the closest. If `point` names that end, that backup becomes the timeline.
+    /// older backup may be the closest. If `point` names that end, that backup becomes the
+    /// timeline.
     ///
     /// # Errors
-    /// [`BackupError::Unreadable`] names an earlier one, if that checkpoint may be in a lost
+    /// [`BackupError::Unreadable`] names an earlier checkpoint, if the last one may be in a lost
     /// object.
     pub(super) async fn locate(&mut self, point: Point) -> Result<Mark, BackupError> {
         let mut found = self.find(point).await;
-        let Point::Sequence(wanted) = point else { return found };
-        let (mut reached, why) = match &found {
+        let Point::Sequence(target) = point else { return found };
+
+        let (mut reached, cause) = match &found {
             Err(BackupError::Unreadable { sequence, why }) => (*sequence, why.clone()),
             Err(error) if error.is_unreadable() => (0, error.to_string()),
-            Ok(mark) if mark.checkpoint.state.sequence.0 == wanted => return found,
+            Ok(mark) if mark.checkpoint.state.sequence.0 == target => return found,
             // Nothing is lost, so only a backup that ends at the point can do better.
-            Ok(_) | Err(BackupError::Outside { .. }) => (wanted.saturating_sub(1), String::new()),
+            Ok(_) | Err(BackupError::Outside { .. }) => (target.saturating_sub(1), String::new()),
             Err(_) => return found,
         };
         if !self.timeline.is_latest || self.timeline.is_confirmed {
             return found;
         }
+
         let repository = self.repository.widened_for(reached.saturating_add(1));
         let backups = repository.backups().list_with(Paging::Lazy).await?;
         let backups = self.repository.backups().counted(&backups).await?;
         let ends = backups.iter().flat_map(|(backup, _)| {
             backup.manifest.iter().map(|summary| (summary.sequence, &backup.id))
         });
+
         // The increments that a backup has merged may outlast its object, or reach a replica first.
-        let is_merged = self.timeline.increments.iter().all(|name| name.first > wanted);
+        let is_merged = self.timeline.increments.iter().all(|name| name.first > target);
         let base = ends.clone().filter(|(sequence, _)| *sequence <= reached).max();
-        if let Some((_, id)) = base.filter(|_| is_merged && !why.is_empty()) {
-            match Box::pin(self.end_of(id, Some(wanted))).await {
-                Ok((older, mark)) if mark.checkpoint.state.sequence.0 == wanted => {
+        if let Some((_, id)) = base.filter(|_| is_merged && !cause.is_empty()) {
+            match Box::pin(self.end_of(id, Some(target))).await {
+                Ok((older, mark)) if mark.checkpoint.state.sequence.0 == target => {
                     *self = older;
                     return Ok(mark);
                 }
                 Ok((_, mark)) if mark.checkpoint.state.sequence.0 > reached => {
                     reached = mark.checkpoint.state.sequence.0;
-                    found = Err(BackupError::Unreadable { sequence: reached, why: why.clone() });
+                    found = Err(BackupError::Unreadable { sequence: reached, why: cause.clone() });
                 }
                 Err(error) if error.is_outage() => return Err(error),
                 Ok(_) | Err(_) => {}
             }
         }
-        for (sequence, id) in closer_ends(ends, reached, wanted) {
+
+        for (sequence, id) in closer_ends(ends, reached, target) {
             match Box::pin(self.end_of(id, None)).await {
-                Ok((older, mark)) if sequence == wanted => {
+                Ok((older, mark)) if sequence == target => {
                     *self = older;
                     return Ok(mark);
                 }
-                Ok(_) => return Err(BackupError::Unreadable { sequence, why }),
+                Ok(_) => return Err(BackupError::Unreadable { sequence, why: cause }),
                 Err(BackupError::Unreadable { .. } | BackupError::Key { .. }) => {}
                 Err(error) if error.is_unreadable() => {}
                 Err(error) => return Err(error),
@@ -290,17 +308,17 @@ impl Source {
         id: &str,
         continued_to: Option<u64>,
     ) -> Result<(Self, Mark), BackupError> {
-        let mut older = Self::new(
-            &self.repository,
-            TimelineView::load(&self.repository, id, Paging::Eager).await?,
-        );
+        let timeline = TimelineView::load(&self.repository, id, Paging::Eager).await?;
+        let mut older = Self::new(&self.repository, timeline);
         older.timeline.is_latest = true;
         if continued_to.is_some() {
             Box::pin(older.timeline.roll_forward(&self.repository, &[], 0, false)).await?;
         }
+
         // The earlier records are those of this ledger, even if the backup has another name.
         older.timeline.manifest.cluster.clone_from(&self.timeline.manifest.cluster);
         Box::pin(prepend_earlier(&self.repository, &mut older.timeline)).await?;
+
         let end = older.timeline.manifest.sequence.min(continued_to.unwrap_or(u64::MAX));
         let mark = older.find(Point::Sequence(end)).await?;
         Ok((older, mark))
@@ -311,7 +329,8 @@ impl Source {
     async fn sequence_after(&mut self, time: Timestamp) -> Result<u64, BackupError> {
         let after_ms = u64::try_from(time.as_millisecond() + 1).unwrap_or(0);
         loop {
-            let (timeline, count) = (&self.timeline, self.timeline.manifest.parts.len());
+            let timeline = &self.timeline;
+            let count = self.timeline.manifest.parts.len();
             let before = timeline.count_before(&self.repository, after_ms).await?;
             let found = timeline.first_time(&self.repository, before..count).await?;
             let last = self.sequence_before(found.map_or(count, |(index, _)| index + 1));
@@ -337,6 +356,7 @@ impl Source {
                 Err(error) if error.is_unreadable() => break,
                 read => read?,
             };
+
             let earlier = content.proposals().take_while(|proposal| proposal.time_ms <= time_ms);
             let last = earlier.last().map_or(0, |proposal| proposal.sequence.0);
             sequence = sequence.max(last.min(segment.last));
@@ -347,20 +367,26 @@ impl Source {
         Ok(sequence)
     }
 
-    /// Like [`Self::locate`], within this timeline.
+    /// Finds the last checkpoint up to `point` in this timeline, without trying other backups. It
+    /// reads the segments backwards from the point.
     async fn find(&mut self, point: Point) -> Result<Mark, BackupError> {
         let TimelineView { id, manifest, lineage, .. } = &self.timeline;
-        let (id, last) = (&id.clone(), &super::last_checkpoint(id, lineage)?);
+        let id = &id.clone();
+        let last = &super::last_checkpoint(id, lineage)?;
         let search = Search::begin(id, manifest, lineage, point);
         let mut search =
             search.or_else(|outside| self.timeline.check_complete().and(Err(outside)))?;
+
         let before_own = self.timeline.opening().max(self.sequence_before(0));
         let end = self.sequence_before(manifest.parts.len());
         let start = match point {
             Point::Sequence(sequence) => sequence,
             Point::Time(time) => self.sequence_after(time).await?,
         };
-        let (mut sequence, mut searched, mut lost) = (start.min(end), before_own, None);
+
+        let mut sequence = start.min(end);
+        let mut searched = before_own;
+        let mut lost = None;
         while sequence > before_own && !search.has_found() {
             let index = self.load_segment(sequence).await?;
             match self.read(index).await {
@@ -370,6 +396,7 @@ impl Source {
             searched = searched.max(self.sequence_before(index + 1));
             sequence = self.sequence_before(index);
         }
+
         match lost {
             Some(error) if search.has_found() && self.timeline.is_latest => {
                 let sequence = search.end(id)?.checkpoint.state.sequence.0;
@@ -378,6 +405,7 @@ impl Source {
             Some(error) => return Err(error),
             None => {}
         }
+
         // The refusal of an early point names the first checkpoint.
         while searched < end && !search.has_found() && !search.has_later() {
             let index = self.load_segment(searched + 1).await?;
@@ -394,10 +422,13 @@ impl Source {
         if self.sequence_before(index) < sequence && sequence <= self.sequence_before(index + 1) {
             return Ok(index);
         }
+
         let object = format!("the manifest of backup {}", self.timeline.id);
         Err(BackupError::Damaged { object, why: "its segments are out of order".to_owned() })
     }
 
+    /// Replays the segment `index`, and passes its checkpoints to `search`. After the timeline's
+    /// last segment, it also passes the final checkpoint `last`.
     fn search_in(
         &self,
         index: usize,
@@ -425,16 +456,20 @@ impl Source {
         checkpoint: &CheckpointCertificate,
     ) -> Result<(), BackupError> {
         let TimelineView { manifest, lineage, is_confirmed, .. } = &self.timeline;
-        let (state, pin) = (&checkpoint.state, self.repository.trust().pin);
+        let state = &checkpoint.state;
+        let pin = self.repository.trust().pin;
         let epoch = lineage.0.last().and_then(|chain| chain.epochs.get(state.epoch.0 as usize));
         let epoch_end = epoch.map(|end| end.certificate.state.sequence.0);
         let Some(end) = epoch_end.or(is_confirmed.then_some(manifest.sequence)) else {
             return Ok(());
         };
+
         let is_required = *is_confirmed || pin.is_some_and(|pin| pin.epoch > state.epoch);
         self.load(state.sequence.0..=end).await?;
         let manifest = &self.timeline.manifest;
-        let (first, last) = (self.index_of(state.sequence.0), self.index_of(end));
+        let first = self.index_of(state.sequence.0);
+        let last = self.index_of(end);
+
         let mut check = self.check_from(first)?;
         let mut reads = pin!(self.read_all(first..(last + 1).min(manifest.parts.len())));
         while let Some((_, read)) = reads.next().await {
@@ -446,6 +481,7 @@ impl Source {
                 read => read.and_then(|(segment, content)| check.take(&segment, &content, drop))?,
             }
         }
+
         // A manifest may claim more than its segments have.
         if last + 1 >= manifest.parts.len() { check.finish().map(drop) } else { Ok(()) }
     }

@@ -9,14 +9,15 @@ use tracing::warn;
 /// A source without the records that the nodes do not get.
 pub(super) struct Trimmed {
     pub(super) source: Source,
-    /// The records that were asked for. A hole may make the source start later.
+    /// The requested records. A hole may make the source start later.
     pub(super) records: RangeInclusive<u64>,
-    /// The payloads of the source before it was trimmed.
+    /// The number of payloads in the source before it was trimmed.
     pub(super) payloads: u64,
     /// The record just before `records`, if it has an entry that the nodes would not know to hide.
     hidden: Option<u64>,
     /// Whether the request itself leaves out the oldest segments.
     is_shortened: bool,
+    /// Whether a hole has made the source start after the first requested record.
     has_hole: bool,
 }
 
@@ -39,6 +40,7 @@ impl Trimmed {
         self.source.timeline.manifest.first()
     }
 
+    /// Returns the record with the hidden entry, unless the source starts later anyway.
     fn hidden_at_start(&self) -> Option<u64> {
         self.hidden.filter(|_| self.first() <= *self.records.start())
     }
@@ -57,7 +59,9 @@ impl Trimmed {
 
     /// Returns the cause of a late start, and its description.
     pub(super) async fn late_start(&self) -> Result<Option<(LateStart, String)>, BackupError> {
-        let (first, Source { repository, timeline, .. }) = (self.first(), &self.source);
+        let first = self.first();
+        let Source { repository, timeline, .. } = &self.source;
+
         if self.has_hole {
             let message = format!(
                 "the restore starts at record {first}, because an object before it cannot be read; \
@@ -65,6 +69,7 @@ impl Trimmed {
             );
             return Ok(Some((LateStart::AfterHole, message)));
         }
+
         if let Some(hidden) = self.hidden_at_start() {
             let message = format!(
                 "the restore starts at record {}, because it leaves out the order that hides an \
@@ -74,6 +79,7 @@ impl Trimmed {
             );
             return Ok(Some((LateStart::AfterHidden, message)));
         }
+
         // Retention and expiry were asked for, and need no warning.
         let is_late = !self.is_shortened
             && first > 1
@@ -96,22 +102,27 @@ async fn skip_holes(
     mut own_first: u64,
     records: RangeInclusive<u64>,
 ) -> Result<bool, BackupError> {
-    let (mut intact_from, mut cause) = (*records.end(), None);
+    let mut intact_from = *records.end();
+    let mut cause = None;
     while let Some((index, error)) = source.newest_hole(0..source.index_of(intact_from)).await? {
         let after = source.sequence_before(index + 1).saturating_add(1);
-        // Its storage class can give it back. The restore does not wait for another backup's
-        // object.
+        // An object in an archive storage class can be brought back, so it is no hole. But the
+        // restore does not wait for another backup's object.
         if matches!(error, BackupError::Archived(_)) && after > own_first {
             return Err(error);
         }
+
         // An object that fails only some of its reads must not be taken again and again.
         if cause.replace(error).is_some() && after >= intact_from {
             source.timeline.manifest.skip(index + 1);
             break;
         }
+
         source.replace_through(index, *records.start()).await?;
-        (intact_from, own_first) = (after, own_first.max(after));
+        intact_from = after;
+        own_first = own_first.max(after);
     }
+
     let first = source.timeline.manifest.first();
     let Some(error) = cause.filter(|_| first > *records.start()) else { return Ok(false) };
     warn!(%error, first, "the older records cannot be restored");

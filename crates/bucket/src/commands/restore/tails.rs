@@ -14,7 +14,7 @@ use tracing::warn;
 pub(super) struct AncestorTail {
     chain_id: Hash,
     pub(super) records: TailRecords,
-    /// Its content, if the nodes get it.
+    /// The encoded tail, if the nodes get it.
     pub(super) encoded: Option<Bytes>,
 }
 
@@ -28,6 +28,7 @@ impl AncestorTail {
         Warning::new(code, message)
     }
 
+    /// Returns the warning for a tail that the nodes do not get.
     pub(super) fn withheld(&self) -> Warning {
         let advice = format!(
             "give `resubmit --tail` the file from `cretoai-backup export-tail --chain-id {}`",
@@ -36,6 +37,7 @@ impl AncestorTail {
         self.describe("tail_of_ancestor", &advice)
     }
 
+    /// Returns the warning about this tail. `command` is the one that resubmits it.
     pub(super) fn warning(&self, command: &str) -> Warning {
         match self.encoded {
             Some(_) => self.describe("tail_inherited", &format!("`{command}` writes their events")),
@@ -51,12 +53,14 @@ pub(super) async fn ancestor_tails(
     timeline: &TimelineView,
     is_deliverable: impl Fn(u64) -> bool,
 ) -> Result<(Vec<AncestorTail>, Vec<Warning>), BackupError> {
-    let (mut tails, mut warnings) = (Vec::new(), Vec::new());
+    let mut tails = Vec::new();
+    let mut warnings = Vec::new();
     if !timeline.is_listed {
         let message = "the bucket cannot be listed, so a tail goes unnoticed; after a lost quorum, \
                        give `resubmit --tail` the file from `cretoai-backup export-tail`";
         return Ok((tails, vec![Warning::new("tail_unchecked", message.to_owned())]));
     }
+
     for ancestor in timeline.lineage.0.iter().rev().skip(1).rev() {
         let chain_id = ancestor.genesis.genesis.chain_id();
         let tail = match repository.of_chain(chain_id).tails().find(ancestor, false).await {
@@ -67,6 +71,7 @@ pub(super) async fn ancestor_tails(
             }
             tail => tail?,
         };
+
         let damage = tail.as_ref().and_then(|tail| tail.damage(chain_id));
         warnings.extend(damage.map(|message| Warning::new("tail_damaged", message)));
         if let Some(FoundTail { records, encoded: encoded @ Some(_), .. }) = tail {

@@ -28,7 +28,7 @@ use cretoai_archive::Lineage;
 use cretoai_types::Hash;
 use tracing::{info, warn};
 
-/// The most backups that are tried. A lost quorum leaves one for each survivor.
+/// The most unverified backups that are tried. A lost quorum leaves one for each survivor.
 const MAX_TRIED: usize = 3;
 /// A backup has two objects with a second copy: its certificates and its snapshot.
 const COPIES_PER_BACKUP: usize = 2;
@@ -36,9 +36,9 @@ const COPIES_PER_BACKUP: usize = 2;
 /// The unverified backups that reach further than the verified ones.
 #[derive(Default)]
 pub(super) struct Unverified {
-    /// The manifest and the certificates of the one that was taken, without any increment.
+    /// The manifest and the certificates of the backup that was chosen, without any increment.
     pub(super) taken: Option<(ManifestView, Lineage)>,
-    /// The longest one that does not verify: its ID, its last record and the cause.
+    /// The longest backup that does not verify: its ID, its last record and the cause.
     rejected: Option<(String, u64, BackupError)>,
     /// The end of each backup that announces a tail, verified or not, and the end of that tail.
     announced_tails: Vec<(u64, u64)>,
@@ -56,9 +56,11 @@ impl Unverified {
         if verified.as_ref().map_or_else(BackupError::is_outage, |timeline| timeline.is_confirmed) {
             return verified;
         }
+
         let confirmed = expected.or(repository.trust().confirmed);
         let trust = forks::Trust { confirmed, ..repository.trust() };
         let repository = &repository.clone().with_trust(trust);
+
         let note_tail = |manifest: ManifestView, _| {
             let tail = manifest.announced_tail();
             let tail = tail.filter(|_| repository.keys().decrypts(manifest.lineage.key));
@@ -66,6 +68,7 @@ impl Unverified {
         };
         let backups = repository.backups().visit(Paging::Lazy, note_tail).await?;
         let counted = repository.backups().counted(&backups).await?;
+
         let (base, reached) = match &verified {
             Ok(timeline) => {
                 let own = summaries(&backups).find(|(id, _)| *id == timeline.id);
@@ -79,6 +82,7 @@ impl Unverified {
                 (0, summaries.map(|summary| summary.sequence).max().unwrap_or(0))
             }
         };
+
         let is_confirmed = |summary: &Summary| confirmed == Some(summary.chain_hash);
         let mut candidates = Vec::from_iter(summaries(&backups).filter(|(id, summary)| {
             (is_confirmed(summary) || (expected.is_none() && summary.sequence > reached))
@@ -86,6 +90,7 @@ impl Unverified {
                 && counted.iter().all(|(backup, _)| backup.id != *id)
         }));
         candidates.sort_by_key(|(_, summary)| (is_confirmed(summary), summary.sequence));
+
         for (id, summary) in candidates.into_iter().rev().take(MAX_TRIED) {
             match Box::pin(verify(repository, id, base, &backups)).await {
                 Ok(mut timeline) => {
@@ -137,6 +142,7 @@ impl Unverified {
     }
 }
 
+/// Yields the ID and the summary of each backup whose manifest can be read.
 fn summaries(backups: &[Listed]) -> impl Iterator<Item = (&str, &Summary)> {
     backups.iter().filter_map(|backup| Some((backup.id.as_str(), backup.manifest.as_ref().ok()?)))
 }
@@ -157,13 +163,16 @@ async fn verify(
 /// Returns the last sequence that the newest second copies of certificates prove, or 0. Such a copy
 /// may be the first object of its backup to reach a replica.
 pub(super) async fn end_of_second_copies(repository: &Repository) -> Result<u64, BackupError> {
-    let (mut copies, mut end) = (repository.dir().list(Directory::Replicas).await?, 0);
-    copies.sort_by_key(|(_, found)| found.last_modified);
-    for (name, found) in copies.into_iter().rev().take(COPIES_PER_BACKUP) {
+    let mut copies = repository.dir().list(Directory::Replicas).await?;
+    let mut end = 0;
+    copies.sort_by_key(|(_, metadata)| metadata.last_modified);
+
+    for (name, metadata) in copies.into_iter().rev().take(COPIES_PER_BACKUP) {
         let object =
             Object::parse_name(&name).filter(|object| repository.keys().decrypts(object.key));
         let Some(object) = object else { continue };
-        let encoded = match repository.blobs().get_once(found.location, &object, None).await {
+
+        let encoded = match repository.blobs().get_once(metadata.location, &object, None).await {
             Err(error) if error.is_unreadable() => continue,
             encoded => encoded?,
         };

@@ -1,4 +1,5 @@
-//! Gathers the inputs of [`decide`], and puts its result into words.
+//! Gathers the inputs of [`decide`], which approves or refuses a restore, and turns its decision
+//! into warnings and errors.
 
 use super::{End, Form, Preflight, Request};
 use crate::{
@@ -38,17 +39,17 @@ impl Warning {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Approval {
-    /// The chains and the records that it leaves out.
+    /// The chains and the records that the restore leaves out.
     pub warnings: Vec<Warning>,
-    /// The records of its ancestors that earlier restores have left out.
+    /// The records of the chain's ancestors that earlier restores have left out.
     pub abandoned: Vec<Abandoned>,
-    /// Describes a backup of [`Request::cluster`] that it rolls back.
+    /// Describes a backup of [`Request::cluster`] that the restore rolls back.
     pub newer_backup: Option<String>,
     /// Whether a Job may find a later chain, which it leaves out only for a newer request.
     pub has_later_chain: bool,
 }
 
-/// What the bucket has shown of the other chains.
+/// The facts about the other chains in the bucket on which the decision depends.
 #[derive(Default)]
 pub(super) struct Findings {
     chain_id: Hash,
@@ -65,50 +66,63 @@ pub(super) struct Findings {
 impl Findings {
     /// Reads the other chains, and makes the repository obey their erasure orders.
     pub(super) async fn read(relatives: &mut Relatives, chain_id: Hash, request: &Request) -> Self {
-        let mut found = Self { chain_id, ..Self::default() };
-        found.chains.has_cluster = request.cluster.is_some();
-        let scan = relatives.scan(found.chains.has_cluster).await;
+        let mut findings = Self { chain_id, ..Self::default() };
+        findings.chains.has_cluster = request.cluster.is_some();
+
+        let scan = relatives.scan(findings.chains.has_cluster).await;
         for error in scan.iter().flatten().map(|(_, error)| error).chain(scan.as_ref().err()) {
-            found.note_unchecked(error);
+            findings.note_unchecked(error);
         }
+
         if let Err(error) = relatives.apply_orders_after(scan).await {
-            (found.orders_error, found.chains.lacks_orders) = (Some(error), true);
+            findings.orders_error = Some(error);
+            findings.chains.lacks_orders = true;
             match relatives.first_unreadable().await {
-                Ok(unreadable) => found.chains.unreadable_orders = unreadable,
-                Err(error) => found.note_unchecked(&error),
+                Ok(unreadable) => findings.chains.unreadable_orders = unreadable,
+                Err(error) => findings.note_unchecked(&error),
             }
         }
+
         match Box::pin(relatives.unverified_successors()).await {
-            Ok(chains) => found.unverified_successors = chains,
-            Err(error) => found.note_unchecked(&error),
+            Ok(chains) => findings.unverified_successors = chains,
+            Err(error) => findings.note_unchecked(&error),
         }
-        found.unverified_successors.retain(|chain_id| !request.waived.contains(chain_id));
+        findings.unverified_successors.retain(|chain_id| !request.waived.contains(chain_id));
+
         let family = relatives.family();
-        found.chains.others = family.relations(chain_id);
-        found.chains.others.retain(|other| !request.waived.contains(&other.id));
+        findings.chains.others = family.relations(chain_id);
+        findings.chains.others.retain(|other| !request.waived.contains(&other.id));
         match family.descend_with(chain_id, Relation::Successor).await {
-            Ok(descent) => found.fork = descent.and_then(|descent| descent.fork),
-            Err(error) => found.note_unchecked(&error),
+            Ok(descent) => findings.fork = descent.and_then(|descent| descent.fork),
+            Err(error) => findings.note_unchecked(&error),
         }
-        found.chains.is_in_fork = found.fork.as_ref().is_some_and(|fork| fork.involves(chain_id));
+        findings.chains.is_in_fork =
+            findings.fork.as_ref().is_some_and(|fork| fork.involves(chain_id));
+
         match family.descend_with(chain_id, Relation::Ancestor).await {
-            Ok(descent) => found.abandoned.extend(descent.into_iter().flat_map(|it| it.abandoned)),
+            Ok(descent) => {
+                let abandoned = descent.into_iter().flat_map(|descent| descent.abandoned);
+                findings.abandoned.extend(abandoned);
+            }
             // The restore itself does not need the ancestors' directories.
             Err(error) => {
                 tracing::warn!(%error, "cannot tell whether an ancestor has later records")
             }
         }
-        found
+        findings
     }
 
+    /// Records that a chain could not be read. A failure takes precedence over a denied access.
     fn note_unchecked(&mut self, error: &BackupError) {
         if self.chains.unchecked != Some(Unchecked::Failed) {
-            let why = if error.is_forbidden() { Unchecked::Denied } else { Unchecked::Failed };
-            (self.chains.unchecked, self.chains_error) = (Some(why), error.to_string());
+            let cause = if error.is_forbidden() { Unchecked::Denied } else { Unchecked::Failed };
+            self.chains.unchecked = Some(cause);
+            self.chains_error = error.to_string();
         }
     }
 
-    /// Decides on a restore that would deliver `contents`, if those could be read.
+    /// Approves or refuses a restore that would deliver `contents`. That is `None` if the backup
+    /// could not be read, and the decision then covers only the other chains.
     pub(super) fn judge(
         &mut self,
         family: &Family,
@@ -122,39 +136,42 @@ impl Findings {
         // A restore by ID alone is all that 0.1 had, and may be repeated, so it is never stale.
         let requested_at =
             request.requested_at.or((request.id == LATEST).then_some(Timestamp::MIN));
-        let made_at = contents.map(|found| found.timeline.manifest.made_at);
+        let made_at = contents.map(|preflight| preflight.timeline.manifest.made_at);
         for other in &mut self.chains.others {
             other.is_after_request = is_after(other.id, requested_at);
             other.is_after_backup = is_after(other.id, made_at);
         }
-        let holes = contents.map_or_else(Holes::default, |found| Holes {
-            matches_end: request.end.map(|end| end == end_of(found)),
-            has_missing: !found.missing.is_empty(),
-            skips_hidden: found.hidden.is_some() && !request.starts_after_hidden,
-            late_start: found.late_start.as_ref().map(|(cause, _)| *cause),
-            has_unverified: found.unverified.is_some(),
-            ends_before_point: found.omitted.is_some(),
-            may_miss_orders: found.repository.orders().unseen_warning().is_some(),
+
+        let holes = contents.map_or_else(Holes::default, |preflight| Holes {
+            matches_end: request.end.map(|end| end == end_of(preflight)),
+            has_missing: !preflight.missing.is_empty(),
+            skips_hidden: preflight.hidden.is_some() && !request.starts_after_hidden,
+            late_start: preflight.late_start.as_ref().map(|(cause, _)| *cause),
+            has_unverified: preflight.unverified.is_some(),
+            ends_before_point: preflight.omitted.is_some(),
+            may_miss_orders: preflight.repository.orders().unseen_warning().is_some(),
         });
-        let words = |concern| self.describe(concern, family, contents, request);
+
+        let describe = |concern| self.describe(concern, family, contents, request);
         let concerns = match decide(&self.chains, holes, request.intent) {
             Decision::Proceed(concerns) => concerns,
             Decision::Refuse(concern @ Concern::StaleRequest(_)) => {
-                return Err(BackupError::Rollback(words(concern)));
+                return Err(BackupError::Rollback(describe(concern)));
             }
             Decision::Refuse(concern) => {
                 let refusal =
-                    format!("{}; {}", words(concern), advice(concern, request.intent.form));
+                    format!("{}; {}", describe(concern), advice(concern, request.intent.form));
                 let cause = self.orders_error.take_if(|_| concern == Concern::UncheckedOrders);
                 return Err(cause.unwrap_or(BackupError::Settings(refusal)));
             }
         };
+
         let warnings = concerns.iter().map(|&(concern, needs_confirmation)| {
             let message = match concern {
                 Concern::Chain(..) => {
-                    words(concern) + "; its records are left out, and stay in the bucket"
+                    describe(concern) + "; its records are left out, and stay in the bucket"
                 }
-                _ => words(concern),
+                _ => describe(concern),
             };
             Warning { code: concern.code(), message, needs_confirmation }
         });
@@ -166,6 +183,7 @@ impl Findings {
             Warning::new("unverified_successor", message)
         });
         let warnings = warnings.chain(unverified).collect();
+
         let rolled_back = self.chains.others.iter().filter(|other| match other.relation {
             Relation::Ancestor | Relation::Abandoned => false,
             // Leaving out a chain that started empty is no rollback, if that was requested.
@@ -178,12 +196,15 @@ impl Findings {
         });
         let own = is_after(self.chain_id, made_at).then_some(self.chain_id);
         let newer = rolled_back.map(|other| other.id).chain(own).filter_map(newest).max();
-        let has_later_chain = self.chains.others.iter().any(|it| it.is_namesake && it.is_newer)
-            || concerns.iter().any(|(concern, _)| matches!(concern, Concern::Chain(..)));
+
+        let has_later_chain =
+            self.chains.others.iter().any(|other| other.is_namesake && other.is_newer)
+                || concerns.iter().any(|(concern, _)| matches!(concern, Concern::Chain(..)));
         let newer_backup = newer.map(ToString::to_string);
         Ok(Approval { warnings, abandoned: self.abandoned.clone(), newer_backup, has_later_chain })
     }
 
+    /// Returns the sentence for a concern, or its code if the details are missing.
     fn describe(
         &self,
         concern: Concern<Hash>,
@@ -221,26 +242,31 @@ impl Findings {
                 ),
             }),
             Concern::StaleRequest(id) => {
-                let backup = request.cluster.as_ref().and_then(|it| family.newest_backup(id, it));
+                let backup =
+                    request.cluster.as_ref().and_then(|cluster| family.newest_backup(id, cluster));
                 backup.map(|backup| format!("{backup}{fork}"))
             }
-            Concern::OtherEnd => contents.zip(request.end).map(|(found, end)| {
-                format!("the bucket ends at {}, and not at {end}", end_of(found))
+            Concern::OtherEnd => contents.zip(request.end).map(|(preflight, end)| {
+                format!("the bucket ends at {}, and not at {end}", end_of(preflight))
             }),
             Concern::MissingRecords => contents.and_then(Preflight::missing_warning),
-            Concern::HiddenEntry => contents.and_then(|found| {
+            Concern::HiddenEntry => contents.and_then(|preflight| {
                 Some(format!(
                     "this restore leaves out the erasure order for an entry of record {}, so the \
                      nodes would publish it again unless they get only records {} to {}",
-                    found.hidden?,
-                    found.records.start(),
-                    found.records.end()
+                    preflight.hidden?,
+                    preflight.records.start(),
+                    preflight.records.end()
                 ))
             }),
-            Concern::LateStart(_) => contents.and_then(|found| Some(found.late_start.clone()?.1)),
-            Concern::UnverifiedRecords => contents.and_then(|found| found.unverified.clone()),
-            Concern::OmittedRecords => contents.and_then(|found| {
-                let (first, last) = found.omitted.clone()?.into_inner();
+            Concern::LateStart(_) => {
+                contents.and_then(|preflight| Some(preflight.late_start.clone()?.1))
+            }
+            Concern::UnverifiedRecords => {
+                contents.and_then(|preflight| preflight.unverified.clone())
+            }
+            Concern::OmittedRecords => contents.and_then(|preflight| {
+                let (first, last) = preflight.omitted.clone()?.into_inner();
                 Some(format!(
                     "the restore leaves out the final records {first} to {last}, although they \
                      are not after {}, because it has to end at a checkpoint; to keep them, name \
@@ -249,18 +275,19 @@ impl Findings {
                 ))
             }),
             Concern::UnseenOrders => {
-                contents.and_then(|found| found.repository.orders().unseen_warning())
+                contents.and_then(|preflight| preflight.repository.orders().unseen_warning())
             }
         };
         text.unwrap_or_else(|| concern.code().to_owned())
     }
 }
 
-fn end_of(found: &Preflight) -> End {
-    End { chain_id: found.timeline.manifest.chain_id, sequence: *found.records.end() }
+/// Returns the chain and the last record that the restore would deliver.
+fn end_of(preflight: &Preflight) -> End {
+    End { chain_id: preflight.timeline.manifest.chain_id, sequence: *preflight.records.end() }
 }
 
-/// Names the ways past a refusal.
+/// Returns what the user can do about a refusal.
 fn advice(concern: Concern<Hash>, form: Form) -> String {
     String::from(match concern {
         Concern::UnreadableOrders(_) if matches!(form, Form::Nodes | Form::Directory) => {

@@ -40,12 +40,12 @@ pub(super) struct BackedUp {
     summary: Summary,
     /// The newest backup of each cluster. Several owners may share a chain.
     pub(super) newest: BTreeMap<String, NewestBackup>,
-    /// `None` if its certificates are lost, or need another key.
+    /// The chain's ancestry, or `None` if its certificates are lost or need another key.
     pub(super) origins: Option<Origins>,
 }
 
 impl BackedUp {
-    /// Returns `None` if the chain has no backup that counts.
+    /// Reads the backups of a chain. Returns `None` if it has no backup that counts.
     pub(super) async fn read(
         chain_id: Hash,
         directory: &Repository,
@@ -54,23 +54,28 @@ impl BackedUp {
         let backups = repository.backups().list_with(Paging::Lazy).await?;
         let mut counted = repository.backups().counted(&backups).await?;
         counted.sort_by(|(one, _), (other, _)| other.id.cmp(&one.id));
-        let (mut first, mut newest, mut origins) = (None, BTreeMap::new(), None);
+
+        let mut newest_summary = None;
+        let mut newest = BTreeMap::new();
+        let mut origins = None;
         for (backup, _) in counted {
             let Ok(summary) = backup.manifest else { continue };
             if origins.is_none() {
                 origins = Box::pin(Origins::read(chain_id, &repository, &backup.id)).await?;
             }
-            let (Summary { made_at, sequence, .. }, location) =
-                (&summary, repository.dir().location());
-            let found =
+
+            let Summary { made_at, sequence, .. } = &summary;
+            let location = repository.dir().location();
+            let candidate =
                 NewestBackup { made_at: *made_at, sequence: *sequence, id: backup.id, location };
-            newest.entry(owner(&summary.cluster).to_owned()).or_insert(found);
-            first.get_or_insert(summary);
+            newest.entry(owner(&summary.cluster).to_owned()).or_insert(candidate);
+            newest_summary.get_or_insert(summary);
         }
-        if first.is_none() {
+
+        if newest_summary.is_none() {
             repository.backups().check_none_failing(&backups).await?;
         }
-        Ok(first.map(|summary| Self { chain_id, repository, summary, newest, origins }))
+        Ok(newest_summary.map(|summary| Self { chain_id, repository, summary, newest, origins }))
     }
 
     pub(super) fn cluster(&self) -> &str {
@@ -85,15 +90,18 @@ impl BackedUp {
         self.restores().iter().any(|restore| restore.parent == ancestor)
     }
 
-    /// Reads its last record, which may be in an increment.
+    /// Reads the chain's last record, which may be in an increment.
     pub(super) async fn end(&self) -> Result<ChainEnd, BackupError> {
-        let (chain_id, repository) = (self.chain_id, &self.repository);
+        let chain_id = self.chain_id;
+        let repository = &self.repository;
         let mut end =
             ChainEnd { chain_id, sequence: self.summary.sequence, time: self.summary.made_at };
+
         let read = async {
             let timeline =
                 TimelineView::load_with(repository, LATEST, 0, true, Paging::Lazy).await?;
-            (end.sequence, end.time) = (timeline.manifest.sequence, timeline.manifest.made_at);
+            end.sequence = timeline.manifest.sequence;
+            end.time = timeline.manifest.made_at;
             end.time = timeline.end_time(repository).await?;
             Ok::<_, BackupError>(())
         };
@@ -109,12 +117,13 @@ impl BackedUp {
 
 /// What the geneses of a chain and its ancestors say.
 pub(super) struct Origins {
+    /// The restores that have led to the chain, oldest first.
     pub(super) restores: Vec<Restore<Hash>>,
     /// The start of the chain, in Unix milliseconds.
     created_ms: u64,
     /// The name in its genesis.
     pub(super) name: String,
-    /// Whether they were encrypted, and the last genesis is that of the directory's chain.
+    /// Whether the geneses were encrypted, and the last one is that of the directory's chain.
     pub(super) is_authentic: bool,
     /// Whether the ID of the directory's chain commits to all of them, so that no other backup of
     /// it can name other ancestors.
@@ -122,6 +131,8 @@ pub(super) struct Origins {
 }
 
 impl Origins {
+    /// Reads the geneses from the certificates of the backup `id`. Returns `None` if those are
+    /// lost, or need another key.
     pub(super) async fn read(
         chain_id: Hash,
         repository: &Repository,
@@ -140,6 +151,7 @@ impl Origins {
             }
             lineage => lineage?,
         };
+
         let geneses = lineage.0.iter().map(|chain| &chain.genesis.genesis);
         let restores = geneses.clone().filter_map(|genesis| {
             let origin = genesis.origin.as_ref()?;
@@ -149,9 +161,12 @@ impl Origins {
                 time_ms: genesis.created_ms,
             })
         });
+
+        // Each genesis must name the one before it, from the first chain to the directory's.
         let parents = geneses.clone().map(|genesis| Some(genesis.origin.as_ref()?.chain_id));
         let ids = geneses.clone().map(|genesis| Some(genesis.chain_id()));
         let is_complete = parents.chain([Some(chain_id)]).eq([None].into_iter().chain(ids));
+
         Ok(geneses.clone().next_back().map(|own| Self {
             is_complete,
             restores: restores.collect(),
@@ -184,7 +199,8 @@ impl Family {
         Ok(family)
     }
 
-    /// Each chain follows its ancestors, and otherwise the chains with older backups.
+    /// Returns the chains so that each follows its ancestors, and otherwise the chains with older
+    /// backups.
     fn in_order(&self) -> Vec<&BackedUp> {
         let mut chains = Vec::from_iter(self.chains.values());
         chains.sort_by_key(|chain| (chain.restores().len(), chain.summary.made_at));
@@ -196,8 +212,10 @@ impl Family {
         let own = self.chains.get(&chain_id);
         let created_ms = own.and_then(|own| Some(own.origins.as_ref()?.created_ms));
         let others = self.in_order().into_iter().filter(|other| other.chain_id != chain_id);
+
         let related = others.map(|other| {
-            let (id, made_at) = (other.chain_id, other.summary.made_at);
+            let id = other.chain_id;
+            let made_at = other.summary.made_at;
             let is_namesake = own.is_some_and(|own| own.cluster() == other.cluster());
             let is_newer = own.is_none_or(|own| made_at > own.summary.made_at);
             let made_ms = made_at.as_millisecond().unsigned_abs();
@@ -266,7 +284,9 @@ impl Family {
         if let [only] = chains[..] {
             return Ok(Some(Descent { newest: only.chain_id, abandoned: Vec::new(), fork: None }));
         }
-        let (mut facts, mut ends) = (Vec::new(), Vec::new());
+
+        let mut facts = Vec::new();
+        let mut ends = Vec::new();
         for chain in chains {
             let end = chain.end().await?;
             facts.push(descent::Chain {
@@ -277,6 +297,7 @@ impl Family {
             });
             ends.push(end);
         }
+
         let Some(decided) = descent::decide(&facts) else { return Ok(None) };
         let newest = decided.newest.id;
         ends.retain(|end| {
@@ -293,13 +314,15 @@ impl Family {
         }))
     }
 
-    /// As [`Self::descend`], for `chain_id` and the chains that have this `relation` to it.
+    /// Decides which chain continues the ledger, among `chain_id` and the chains that have this
+    /// `relation` to it.
     pub(crate) async fn descend_with(
         &self,
         chain_id: Hash,
         relation: Relation,
     ) -> Result<Option<Descent>, BackupError> {
-        let related = self.relations(chain_id).into_iter().filter(|it| it.relation == relation);
+        let related =
+            self.relations(chain_id).into_iter().filter(|other| other.relation == relation);
         let chain_ids = Vec::from_iter(related.map(|other| other.id).chain([chain_id]));
         self.descend(&chain_ids).await
     }

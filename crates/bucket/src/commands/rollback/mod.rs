@@ -1,4 +1,5 @@
-//! The chains below one prefix, and how they are related.
+//! Relates the chains below one prefix of a bucket, so that a restore does not roll a ledger back
+//! unnoticed. Each restore starts a new chain, so one ledger may have several.
 //!
 //! [`Family`] reads them, and gives each a relation by the rules of
 //! [`cretoai_archive_rules::descent`]. A restore's preflight, the fence and the erasure orders of
@@ -17,9 +18,9 @@ use std::{fmt, ops::RangeInclusive};
 /// A chain that continues another one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Successor {
-    /// Its ID.
+    /// The ID of the chain.
     pub chain_id: Hash,
-    /// Its cluster, as `NAMESPACE/NAME`.
+    /// The chain's cluster, as `NAMESPACE/NAME`.
     pub cluster: String,
     /// Whether a holder of the backup key wrote its genesis. Anybody who can write to the bucket
     /// can add an unencrypted successor.
@@ -32,7 +33,7 @@ pub struct Successor {
 pub struct ChainEnd {
     /// The chain.
     pub chain_id: Hash,
-    /// Its last sequence.
+    /// The chain's last sequence.
     pub sequence: u64,
     /// The time of that record. If it cannot be read, this is the time of its backup.
     pub time: Timestamp,
@@ -42,12 +43,12 @@ pub struct ChainEnd {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Fork {
-    /// The end of each.
+    /// The end of each competing chain.
     pub ends: Vec<ChainEnd>,
 }
 
 impl Fork {
-    /// Whether `chain` is one of them.
+    /// Returns true if `chain` is one of the competing chains.
     #[must_use]
     pub fn involves(&self, chain: Hash) -> bool {
         self.ends.iter().any(|end| end.chain_id == chain)
@@ -69,13 +70,15 @@ impl fmt::Display for Fork {
 pub struct Abandoned {
     /// The ancestor.
     pub chain_id: Hash,
-    /// Its records that the restored chain lacks.
+    /// The ancestor's records that the restored chain lacks.
     pub records: RangeInclusive<u64>,
 }
 
 impl fmt::Display for Abandoned {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (chain_id, first, last) = (self.chain_id, self.records.start(), self.records.end());
+        let chain_id = self.chain_id;
+        let first = self.records.start();
+        let last = self.records.end();
         write!(
             f,
             "records {first} to {last} of chain {chain_id} are left out; they stay in the bucket"
@@ -89,8 +92,8 @@ impl fmt::Display for Abandoned {
 pub struct Descent {
     /// A chain that no other one continues. With a fork, it is only one of the choices.
     pub newest: Hash,
-    /// What it leaves out of its ancestors.
+    /// The records of its ancestors that the newest chain leaves out.
     pub abandoned: Vec<Abandoned>,
-    /// Set if other chains compete with it.
+    /// Set if other chains compete with the newest one.
     pub fork: Option<Fork>,
 }

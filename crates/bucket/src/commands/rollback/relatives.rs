@@ -40,7 +40,7 @@ use tracing::warn;
 /// The chains that a scan could not read, or the error of its listing.
 pub(crate) type Scan = Result<Vec<(Hash, BackupError)>, BackupError>;
 
-/// The place at which a relative leaves this chain's history.
+/// The point at which a relative leaves this chain's history.
 #[derive(Debug, PartialEq, Eq)]
 struct Branch {
     /// The last chain that both descend from.
@@ -57,7 +57,8 @@ struct Branch {
 }
 
 impl Branch {
-    /// Returns `None` for an unrelated chain, and for an ancestor.
+    /// Finds where the chain `other` leaves the history of the chain `own`. Each comes with the
+    /// restores that have led to it. Returns `None` for an unrelated chain, and for an ancestor.
     fn of(
         (own, ours): (Hash, &[Restore<Hash>]),
         (other, theirs): (Hash, &[Restore<Hash>]),
@@ -69,11 +70,14 @@ impl Branch {
         if own_end(other).is_some() {
             return None;
         }
+
         let index = theirs.iter().rposition(|restore| own_end(restore.parent).is_some())?;
         let (Restore { parent, sequence, time_ms }, later) = theirs[index..].split_first()?;
         let children = ours.iter().skip(1).map(|restore| restore.parent).chain([own]);
-        let since_parent = ours.iter().zip(children).skip_while(|(it, _)| it.parent != *parent);
+        let since_parent =
+            ours.iter().zip(children).skip_while(|(restore, _)| restore.parent != *parent);
         let earlier = since_parent.filter(|(restore, _)| restore.time_ms <= *time_ms);
+
         Some(Self {
             originals: [*parent].into_iter().chain(earlier.map(|(_, child)| child)).collect(),
             parent: *parent,
@@ -84,7 +88,8 @@ impl Branch {
     }
 }
 
-/// The chains beside one chain. A genesis never changes, so each is read only once.
+/// Follows the other chains below a prefix for one chain. A genesis never changes, so each is read
+/// only once.
 pub struct Relatives {
     repository: Repository,
     chain_id: Hash,
@@ -144,7 +149,7 @@ impl Relatives {
         Branch::of((self.chain_id, self.own_restores()), (chain_id, &origins.restores))
     }
 
-    /// Whether reading a chain again could not tell more.
+    /// Returns true if reading a chain again could not tell more, so that a scan may skip it.
     fn is_settled(&self, chain_id: Hash, chain: &BackedUp) -> bool {
         match &chain.origins {
             Some(origins) => {
@@ -158,7 +163,7 @@ impl Relatives {
                         .family
                         .chains
                         .get(&self.chain_id)
-                        .is_some_and(|it| it.cluster() != chain.cluster())
+                        .is_some_and(|own| own.cluster() != chain.cluster())
             }
         }
     }
@@ -173,19 +178,17 @@ impl Relatives {
             listed => listed?,
         };
         listed.retain(|chain_id| !self.unrelated.contains(chain_id));
+
         self.family.chains.retain(|chain_id, _| listed.contains(chain_id));
         self.unverified.clear();
         if !needs_own && listed.iter().all(|chain_id| *chain_id == self.chain_id) {
             return Ok(Vec::new());
         }
+
         let mut failed = Vec::new();
         for chain_id in listed {
-            if self
-                .family
-                .chains
-                .get(&chain_id)
-                .is_some_and(|chain| self.is_settled(chain_id, chain))
-            {
+            let known = self.family.chains.get(&chain_id);
+            if known.is_some_and(|chain| self.is_settled(chain_id, chain)) {
                 continue;
             }
             match BackedUp::read(chain_id, &self.repository.of_chain(chain_id)).await {
@@ -194,6 +197,7 @@ impl Relatives {
                 Err(error) => failed.push((chain_id, error)),
             }
         }
+
         failed.retain(|(chain_id, _)| !self.is_ancestor(*chain_id));
         Ok(failed)
     }
@@ -206,11 +210,13 @@ impl Relatives {
             if self.is_ancestor(chain_id) || self.family.abandoned.contains(&chain_id) {
                 continue;
             }
+
             let directory = self.repository.of_chain(chain_id).narrowed();
             let backups = directory.backups().list_with(Paging::Lazy).await?;
             let Some(backup) = backups.iter().rfind(|backup| backup.manifest.is_ok()) else {
                 continue;
             };
+
             let origins = Box::pin(Origins::read(chain_id, &directory, &backup.id)).await?;
             let restores = origins.map(|origins| origins.restores).unwrap_or_default();
             if restores.iter().any(|restore| restore.parent == self.chain_id) {
@@ -235,8 +241,8 @@ impl Relatives {
                 let is_authentic = match (relation, &chain.origins) {
                     // This chain may have no backup under the name `cluster` yet.
                     (Relation::Successor | Relation::Copy, Some(origins)) => {
-                        // Manifests are not authenticated, so a writer of the bucket could relabel a
-                        // copy. The operator also puts NAMESPACE/NAME into the genesis.
+                        // Manifests are not authenticated, so a writer of the bucket could relabel
+                        // a copy. The operator also puts NAMESPACE/NAME into the genesis.
                         let is_relabelled = origins.name.contains('/') && origins.name != cluster;
                         origins.is_authentic && !is_relabelled && !cluster.is_empty()
                     }
@@ -245,6 +251,7 @@ impl Relatives {
                 };
                 Some(Successor { chain_id, cluster: cluster.to_owned(), is_authentic })
             }));
+
         match failed.into_iter().next() {
             Some((_, error)) if !successors.iter().any(|next| next.is_authentic) => Err(error),
             _ => Ok(successors),
@@ -261,7 +268,8 @@ impl Relatives {
         self.apply_orders_after(scan).await
     }
 
-    /// As [`Self::apply_orders`], for a caller that has just scanned.
+    /// Applies the relatives' erasure orders as [`Self::apply_orders`] does, with the result of a
+    /// scan that the caller has just made.
     pub(crate) async fn apply_orders_after(
         &mut self,
         scan: Scan,
@@ -273,13 +281,14 @@ impl Relatives {
             }
             failed => failed?,
         };
-        let mut refusal = None;
+
+        let mut access_error = None;
         for (chain_id, error) in failed {
             if error.is_forbidden() && self.related.contains(&chain_id) {
                 return Err(error);
             } else if error.is_forbidden() {
                 // Credentials may be limited to the chain's own directory, so this is no error.
-                refusal = Some(error);
+                access_error = Some(error);
             } else if self.family.chains.contains_key(&chain_id) {
                 // What an earlier scan has read still stands.
                 warn!(%error, %chain_id, "cannot read a chain again");
@@ -289,7 +298,8 @@ impl Relatives {
                 return Err(error);
             }
         }
-        self.repository.orders().set_blind_spot(BlindSpot::LaterChains, refusal.as_ref());
+        self.repository.orders().set_blind_spot(BlindSpot::LaterChains, access_error.as_ref());
+
         if let Some(chain_id) = self.first_unreadable().await? {
             return Err(BackupError::outage(
                 "reading",
@@ -301,16 +311,19 @@ impl Relatives {
                 ),
             ));
         }
+
         let branches =
             Vec::from_iter(self.family.chains.iter().filter_map(|(&chain_id, chain)| {
                 Some((chain_id, self.branch(chain_id, chain.origins.as_ref()?)?))
             }));
-        let (mut all, mut all_names) = (Orders::default(), Vec::new());
+        let mut all = Orders::default();
+        let mut all_names = Vec::new();
         for (chain_id, branch) in branches {
             let names = self.order_names(chain_id, &branch.chains).await?;
             if names.is_empty() || self.is_copy(chain_id, &branch).await? {
                 continue;
             }
+
             let orders = match self.orders.remove(&chain_id) {
                 Some((known, orders)) if known == names && orders.lost.is_empty() => orders,
                 _ => Box::pin(self.read_orders(chain_id, &branch)).await?,
@@ -319,6 +332,7 @@ impl Relatives {
             all_names.extend_from_slice(&names);
             self.orders.insert(chain_id, (names, orders));
         }
+
         self.repository.orders().set_of_relatives(all);
         Ok(all_names)
     }
@@ -333,7 +347,8 @@ impl Relatives {
         self.first_unreadable().await
     }
 
-    /// Applies rule 3 to the chains of the last scan.
+    /// Returns the first chain of the last scan that has this chain's cluster name and erasure
+    /// orders, but no readable genesis. That is rule 3 of the module.
     pub(crate) async fn first_unreadable(&self) -> Result<Option<Hash>, BackupError> {
         for Other { id: chain_id, relation, .. } in self.family.relations(self.chain_id) {
             // Several ledgers without a name may share a prefix, each with its own key.
@@ -354,12 +369,14 @@ impl Relatives {
         chains: &[Hash],
     ) -> Result<Vec<String>, BackupError> {
         let chains = Vec::from_iter(chains.iter().map(Hash::to_string));
-        let listed =
-            self.repository.of_chain(chain_id).dir().list(Directory::Erasures).await?.into_iter();
-        let names = listed.map(|(name, _)| name);
+        let listed = self.repository.of_chain(chain_id).dir().list(Directory::Erasures).await?;
+        let names = listed.into_iter().map(|(name, _)| name);
         Ok(names.filter(|name| chains.iter().any(|chain| name.contains(chain))).collect())
     }
 
+    /// Returns true if a relative is a copy, whose orders do not apply. That is rule 2 of the
+    /// module: it has another cluster name or none, and a chain that ran at its start has recorded
+    /// more since.
     async fn is_copy(&self, chain_id: Hash, branch: &Branch) -> Result<bool, BackupError> {
         let cluster = |id: Hash| self.family.chains.get(&id).map(BackedUp::cluster);
         let is_namesake = |id: Hash| {
@@ -368,6 +385,7 @@ impl Relatives {
         if is_namesake(self.chain_id) || is_namesake(branch.parent) {
             return Ok(false);
         }
+
         for &original in branch.originals.iter().rev() {
             let directory = self.repository.of_chain(original);
             let end = match BackedUp::read(original, &directory).await {
@@ -389,6 +407,7 @@ impl Relatives {
         let directory = self.repository.of_chain(chain_id);
         let timeline = TimelineView::load_with(&directory, LATEST, 0, true, Paging::Lazy).await?;
         let mut orders = timeline_orders(&directory, &timeline, 1).await?;
+
         orders.readable.retain(|(chain, _)| branch.chains.contains(chain));
         orders.lost.retain(|name| branch.chains.contains(&name.chain_id));
         orders.ends = branch.chains.iter().map(|chain| (*chain, branch.shared)).collect();
@@ -415,6 +434,7 @@ mod tests {
             let found = Branch::of((own, &restores(own)), (other, &restores(other)));
             found.map(|branch| (branch.parent, branch.shared, branch.chains))
         };
+
         assert_eq!(branch(a, c), Some((a, 100, vec![b, c])));
         assert_eq!(branch(b, c), Some((b, 150, vec![c])));
         assert_eq!(branch(d, c), Some((a, 90, vec![b, c])));

@@ -1,4 +1,5 @@
-//! What manifests and listings tell about a chain. Neither needs the backup key.
+//! Reads what manifests and listings show of a chain: how far its records reach, and when they
+//! arrived. Neither needs the backup key.
 
 use super::MAX_LAG;
 use crate::{
@@ -19,7 +20,7 @@ use std::cmp::Reverse;
 
 /// A chain that has backups of the cluster.
 pub struct Ledger {
-    /// Its ID.
+    /// The ID of the chain.
     pub chain_id: Hash,
     /// The time and the last sequence of its newest backup, unless no manifest can be read.
     pub newest: Option<(Timestamp, u64)>,
@@ -40,11 +41,13 @@ pub(super) struct ListedRecords {
     pub(super) last: u64,
 }
 
-fn modified_at(found: &ObjectMeta) -> Timestamp {
-    Timestamp::from_millisecond(found.last_modified.timestamp_millis()).unwrap_or(Timestamp::MIN)
+fn modified_at(metadata: &ObjectMeta) -> Timestamp {
+    Timestamp::from_millisecond(metadata.last_modified.timestamp_millis()).unwrap_or(Timestamp::MIN)
 }
 
 impl Ledger {
+    /// Reads the backups of a chain's directory. Returns `None` if the chain is not one of
+    /// `cluster`.
     pub(super) async fn read(
         directory: Repository,
         cluster: &str,
@@ -54,9 +57,11 @@ impl Ledger {
         let own = all.iter().flat_map(|backup| &backup.manifest).filter(|summary| is_own(summary));
         let newest = own.map(|summary| (summary.made_at, summary.sequence)).max();
         // A chain without a readable manifest may belong to any cluster.
-        if newest.is_none() && (all.is_empty() || all.iter().any(|it| it.manifest.is_ok())) {
+        if newest.is_none() && (all.is_empty() || all.iter().any(|backup| backup.manifest.is_ok()))
+        {
             return Ok(None);
         }
+
         let counted = directory.backups().counted(&all).await?.into_iter();
         let mut backups = Vec::from_iter(
             counted
@@ -76,16 +81,18 @@ impl Ledger {
         !self.backups.is_empty()
     }
 
+    /// Returns true if the key ring cannot decrypt the longest backup.
     pub(super) fn lacks_key(&self) -> bool {
         self.backups
             .first()
             .is_some_and(|(_, longest)| !self.directory.keys().decrypts(longest.key))
     }
 
-    /// Returns the time of the chain's oldest trace. Its identity outlives its first backup.
+    /// Returns the time of the chain's oldest backup or identity object. The latter outlives the
+    /// first backup.
     pub(super) async fn started_at(&self) -> Result<Timestamp, BackupError> {
         let identities = self.directory.dir().list(Directory::Identity).await?;
-        let times = identities.iter().map(|(_, found)| modified_at(found));
+        let times = identities.iter().map(|(_, metadata)| modified_at(metadata));
         let times = times.chain(self.backups.iter().map(|(_, summary)| summary.made_at));
         Ok(times.min().unwrap_or(Timestamp::MIN))
     }
@@ -96,9 +103,9 @@ impl Ledger {
         let offset = (first > 0).then(|| format!("{first:020}"));
         let listed =
             self.directory.dir().list_after(Directory::Continuous, offset).await?.into_iter();
-        Ok(Vec::from_iter(listed.filter_map(|(name, found)| {
-            let name = IncrementName::parse(&name, found.size)?;
-            Some((name.first..=name.last, modified_at(&found)))
+        Ok(Vec::from_iter(listed.filter_map(|(name, metadata)| {
+            let name = IncrementName::parse(&name, metadata.size)?;
+            Some((name.first..=name.last, modified_at(&metadata)))
         })))
     }
 
@@ -114,24 +121,28 @@ impl Ledger {
         Ok(last.map(|(_, time)| time))
     }
 
+    /// Returns true if `time` is less than [`MAX_LAG`] ago.
     fn is_recent(&self, time: Timestamp) -> bool {
         let age = self.directory.now().duration_since(time);
         crate::guard!(StandbyAllowsLag) && !(crate::guard!(StandbyLimitsLag, age >= MAX_LAG))
     }
 
-    /// Whether the bucket has only recently learned of the records after `sequence`.
+    /// Returns true if the bucket has only recently learned of the records after `sequence`, so
+    /// that their absence may be replication lag.
     pub(super) async fn may_be_lag(&self, sequence: u64) -> Result<bool, BackupError> {
         let increments = self.increments(sequence).await?.into_iter();
         let mut times = Vec::from_iter(
             increments.filter(|(records, _)| *records.end() > sequence).map(|(_, time)| time),
         );
+
         // The name of a catalog entry starts with the last sequence of its backup.
         let offset = format!("{:020}", sequence.saturating_add(1));
         let entries =
             self.directory.dir().list_after(Directory::Catalog, Some(offset.clone())).await?;
         let later = entries.iter().filter(|(name, _)| *name > offset);
-        times.extend(later.map(|(_, found)| modified_at(found)));
+        times.extend(later.map(|(_, metadata)| modified_at(metadata)));
         times.extend(self.overtaken_at(sequence, u64::MAX).await?);
+
         match times.into_iter().min() {
             Some(oldest) => Ok(self.is_recent(oldest)),
             // Only a marker or an erasure order has arrived so far.
@@ -150,19 +161,23 @@ impl Ledger {
         }
     }
 
-    /// Whether the trash has only recently learned of the records after `sequence`. A pruned backup
-    /// can arrive there before any live one does, and a restore reads it.
+    /// Returns true if the trash has only recently learned of the records after `sequence`. A
+    /// pruned backup can arrive there before any live one does, and a restore reads it.
     async fn has_only_recent_trash_after(&self, sequence: u64) -> Result<bool, BackupError> {
         let view = self.directory.with_trash().await?;
         if !crate::guard!(StandbyAllowsLagOfTrash, view.dir().shows_trash()) {
             return Ok(false);
         }
+
         let mut later = view.backups().list_with(Paging::Lazy).await?;
-        later.retain(|backup| backup.manifest.as_ref().is_ok_and(|it| it.sequence > sequence));
+        later.retain(|backup| {
+            backup.manifest.as_ref().is_ok_and(|summary| summary.sequence > sequence)
+        });
+
         // The names of a manifest and of its catalog entry contain the backup's ID.
         let mut entries = self.directory.dir().list(Directory::Trash).await?;
         entries.retain(|(name, _)| later.iter().any(|backup| name.contains(&backup.id)));
-        let oldest = entries.iter().map(|(_, found)| modified_at(found)).min();
+        let oldest = entries.iter().map(|(_, metadata)| modified_at(metadata)).min();
         Ok(oldest.is_some_and(|time| self.is_recent(time)))
     }
 
@@ -174,12 +189,14 @@ impl Ledger {
         sequence: u64,
         end: u64,
     ) -> Result<Option<Timestamp>, BackupError> {
-        let Some((id, _)) = self.backups.first().filter(|(_, it)| it.sequence > sequence) else {
+        let Some((id, _)) = self.backups.first().filter(|(_, longest)| longest.sequence > sequence)
+        else {
             return Ok(None);
         };
+
         let read = async {
-            let (mut manifest, next) =
-                (self.directory.backups().view_with(id, Paging::Lazy).await?, sequence + 1);
+            let mut manifest = self.directory.backups().view_with(id, Paging::Lazy).await?;
+            let next = sequence + 1;
             self.directory.pages().load_records(&mut manifest, next..=next).await?;
             Ok::<_, BackupError>(manifest)
         };
@@ -187,15 +204,17 @@ impl Ledger {
             Err(error) if error.is_unreadable() => return Ok(None),
             manifest => manifest?,
         };
+
         let listing = self.directory.objects().listing().await?;
-        let later = manifest.segments().filter(|it| sequence < it.last && it.last < end);
+        let later =
+            manifest.segments().filter(|segment| sequence < segment.last && segment.last < end);
         let listed = later.map(|segment| listing.listed(&segment.object));
         let oldest =
             listed.skip_while(Option::is_some).flatten().map(|stored| stored.modified).min();
         Ok(oldest.and_then(|seconds| Timestamp::from_second(seconds).ok()))
     }
 
-    /// Whether an object or a manifest has arrived recently.
+    /// Returns true if an object or a manifest has arrived recently.
     pub(super) async fn is_receiving_backup(&self) -> Result<bool, BackupError> {
         if self.has_recent(&[Directory::Backups]).await? {
             return Ok(true);
@@ -206,10 +225,11 @@ impl Ledger {
         Ok(!recent.is_empty())
     }
 
+    /// Returns true if anything has recently arrived in one of `directories`.
     async fn has_recent(&self, directories: &[Directory]) -> Result<bool, BackupError> {
         for &directory in directories {
             let listed = self.directory.dir().list(directory).await?;
-            if listed.iter().any(|(_, found)| self.is_recent(modified_at(found))) {
+            if listed.iter().any(|(_, metadata)| self.is_recent(modified_at(metadata))) {
                 return Ok(true);
             }
         }
@@ -231,13 +251,18 @@ impl Ledger {
     /// record 30, and the next one takes 1 to 29 over from the ancestor. Those objects may still be
     /// on their way.
     pub(super) async fn previous_start(&self, sequence: u64) -> Result<Option<u64>, BackupError> {
-        let (without, with): (Vec<_>, Vec<_>) =
-            self.backups.iter().partition(|(_, it)| it.first > sequence.saturating_add(1));
-        let Some(start) = without.iter().map(|(_, it)| it.first).min() else { return Ok(None) };
+        let (without, with): (Vec<_>, Vec<_>) = self
+            .backups
+            .iter()
+            .partition(|(_, summary)| summary.first > sequence.saturating_add(1));
+        let Some(start) = without.iter().map(|(_, summary)| summary.first).min() else {
+            return Ok(None);
+        };
+
         // A backup is known from its manifest or its catalog entry, whichever has arrived.
         let mut old = self.directory.dir().list(Directory::Backups).await?;
         old.extend(self.directory.dir().list(Directory::Catalog).await?);
-        old.retain(|(_, found)| !self.is_recent(modified_at(found)));
+        old.retain(|(_, metadata)| !self.is_recent(modified_at(metadata)));
         let is_old = |id: &str| old.iter().any(|(name, _)| name.contains(id));
         let is_lag = !with.iter().any(|(id, _)| is_old(id))
             && self.overtaken_at(sequence, start).await?.is_none_or(|time| self.is_recent(time));
@@ -250,6 +275,8 @@ impl Ledger {
         self.listed_records_from(first).await
     }
 
+    /// Finds how far the listed objects of the backups and the increments reach without a gap, from
+    /// the record `first` on.
     pub(super) async fn listed_records_from(
         &self,
         first: u64,
@@ -257,11 +284,14 @@ impl Ledger {
         let Some((_, longest)) = self.backups.first() else {
             return Ok(ListedRecords { first, complete_to: 0, last: 0 });
         };
+
         let complete_to = |present: &mut Vec<Records>| {
             present.sort_unstable_by_key(|records| *records.start());
             reach(first - 1, present.iter().cloned())
         };
-        let (listing, mut present) = (self.directory.objects().listing().await?, Vec::new());
+
+        let listing = self.directory.objects().listing().await?;
+        let mut present = Vec::new();
         for (id, _) in &self.backups {
             match self.listed_parts(&listing, id).await {
                 Err(error) if error.is_unreadable() => tracing::info!(%error, "skipping a backup"),
@@ -271,6 +301,7 @@ impl Ledger {
                 break;
             }
         }
+
         let increments = self.increments(complete_to(&mut present)).await?;
         let ends = increments.iter().map(|(records, _)| *records.end());
         let last = ends.fold(longest.sequence, u64::max);
@@ -284,27 +315,27 @@ impl Ledger {
         listing: &Listing<'_>,
         id: &str,
     ) -> Result<Vec<Records>, BackupError> {
-        let is_listed = |object: &Object| listing.listed(object).is_some_and(|it| it.size > 0);
+        let is_listed =
+            |object: &Object| listing.listed(object).is_some_and(|stored| stored.size > 0);
         let mut manifest = self.directory.backups().view_with(id, Paging::Lazy).await?;
-        let (lineage, key) = (manifest.lineage.name(), manifest.lineage.key);
-        if !is_listed(&manifest.lineage)
-            && self
-                .directory
-                .dir()
-                .list(Directory::Replicas)
-                .await?
-                .iter()
-                .all(|(name, _)| *name != lineage)
-        {
-            return Ok(Vec::new());
+
+        let lineage = manifest.lineage.name();
+        let key = manifest.lineage.key;
+        if !is_listed(&manifest.lineage) {
+            let second_copies = self.directory.dir().list(Directory::Replicas).await?;
+            if second_copies.iter().all(|(name, _)| *name != lineage) {
+                return Ok(Vec::new());
+            }
         }
+
         self.directory
             .pages()
             .load_if(&mut manifest, |page| !listing.is_page_listed(page, key))
             .await?;
+
         let parts = manifest.parts.iter().enumerate();
-        let listed =
-            parts.filter(|(_, part)| part.segment().is_none_or(|it| is_listed(&it.object)));
+        let listed = parts
+            .filter(|(_, part)| part.segment().is_none_or(|segment| is_listed(&segment.object)));
         Ok(listed
             .map(|(index, part)| manifest.sequence_before(index).saturating_add(1)..=part.last())
             .collect())
