@@ -48,21 +48,27 @@ impl ChainDir {
             }
             result => return result,
         }
+
         let error = match read().await {
             Err(error @ BackupError::Bucket { .. }) => error,
             result => return result,
         };
-        Err(match (self.probe(path).await, error) {
-            (true, BackupError::Bucket { object, why, .. }) => BackupError::failing(object, &why),
-            (_, error) => error,
+
+        let is_bucket_up = self.probe(path).await;
+        Err(match error {
+            BackupError::Bucket { object, why, .. } if is_bucket_up => {
+                BackupError::failing(object, &why)
+            }
+            error => error,
         })
     }
 
+    /// Runs step 2, and returns true if it succeeds in time.
     async fn probe(&self, path: &Path) -> bool {
         timeout(PROBE_TIMEOUT, Box::pin(self.serves_others(path))).await == Ok(true)
     }
 
-    /// Whether the bucket lists the object at `path`, and serves another one.
+    /// Returns true if the bucket lists the object at `path`, and serves another one.
     async fn serves_others(&self, path: &Path) -> bool {
         if !matches!(self.is_listed(path).await, Ok(true)) {
             return false;
@@ -70,23 +76,26 @@ impl ChainDir {
         if self.serves_probe(path).await {
             return true;
         }
+
         // A restored chain reads its ancestors' objects before it has any of its own.
         let chain = path.parts().nth(self.shared().1.parts().count());
-        match chain.and_then(|chain| chain.as_ref().parse().ok()).map(|id| self.of_chain(id)) {
+        let chain_id = chain.and_then(|chain| chain.as_ref().parse().ok());
+        match chain_id.map(|id| self.of_chain(id)) {
             Some(owner) if owner.root != self.root => owner.serves_probe(path).await,
             _ => false,
         }
     }
 
-    /// Whether this chain's directory serves an object other than the one at `path`.
+    /// Returns true if this chain's directory serves an object other than the one at `path`.
     async fn serves_probe(&self, path: &Path) -> bool {
         for directory in PROBED {
             let Ok(mut others) = self.list(directory).await else { return false };
-            others.retain(|(_, found)| found.location != *path && found.size > 0);
-            others.sort_by_key(|(_, found)| Reverse(found.last_modified));
+            others.retain(|(_, meta)| meta.location != *path && meta.size > 0);
+            others.sort_by_key(|(_, meta)| Reverse(meta.last_modified));
             others.truncate(PROBES_PER_DIRECTORY);
-            for (_, found) in others {
-                if self.read_range_once(&found.location, 0..1).await.is_ok() {
+
+            for (_, meta) in others {
+                if self.read_range_once(&meta.location, 0..1).await.is_ok() {
                     return true;
                 }
             }

@@ -18,7 +18,8 @@ pub struct Keyring {
 }
 
 impl Keyring {
-    /// Whether the key ring reads objects that were written with `key`.
+    /// Returns true if the key ring can read objects that were written with `key`. It can always
+    /// read unencrypted ones.
     #[must_use]
     pub fn decrypts(&self, key: Option<KeyId>) -> bool {
         key.is_none_or(|id| self.find_key(id).is_some())
@@ -29,29 +30,29 @@ impl Keyring {
         &self.old_keys
     }
 
-    fn find_key(&self, id: KeyId) -> Option<&BackupKey> {
-        self.key.iter().chain(&self.old_keys).find(|key| key.id() == id)
-    }
-
-    /// The id of the key that encrypts new backups.
+    /// Returns the ID of the key that encrypts new backups.
     #[must_use]
     pub fn current_id(&self) -> Option<KeyId> {
         self.key.as_ref().map(BackupKey::id)
     }
 
-    /// The key for an object. It must be the one that encrypted it.
+    /// Returns the key that has encrypted `object`, or `None` if it is unencrypted.
     ///
     /// # Errors
-    /// [`BackupError::Key`], if there is none or another one.
+    /// [`BackupError::Key`] if the key ring lacks that key.
     pub fn key_of(&self, object: &Object) -> Result<Option<&BackupKey>, BackupError> {
         self.key_with(object.key)
     }
 
-    /// As [`Self::key_of`], for the ID of a key.
+    /// Returns the key with this ID, and fails if the key ring lacks it. No ID needs no key.
     pub(crate) fn key_with(&self, id: Option<KeyId>) -> Result<Option<&BackupKey>, BackupError> {
         let Some(needed) = id else { return Ok(None) };
         let key = self.find_key(needed);
-        let wrong = || BackupError::Key { needed, given: self.current_id() };
-        key.ok_or_else(wrong).map(Some)
+        let missing_key = || BackupError::Key { needed, given: self.current_id() };
+        key.ok_or_else(missing_key).map(Some)
+    }
+
+    fn find_key(&self, id: KeyId) -> Option<&BackupKey> {
+        self.key.iter().chain(&self.old_keys).find(|key| key.id() == id)
     }
 }

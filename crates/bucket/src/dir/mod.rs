@@ -1,7 +1,8 @@
 //! The directory of one chain in a bucket, `PREFIX/CHAIN`.
 //!
-//! [`ChainDir`] lists and reads any path, and tells a lost object from an outage of the bucket. Every
-//! write and every removal goes through [`cretoai_trash`], which refuses what could lose a record.
+//! [`ChainDir`] lists and reads any path, and tells a lost object from an outage of the bucket.
+//! Every write and every removal goes through [`cretoai_trash`], which refuses what could lose a
+//! record.
 
 mod diagnosis;
 mod io;
@@ -41,7 +42,142 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// What all handles of a process have learned about the bucket.
+/// The directory of one chain, with the keys and the clock of the program that opens it.
+#[derive(Clone, Debug)]
+pub struct ChainDir {
+    store: Arc<dyn ObjectStore>,
+    /// The bucket itself, if `store` also shows the trash.
+    live_store: Option<Arc<dyn ObjectStore>>,
+    /// The bucket's name, for messages.
+    pub(crate) bucket: String,
+    pub(crate) root: Path,
+    /// The directory of the chain that the program has opened. It holds the marks of unreadable
+    /// objects, also those of an ancestor's objects.
+    pub(crate) running_chain: Path,
+    pub(crate) keyring: Keyring,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) trash_delay: Duration,
+    /// An administrator's instruction to skip every wait of a prune.
+    pub(crate) empty_now: Option<EmptyNow>,
+    /// If this is set, a long directory of backups is listed only once.
+    pub(crate) cached_listings: Option<Arc<CachedListings>>,
+    pub(crate) state: Arc<BucketState>,
+}
+
+impl ChainDir {
+    pub(crate) fn new(
+        store: Arc<dyn ObjectStore>,
+        bucket: &str,
+        root: Path,
+        key: Option<BackupKey>,
+    ) -> Self {
+        Self {
+            store,
+            live_store: None,
+            bucket: bucket.to_owned(),
+            running_chain: root.clone(),
+            root,
+            keyring: Keyring { key, old_keys: Vec::new() },
+            clock: Arc::new(SystemClock),
+            trash_delay: DEFAULT_DELAY,
+            empty_now: None,
+            cached_listings: None,
+            state: Arc::new(BucketState::new()),
+        }
+    }
+
+    /// Returns the path of an object.
+    pub fn path_in(&self, directory: Directory, name: &str) -> Path {
+        self.root.clone().join(directory).join(name)
+    }
+
+    /// Returns the client without the trash, and the prefix that all chains share.
+    pub fn shared(&self) -> (Arc<dyn ObjectStore>, Path) {
+        let mut parts = self.root.parts();
+        parts.next_back();
+        (Arc::clone(self.live_store.as_ref().unwrap_or(&self.store)), parts.collect())
+    }
+
+    /// Returns the bytes of objects and manifests that this value and its clones have downloaded.
+    #[must_use]
+    pub fn bytes_read(&self) -> u64 {
+        self.state.bytes_read.load(Ordering::Relaxed)
+    }
+
+    /// Returns the directory of another chain below the same prefix.
+    pub(crate) fn of_chain(&self, chain: Hash) -> Self {
+        Self { root: self.shared().1.join(chain.to_string()), ..self.clone() }
+    }
+
+    /// Returns the client, which shows the trash if this directory does.
+    pub(crate) fn store(&self) -> &dyn ObjectStore {
+        &*self.store
+    }
+
+    pub(crate) const fn keys(&self) -> &Keyring {
+        &self.keyring
+    }
+
+    pub(crate) const fn marks(&self) -> DamageMarks<'_> {
+        DamageMarks { dir: self }
+    }
+
+    /// Returns the wall time of this program, which may differ from the bucket's.
+    pub(crate) fn now(&self) -> Timestamp {
+        self.clock.now()
+    }
+
+    /// Returns the monotonic time by which evidence expires.
+    pub(crate) fn uptime(&self) -> Duration {
+        self.state.started.elapsed()
+    }
+
+    /// Returns the bucket, prefix and chain, for messages.
+    pub(crate) fn location(&self) -> String {
+        self.shown(&self.root)
+    }
+
+    /// Lists the chains that have backups below this one's prefix, including itself.
+    pub(crate) async fn all_chains(&self) -> Result<Vec<Hash>, BackupError> {
+        Self::chains_below(&*self.store, &self.bucket, &self.shared().1).await
+    }
+
+    /// Lists the subdirectories of `path` whose names are chain IDs.
+    pub(crate) async fn chains_below(
+        store: &dyn ObjectStore,
+        bucket: &str,
+        path: &Path,
+    ) -> Result<Vec<Hash>, BackupError> {
+        let listed = store.list_with_delimiter(Some(path)).await;
+        let listed =
+            listed.map_err(|error| failed("listing", format!("{bucket}/{path}"), &error))?;
+
+        let names = listed.common_prefixes.iter().filter_map(|path| path.parts().next_back());
+        Ok(names.filter_map(|name| name.as_ref().parse().ok()).collect())
+    }
+
+    /// Returns the chain whose directory this is.
+    pub(crate) fn chain_id(&self) -> Result<Hash, BackupError> {
+        let chain_id = self.root.filename().and_then(|name| name.parse().ok());
+        chain_id.ok_or_else(|| BackupError::Settings(format!("{} is no chain", self.location())))
+    }
+
+    pub(crate) fn is_of_chain(&self, chain_id: &str) -> bool {
+        self.root.filename() == Some(chain_id)
+    }
+
+    /// Returns `path` with the bucket's name, for messages.
+    pub(crate) fn shown(&self, path: &Path) -> String {
+        format!("{}/{path}", self.bucket)
+    }
+
+    /// Returns the paths of both copies of a marker or a document.
+    pub(crate) fn both_paths(&self, directory: Directory, name: &str) -> [Path; 2] {
+        [self.path_in(directory, name), self.path_in(directory, &format!("{COPY}{name}"))]
+    }
+}
+
+/// The facts about the bucket that a [`ChainDir`] and its clones have learned, and share.
 #[derive(Debug)]
 pub(crate) struct BucketState {
     damage: Mutex<Damage>,
@@ -72,136 +208,5 @@ impl BucketState {
 
     pub(crate) fn damage(&self) -> MutexGuard<'_, Damage> {
         self.damage.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// The directory of one chain, with the keys and the clock of the program that opens it.
-#[derive(Clone, Debug)]
-pub struct ChainDir {
-    store: Arc<dyn ObjectStore>,
-    /// The bucket itself, if `store` also shows the trash.
-    live_store: Option<Arc<dyn ObjectStore>>,
-    /// The bucket's name, for messages.
-    pub(crate) bucket: String,
-    pub(crate) root: Path,
-    /// The directory that takes the marks of unreadable objects, also of an ancestor's.
-    pub(crate) running_chain: Path,
-    pub(crate) keyring: Keyring,
-    pub(crate) clock: Arc<dyn Clock>,
-    pub(crate) trash_delay: Duration,
-    /// A person's order to skip every wait of a prune.
-    pub(crate) empty_now: Option<EmptyNow>,
-    /// If this is set, a long directory of backups is listed only once.
-    pub(crate) cached_listings: Option<Arc<CachedListings>>,
-    pub(crate) state: Arc<BucketState>,
-}
-
-impl ChainDir {
-    pub(crate) fn new(
-        store: Arc<dyn ObjectStore>,
-        bucket: &str,
-        root: Path,
-        key: Option<BackupKey>,
-    ) -> Self {
-        Self {
-            store,
-            live_store: None,
-            bucket: bucket.to_owned(),
-            running_chain: root.clone(),
-            root,
-            keyring: Keyring { key, old_keys: Vec::new() },
-            clock: Arc::new(SystemClock),
-            trash_delay: DEFAULT_DELAY,
-            empty_now: None,
-            cached_listings: None,
-            state: Arc::new(BucketState::new()),
-        }
-    }
-
-    /// Returns the directory of another chain below the same prefix.
-    pub(crate) fn of_chain(&self, chain: Hash) -> Self {
-        Self { root: self.shared().1.join(chain.to_string()), ..self.clone() }
-    }
-
-    /// Returns the client, which shows the trash if this directory does.
-    pub(crate) fn store(&self) -> &dyn ObjectStore {
-        &*self.store
-    }
-
-    pub(crate) const fn keys(&self) -> &Keyring {
-        &self.keyring
-    }
-
-    pub(crate) const fn marks(&self) -> DamageMarks<'_> {
-        DamageMarks { dir: self }
-    }
-
-    /// Returns the wall time of this program, which may differ from the bucket's.
-    pub(crate) fn now(&self) -> Timestamp {
-        self.clock.now()
-    }
-
-    /// The monotonic time by which evidence expires.
-    pub(crate) fn uptime(&self) -> Duration {
-        self.state.started.elapsed()
-    }
-
-    /// The bytes of objects and manifests that this value and its clones have downloaded.
-    #[must_use]
-    pub fn bytes_read(&self) -> u64 {
-        self.state.bytes_read.load(Ordering::Relaxed)
-    }
-
-    /// The bucket, prefix and chain, for messages.
-    pub(crate) fn location(&self) -> String {
-        self.shown(&self.root)
-    }
-
-    /// The store, and the prefix that all chains share.
-    pub fn shared(&self) -> (Arc<dyn ObjectStore>, Path) {
-        let mut parts = self.root.parts();
-        parts.next_back();
-        (Arc::clone(self.live_store.as_ref().unwrap_or(&self.store)), parts.collect())
-    }
-
-    /// The chains that have backups below this one's prefix, including itself.
-    pub(crate) async fn all_chains(&self) -> Result<Vec<Hash>, BackupError> {
-        Self::chains_below(&*self.store, &self.bucket, &self.shared().1).await
-    }
-
-    pub(crate) async fn chains_below(
-        store: &dyn ObjectStore,
-        bucket: &str,
-        path: &Path,
-    ) -> Result<Vec<Hash>, BackupError> {
-        let listed = store.list_with_delimiter(Some(path)).await;
-        let listed =
-            listed.map_err(|error| failed("listing", format!("{bucket}/{path}"), &error))?;
-        let names = listed.common_prefixes.iter().filter_map(|path| path.parts().next_back());
-        Ok(names.filter_map(|name| name.as_ref().parse().ok()).collect())
-    }
-
-    /// Returns the path of an object.
-    pub fn path_in(&self, directory: Directory, name: &str) -> Path {
-        self.root.clone().join(directory).join(name)
-    }
-
-    /// Returns the chain whose directory this is.
-    pub(crate) fn chain_id(&self) -> Result<Hash, BackupError> {
-        let chain_id = self.root.filename().and_then(|name| name.parse().ok());
-        chain_id.ok_or_else(|| BackupError::Settings(format!("{} is no chain", self.location())))
-    }
-
-    pub(crate) fn is_of_chain(&self, chain_id: &str) -> bool {
-        self.root.filename() == Some(chain_id)
-    }
-
-    pub(crate) fn shown(&self, path: &Path) -> String {
-        format!("{}/{path}", self.bucket)
-    }
-
-    /// Returns the paths of both copies of a marker or a document.
-    pub(crate) fn both_paths(&self, directory: Directory, name: &str) -> [Path; 2] {
-        [self.path_in(directory, name), self.path_in(directory, &format!("{COPY}{name}"))]
     }
 }

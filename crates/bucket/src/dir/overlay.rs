@@ -1,10 +1,11 @@
-//! A view in which the objects in the trash are still in their places. It needs only read access.
+//! A read-only client that shows the objects in the trash at their original paths.
 //!
 //! Manifests appear only if their removal was a mistake, so that a pruned or deleted backup stays
 //! gone. An object from the trash is listed with the time 0, so that it never looks like a new one.
 //!
-//! Whatever is removed after the view was opened can still be read by its name. For example, a
-//! copy that takes two days finds the manifest with which it began, although merges have replaced it.
+//! Whatever is removed after the overlay was opened can still be read by its name. For example, a
+//! copy that takes two days finds the manifest with which it began, although merges have replaced
+//! it.
 
 use super::{ChainDir, Entry, LIST_PAGE, listing_error};
 use crate::format::Directory;
@@ -24,55 +25,100 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
+/// The directories whose removed objects appear in listings.
 const DIRECTORIES: [Directory; 4] =
     [Directory::Objects, Directory::Pages, Directory::Continuous, Directory::Tails];
 /// The other directories whose objects leave through the trash.
 const METADATA: [Directory; 4] =
     [Directory::Backups, Directory::Catalog, Directory::Replicas, Directory::Cutoffs];
+
 /// The entries of one chain, by the paths of their originals.
 type Entries = Arc<BTreeMap<Path, ObjectMeta>>;
 
+impl ChainDir {
+    /// Returns this directory with the `entries` of its trash in their places. The manifests of
+    /// `backups` appear too. Without `shows_earlier`, only what is removed from now on does.
+    pub(crate) fn overlaid(
+        &self,
+        entries: &[Entry],
+        backups: BTreeSet<String>,
+        shows_earlier: bool,
+    ) -> Self {
+        let earlier = entries.iter().map(|entry| entry.found.location.clone()).collect();
+        let overlay = Overlay {
+            live: Arc::clone(&self.store),
+            depth: self.root.parts().count(),
+            backups: backups.into(),
+            chains: Arc::default(),
+            opened: Arc::new((self.root.clone(), earlier)),
+            shows_earlier,
+        };
+        overlay.remember(self.root.clone(), entries);
+
+        let live_store = Some(Arc::clone(&self.store));
+        Self { store: Arc::new(overlay), live_store, ..self.clone() }
+    }
+
+    /// Undoes [`Self::overlaid`].
+    pub(crate) fn without_trash(&self) -> Self {
+        let store = Arc::clone(self.live_store.as_ref().unwrap_or(&self.store));
+        Self { store, live_store: None, ..self.clone() }
+    }
+
+    /// Returns true if reads through this directory also find what is in the trash.
+    pub(crate) const fn shows_trash(&self) -> bool {
+        self.live_store.is_some()
+    }
+
+    /// Returns true if the trash is known to fill a page of a listing. If the listing fails, the
+    /// caller goes on to `Repository::with_trash`, which reports that.
+    pub(crate) async fn has_long_trash(&self) -> bool {
+        let directory = self.root.clone().join(Directory::Trash);
+        let page: Result<Vec<ObjectMeta>> =
+            self.store.list(Some(&directory)).take(LIST_PAGE).try_collect().await;
+        page.is_ok_and(|page| page.len() == LIST_PAGE)
+    }
+}
+
+/// A client that falls back to the trash for what the bucket lacks.
 #[derive(Clone, Debug)]
 struct Overlay {
+    /// The client of the bucket itself.
     live: Arc<dyn ObjectStore>,
     /// The number of parts in the path of a chain's directory.
     depth: usize,
     /// The backups whose manifests appear.
     backups: Arc<BTreeSet<String>>,
+    /// The entries that appear, by the directory of their chain.
     chains: Arc<Mutex<BTreeMap<Path, Entries>>>,
-    /// The directory of the chain for which the view was opened, and its entries at that time.
+    /// The directory of the chain for which the overlay was opened, and its entries then.
     opened: Arc<(Path, BTreeSet<Path>)>,
     /// Whether those entries appear, and those of other chains.
     shows_earlier: bool,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-fn read_only() -> Error {
-    Error::NotSupported { source: "the view of the trash is read-only".into() }
-}
-
 impl Overlay {
-    /// Whether the entry for `DIRECTORY/NAME` appears in listings.
+    /// Returns true if the entry for `DIRECTORY/NAME` appears in listings.
     fn lists(&self, directory: Directory, name: &str) -> bool {
         DIRECTORIES.contains(&directory)
             || directory.backup_id(name).is_some_and(|id| self.backups.contains(id))
     }
 
+    /// Caches and returns those `entries` of the chain at `root` that the overlay shows.
     fn remember(&self, root: Path, entries: &[Entry]) -> Entries {
         let (own_root, earlier) = &*self.opened;
         let mut shown = Vec::from_iter(entries.iter().filter(|entry| {
-            (root == *own_root && !earlier.contains(&entry.found.location))
-                || (self.shows_earlier && self.lists(entry.directory, &entry.name))
+            let is_removed_since = root == *own_root && !earlier.contains(&entry.found.location);
+            is_removed_since || (self.shows_earlier && self.lists(entry.directory, &entry.name))
         }));
+
         // Of several entries for one object, the last one counts.
         shown.sort_by_key(|entry| (entry.found.size, entry.found.last_modified));
         let by_path = shown.into_iter().map(|Entry { directory, name, found }| {
             (root.clone().join(*directory).join(&**name), found.clone())
         });
         let entries = Arc::new(BTreeMap::from_iter(by_path));
+
         lock(&self.chains).insert(root, Arc::clone(&entries));
         entries
     }
@@ -81,23 +127,28 @@ impl Overlay {
     /// unless `path` is among them, because it may have been removed just now.
     async fn entries(&self, path: &Path, is_sought: bool) -> Result<Entries> {
         let root: Path = path.parts().take(self.depth).collect();
-        let known = lock(&self.chains).get(&root).cloned();
+        let cached = lock(&self.chains).get(&root).cloned();
+
         let directory = path.parts().nth(self.depth);
         let directory = directory.and_then(|name| Directory::parse(name.as_ref()));
         let is_shown = directory.is_some_and(|directory| {
             DIRECTORIES.contains(&directory)
                 || (is_sought && root == self.opened.0 && METADATA.contains(&directory))
         });
-        if !is_shown || known.as_ref().is_some_and(|known| !is_sought || known.contains_key(path)) {
-            return Ok(known.unwrap_or_default());
+        if !is_shown
+            || cached.as_ref().is_some_and(|cached| !is_sought || cached.contains_key(path))
+        {
+            return Ok(cached.unwrap_or_default());
         }
-        let listed =
-            self.live.list(Some(&root.clone().join(Directory::Trash))).map_err(listing_error);
-        let listed: Vec<_> = listed.try_collect().await?;
-        Ok(self.remember(root, &Vec::from_iter(listed.into_iter().filter_map(Entry::of))))
+
+        let trash = root.clone().join(Directory::Trash);
+        let listed: Vec<_> =
+            self.live.list(Some(&trash)).map_err(listing_error).try_collect().await?;
+        let entries = Vec::from_iter(listed.into_iter().filter_map(Entry::of));
+        Ok(self.remember(root, &entries))
     }
 
-    /// Appends the entries of `directory` after `offset` that a listing lacks.
+    /// Appends to a listing the entries of `directory` after `offset` that it lacks.
     fn complete(
         &self,
         listed: BoxStream<'static, Result<ObjectMeta>>,
@@ -105,7 +156,9 @@ impl Overlay {
         offset: Path,
     ) -> BoxStream<'static, Result<ObjectMeta>> {
         let directory = directory.filter(|path| path.parts().count() == self.depth + 1).cloned();
-        let (Some(directory), overlay) = (directory, self.clone()) else { return listed };
+        let Some(directory) = directory else { return listed };
+
+        let overlay = self.clone();
         let completed = async move {
             let entries = overlay.entries(&directory, false).await?;
             let own = entries.iter().filter(|(path, _)| {
@@ -114,8 +167,9 @@ impl Overlay {
                     && **path > offset
                     && names.is_some_and(|(directory, name)| overlay.lists(directory, name))
             });
-            let absent =
-                BTreeMap::from_iter(own.map(|(path, found)| (path.clone(), found.clone())));
+
+            // The listing strikes out each path that it yields, and the rest follows at its end.
+            let absent = BTreeMap::from_iter(own.map(|(path, meta)| (path.clone(), meta.clone())));
             let absent = Arc::new(Mutex::new(absent));
             let rest = Arc::clone(&absent);
             let rest = stream::once(ready(())).flat_map(move |()| {
@@ -192,47 +246,10 @@ impl ObjectStore for Overlay {
     }
 }
 
-impl ChainDir {
-    /// Returns this directory with the `entries` of its trash in their places. The manifests of
-    /// `backups` appear too. Without `shows_earlier`, only what is removed from now on does.
-    pub(crate) fn overlaid(
-        &self,
-        entries: &[Entry],
-        backups: BTreeSet<String>,
-        shows_earlier: bool,
-    ) -> Self {
-        let earlier = entries.iter().map(|entry| entry.found.location.clone()).collect();
-        let overlay = Overlay {
-            live: Arc::clone(&self.store),
-            depth: self.root.parts().count(),
-            backups: backups.into(),
-            chains: Arc::default(),
-            opened: Arc::new((self.root.clone(), earlier)),
-            shows_earlier,
-        };
-        overlay.remember(self.root.clone(), entries);
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
-        let live_store = Some(Arc::clone(&self.store));
-        Self { store: Arc::new(overlay), live_store, ..self.clone() }
-    }
-
-    /// Undoes [`Self::overlaid`].
-    pub(crate) fn without_trash(&self) -> Self {
-        let store = Arc::clone(self.live_store.as_ref().unwrap_or(&self.store));
-        Self { store, live_store: None, ..self.clone() }
-    }
-
-    /// Whether reads of this view also find what is in the trash.
-    pub(crate) const fn shows_trash(&self) -> bool {
-        self.live_store.is_some()
-    }
-
-    /// Whether the trash is known to fill a page of a listing. If the listing fails, the caller
-    /// goes on to [`Self::with_trash`], which reports that.
-    pub(crate) async fn has_long_trash(&self) -> bool {
-        let directory = self.root.clone().join(Directory::Trash);
-        let page: Result<Vec<ObjectMeta>> =
-            self.store.list(Some(&directory)).take(LIST_PAGE).try_collect().await;
-        page.is_ok_and(|page| page.len() == LIST_PAGE)
-    }
+fn read_only() -> Error {
+    Error::NotSupported { source: "the view of the trash is read-only".into() }
 }

@@ -13,26 +13,12 @@ use bytes::Bytes;
 use cretoai_types::Hash;
 use object_store::path::Path;
 
+/// The size from which work moves to a blocking thread.
 const MIN_OFFLOADED_BYTES: usize = 64 << 10;
 
-/// Runs work on so many bytes in a thread of its own, unless the handover would cost more.
-pub(crate) async fn compute<T: Send + 'static>(
-    bytes: usize,
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, tokio::task::JoinError> {
-    if bytes < MIN_OFFLOADED_BYTES { Ok(work()) } else { tokio::task::spawn_blocking(work).await }
-}
-
-fn content_limit(size: Option<u64>) -> usize {
-    usize::try_from(size.unwrap_or(MAX_OBJECT)).unwrap_or(usize::MAX)
-}
-
-/// The most bytes that the bucket stores for content of this size.
-pub(crate) fn stored_limit(size: Option<u64>) -> u64 {
-    most_packed(content_limit(size)) + ADDED
-}
-
 impl ChainDir {
+    /// Decrypts and decompresses the stored bytes of `object`, and checks them against its hash.
+    /// Without `size`, the frame's header states the size. `path` only names the object in errors.
     pub(crate) async fn unpacked(
         &self,
         path: &Path,
@@ -40,12 +26,13 @@ impl ChainDir {
         size: Option<u64>,
         packed: Bytes,
     ) -> Result<Bytes, BackupError> {
-        let (key, hash, limit) =
-            (self.keys().key_of(object)?.cloned(), object.hash, content_limit(size));
-        let damaged = |why| BackupError::Damaged { object: self.shown(path), why };
+        let key = self.keys().key_of(object)?.cloned();
+        let hash = object.hash;
+        let limit = content_limit(size);
         let unpacked = compute(size.map_or(packed.len(), |_| limit), move || {
             let decompress = |packed: &[u8]| {
-                unpack(packed, if size.is_some() { limit } else { stated_length(packed, limit)? })
+                let length = if size.is_some() { limit } else { stated_length(packed, limit)? };
+                unpack(packed, length)
             };
             let content = match key {
                 None => decompress(&packed)?,
@@ -56,7 +43,27 @@ impl ChainDir {
             }
             Ok(content)
         });
+
+        let damaged = |why| BackupError::Damaged { object: self.shown(path), why };
         let unpacked = unpacked.await.map_err(|error| damaged(error.to_string()))?;
         Ok(unpacked.map_err(damaged)?.into())
     }
+}
+
+/// Runs CPU-bound work on `bytes` bytes in a blocking thread, unless the handover would cost more.
+pub(crate) async fn compute<T: Send + 'static>(
+    bytes: usize,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, tokio::task::JoinError> {
+    if bytes < MIN_OFFLOADED_BYTES { Ok(work()) } else { tokio::task::spawn_blocking(work).await }
+}
+
+/// Returns the most bytes that the bucket stores for content of this size.
+pub(crate) fn stored_limit(size: Option<u64>) -> u64 {
+    most_packed(content_limit(size)) + ADDED
+}
+
+/// Returns the stated size of some content, or else the largest that an object may have.
+fn content_limit(size: Option<u64>) -> usize {
+    usize::try_from(size.unwrap_or(MAX_OBJECT)).unwrap_or(usize::MAX)
 }

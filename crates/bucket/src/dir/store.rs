@@ -1,4 +1,6 @@
-//! The requests of [`cretoai_trash`]. No other file writes to a chain's directory or deletes there.
+//! Sends the requests of [`cretoai_trash`] to the bucket.
+//!
+//! No other file writes to a chain's directory or deletes there.
 
 use super::{ChainDir, is_immutable, stored_limit};
 use crate::{
@@ -58,6 +60,7 @@ impl<'a> ChainStore<'a> {
         path.map_err(|error| BackupError::Settings(error.to_string()))
     }
 
+    /// Marks an object or an increment that has failed a read, if this store marks damage.
     pub(crate) async fn note_damage(&self, key: &str, error: &BackupError) {
         if self.marks_damage
             && let Some((directory @ (Directory::Objects | Directory::Continuous), name)) =
@@ -65,15 +68,6 @@ impl<'a> ChainStore<'a> {
         {
             self.dir.marks().mark_unreadable(&self.dir.path_in(directory, name), error).await;
         }
-    }
-}
-
-#[cfg(feature = "mutants")]
-impl ChainDir {
-    /// Deletes an object without the trash. Only a test may do that.
-    pub(crate) async fn lose(&self, path: &Path) -> Result<(), BackupError> {
-        let (dir, key) = self.locate(path);
-        ChainStore::new(&dir).delete(&key).await
     }
 }
 
@@ -90,9 +84,10 @@ impl Store for ChainStore<'_> {
         listed.retain(|_| {
             directory != Directory::Annotated || crate::guard!(TrashReadsAnnotatedHolds)
         });
-        Ok(Vec::from_iter(listed.into_iter().map(|(name, found)| cretoai_trash::Listed {
+
+        Ok(Vec::from_iter(listed.into_iter().map(|(name, meta)| cretoai_trash::Listed {
             key: format!("{directory}/{name}"),
-            written_ms: found.last_modified.timestamp_millis().max(0).unsigned_abs(),
+            written_ms: meta.last_modified.timestamp_millis().max(0).unsigned_abs(),
         })))
     }
 
@@ -108,7 +103,8 @@ impl Store for ChainStore<'_> {
     }
 
     async fn create(&self, key: &str, bytes: Bytes) -> Result<bool, BackupError> {
-        let (dir, path) = (self.dir, self.path(key)?);
+        let dir = self.dir;
+        let path = self.path(key)?;
         let lacks_conditions = &dir.state.lacks_conditions;
         if !lacks_conditions.load(Ordering::Relaxed) {
             match dir.store.put_opts(&path, bytes.clone().into(), PutMode::Create.into()).await {
@@ -123,6 +119,7 @@ impl Store for ChainStore<'_> {
                 Err(error) => return Err(dir.failed("writing", &path, &error)),
             }
         }
+
         self.put(key, bytes).await.and(Ok(true))
     }
 
@@ -133,16 +130,20 @@ impl Store for ChainStore<'_> {
     }
 
     async fn delete(&self, key: &str) -> Result<(), BackupError> {
-        let (dir, path) = (self.dir, self.path(key)?);
-        // In a versioned bucket each probe leaves a delete marker, so one counts until a delete fails.
+        let dir = self.dir;
+        let path = self.path(key)?;
+
+        // In a versioned bucket each probe leaves a delete marker, so a probe that has passed is
+        // not repeated until a delete fails.
         let passed = || dir.state.passed_probes.lock().unwrap_or_else(PoisonError::into_inner);
         if passed().contains(&path) {
             return Ok(());
         }
+
         match dir.store.delete(&path).await {
             Ok(()) | Err(Error::NotFound { .. }) => {
-                passed()
-                    .extend(key.starts_with(&Directory::Probes.key("refused-")).then_some(path));
+                let is_probe = key.starts_with(&Directory::Probes.key("refused-"));
+                passed().extend(is_probe.then_some(path));
                 dir.state.is_delete_denied.store(false, Ordering::Relaxed);
                 Ok(())
             }
@@ -151,6 +152,7 @@ impl Store for ChainStore<'_> {
                 let error = dir.failed("removing", &path, &error);
                 let is_denied = error.is_forbidden() && !is_immutable(&error);
                 dir.state.is_delete_denied.store(is_denied, Ordering::Relaxed);
+
                 Err(if is_immutable(&error) {
                     dir.state.has_retention_policy.store(true, Ordering::Relaxed);
                     BackupError::retained(dir.shown(&path))
@@ -183,5 +185,14 @@ impl Store for ChainStore<'_> {
 
     fn empty_now(&self) -> Option<EmptyNow> {
         self.dir.empty_now
+    }
+}
+
+#[cfg(feature = "mutants")]
+impl ChainDir {
+    /// Deletes an object without the trash. Only a test may do that.
+    pub(crate) async fn lose(&self, path: &Path) -> Result<(), BackupError> {
+        let (dir, key) = self.locate(path);
+        ChainStore::new(&dir).delete(&key).await
     }
 }

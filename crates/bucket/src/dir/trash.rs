@@ -16,23 +16,6 @@ use std::time::Duration;
 const DELAY_VARIABLE: &str = "CRETO_TRASH_DELAY";
 pub(crate) const DEFAULT_DELAY: Duration = Duration::from_hours(7 * 24);
 
-/// Returns the delay that the environment sets, unless that is too short.
-pub(crate) fn trash_delay(environment: &Environment) -> Result<Duration, BackupError> {
-    let Some(text) = environment.get(DELAY_VARIABLE) else { return Ok(DEFAULT_DELAY) };
-    let delay = cretoai_args::duration::parse(text).ok().filter(|delay| delay.as_secs() > 0);
-    let delay = delay.ok_or_else(|| {
-        BackupError::Settings(format!(
-            "{DELAY_VARIABLE} is {text:?}; set it to a positive duration with a unit, such as 7d, \
-             or run `cretoai-backup prune --empty-trash`"
-        ))
-    })?;
-
-    if delay < MIN_DELAY {
-        tracing::warn!("{DELAY_VARIABLE} is less than the least delay, so one day applies");
-    }
-    Ok(delay.max(MIN_DELAY))
-}
-
 /// An object in the trash.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
@@ -40,10 +23,12 @@ pub(crate) struct Entry {
     pub(crate) directory: Directory,
     /// The name of its original.
     pub(crate) name: String,
+    /// The metadata of the object in the trash.
     pub(crate) found: ObjectMeta,
 }
 
 impl Entry {
+    /// Parses the name of an object in the trash. Returns `None` if it names no original.
     pub(crate) fn of(found: ObjectMeta) -> Option<Self> {
         let key = original(&Directory::Trash.key(found.location.filename()?))?;
         let (directory, name) = Directory::split_key(&key)?;
@@ -57,6 +42,46 @@ impl Entry {
 }
 
 impl ChainDir {
+    /// Removes an object. One that records depend on moves to the trash.
+    pub async fn remove(&self, path: &Path) -> Result<(), BackupError> {
+        let (dir, key) = self.locate(path);
+        #[cfg(feature = "mutants")]
+        if !crate::guard!(RemovalUsesTrash) {
+            return self.lose(path).await;
+        }
+
+        let removed = Box::pin(cretoai_trash::remove(&ChainStore::new(&dir), &key)).await;
+        removed.map_err(|error| self.explain("removing", path, error))
+    }
+
+    /// Returns the time for which a removed object stays in the trash.
+    #[must_use]
+    pub const fn trash_delay(&self) -> Duration {
+        self.trash_delay
+    }
+
+    /// Writes bytes as they are, unless the name stands for content that is there and intact.
+    pub(crate) async fn write_bytes(
+        &self,
+        path: &Path,
+        bytes: Bytes,
+    ) -> Result<Written, BackupError> {
+        let (dir, key) = self.locate(path);
+        // The write repairs any damage that it meets.
+        let store = ChainStore { dir: &dir, marks_damage: false };
+        let written = Box::pin(cretoai_trash::write(&store, &key, bytes)).await;
+        written.map_err(|error| self.explain("replacing", path, error))
+    }
+
+    /// Lists the trash, oldest first.
+    pub(crate) async fn trash(&self) -> Result<Vec<Entry>, BackupError> {
+        let listed = self.list(Directory::Trash).await?;
+        let mut entries =
+            Vec::from_iter(listed.into_iter().filter_map(|(_, meta)| Entry::of(meta)));
+        entries.sort_by_key(|entry| entry.found.last_modified);
+        Ok(entries)
+    }
+
     /// Returns the directory below the prefix that has `path`, and the key in it. That directory
     /// does not show the trash.
     pub(crate) fn locate(&self, path: &Path) -> (Self, String) {
@@ -70,25 +95,12 @@ impl ChainDir {
         (Self { root, ..self.without_trash() }, key.into())
     }
 
-    /// Whether a person has ordered a prune to skip every wait.
+    /// Returns true if an administrator has told a prune to skip every wait.
     pub(crate) const fn is_emptying_now(&self) -> bool {
         self.empty_now.is_some()
     }
 
-    /// Returns the time for which a removed object stays in the trash.
-    #[must_use]
-    pub const fn trash_delay(&self) -> Duration {
-        self.trash_delay
-    }
-
-    /// Lists the trash, oldest first.
-    pub(crate) async fn trash(&self) -> Result<Vec<Entry>, BackupError> {
-        let listed = self.list(Directory::Trash).await?.into_iter();
-        let mut entries = Vec::from_iter(listed.filter_map(|(_, found)| Entry::of(found)));
-        entries.sort_by_key(|entry| entry.found.last_modified);
-        Ok(entries)
-    }
-
+    /// Translates an error of [`cretoai_trash`] about the object at `path`.
     pub(crate) fn explain(
         &self,
         action: &'static str,
@@ -117,28 +129,21 @@ impl ChainDir {
             )),
         }
     }
+}
 
-    /// Writes bytes as they are, unless the name stands for content that is there and intact.
-    pub(crate) async fn write_bytes(
-        &self,
-        path: &Path,
-        bytes: Bytes,
-    ) -> Result<Written, BackupError> {
-        let (dir, key) = self.locate(path);
-        // The write repairs any damage that it meets.
-        let store = ChainStore { dir: &dir, marks_damage: false };
-        let written = Box::pin(cretoai_trash::write(&store, &key, bytes)).await;
-        written.map_err(|error| self.explain("replacing", path, error))
-    }
+/// Returns the delay that the environment sets, raised to [`MIN_DELAY`] if it is shorter.
+pub(crate) fn trash_delay(environment: &Environment) -> Result<Duration, BackupError> {
+    let Some(text) = environment.get(DELAY_VARIABLE) else { return Ok(DEFAULT_DELAY) };
+    let delay = cretoai_args::duration::parse(text).ok().filter(|delay| delay.as_secs() > 0);
+    let delay = delay.ok_or_else(|| {
+        BackupError::Settings(format!(
+            "{DELAY_VARIABLE} is {text:?}; set it to a positive duration with a unit, such as 7d, \
+             or run `cretoai-backup prune --empty-trash`"
+        ))
+    })?;
 
-    /// Removes an object. One that records depend on moves to the trash.
-    pub async fn remove(&self, path: &Path) -> Result<(), BackupError> {
-        let (dir, key) = self.locate(path);
-        #[cfg(feature = "mutants")]
-        if !crate::guard!(RemovalUsesTrash) {
-            return self.lose(path).await;
-        }
-        let removed = Box::pin(cretoai_trash::remove(&ChainStore::new(&dir), &key)).await;
-        removed.map_err(|error| self.explain("removing", path, error))
+    if delay < MIN_DELAY {
+        tracing::warn!("{DELAY_VARIABLE} is less than the least delay, so one day applies");
     }
+    Ok(delay.max(MIN_DELAY))
 }

@@ -1,4 +1,4 @@
-//! Finds the valid orders in a replay, by the rule of [`cretoai_ledger::erasure_orders`].
+//! Finds the valid erasure orders in a replay, by the rule of `cretoai_ledger::erasure_orders`.
 
 use crate::format::order::ChainOrder;
 use cretoai_archive::{Lineage, Taken};
@@ -6,6 +6,15 @@ use cretoai_control::keys::MlDsa87;
 use cretoai_erasure::{OrderContext, TOPIC};
 use cretoai_types::{Domain, NodeId, Outcome, Payload};
 use std::collections::BTreeMap;
+
+/// Collects the candidates of one object. It allocates nothing for records without any.
+#[derive(Default)]
+pub(crate) struct OrderFinder {
+    /// Each lane's first executed payload of the erasure topic, in the record that is being
+    /// replayed.
+    open: BTreeMap<NodeId, Vec<u8>>,
+    candidates: Vec<Candidate>,
+}
 
 /// A payload that may be an order.
 struct Candidate {
@@ -15,29 +24,24 @@ struct Candidate {
     data: Vec<u8>,
 }
 
-/// Collects the candidates of one object. It allocates nothing for records without any.
-#[derive(Default)]
-pub(crate) struct OrderFinder {
-    /// Each lane's first executed payload of the topic in the open record.
-    open: BTreeMap<NodeId, Vec<u8>>,
-    candidates: Vec<Candidate>,
-}
-
 impl OrderFinder {
-    pub(crate) fn visit(&mut self, taken: &Taken) {
-        if let Some(placed) = &taken.vertex {
+    /// Collects the candidates of one step of a replay.
+    pub(crate) fn visit(&mut self, step: &Taken) {
+        if let Some(placed) = &step.vertex {
             let payloads = placed.vertex.payloads().map(|(_, payload)| payload);
             self.visit_vertex(placed.vertex.header().author, payloads.zip(&placed.outcomes));
         }
-        if let Some(placed) = &taken.unsigned {
+        if let Some(placed) = &step.unsigned {
             self.visit_vertex(
                 placed.vertex.header.author,
                 placed.vertex.payloads.iter().zip(&placed.outcomes),
             );
         }
-        if let Some(finished) = &taken.finished {
-            let (domain, proposal) = (finished.domain, &finished.record.proposal);
-            let (sequence, time_ms) = (proposal.sequence.0, proposal.time_ms);
+
+        if let Some(finished) = &step.finished {
+            let domain = finished.domain;
+            let sequence = finished.record.proposal.sequence.0;
+            let time_ms = finished.record.proposal.time_ms;
             let payloads = std::mem::take(&mut self.open).into_values();
             self.candidates.extend(payloads.map(|data| Candidate {
                 domain,
@@ -48,6 +52,26 @@ impl OrderFinder {
         }
     }
 
+    /// Returns the valid orders. `lineage` is the one against which the records were replayed.
+    pub(crate) fn orders(&self, lineage: &Lineage) -> Vec<ChainOrder> {
+        let verify = |candidate: &Candidate| {
+            let Candidate { domain, sequence, time_ms, ref data } = *candidate;
+            let Domain { chain_id, epoch } = domain;
+
+            let chain =
+                lineage.0.iter().find(|chain| chain.genesis.genesis.chain_id() == chain_id)?;
+            let first = chain.genesis.genesis.validators();
+            let later = chain.epochs.iter().map(|step| &step.validators);
+            let validators = later.chain([&first]).find(|validators| validators.epoch == epoch)?;
+
+            let context = OrderContext { chain_id, validators, sequence, time_ms };
+            Some((chain_id, context.verify(data, &MlDsa87).ok()?))
+        };
+        self.candidates.iter().filter_map(verify).collect()
+    }
+
+    /// Keeps a vertex's first executed payload of the erasure topic, unless its lane has one
+    /// already.
     fn visit_vertex<'a>(
         &mut self,
         lane: NodeId,
@@ -60,21 +84,5 @@ impl OrderFinder {
         if let Some((payload, _)) = first {
             self.open.entry(lane).or_insert_with(|| payload.data.clone());
         }
-    }
-
-    /// Returns the valid orders. `lineage` is the one against which the records were replayed.
-    pub(crate) fn orders(&self, lineage: &Lineage) -> Vec<ChainOrder> {
-        let verify =
-            |&Candidate { domain: Domain { chain_id, epoch }, sequence, time_ms, ref data }| {
-                let chain =
-                    lineage.0.iter().find(|chain| chain.genesis.genesis.chain_id() == chain_id)?;
-                let first = chain.genesis.genesis.validators();
-                let later = chain.epochs.iter().map(|step| &step.validators);
-                let validators =
-                    later.chain([&first]).find(|validators| validators.epoch == epoch)?;
-                let context = OrderContext { chain_id, validators, sequence, time_ms };
-                Some((chain_id, context.verify(data, &MlDsa87).ok()?))
-            };
-        self.candidates.iter().filter_map(verify).collect()
     }
 }

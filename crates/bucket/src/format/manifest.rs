@@ -1,7 +1,7 @@
 //! The manifest of a backup: small, readable, and written last.
 //!
-//! The id of a backup ends with the hash of its manifest, and the manifest names all objects by
-//! their hashes. An id therefore names one content for ever, even if somebody else writes to the
+//! The ID of a backup ends with the hash of its manifest, and the manifest names all objects by
+//! their hashes. An ID therefore names one content for ever, even if somebody else writes to the
 //! bucket.
 
 use super::{key::KeyId, order::OrderName};
@@ -20,43 +20,184 @@ pub const VERSION_3: u32 = 3;
 pub(crate) const MAX_OBJECT: u64 = 1 << 30;
 /// The most segments in the pages of one manifest: 256 TiB in objects of full size.
 pub(crate) const MAX_PAGED: usize = 1 << 24;
-/// The hexadecimal digits of the hash in an id: 128 bits.
+/// The number of hexadecimal digits of the hash in an ID: 128 bits.
 const DIGITS: usize = 32;
-/// The form of the time in an id.
+/// The format of the time in an ID.
 const TIME: &str = "%Y%m%dt%H%M%S%3fz";
-/// The same in the ids of earlier releases.
+/// The format of the time in the IDs of earlier releases, which lacks the milliseconds.
 const SECONDS: &str = "%Y%m%dt%H%M%Sz";
 
 /// The suffix of the cluster name in merged backups, so that retention counts them separately.
 pub const MERGED: &str = " (continuous)";
 
-/// Whether a manifest with this cluster name was written by an archiver.
-pub(crate) fn is_merged(cluster: &str) -> bool {
-    cluster.ends_with(MERGED)
+/// The stored description of a backup. A program works on its [view](crate::format::view).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Manifest {
+    /// The version of the format, from [`VERSION`] to [`VERSION_3`].
+    pub version: u32,
+    /// The chain that was backed up.
+    #[serde(with = "text")]
+    pub chain_id: Hash,
+    /// The cluster, for people, and for the retention of one that shares the bucket with others.
+    pub cluster: String,
+    /// The node that it was read from, for people. A suffix may announce a [tail](super::tail).
+    pub node: String,
+    /// The time at which the node's archive was opened. The backup has what was final before.
+    pub made_at: Timestamp,
+    /// The last sequence.
+    pub sequence: u64,
+    /// The chain hash after that sequence.
+    #[serde(with = "text")]
+    pub chain_hash: Hash,
+    /// The certificates, from the genesis to the last sequence.
+    pub lineage: Object,
+    /// The certified state at a checkpoint, if the node had one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub snapshot: Option<Object>,
+    /// The position before the first record, if the chain's earlier records are missing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub start: Option<Position>,
+    /// The erasure orders that the bucket had for its lineage, so that their loss shows.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub erasures: Vec<OrderName>,
+    /// The pages that list the oldest segments of a stored manifest.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub pages: Vec<Page>,
+    /// The records. A stored manifest has only those after its pages; an exported one has all.
+    pub segments: Vec<Segment>,
 }
 
-/// The cluster that a manifest with this cluster name belongs to.
-pub fn owner(cluster: &str) -> &str {
-    cluster.strip_suffix(MERGED).unwrap_or(cluster)
-}
+impl Manifest {
+    /// Returns the manifest as it is stored: in JSON, without the segments that its pages list.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        // All its keys are text, so serializing cannot fail.
+        if self.pages.is_empty() {
+            return serde_json::to_vec_pretty(self).unwrap_or_default();
+        }
 
-/// Stands for that cluster in the names of objects.
-pub(crate) fn owner_tag(cluster: &str) -> String {
-    format!("{:.16}", Hash::of_bytes(owner(cluster).as_bytes()).to_string())
-}
-
-/// A hash as text.
-mod text {
-    use cretoai_types::Hash;
-    use serde::{Deserialize, Deserializer, Serializer, de::Error};
-
-    pub(super) fn serialize<S: Serializer>(hash: &Hash, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(hash)
+        let paged_end = self.pages.last().map_or(0, |page| page.last);
+        let first_unpaged = self.segments.partition_point(|segment| segment.last <= paged_end);
+        let stored = self.with_segments(self.segments[first_unpaged..].to_vec());
+        serde_json::to_vec_pretty(&stored).unwrap_or_default()
     }
 
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Hash, D::Error> {
-        String::deserialize(from)?.parse().map_err(D::Error::custom)
+    /// Returns the ID of the backup with this manifest: its time in milliseconds, so that IDs are
+    /// in the order of their backups, and the first digits of the manifest's hash.
+    #[must_use]
+    pub fn id(&self) -> String {
+        let digits: String = digits_of(&self.encode());
+        format!("{}-{digits}", self.made_at.strftime(TIME))
     }
+
+    /// Decodes and validates the manifest of the backup `id`.
+    ///
+    /// # Errors
+    /// A message, if the bytes do not match the ID or are not a valid manifest.
+    pub fn read(id: &str, bytes: &[u8]) -> Result<Self, String> {
+        let time = Self::check_id(id, bytes)?;
+        let manifest: Self = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
+        if !(VERSION..=VERSION_3).contains(&manifest.version) {
+            return Err(format!(
+                "it has version {}, and this program reads up to {VERSION_3}; use the program of \
+                 the release that made it",
+                manifest.version
+            ));
+        }
+
+        // Under an ID with another time, an older backup would count as the newest.
+        if [TIME, SECONDS].iter().all(|form| manifest.made_at.strftime(form).to_string() != time) {
+            return Err(format!("it was made at {}, and its id says {time:?}", manifest.made_at));
+        }
+
+        if Page::count_segments(&manifest.pages) > MAX_PAGED
+            || !manifest.pages.is_sorted_by(|one, next| one.last < next.last)
+        {
+            return Err(format!("its pages are out of order, or name over {MAX_PAGED} objects"));
+        }
+        if manifest
+            .pages
+            .last()
+            .is_some_and(|page| manifest.segments.iter().any(|segment| segment.last <= page.last))
+        {
+            return Err("its segments overlap its pages".to_owned());
+        }
+
+        if let Some(object) = manifest.named_objects().find(|object| object.bytes > MAX_OBJECT) {
+            return Err(format!("it names an object of {} bytes; none is so large", object.bytes));
+        }
+        Ok(manifest)
+    }
+
+    /// Returns a copy with other segments.
+    pub(crate) fn with_segments(&self, segments: Vec<Segment>) -> Self {
+        let Self { cluster, node, erasures, pages, .. } = self;
+        Self {
+            cluster: cluster.clone(),
+            node: node.clone(),
+            erasures: erasures.clone(),
+            pages: pages.clone(),
+            segments,
+            ..*self
+        }
+    }
+
+    /// Returns the least version for a new backup with these certificates. Until its chain or an
+    /// ancestor has been raised, release 0.4 may have to read it.
+    pub(crate) fn least_version(lineage: &Lineage) -> u32 {
+        let protocols = lineage.0.iter().map(|chain| {
+            let initial = chain.genesis.genesis.protocol;
+            chain.epochs.last().map_or(initial, |end| end.validators.protocol)
+        });
+        if protocols.max() >= Some(PROTOCOL_3) { VERSION_3 } else { VERSION }
+    }
+
+    /// Yields the certificates, the snapshot and the objects of its segments.
+    pub(crate) fn named_objects(&self) -> impl Iterator<Item = &Object> {
+        let records = self.segments.iter().map(|segment| &segment.object);
+        std::iter::once(&self.lineage).chain(&self.snapshot).chain(records)
+    }
+
+    /// Returns true if `name` may be an ID. A later format may have other lengths, and its backups
+    /// must still keep their objects, so this checks only the characters and that a time comes
+    /// first.
+    pub(crate) fn is_id(name: &str) -> bool {
+        name.starts_with(|first: char| first.is_ascii_digit())
+            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+    }
+
+    /// Checks that `id` names these bytes, and returns the time in it.
+    pub(crate) fn check_id<'a>(id: &'a str, bytes: &[u8]) -> Result<&'a str, String> {
+        let (time, digits) = id.rsplit_once('-').unwrap_or_default();
+        if digits != digits_of(bytes) {
+            return Err("its content does not match the backup's id".to_owned());
+        }
+        Ok(time)
+    }
+}
+
+/// The facts of a backup that a list shows. Its manifest may have megabytes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Summary {
+    /// The cluster that made the backup.
+    pub cluster: String,
+    /// The time at which the node's archive was opened for this backup.
+    pub made_at: Timestamp,
+    /// The first sequence.
+    pub first: u64,
+    /// The last sequence.
+    pub sequence: u64,
+    /// The chain hash after that sequence.
+    pub chain_hash: Hash,
+    /// The number of payloads.
+    pub payloads: u64,
+    /// The bytes that it takes in the bucket, shared with others or not.
+    pub stored: u64,
+    /// The key that encrypts it, if one does.
+    pub key: Option<KeyId>,
+    /// The certificates.
+    pub lineage: Object,
 }
 
 /// An object of the bucket.
@@ -76,7 +217,8 @@ pub struct Object {
 }
 
 impl Object {
-    /// Its name in the bucket. The same content has another name under another key.
+    /// Returns the object's name in the bucket. The same content has another name under another
+    /// key.
     #[must_use]
     pub fn name(&self) -> String {
         match self.key {
@@ -95,11 +237,11 @@ impl Object {
     }
 }
 
-/// A part of the records.
+/// Consecutive records that one object holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Segment {
-    /// The object.
+    /// The object that holds the records.
     #[serde(flatten)]
     pub object: Object,
     /// The last sequence in it.
@@ -115,7 +257,7 @@ pub struct Segment {
 }
 
 impl Segment {
-    /// The position after its last record.
+    /// Returns the position after the segment's last record.
     #[must_use]
     pub const fn end(&self) -> Position {
         Position { sequence: self.last, chain_hash: self.chain_hash, payloads: self.payloads }
@@ -136,7 +278,7 @@ pub struct Position {
 }
 
 impl Position {
-    /// Moves a replay here.
+    /// Returns `replay`, set to continue from this position.
     pub(crate) fn resume(self, replay: Replay) -> Replay {
         replay.after(Sequence(self.sequence), self.chain_hash, self.payloads)
     }
@@ -178,174 +320,38 @@ impl Page {
     }
 }
 
-/// The stored description of a backup. A program works on its [view](crate::format::view).
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct Manifest {
-    /// The version of the format, from [`VERSION`] to [`VERSION_3`].
-    pub version: u32,
-    /// The chain.
-    #[serde(with = "text")]
-    pub chain_id: Hash,
-    /// The cluster, for people, and for the retention of one that shares the bucket with others.
-    pub cluster: String,
-    /// The node that it was read from, for people. A suffix may announce a [tail](crate::stores::tails).
-    pub node: String,
-    /// When the archive was opened that it was read from. It has what was final before.
-    pub made_at: Timestamp,
-    /// The last sequence.
-    pub sequence: u64,
-    /// The chain hash after that sequence.
-    #[serde(with = "text")]
-    pub chain_hash: Hash,
-    /// The certificates, from the genesis to the last sequence.
-    pub lineage: Object,
-    /// The certified state at a checkpoint, if the node had one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub snapshot: Option<Object>,
-    /// The position before the first record, if the chain's earlier records are missing.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub start: Option<Position>,
-    /// The erasure orders that the bucket had for its lineage, so that their loss shows.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub erasures: Vec<OrderName>,
-    /// The pages that list the oldest segments of a stored manifest.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub pages: Vec<Page>,
-    /// The records. A stored manifest has only those after its pages; an exported one has all.
-    pub segments: Vec<Segment>,
+/// Returns true if a manifest with this cluster name was written by an archiver.
+pub(crate) fn is_merged(cluster: &str) -> bool {
+    cluster.ends_with(MERGED)
 }
 
-/// The facts of a backup that a list shows. Its manifest may have megabytes.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Summary {
-    /// The cluster.
-    pub cluster: String,
-    /// When the archive was opened that it was read from.
-    pub made_at: Timestamp,
-    /// The first sequence.
-    pub first: u64,
-    /// The last sequence.
-    pub sequence: u64,
-    /// The chain hash after that sequence.
-    pub chain_hash: Hash,
-    /// The number of payloads.
-    pub payloads: u64,
-    /// The bytes that it takes in the bucket, shared with others or not.
-    pub stored: u64,
-    /// The key that encrypts it, if one does.
-    pub key: Option<KeyId>,
-    /// The certificates.
-    pub lineage: Object,
+/// Returns the cluster that a manifest with this cluster name belongs to.
+pub fn owner(cluster: &str) -> &str {
+    cluster.strip_suffix(MERGED).unwrap_or(cluster)
 }
 
-impl Manifest {
-    /// The bytes in the bucket.
-    #[must_use]
-    pub fn encode(&self) -> Vec<u8> {
-        // All its keys are text, so that nothing in it has no JSON form.
-        if self.pages.is_empty() {
-            return serde_json::to_vec_pretty(self).unwrap_or_default();
-        }
-        let paged = self.pages.last().map_or(0, |page| page.last);
-        let unpaged = &self.segments[self.segments.partition_point(|it| it.last <= paged)..];
-        serde_json::to_vec_pretty(&self.with_segments(unpaged.to_vec())).unwrap_or_default()
-    }
-
-    /// Returns a copy with other segments.
-    pub(crate) fn with_segments(&self, segments: Vec<Segment>) -> Self {
-        let Self { cluster, node, erasures, pages, .. } = self;
-        Self {
-            cluster: cluster.clone(),
-            node: node.clone(),
-            erasures: erasures.clone(),
-            pages: pages.clone(),
-            segments,
-            ..*self
-        }
-    }
-
-    /// The id of the backup with this manifest: its time in milliseconds, so that ids are in the
-    /// order of their backups, and the first digits of the manifest's hash.
-    #[must_use]
-    pub fn id(&self) -> String {
-        let digits: String = digits_of(&self.encode());
-        format!("{}-{digits}", self.made_at.strftime(TIME))
-    }
-
-    /// Returns the least version for a new backup with these certificates. Until its chain or an
-    /// ancestor has been raised, release 0.4 may have to read it.
-    pub(crate) fn least_version(lineage: &Lineage) -> u32 {
-        let protocols = lineage.0.iter().map(|chain| {
-            chain
-                .epochs
-                .last()
-                .map_or(chain.genesis.genesis.protocol, |end| end.validators.protocol)
-        });
-        if protocols.max() >= Some(PROTOCOL_3) { VERSION_3 } else { VERSION }
-    }
-
-    /// Yields the certificates, the snapshot and the objects of its segments.
-    pub(crate) fn named_objects(&self) -> impl Iterator<Item = &Object> {
-        let records = self.segments.iter().map(|segment| &segment.object);
-        std::iter::once(&self.lineage).chain(&self.snapshot).chain(records)
-    }
-
-    /// Whether `name` may be an id. A later format may have other lengths, and its backups must
-    /// still keep their objects, so this checks only the characters and that a time comes first.
-    pub(crate) fn is_id(name: &str) -> bool {
-        name.starts_with(|first: char| first.is_ascii_digit())
-            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
-    }
-
-    /// Checks that `id` names these bytes, and returns the time in it.
-    pub(crate) fn check_id<'a>(id: &'a str, bytes: &[u8]) -> Result<&'a str, String> {
-        let (time, digits) = id.rsplit_once('-').unwrap_or_default();
-        if digits != digits_of(bytes) {
-            return Err("its content does not match the backup's id".to_owned());
-        }
-        Ok(time)
-    }
-
-    /// Reads the manifest of the backup `id`.
-    ///
-    /// # Errors
-    /// A sentence, if it is not that.
-    pub fn read(id: &str, bytes: &[u8]) -> Result<Self, String> {
-        let time = Self::check_id(id, bytes)?;
-        let manifest: Self = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
-        if !(VERSION..=VERSION_3).contains(&manifest.version) {
-            return Err(format!(
-                "it has version {}, and this program reads up to {VERSION_3}; use the program of \
-                 the release that made it",
-                manifest.version
-            ));
-        }
-        // By its time an older backup would count as the newest.
-        if [TIME, SECONDS].iter().all(|form| manifest.made_at.strftime(form).to_string() != time) {
-            return Err(format!("it was made at {}, and its id says {time:?}", manifest.made_at));
-        }
-        if Page::count_segments(&manifest.pages) > MAX_PAGED
-            || !manifest.pages.is_sorted_by(|one, next| one.last < next.last)
-        {
-            return Err(format!("its pages are out of order, or name over {MAX_PAGED} objects"));
-        }
-        if manifest
-            .pages
-            .last()
-            .is_some_and(|page| manifest.segments.iter().any(|segment| segment.last <= page.last))
-        {
-            return Err("its segments overlap its pages".to_owned());
-        }
-        if let Some(object) = manifest.named_objects().find(|object| object.bytes > MAX_OBJECT) {
-            return Err(format!("it names an object of {} bytes; none is so large", object.bytes));
-        }
-        Ok(manifest)
-    }
+/// Returns the short hash that stands for the [`owner`] in the names of objects.
+pub(crate) fn owner_tag(cluster: &str) -> String {
+    format!("{:.16}", Hash::of_bytes(owner(cluster).as_bytes()).to_string())
 }
 
+/// Returns the digits of a manifest's hash with which its ID ends.
 fn digits_of(bytes: &[u8]) -> String {
     Hash::of_bytes(bytes).to_string().chars().take(DIGITS).collect()
+}
+
+/// Serializes a hash as text.
+mod text {
+    use cretoai_types::Hash;
+    use serde::{Deserialize, Deserializer, Serializer, de::Error};
+
+    pub(super) fn serialize<S: Serializer>(hash: &Hash, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(hash)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Hash, D::Error> {
+        String::deserialize(from)?.parse().map_err(D::Error::custom)
+    }
 }
 
 #[cfg(test)]
@@ -378,25 +384,30 @@ mod tests {
                 blocks: false,
             }],
         };
+
         let id = manifest.id();
         assert!(id.starts_with("20261217t164500007z-") && id.len() == 20 + DIGITS, "{id}");
         assert_eq!(Manifest::read(&id, &manifest.encode()), Ok(manifest.clone()));
         assert_eq!((manifest.payloads(), manifest.to_view().stored()), (4, 6));
         assert_eq!(manifest.to_view().volume(0..1), (3, 4), "stored bytes, not unpacked ones");
+
         let mut raised = manifest.clone();
         raised.segments.push(Segment { last: 10, blocks: true, ..manifest.segments[0] });
         for (stored, kept) in [(50_000, 50_000 - 9 * 4627), (32_000, 2_000)] {
             raised.segments[0].object.stored = stored;
             assert_eq!(raised.to_view().volume(0..2), (kept + 3, 4), "without signatures");
         }
+
         let (_, digits) = id.split_once('-').unwrap();
         let under = |time: &str| Manifest::read(&format!("{time}-{digits}"), &manifest.encode());
         assert_eq!(under("20261217t164500z"), Ok(manifest.clone()), "of an earlier release");
         for time in ["20271217t164500007z", "20261217t164500007z\n", ""] {
             assert!(under(time).unwrap_err().contains("made at"), "{time:?}");
         }
+
         manifest.made_at += jiff::SignedDuration::from_millis(1);
         assert!(manifest.id() > id, "the next backup has the next id, even in the same second");
+
         // An older backup under the name of a newer one.
         manifest.sequence = 8;
         assert!(Manifest::read(&id, &manifest.encode()).unwrap_err().contains("id"));

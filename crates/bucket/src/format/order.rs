@@ -1,11 +1,11 @@
-//! The stored form of an order, and its name.
+//! The stored form of an erasure order, and its name.
 
 use cretoai_erasure::RecordedOrder;
 use cretoai_types::{Hash, encode};
 use serde::{Deserialize, Serialize};
 use std::{fmt, str::FromStr};
 
-/// No payload is larger, and so no order is.
+/// The largest size of a payload, and so of an order.
 const MAX_BYTES: u64 = 1 << 20;
 
 /// The chain that recorded an order, and the order. Its Borsh encoding is stored.
@@ -16,13 +16,15 @@ pub(crate) type ChainOrder = (Hash, RecordedOrder);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct OrderName {
-    /// The sequence of its record.
+    /// The sequence of the record that has the order.
     pub sequence: u64,
     /// The last record that it applies to.
     pub last: u64,
     /// The chain that recorded it.
     pub chain_id: Hash,
+    /// The size of the order's encoding.
     pub(crate) bytes: u64,
+    /// The hash of that encoding.
     pub(crate) hash: Hash,
 }
 
@@ -39,6 +41,7 @@ impl OrderName {
         }
     }
 
+    /// Parses a name, and accepts only the spelling that `Display` writes.
     fn parse(text: &str) -> Option<Self> {
         let mut parts = text.split('-');
         let name = Self {

@@ -7,9 +7,9 @@ use std::fmt;
 /// A point in a chain's past.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Point {
-    /// After a sequence.
+    /// The point after the record with this sequence.
     Sequence(u64),
-    /// At a time, by the clock of the chain.
+    /// A time by the clock of the chain.
     Time(Timestamp),
 }
 
@@ -25,9 +25,10 @@ impl fmt::Display for Point {
 /// Parses a time in any form that searches accept. RFC 3339 keeps its full precision.
 ///
 /// # Errors
-/// A sentence that names the accepted forms.
+/// A message that names the accepted forms.
 pub fn parse_timestamp(text: &str) -> Result<Timestamp, String> {
     text.parse().or_else(|_| {
-        Timestamp::from_millisecond(parse_time(text)?.cast_signed()).map_err(|e| e.to_string())
+        let time_ms = parse_time(text)?.cast_signed();
+        Timestamp::from_millisecond(time_ms).map_err(|error| error.to_string())
     })
 }

@@ -10,21 +10,6 @@ use serde::Serialize;
 
 const ANNOUNCEMENT: &str = " (tail up to ";
 
-impl ManifestView {
-    /// Notes that `tail` was stored with this backup, if it proves any record.
-    pub(crate) fn announce_tail(&mut self, tail: TailRecords) {
-        if tail.first <= tail.last {
-            self.node = format!("{}{ANNOUNCEMENT}{})", self.node, tail.last);
-        }
-    }
-
-    /// Returns the last record of the tail that was stored with this backup. Nothing proves that
-    /// number, so it may only cause a warning, or make a restore wait.
-    pub(crate) fn announced_tail(&self) -> Option<u64> {
-        self.node.rsplit_once(ANNOUNCEMENT)?.1.strip_suffix(')')?.parse().ok()
-    }
-}
-
 /// The final records after a checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct TailRecords {
@@ -37,7 +22,7 @@ pub struct TailRecords {
 }
 
 impl TailRecords {
-    /// Names the records that no certificate proves.
+    /// Returns a warning that names the records which no certificate proves, if there are any.
     #[must_use]
     pub fn unproved_warning(self) -> Option<String> {
         (self.executed > self.last).then(|| {
@@ -52,7 +37,7 @@ impl TailRecords {
     }
 }
 
-/// What the name of a stored tail says.
+/// The parsed name of a stored tail: `FIRST-LAST-EXECUTED-TIME-BYTES-HASH[.KEY]`.
 pub(crate) struct TailName {
     pub(crate) records: TailRecords,
     pub(crate) time_ms: u64,
@@ -65,8 +50,24 @@ impl TailName {
         let numbers: Vec<u64> =
             numbers.split('-').map(str::parse).collect::<Result<_, _>>().ok()?;
         let [first, last, executed, time_ms, bytes] = numbers.try_into().ok()?;
+
         let object = Object { bytes, ..Object::parse_name(object)? };
         let records = TailRecords { first, last, executed };
         (bytes <= MAX_TAIL as u64).then_some(Self { records, time_ms, object })
+    }
+}
+
+impl ManifestView {
+    /// Notes that `tail` was stored with this backup, if it proves any record.
+    pub(crate) fn announce_tail(&mut self, tail: TailRecords) {
+        if tail.first <= tail.last {
+            self.node = format!("{}{ANNOUNCEMENT}{})", self.node, tail.last);
+        }
+    }
+
+    /// Returns the last record of the tail that was stored with this backup. Nothing proves that
+    /// number, so it may only cause a warning, or make a restore wait.
+    pub(crate) fn announced_tail(&self) -> Option<u64> {
+        self.node.rsplit_once(ANNOUNCEMENT)?.1.strip_suffix(')')?.parse().ok()
     }
 }

@@ -28,89 +28,16 @@ const INDEX_BYTES: u64 = 56;
 /// The bytes of a vertex's signature, which a node drops when it writes segments.
 const SIGNATURE_BYTES: u64 = 4627;
 
-/// Consecutive records of a [`ManifestView`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Part {
-    /// They are in one object, which in a timeline may be an increment.
-    Object(Segment),
-    /// They are in the objects of a page that is not loaded, which have this key.
-    Page(Page, Option<KeyId>),
-    /// They were in increments that are lost, and end at this position.
-    Gap(Position),
-}
-
-impl Part {
-    /// Returns the position after its last record.
-    #[must_use]
-    pub const fn end(&self) -> Position {
-        match *self {
-            Self::Object(segment) => segment.end(),
-            Self::Page(Page { last: sequence, chain_hash, payloads, .. }, _) => {
-                Position { sequence, chain_hash, payloads }
-            }
-            Self::Gap(end) => end,
-        }
-    }
-
-    /// Returns its last sequence.
-    #[must_use]
-    pub const fn last(&self) -> u64 {
-        match self {
-            Self::Object(Segment { last, .. })
-            | Self::Page(Page { last, .. }, _)
-            | Self::Gap(Position { sequence: last, .. }) => *last,
-        }
-    }
-
-    pub(crate) const fn segment(&self) -> Option<&Segment> {
-        if let Self::Object(segment) = self { Some(segment) } else { None }
-    }
-
-    pub(crate) const fn segment_mut(&mut self) -> Option<&mut Segment> {
-        if let Self::Object(segment) = self { Some(segment) } else { None }
-    }
-
-    pub(crate) const fn page(&self) -> Option<&Page> {
-        if let Self::Page(page, _) = self { Some(page) } else { None }
-    }
-
-    /// Returns the key of its objects.
-    pub(crate) const fn key(&self) -> Option<KeyId> {
-        match *self {
-            Self::Object(segment) => segment.object.key,
-            Self::Page(_, key) => key,
-            Self::Gap(_) => None,
-        }
-    }
-
-    /// Returns the bytes of its objects in the bucket.
-    const fn stored(&self) -> u64 {
-        match self {
-            Self::Object(segment) => segment.object.stored,
-            Self::Page(page, _) => page.stored,
-            Self::Gap(_) => 0,
-        }
-    }
-
-    /// Whether it has segment blocks. Every increment does.
-    pub(crate) const fn has_blocks(&self) -> bool {
-        match self {
-            Self::Object(Segment { blocks, .. }) | Self::Page(Page { blocks, .. }, _) => *blocks,
-            Self::Gap(_) => true,
-        }
-    }
-}
-
 /// The records of a backup, with the other fields of its [`Manifest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ManifestView {
     pub(crate) version: u32,
-    /// The chain.
+    /// The chain that was backed up.
     pub chain_id: Hash,
-    /// The cluster.
+    /// The cluster that made the backup.
     pub cluster: String,
     pub(crate) node: String,
-    /// When the archive was opened that it was read from.
+    /// The time at which the node's archive was opened for this backup.
     pub made_at: Timestamp,
     /// The last sequence.
     pub sequence: u64,
@@ -122,50 +49,16 @@ pub struct ManifestView {
     pub(crate) erasures: Vec<OrderName>,
     /// The pages that the stored manifest names, whether or not they are loaded.
     pub(crate) pages: Vec<Page>,
-    /// The records.
+    /// The records, in consecutive parts, oldest first.
     pub parts: Vec<Part>,
-}
-
-impl Manifest {
-    /// Returns the view of a manifest that has all its segments.
-    #[must_use]
-    pub fn to_view(&self) -> ManifestView {
-        ManifestView::new(self, self.segments.iter().copied().map(Part::Object).collect())
-    }
-
-    /// Returns the facts that a list shows.
-    #[must_use]
-    pub fn summary(&self) -> Summary {
-        self.to_view().summary()
-    }
-
-    /// Returns the number of payloads.
-    #[must_use]
-    pub fn payloads(&self) -> u64 {
-        self.to_view().payloads()
-    }
-
-    /// Returns the first sequence.
-    #[must_use]
-    pub fn first(&self) -> u64 {
-        self.start.map_or(1, |start| start.sequence.saturating_add(1))
-    }
-
-    /// Returns the objects that it names, apart from its pages.
-    pub fn objects(&self) -> impl Iterator<Item = &Object> {
-        let segments = self.segments.iter().map(|segment| &segment.object);
-        std::iter::once(&self.lineage).chain(&self.snapshot).chain(segments)
-    }
 }
 
 impl ManifestView {
     /// Returns the view of a stored manifest, with none of its pages loaded.
     pub(crate) fn of_stored(manifest: &Manifest) -> Self {
         let pages = manifest.pages.iter().map(|page| Part::Page(*page, manifest.lineage.key));
-        Self::new(
-            manifest,
-            pages.chain(manifest.segments.iter().copied().map(Part::Object)).collect(),
-        )
+        let objects = manifest.segments.iter().copied().map(Part::Object);
+        Self::new(manifest, pages.chain(objects).collect())
     }
 
     /// Returns a view of these parts, with the other fields of `manifest`.
@@ -293,6 +186,7 @@ impl ManifestView {
     pub(crate) fn prepend(&mut self, start: Option<Position>, earlier: &[Segment]) {
         let old = self.start.map_or(0, |start| start.payloads);
         let new = earlier.last().map(Segment::end).or(start).map_or(0, |joint| joint.payloads);
+
         for part in &mut self.parts {
             if let Part::Object(Segment { payloads, .. }) | Part::Gap(Position { payloads, .. }) =
                 part
@@ -300,11 +194,12 @@ impl ManifestView {
                 *payloads = payloads.saturating_sub(old).saturating_add(new);
             }
         }
+
         self.parts.splice(..0, earlier.iter().copied().map(Part::Object));
         self.start = start;
     }
 
-    /// Whether a node stores these records as segments when it restores them.
+    /// Returns true if a node stores these records as segments when it restores them.
     pub(crate) fn has_blocks(&self) -> bool {
         self.parts.iter().any(Part::has_blocks)
     }
@@ -325,6 +220,7 @@ impl ManifestView {
     pub(crate) fn volume(&self, range: Range<usize>) -> (u64, u64) {
         let payloads = |index| self.before(index).map_or(0, |position| position.payloads);
         let count = payloads(range.end).saturating_sub(payloads(range.start));
+
         let is_sealed = self.has_blocks();
         let parts = self.parts.get(range.clone()).unwrap_or_default();
         let sizes = parts.iter().zip(range).map(|(part, index)| {
@@ -332,6 +228,8 @@ impl ManifestView {
             if part.has_blocks() || !is_sealed {
                 return stored;
             }
+
+            // The node turns these frames into segments, and drops their signatures.
             let records = part.last().saturating_sub(self.sequence_before(index));
             stored.saturating_sub(records.saturating_mul(SIGNATURE_BYTES)).max(stored / 16)
         });
@@ -340,8 +238,8 @@ impl ManifestView {
 
     /// Raises the version to the lowest one that describes the content.
     pub(crate) fn set_version(&mut self) {
-        let is_new = self.has_blocks() || self.start.is_some() || self.snapshot.is_some();
-        self.version = self.version.max(if is_new { VERSION_2 } else { VERSION });
+        let needs_version_2 = self.has_blocks() || self.start.is_some() || self.snapshot.is_some();
+        self.version = self.version.max(if needs_version_2 { VERSION_2 } else { VERSION });
         if !self.erasures.is_empty() {
             self.version = VERSION_3;
         }
@@ -369,7 +267,7 @@ impl ManifestView {
         std::iter::once(&self.lineage).chain(&self.snapshot).chain(records)
     }
 
-    /// Whether this page is one of its parts, and so is not loaded.
+    /// Returns true if this page is one of the parts, and so is not loaded.
     pub(crate) fn has_unloaded(&self, page: &Page) -> bool {
         self.parts.get(self.index_of(page.last)).and_then(Part::page) == Some(page)
     }
@@ -379,9 +277,114 @@ impl ManifestView {
         Page::count_segments(&self.pages)
     }
 
-    /// Returns the bytes that it takes in the bucket, shared with others or not.
+    /// Returns the bytes that the backup takes in the bucket, shared with others or not.
     pub(crate) fn stored(&self) -> u64 {
         let certificates = self.certificates().into_iter().map(|object| object.stored);
         self.parts.iter().map(Part::stored).chain(certificates).fold(0, u64::saturating_add)
+    }
+}
+
+/// Consecutive records of a [`ManifestView`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Part {
+    /// The records of one object, which in a timeline may be an increment.
+    Object(Segment),
+    /// The records of a page that is not loaded, whose objects have this key.
+    Page(Page, Option<KeyId>),
+    /// The records of lost increments, which end at this position.
+    Gap(Position),
+}
+
+impl Part {
+    /// Returns the position after its last record.
+    #[must_use]
+    pub const fn end(&self) -> Position {
+        match *self {
+            Self::Object(segment) => segment.end(),
+            Self::Page(Page { last: sequence, chain_hash, payloads, .. }, _) => {
+                Position { sequence, chain_hash, payloads }
+            }
+            Self::Gap(end) => end,
+        }
+    }
+
+    /// Returns its last sequence.
+    #[must_use]
+    pub const fn last(&self) -> u64 {
+        match self {
+            Self::Object(Segment { last, .. })
+            | Self::Page(Page { last, .. }, _)
+            | Self::Gap(Position { sequence: last, .. }) => *last,
+        }
+    }
+
+    pub(crate) const fn segment(&self) -> Option<&Segment> {
+        if let Self::Object(segment) = self { Some(segment) } else { None }
+    }
+
+    pub(crate) const fn segment_mut(&mut self) -> Option<&mut Segment> {
+        if let Self::Object(segment) = self { Some(segment) } else { None }
+    }
+
+    pub(crate) const fn page(&self) -> Option<&Page> {
+        if let Self::Page(page, _) = self { Some(page) } else { None }
+    }
+
+    /// Returns the key of its objects.
+    pub(crate) const fn key(&self) -> Option<KeyId> {
+        match *self {
+            Self::Object(segment) => segment.object.key,
+            Self::Page(_, key) => key,
+            Self::Gap(_) => None,
+        }
+    }
+
+    /// Returns the bytes of its objects in the bucket.
+    const fn stored(&self) -> u64 {
+        match self {
+            Self::Object(segment) => segment.object.stored,
+            Self::Page(page, _) => page.stored,
+            Self::Gap(_) => 0,
+        }
+    }
+
+    /// Returns true if the part has segment blocks. Every increment does.
+    pub(crate) const fn has_blocks(&self) -> bool {
+        match self {
+            Self::Object(Segment { blocks, .. }) | Self::Page(Page { blocks, .. }, _) => *blocks,
+            Self::Gap(_) => true,
+        }
+    }
+}
+
+impl Manifest {
+    /// Returns the view of a manifest that has all its segments.
+    #[must_use]
+    pub fn to_view(&self) -> ManifestView {
+        ManifestView::new(self, self.segments.iter().copied().map(Part::Object).collect())
+    }
+
+    /// Returns the facts that a list shows.
+    #[must_use]
+    pub fn summary(&self) -> Summary {
+        self.to_view().summary()
+    }
+
+    /// Returns the number of payloads.
+    #[must_use]
+    pub fn payloads(&self) -> u64 {
+        self.to_view().payloads()
+    }
+
+    /// Returns the first sequence.
+    #[must_use]
+    pub fn first(&self) -> u64 {
+        self.start.map_or(1, |start| start.sequence.saturating_add(1))
+    }
+
+    /// Returns the objects that it names, apart from its pages.
+    pub fn objects(&self) -> impl Iterator<Item = &Object> {
+        let segments = self.segments.iter().map(|segment| &segment.object);
+        std::iter::once(&self.lineage).chain(&self.snapshot).chain(segments)
     }
 }

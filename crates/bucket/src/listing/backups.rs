@@ -16,27 +16,28 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A backup that is in the bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listed {
-    /// Its id.
+    /// The backup's ID.
     pub id: String,
-    /// The facts of its manifest, or the reason why that cannot be read.
+    /// The summary of the manifest, or the reason why that cannot be read.
     pub manifest: Result<Summary, String>,
-    /// Whether it was verified.
+    /// Whether the backup was verified.
     pub verified: bool,
 }
 
 /// When the pages of a manifest are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Paging {
-    /// At once, so that the manifest counts as lost if one of them is.
+    /// All pages are read at once, so that the manifest counts as lost if one of them is.
     Eager,
-    /// At once, apart from those of a large backup that the last listing showed to be intact.
+    /// Pages are read at once, apart from those of a large backup that the last listing showed to
+    /// be intact.
     Sparse,
-    /// By `PageStore::load_records`.
+    /// No page is read until the caller loads it, as with `PageStore::load_records`.
     Lazy,
 }
 
 impl<'a> Backups<'a> {
-    /// The manifest of a backup, with the segments of its pages before its own.
+    /// Reads the manifest of a backup, with the segments of its pages before its own.
     ///
     /// # Errors
     /// [`BackupError::Missing`], [`BackupError::Damaged`] or [`BackupError::Bucket`].
@@ -53,6 +54,54 @@ impl<'a> Backups<'a> {
         self.view_with(id, Paging::Sparse).await
     }
 
+    /// Reads the progress that an unfinished backup has saved under this name.
+    ///
+    /// # Errors
+    /// Those of [`Self::manifest`].
+    pub async fn noted_view(self, name: &str, paging: Paging) -> Result<ManifestView, BackupError> {
+        let stored = whole(|| self.manifests.noted_once(name)).await?;
+        self.load_pages(stored, paging).await
+    }
+
+    /// Lists the backups in this scope, oldest first.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn list(self) -> Result<Vec<Listed>, BackupError> {
+        self.list_with(Paging::Sparse).await
+    }
+
+    /// Lists the backups, oldest first, each with the name of its first object that is not intact.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn list_with_faults(self) -> Result<Vec<(Listed, Option<String>)>, BackupError> {
+        let listing = self.objects().listing().await?;
+        let mut suspects = Vec::new();
+        let backups =
+            self.visit_eagerly(|manifest, _| suspects.push(listing.suspects(&manifest))).await?;
+
+        // The readable manifests were visited in the same order.
+        let mut suspects = suspects.into_iter();
+        let mut all = Vec::new();
+        for backup in backups {
+            let own = backup.manifest.as_ref().ok().and_then(|_| suspects.next());
+            let fault = listing.first_fault(own.unwrap_or_default()).await?;
+            all.push((backup, fault.map(|(object, _)| object.name())));
+        }
+        Ok(all)
+    }
+
+    /// Exempts a backup from retention.
+    ///
+    /// # Errors
+    /// Those of [`Self::manifest`].
+    pub async fn hold(self, id: &str) -> Result<(), BackupError> {
+        self.view_with(id, Paging::Eager).await?;
+        self.dir.mark(&self.markers.hold_path(id)).await
+    }
+
+    /// Reads either copy of a backup's manifest, and loads its pages as `paging` says.
     pub(crate) async fn view_with(
         self,
         id: &str,
@@ -61,37 +110,11 @@ impl<'a> Backups<'a> {
         let read =
             |path| async move { whole(|| self.manifests.read_once(Path::clone(&path), id)).await };
         let entry = async { read(self.manifests.find_entry(id).await?).await };
-        self.load_pages(or_replica(read(self.manifests.path(id)).await, entry).await?, paging).await
+        let stored = or_replica(read(self.manifests.path(id)).await, entry).await?;
+        self.load_pages(stored, paging).await
     }
 
-    /// As [`Self::view_with`], without a request if the listing's ETag is that of the cached one.
-    async fn listed_manifest(
-        self,
-        id: &str,
-        e_tag: Option<&str>,
-        paging: Paging,
-    ) -> Result<ManifestView, BackupError> {
-        match self.manifests.cache.get(&self.manifests.path(id)).zip(e_tag) {
-            // Azure quotes ETags only in headers.
-            Some(((known, manifest), listed))
-                if known.trim_matches('"') == listed.trim_matches('"') =>
-            {
-                // Many large manifests in a row would hold up the other futures of this task.
-                tokio::task::yield_now().await;
-                self.load_pages(manifest, paging).await
-            }
-            _ => self.view_with(id, paging).await,
-        }
-    }
-
-    /// All backups, the oldest first.
-    ///
-    /// # Errors
-    /// [`BackupError::Bucket`].
-    pub async fn list(self) -> Result<Vec<Listed>, BackupError> {
-        self.list_with(Paging::Sparse).await
-    }
-
+    /// Lists the backups in this scope, oldest first, and reads their pages as `paging` says.
     pub(crate) async fn list_with(self, paging: Paging) -> Result<Vec<Listed>, BackupError> {
         self.visit(paging, |_, _| {}).await
     }
@@ -110,61 +133,50 @@ impl<'a> Backups<'a> {
         Ok(())
     }
 
-    /// All backups, oldest first, each with the name of its first object that is not intact.
-    ///
-    /// # Errors
-    /// [`BackupError::Bucket`].
-    pub async fn list_with_faults(self) -> Result<Vec<(Listed, Option<String>)>, BackupError> {
-        let (listing, mut suspects) = (self.objects().listing().await?, Vec::new());
-        let backups =
-            self.visit_eagerly(|manifest, _| suspects.push(listing.suspects(&manifest))).await?;
-        // The readable manifests were visited in the same order.
-        let (mut suspects, mut all) = (suspects.into_iter(), Vec::new());
-        for backup in backups {
-            let own = backup.manifest.as_ref().ok().and_then(|_| suspects.next());
-            let fault = listing.first_fault(own.unwrap_or_default()).await?;
-            all.push((backup, fault.map(|(object, _)| object.name())));
-        }
-        Ok(all)
-    }
-
-    /// Like [`Self::list`], and gives each manifest to `look`, with whether that backup was
-    /// verified. There is one in memory at a time, unless `look` keeps it.
+    /// Calls [`Self::visit`] with all pages loaded.
     pub(crate) async fn visit_eagerly(
         self,
-        look: impl FnMut(ManifestView, bool),
+        visitor: impl FnMut(ManifestView, bool),
     ) -> Result<Vec<Listed>, BackupError> {
-        self.visit(Paging::Eager, look).await
+        self.visit(Paging::Eager, visitor).await
     }
 
+    /// Lists the backups in this scope, oldest first, and passes each readable manifest to
+    /// `visitor`, with whether that backup was verified. One manifest is in memory at a time,
+    /// unless `visitor` keeps it.
     pub(crate) async fn visit(
         self,
         paging: Paging,
-        mut look: impl FnMut(ManifestView, bool),
+        mut visitor: impl FnMut(ManifestView, bool),
     ) -> Result<Vec<Listed>, BackupError> {
-        let mut marks: BTreeSet<String> =
+        let mut verified_ids: BTreeSet<String> =
             self.dir.list(Directory::Verified).await?.into_iter().map(|(id, _)| id).collect();
-        let (catalog, listed) =
-            (self.manifests.catalog().await?, self.dir.list(Directory::Backups).await?);
-        self.add_cataloged(&mut marks, &catalog).await?;
-        // An id begins with the time.
-        let e_tags = listed.iter().filter_map(|(name, found)| {
-            Some((name.strip_suffix(".json")?, found.e_tag.as_deref()))
-        });
+        let catalog = self.manifests.catalog().await?;
+        let listed = self.dir.list(Directory::Backups).await?;
+        self.add_cataloged(&mut verified_ids, &catalog).await?;
+
+        // Either copy of a manifest makes a backup. An ID begins with the time, so the map is
+        // ordered by age.
+        let e_tags = listed
+            .iter()
+            .filter_map(|(name, meta)| Some((name.strip_suffix(".json")?, meta.e_tag.as_deref())));
         let entries = catalog.iter().map(|entry| (entry.id.as_str(), None));
         let e_tags: BTreeMap<&str, Option<&str>> = entries.chain(e_tags).collect();
         let ids: Vec<&str> = e_tags.keys().copied().collect();
+
+        // The newest verified backup is always shown: a superseded one is the only one left if its
+        // successor was lost.
+        let mut hidden = self.hidden().await?;
+        let newest = ids.iter().rfind(|id| verified_ids.contains(**id));
+        hidden.extend(self.omit(&catalog, &verified_ids));
+
         let mut backups = Vec::new();
-        // A superseded backup is the only one left if its successor was lost.
-        let (mut hidden, newest) =
-            (self.hidden().await?, ids.iter().rfind(|id| marks.contains(**id)));
-        hidden.extend(self.omit(&catalog, &marks));
         for &id in ids.iter().filter(|id| Some(*id) == newest || !hidden.contains(**id)) {
-            let verified = marks.contains(id);
+            let verified = verified_ids.contains(id);
             let manifest = match self.listed_manifest(id, e_tags[id], paging).await {
                 Ok(manifest) => {
                     let summary = manifest.summary();
-                    look(manifest, verified);
+                    visitor(manifest, verified);
                     Ok(summary)
                 }
                 Err(error) if error.is_unreadable() => Err(error.to_string()),
@@ -175,22 +187,14 @@ impl<'a> Backups<'a> {
         Ok(backups)
     }
 
-    /// Exempts a backup from retention.
-    ///
-    /// # Errors
-    /// Those of [`Self::manifest`].
-    pub async fn hold(self, id: &str) -> Result<(), BackupError> {
-        self.view_with(id, Paging::Eager).await?;
-        self.dir.mark(&self.markers.hold_path(id)).await
-    }
-
-    /// Returns the view of a stored manifest.
+    /// Returns the view of a stored manifest, with its pages loaded as `paging` says.
     pub(crate) async fn load_pages(
         self,
         stored: Manifest,
         paging: Paging,
     ) -> Result<ManifestView, BackupError> {
-        let (key, mut manifest) = (stored.lineage.key, ManifestView::of_stored(&stored));
+        let key = stored.lineage.key;
+        let mut manifest = ManifestView::of_stored(&stored);
         drop(stored);
         if paging == Paging::Sparse
             && manifest.paged_segments() >= self.manifests.pages.thresholds.sparse_segments
@@ -206,11 +210,24 @@ impl<'a> Backups<'a> {
         Ok(manifest)
     }
 
-    /// The note of an unfinished backup under this name.
-    ///
-    /// # Errors
-    /// Those of [`Self::manifest`].
-    pub async fn noted_view(self, name: &str, paging: Paging) -> Result<ManifestView, BackupError> {
-        self.load_pages(whole(|| self.manifests.noted_once(name)).await?, paging).await
+    /// Returns the view of a listed manifest. The manifest is not requested if the listing's ETag
+    /// is that of the cached one.
+    async fn listed_manifest(
+        self,
+        id: &str,
+        e_tag: Option<&str>,
+        paging: Paging,
+    ) -> Result<ManifestView, BackupError> {
+        match self.manifests.cache.get(&self.manifests.path(id)).zip(e_tag) {
+            // Azure quotes ETags only in headers.
+            Some(((cached, manifest), listed))
+                if cached.trim_matches('"') == listed.trim_matches('"') =>
+            {
+                // Many large manifests in a row would hold up the other futures of this task.
+                tokio::task::yield_now().await;
+                self.load_pages(manifest, paging).await
+            }
+            _ => self.view_with(id, paging).await,
+        }
     }
 }

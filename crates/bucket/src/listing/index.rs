@@ -20,19 +20,108 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// A million objects are listed once a day.
+/// The time for which a listing is reused, for each object. A million objects are listed once a
+/// day.
 const TTL_PER_OBJECT: Duration = Duration::from_micros(86_400);
 const MAX_TTL: Duration = Duration::from_hours(24);
 /// If other backups have more pages than this beside the verified one's, a listing is cheaper.
 const MAX_UNSHARED_PAGES: usize = 64;
 
-fn ttl(objects: usize) -> Duration {
-    TTL_PER_OBJECT.saturating_mul(u32::try_from(objects).unwrap_or(u32::MAX)).min(MAX_TTL)
-}
-
 impl<'a> ObjectLister<'a> {
+    /// Lists all objects, or one response's worth after the name `after`. Also returns the last
+    /// name, if more may follow.
+    pub(crate) async fn list_objects(
+        self,
+        after: Option<&str>,
+    ) -> Result<(Objects, Option<String>), BackupError> {
+        // A large directory is listed after its pages are read, so that the listing is recent.
+        if after.is_some() || self.indexes.cached().is_none() {
+            let limit = after.map_or(self.pages.thresholds.reused_objects, |_| usize::MAX);
+            let listed = self.list_into(Objects::new(), after, limit).await?;
+            if listed.0.count < limit {
+                return Ok(listed);
+            }
+        }
+
+        let paged = Box::pin(self.read_page_index()).await?;
+        self.list_into(Objects { paged, ..Objects::new() }, None, usize::MAX).await
+    }
+
+    /// Lists the objects, and caches the index if the directory is large. The caller holds the
+    /// [lock](crate::stores::Indexes::lock_listing).
+    pub(crate) async fn new_index(self) -> Result<ObjectIndex, BackupError> {
+        let (objects, _) = self.list_objects(None).await?;
+        let index = ObjectIndex::from(objects);
+        if index.objects().count >= self.pages.thresholds.reused_objects {
+            self.indexes.all().insert(self.indexes.key(), index.clone());
+        } else {
+            self.indexes.all().remove(&self.indexes.key());
+        }
+        Ok(index)
+    }
+
+    /// Returns the index that decides which pages a sparse manifest leaves unloaded. It may have
+    /// expired, because a caller that checks the objects takes a [`super::Listing`].
+    pub(crate) fn index_for_pages(self) -> BoxFuture<'a, Result<ObjectIndex, BackupError>> {
+        async move {
+            if let Some(index) = self.indexes.last(self.backups.scope.assumes_verified) {
+                return Ok(index);
+            }
+
+            // Another task may have built the index while this one waited for the lock.
+            let _lock = self.indexes.lock_listing().await;
+            if let Some(index) = self.indexes.last(self.backups.scope.assumes_verified) {
+                return Ok(index);
+            }
+
+            if !needs_listing(self.backups.scope.assumes_verified)
+                && let Some(objects) = self.verified_objects().await?
+            {
+                let index = ObjectIndex::from(objects);
+                self.indexes.all().insert(self.indexes.key(), index.clone());
+                return Ok(index);
+            }
+            self.new_index().await
+        }
+        .boxed()
+    }
+
+    /// Adds at most `max_names` listed names to `objects`, or one response's worth after the name
+    /// `after`. Also returns the last name, if more may follow.
+    async fn list_into(
+        self,
+        mut objects: Objects,
+        after: Option<&str>,
+        max_names: usize,
+    ) -> Result<(Objects, Option<String>), BackupError> {
+        let path = self.dir.root.clone().join(Directory::Objects);
+        let (listed, limit) = match after {
+            Some(after) => (
+                self.dir.store().list_with_offset(Some(&path), &self.pages.blobs.path(after)),
+                LIST_PAGE,
+            ),
+            None => (self.dir.store().list(Some(&path)), max_names),
+        };
+        let mut listed = listed.take(limit).map_err(|error| self.dir.listing_failed(&path, error));
+
+        let mut last = None;
+        while let Some(meta) = listed.try_next().await? {
+            let name = meta.location.filename().unwrap_or_default();
+            if let Some(object) = Object::parse_name(name) {
+                objects.set(&object, Some(Stored::from(&meta)));
+            }
+            objects.count += 1;
+            last = (objects.count == limit).then(|| name.to_owned());
+        }
+
+        objects.paged.finish();
+        objects.expires_at = Instant::now() + ttl(objects.count);
+        Ok((objects, last))
+    }
+
     /// Reads both copies of every backup's pages, and leaves out the pages with a lost copy. The
-    /// caller passes each listed object to [`PageIndex::set`], and then calls [`PageIndex::finish`].
+    /// caller passes each listed object to [`PageIndex::set`], and then calls
+    /// [`PageIndex::finish`].
     async fn read_page_index(self) -> Result<PageIndex, BackupError> {
         let mut pages = BTreeMap::new();
         let collect_pages = |manifest: ManifestView, _| {
@@ -56,99 +145,20 @@ impl<'a> ObjectLister<'a> {
         Ok(index)
     }
 
-    /// Lists all objects, or one response's worth after the name `after`. Also returns the last
-    /// name, if more may follow.
-    pub(crate) async fn list_objects(
-        self,
-        after: Option<&str>,
-    ) -> Result<(Objects, Option<String>), BackupError> {
-        // A large directory is listed after its pages are read, so that the listing is recent.
-        if after.is_some() || self.indexes.cached().is_none() {
-            let small = after.map_or(self.pages.thresholds.reused_objects, |_| usize::MAX);
-            let listed = self.list_into(Objects::new(), after, small).await?;
-            if listed.0.count < small {
-                return Ok(listed);
-            }
-        }
-        let paged = Box::pin(self.read_page_index()).await?;
-        self.list_into(Objects { paged, ..Objects::new() }, None, usize::MAX).await
-    }
-
-    /// As [`Self::list_objects`], and gives up after `most` names.
-    async fn list_into(
-        self,
-        mut objects: Objects,
-        after: Option<&str>,
-        most: usize,
-    ) -> Result<(Objects, Option<String>), BackupError> {
-        let mut last = None;
-        let path = self.dir.root.clone().join(Directory::Objects);
-        let (listed, limit) = match after {
-            Some(after) => (
-                self.dir.store().list_with_offset(Some(&path), &self.pages.blobs.path(after)),
-                LIST_PAGE,
-            ),
-            None => (self.dir.store().list(Some(&path)), most),
-        };
-        let mut listed = listed.take(limit).map_err(|error| self.dir.listing_failed(&path, error));
-        while let Some(found) = listed.try_next().await? {
-            let name = found.location.filename().unwrap_or_default();
-            if let Some(object) = Object::parse_name(name) {
-                objects.set(&object, Some(Stored::from(&found)));
-            }
-            objects.count += 1;
-            last = (objects.count == limit).then(|| name.to_owned());
-        }
-        objects.paged.finish();
-        objects.expires_at = Instant::now() + ttl(objects.count);
-        Ok((objects, last))
-    }
-
-    /// Lists the objects. The caller holds the [lock](Self::lock_listing).
-    pub(crate) async fn new_index(self) -> Result<ObjectIndex, BackupError> {
-        let index = ObjectIndex::from(self.list_objects(None).await?.0);
-        if index.objects().count >= self.pages.thresholds.reused_objects {
-            self.indexes.all().insert(self.indexes.key(), index.clone());
-        } else {
-            self.indexes.all().remove(&self.indexes.key());
-        }
-        Ok(index)
-    }
-
-    /// Returns the index that decides which pages a sparse manifest leaves out. It may have expired,
-    /// because whoever judges the objects takes a [`super::Listing`].
-    pub(crate) fn index_for_pages(self) -> BoxFuture<'a, Result<ObjectIndex, BackupError>> {
-        async move {
-            if let Some(index) = self.indexes.last(self.backups.scope.assumes_verified) {
-                return Ok(index);
-            }
-            let _lock = self.indexes.lock_listing().await;
-            if let Some(index) = self.indexes.last(self.backups.scope.assumes_verified) {
-                return Ok(index);
-            }
-            if !needs_listing(self.backups.scope.assumes_verified)
-                && let Some(objects) = self.verified_objects().await?
-            {
-                let index = ObjectIndex::from(objects);
-                self.indexes.all().insert(self.indexes.key(), index.clone());
-                return Ok(index);
-            }
-            self.new_index().await
-        }
-        .boxed()
-    }
-
-    /// Returns the objects of the newest verified backup, unless it is old or any backup is damaged.
+    /// Returns the objects of the newest verified backup under the current key, to stand in for a
+    /// listing. Returns `None` if that backup is old or incomplete, or if any backup is damaged.
     async fn verified_objects(self) -> Result<Option<Objects>, BackupError> {
-        let (mut newest, mut pages) = (None, BTreeSet::new());
-        let look = |manifest: ManifestView, is_verified: bool| {
+        let mut newest = None;
+        let mut pages = BTreeSet::new();
+        let visitor = |manifest: ManifestView, is_verified: bool| {
             pages.extend(manifest.pages.iter().map(|page| page.hash));
             if is_verified && manifest.lineage.key == self.dir.keys().current_id() {
                 newest = Some(manifest);
             }
         };
-        let backups = self.backups.visit(Paging::Lazy, look).await?;
+        let backups = self.backups.visit(Paging::Lazy, visitor).await?;
         let Some(manifest) = newest else { return Ok(None) };
+
         let ttl = ttl(manifest.paged_segments());
         // Twice the time lets a daily backup rely on that of the day before.
         let max_age = (2 * ttl).max(self.pages.thresholds.assumed_age);
@@ -159,7 +169,9 @@ impl<'a> ObjectLister<'a> {
         {
             return Ok(None);
         }
-        let (paged, expires_at) = (PageIndex::of_verified(&manifest), Instant::now() + ttl);
+
+        let paged = PageIndex::of_verified(&manifest);
+        let expires_at = Instant::now() + ttl;
         let mut objects = Objects { paged, is_assumed: true, expires_at, ..Objects::new() };
         let modified = manifest.made_at.as_second();
         for object in manifest.objects() {
@@ -167,4 +179,9 @@ impl<'a> ObjectLister<'a> {
         }
         Ok(Some(objects))
     }
+}
+
+/// Returns the time for which a listing of this many objects is reused.
+fn ttl(objects: usize) -> Duration {
+    TTL_PER_OBJECT.saturating_mul(u32::try_from(objects).unwrap_or(u32::MAX)).min(MAX_TTL)
 }

@@ -1,8 +1,9 @@
-//! What the listings of a chain's directory show: its backups, and which objects are intact.
+//! Lists the backups of a chain's directory, and finds out which objects are intact.
 //!
-//! [`Backups`] lists the backups within a `Scope`, and loads their manifests. [`ObjectLister`] lists
-//! the objects. Each uses the other: the listing of a large directory reads the pages of all
-//! manifests first, and a large manifest leaves the pages unloaded that the listing shows as intact.
+//! [`Backups`] lists the backups within a `Scope`, and loads their manifests. [`ObjectLister`]
+//! lists the objects. Each uses the other: the listing of a large directory reads the pages of all
+//! manifests first, and a large manifest leaves the pages unloaded that the listing shows as
+//! intact.
 
 mod backups;
 mod index;
@@ -23,19 +24,6 @@ use crate::{
     stores::{Indexes, ManifestStore, MarkerStore, PageStore},
 };
 use std::sync::{Arc, Mutex};
-
-/// The backups and increments that listings leave out. The default leaves out nothing.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Scope {
-    /// This is set in a scope without the superseded backups.
-    pub(crate) skipped: Option<Arc<Skipped>>,
-    /// This is set in a narrowed scope.
-    pub(crate) narrowed: Option<Arc<Mutex<Narrowing>>>,
-    /// The records for which a narrowed scope also shows the shortest backup that reaches them.
-    pub(crate) sought: Vec<u64>,
-    /// Whether a recent verification may stand in for a listing, other than a [`CheckedListing`].
-    pub(crate) assumes_verified: bool,
-}
 
 /// Lists one chain's backups, and loads their manifests.
 #[derive(Clone, Copy)]
@@ -60,4 +48,18 @@ pub struct ObjectLister<'a> {
     pub(crate) backups: Backups<'a>,
     pub(crate) pages: PageStore<'a>,
     pub(crate) indexes: Indexes<'a>,
+}
+
+/// The backups and increments that listings leave out. The default leaves out nothing.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Scope {
+    /// What the listings have skipped. It is set only in a scope without the superseded backups.
+    pub(crate) skipped: Option<Arc<Skipped>>,
+    /// What the listings have omitted. It is set only in a scope that samples each cluster's
+    /// backups.
+    pub(crate) narrowed: Option<Arc<Mutex<Narrowing>>>,
+    /// The records for which a narrowed scope also shows the shortest backup that reaches them.
+    pub(crate) sought: Vec<u64>,
+    /// Whether a recent verification may stand in for a listing, other than a [`CheckedListing`].
+    pub(crate) assumes_verified: bool,
 }

@@ -31,6 +31,8 @@ impl<'a> RemovedBackups<'a> {
         if ids.is_empty() {
             return Ok(ids);
         }
+
+        // A backup of which either copy is outside the trash still exists.
         let catalog = self.backups.manifests.catalog().await?;
         for (name, _) in self.dir.list(Directory::Backups).await? {
             ids.remove(name.trim_end_matches(".json"));
@@ -41,9 +43,14 @@ impl<'a> RemovedBackups<'a> {
         if ids.is_empty() {
             return Ok(ids);
         }
+
+        // A backup that was deleted on purpose stays gone, unless it is held.
         let held = self.backups.markers.held().await?;
-        let ids = &ids - &(&self.dir.names(Directory::Deleted).await? - &held);
-        let mut needed = &(&held | &self.dir.names(Directory::Verified).await?) & &ids;
+        let deleted = &self.dir.names(Directory::Deleted).await? - &held;
+        let ids = &ids - &deleted;
+        let verified = self.dir.names(Directory::Verified).await?;
+        let mut needed = &(&held | &verified) & &ids;
+
         let mut owners = BTreeMap::<String, Vec<CatalogEntry>>::new();
         for entry in entries.iter().filter(|entry| entry.directory == Directory::Catalog) {
             if let Some(entry) = CatalogEntry::parse(&entry.name, &entry.found)
@@ -67,45 +74,51 @@ impl<'a> RemovedBackups<'a> {
         removed: &[CatalogEntry],
         mut live: Vec<&CatalogEntry>,
     ) -> Result<Vec<String>, BackupError> {
-        let (mut needed, mut shortest) = (Vec::new(), None);
+        let mut needed = Vec::new();
+        let mut shortest = None;
         for entry in removed {
             if shortest.is_none() {
                 shortest = self.backups.manifests.summary_at(entry).await?;
             }
         }
         let Some(shortest) = shortest else { return Ok(needed) };
-        let expired =
-            self.cutoffs.newest(&shortest.cluster).await?.map_or(0, |cutoff| cutoff.sequence);
-        let mut named = Vec::from_iter(Some(0..=expired));
+
+        // The expired records need no backup, so they count as covered.
+        let cutoff = self.cutoffs.newest(&shortest.cluster).await?;
+        let expired = cutoff.map_or(0, |cutoff| cutoff.sequence);
+        let mut covered = Vec::from_iter(Some(0..=expired));
         for entry in removed.iter().rev() {
             let records = shortest.first..=entry.sequence;
-            while !covers(named.clone(), &records)
+            while !covers(covered.clone(), &records)
                 && let Some(next) = live.pop()
             {
                 match self.backups.view_with(&next.id, Paging::Lazy).await {
-                    Ok(manifest) => named.push(manifest.first()..=manifest.sequence),
+                    Ok(manifest) => covered.push(manifest.first()..=manifest.sequence),
                     Err(error) if error.is_unreadable() => {}
                     Err(error) => return Err(error),
                 }
             }
-            if covers(named.clone(), &records) {
+            if covers(covered.clone(), &records) {
                 break;
             }
-            // The archiver asks again and again while the ledger has a hole.
-            let (cache, mut first) = (&self.first_sequences, None);
+
+            // The start is cached, because the archiver repeats this while the ledger has a hole.
+            let cache = self.first_sequences;
+            let mut first = None;
             if cache.get(&entry.path).is_none() {
                 let summary = self.backups.manifests.summary_at(entry).await?;
                 first = summary
                     .filter(|summary| self.dir.keys().decrypts(summary.key))
-                    .map(|it| it.first);
+                    .map(|summary| summary.first);
                 first.inspect(|first| {
                     cache.insert(entry.path.clone(), *first, entry.path.as_ref().len())
                 });
             }
+
             if let Some(first) = first.or_else(|| cache.get(&entry.path))
-                && !covers(named.clone(), &(first..=entry.sequence))
+                && !covers(covered.clone(), &(first..=entry.sequence))
             {
-                named.push(first..=entry.sequence);
+                covered.push(first..=entry.sequence);
                 needed.push(entry.id.clone());
             }
         }

@@ -6,6 +6,24 @@ use cretoai_archive_rules::backup::{BackupState, Markers};
 use std::collections::BTreeSet;
 
 impl<'a> Backups<'a> {
+    /// Returns the IDs of the verified backups of which only the marker is left.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn markers_without_manifest(self) -> Result<BTreeSet<String>, BackupError> {
+        let mut ids = self.dir.names(Directory::Verified).await?;
+        for (name, _) in self.dir.list(Directory::Backups).await? {
+            ids.remove(name.trim_end_matches(".json"));
+        }
+
+        if !ids.is_empty() {
+            for entry in self.manifests.catalog().await? {
+                ids.remove(&entry.id);
+            }
+        }
+        Ok(ids)
+    }
+
     /// Adds the backups whose catalog entries stand in for a lost marker to the `verified` ones.
     pub(crate) async fn add_cataloged(
         self,
@@ -15,6 +33,7 @@ impl<'a> Backups<'a> {
         let unmarked = Vec::from_iter(catalog.iter().filter(|entry| !verified.contains(&entry.id)));
         let damaged =
             if unmarked.is_empty() { BTreeSet::new() } else { self.markers.damaged().await? };
+
         for CatalogEntry { id, .. } in unmarked {
             let markers =
                 Markers { verified: false, cataloged: true, damaged: damaged.contains(id) };
@@ -25,19 +44,22 @@ impl<'a> Backups<'a> {
         Ok(())
     }
 
-    /// Returns those of `backups` that count, each with its state. The damaged ones come first, and
-    /// then the verified ones, both oldest first. If all are verified, it sends no request.
+    /// Returns those of `backups` whose state [counts](BackupState::counts), each with that state.
+    /// The damaged ones come first, and then the verified ones, both oldest first. If all are
+    /// verified, it sends no request.
     pub(crate) async fn counted(
         self,
         backups: &[Listed],
     ) -> Result<Vec<(Listed, BackupState)>, BackupError> {
-        let (mut damaged, mut catalog) = (BTreeSet::new(), Vec::new());
+        let mut damaged = BTreeSet::new();
         if crate::guard!(DamagedBackupCounts, backups.iter().any(|backup| !backup.verified)) {
             damaged = self.markers.damaged().await?;
         }
+        let mut catalog = Vec::new();
         if backups.iter().any(|backup| !backup.verified && damaged.contains(&backup.id)) {
             catalog = self.manifests.catalog().await?;
         }
+
         let with_state = |backup: &Listed| {
             let cataloged = catalog.iter().any(|entry| entry.id == backup.id);
             let damaged = damaged.contains(&backup.id);
@@ -49,25 +71,9 @@ impl<'a> Backups<'a> {
         Ok(counted)
     }
 
-    /// Whether one of `backups` was found damaged, and has not been verified since.
+    /// Returns true if one of `backups` was found damaged, and has not been verified since.
     pub(crate) async fn has_damaged(self, backups: &[Listed]) -> Result<bool, BackupError> {
-        Ok(self.counted(backups).await?.iter().any(|(_, state)| *state != BackupState::Verified))
-    }
-
-    /// Returns the IDs of the verified backups of which only the marker is left.
-    ///
-    /// # Errors
-    /// [`BackupError::Bucket`].
-    pub async fn markers_without_manifest(self) -> Result<BTreeSet<String>, BackupError> {
-        let mut ids = self.dir.names(Directory::Verified).await?;
-        for (name, _) in self.dir.list(Directory::Backups).await? {
-            ids.remove(name.trim_end_matches(".json"));
-        }
-        if !ids.is_empty() {
-            for entry in self.manifests.catalog().await? {
-                ids.remove(&entry.id);
-            }
-        }
-        Ok(ids)
+        let counted = self.counted(backups).await?;
+        Ok(counted.iter().any(|(_, state)| *state != BackupState::Verified))
     }
 }

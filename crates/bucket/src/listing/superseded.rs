@@ -12,33 +12,40 @@ use std::{
     sync::atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
-/// What a view without the superseded backups leaves out.
+/// What a scope without the superseded backups leaves out.
 #[derive(Debug, Default)]
 pub(crate) struct Skipped {
-    /// The sequence from which it lists increments.
+    /// The sequence from which increments are listed.
     first_increment: AtomicU64,
-    /// Whether its last listing of the backups found a mark.
+    /// Whether the last listing of the backups found one that is marked as superseded.
     has_backups: AtomicBool,
-    /// Whether a narrowed clone of it has left out a backup.
+    /// Whether a narrowed clone of the scope has left out a backup.
     is_narrowed: AtomicBool,
 }
 
 impl<'a> Backups<'a> {
-    /// Makes this view list only the increments from the sequence `first` on.
+    /// Limits this scope to the increments from the sequence `first` on. It has no effect on a
+    /// scope that shows the superseded backups.
     pub fn skip_increments_before(self, first: u64) {
-        self.scope.skipped.iter().for_each(|it| it.first_increment.store(first, Ordering::Relaxed));
+        if let Some(skipped) = &self.scope.skipped {
+            skipped.first_increment.store(first, Ordering::Relaxed);
+        }
     }
 
-    /// Whether this is the view of everything.
+    /// Returns true if this scope ignores the marks of superseded backups.
     pub(crate) const fn shows_superseded(self) -> bool {
         self.scope.skipped.is_none()
     }
 
+    /// Returns the sequence from which this scope lists increments.
     pub(crate) fn first_increment(self) -> u64 {
-        self.scope.skipped.as_ref().map_or(0, |it| it.first_increment.load(Ordering::Relaxed))
+        self.scope
+            .skipped
+            .as_ref()
+            .map_or(0, |skipped| skipped.first_increment.load(Ordering::Relaxed))
     }
 
-    /// The IDs of the backups that this view leaves out.
+    /// Lists the IDs of the superseded backups that this scope leaves out.
     pub(crate) async fn hidden(self) -> Result<BTreeSet<String>, BackupError> {
         let Some(skipped) = &self.scope.skipped else { return Ok(BTreeSet::new()) };
         let marks = self.dir.list(Directory::Superseded).await?;
@@ -46,20 +53,29 @@ impl<'a> Backups<'a> {
         Ok(marks.into_iter().map(|(id, _)| id).collect())
     }
 
-    /// Whether this view left out a backup when it last listed them. It sends no request.
+    /// Returns true if this scope left out a backup when it last listed them. It sends no request.
     pub(crate) fn hides_backups(self) -> bool {
-        self.scope.skipped.as_ref().is_some_and(|it| it.has_backups.load(Ordering::Relaxed))
+        self.scope
+            .skipped
+            .as_ref()
+            .is_some_and(|skipped| skipped.has_backups.load(Ordering::Relaxed))
             || self.omits_backups()
     }
 
-    /// Whether this view or a clone of it has left out a backup because it is narrowed.
+    /// Returns true if this scope or a clone of it has left out a backup because it is narrowed.
     pub(crate) fn omits_backups(self) -> bool {
-        self.scope.skipped.as_ref().is_some_and(|it| it.is_narrowed.load(Ordering::Relaxed))
+        self.scope
+            .skipped
+            .as_ref()
+            .is_some_and(|skipped| skipped.is_narrowed.load(Ordering::Relaxed))
             || self.omitted_up_to().is_some()
     }
 
+    /// Records for all clones of this scope that a narrowed one has left out a backup.
     pub(crate) fn note_narrowed(self) {
-        self.scope.skipped.iter().for_each(|it| it.is_narrowed.store(true, Ordering::Relaxed));
+        if let Some(skipped) = &self.scope.skipped {
+            skipped.is_narrowed.store(true, Ordering::Relaxed);
+        }
     }
 
     /// Removes the marks of backups that are gone. A retention policy releases a mark later than

@@ -1,4 +1,4 @@
-//! What a repository and its clones remember, so that they read only what is new.
+//! The caches that a repository and its clones share, so that they read only what is new.
 
 use crate::{
     cache::Cache,
@@ -13,11 +13,11 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-/// This is enough for manifests that name about 200,000 objects together. A new key renames every
-/// object.
+/// The budget for manifests, which suffices if they name about 200,000 objects together. A new key
+/// renames every object.
 const MANIFEST_CACHE_BYTES: usize = 32 << 20;
-/// This is enough for 4 million objects. A smaller cache would miss on every page, because they are
-/// read in order.
+/// The budget for pages, which suffices for 4 million objects. A smaller cache would miss on every
+/// page, because they are read in order.
 const PAGE_CACHE_BYTES: usize = 512 << 20;
 const INCREMENT_CACHE_BYTES: usize = 1 << 20;
 const REMOVED_CACHE_BYTES: usize = 8 << 20;
@@ -32,7 +32,8 @@ pub(crate) struct Caches {
     pub(super) pages: Cache<Path, Arc<[Segment]>>,
     /// The first sequence of each manifest in the trash that was read.
     pub(super) removed_starts: Cache<Path, u64>,
-    /// The chain hashes before an increment of some stored size, and after a sequence in it.
+    /// The chain hashes before an increment and after a sequence in it, by the increment's hash,
+    /// its stored size and that sequence.
     pub(crate) increments: Cache<(Hash, u64, u64), (Hash, Hash)>,
     /// The certificates of backups without their signatures and keys, by the hash of their object.
     pub(crate) certified_states: Cache<Hash, Arc<Lineage>>,

@@ -32,9 +32,12 @@ pub struct Repository {
     /// The client for the requests that only S3 has.
     pub(crate) s3: Option<Arc<S3Api>>,
     pub(crate) caches: Arc<Caches>,
+    /// Whether manifests are cached after a read.
     caches_manifests: bool,
     thresholds: Thresholds,
+    /// Whether a program without a key may continue an encrypted archive.
     pub(crate) allows_plaintext: bool,
+    /// Whether an administrator has given up all earlier destinations.
     replaces_others: bool,
 }
 
@@ -76,8 +79,8 @@ impl Repository {
         ChainDir::chains_below(store, bucket, &Path::from(prefix)).await
     }
 
-    /// Returns another chain below the same prefix, without its superseded backups. Pins apply to
-    /// one chain only.
+    /// Returns the repository of another chain below the same prefix, without its superseded
+    /// backups. It has no [`Trust`], because pins apply to one chain only.
     #[must_use]
     pub fn of_chain(&self, chain: Hash) -> Self {
         let mut other = self.clone().without_superseded();
@@ -86,34 +89,10 @@ impl Repository {
         other
     }
 
-    /// Returns the chain that has `path`, without its trash, and the key of that path in it.
-    pub(crate) fn locate(&self, path: &Path) -> (Self, String) {
-        let (dir, key) = self.dir.locate(path);
-        (Self { dir, ..self.clone() }, key)
-    }
-
     /// Returns the wall time of this program, which may differ from the bucket's.
     #[must_use]
     pub fn now(&self) -> Timestamp {
         self.dir.now()
-    }
-
-    pub(crate) const fn trust(&self) -> Trust {
-        self.trust
-    }
-
-    /// Fills pages and reuses listings with a few objects, so that tests reach that code.
-    #[cfg(feature = "mutants")]
-    #[must_use]
-    pub fn scaled_down(self) -> Self {
-        let thresholds = Thresholds {
-            page_segments: 2,
-            reused_objects: 8,
-            sparse_segments: 1,
-            assumed_age: std::time::Duration::from_hours(48),
-            backups: 3,
-        };
-        Self { thresholds, ..self }
     }
 
     /// Replaces the system's clock.
@@ -148,7 +127,7 @@ impl Repository {
         Self { allows_plaintext, ..self }
     }
 
-    /// Lets this archive take the place of any other, whatever it lacks.
+    /// Lets this archive replace any earlier destination, whatever records it lacks.
     #[must_use]
     pub fn with_earlier_abandoned(self, replaces_others: bool) -> Self {
         Self { replaces_others, ..self }
@@ -165,8 +144,34 @@ impl Repository {
     /// Lets a prune empty the trash at once. It then also waits for no unfinished backup and no
     /// replica, so all other writers must have been stopped.
     #[must_use]
-    pub fn emptying_now(mut self, order: EmptyNow) -> Self {
-        self.dir.empty_now = Some(order);
+    pub fn emptying_now(mut self, permission: EmptyNow) -> Self {
+        self.dir.empty_now = Some(permission);
         self
+    }
+
+    /// Lowers the thresholds of a large archive, so that tests fill pages and reuse listings with a
+    /// few objects.
+    #[cfg(feature = "mutants")]
+    #[must_use]
+    pub fn scaled_down(self) -> Self {
+        let thresholds = Thresholds {
+            page_segments: 2,
+            reused_objects: 8,
+            sparse_segments: 1,
+            assumed_age: std::time::Duration::from_hours(48),
+            backups: 3,
+        };
+        Self { thresholds, ..self }
+    }
+
+    /// Returns the repository of the chain that has `path`, without its trash, and the key of that
+    /// path in the chain's directory.
+    pub(crate) fn locate(&self, path: &Path) -> (Self, String) {
+        let (dir, key) = self.dir.locate(path);
+        (Self { dir, ..self.clone() }, key)
+    }
+
+    pub(crate) const fn trust(&self) -> Trust {
+        self.trust
     }
 }

@@ -12,7 +12,7 @@ use cretoai_types::Hash;
 use std::sync::Arc;
 
 impl Bucket {
-    /// The backups of `chain`, with the static credentials of this value.
+    /// Opens the archive of `chain` with the static credentials of these settings.
     ///
     /// # Errors
     /// Those of [`Self::repository_with`].
@@ -20,7 +20,7 @@ impl Bucket {
         self.repository_with(chain, &Environment::default())
     }
 
-    /// The backups of `chain`. Credentials that this value lacks come from `environment`.
+    /// Opens the archive of `chain`. Credentials that these settings lack come from `environment`.
     ///
     /// # Errors
     /// [`BackupError::Settings`] if the settings or the encryption key are invalid.
@@ -35,6 +35,7 @@ impl Bucket {
             // The next backup would store the decrypted history.
             return Err(BackupError::Settings(format!("{OLD_KEYS} is set; set {VARIABLE} too")));
         }
+
         let (store, s3) = self.connect(environment)?;
         let (url, prefix) = self.location()?;
 

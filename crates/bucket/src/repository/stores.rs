@@ -110,11 +110,6 @@ impl Repository {
         IdentityStore { dir: &self.dir, replaces_others: self.replaces_others }
     }
 
-    /// Returns the store of the anchor log.
-    pub(crate) fn anchors(&self) -> AnchorStore<'_> {
-        AnchorStore { dir: &self.dir }
-    }
-
     /// Returns the backups in this repository's scope.
     #[must_use]
     pub fn backups(&self) -> Backups<'_> {
@@ -130,6 +125,11 @@ impl Repository {
     #[must_use]
     pub fn objects(&self) -> ObjectLister<'_> {
         self.backups().objects()
+    }
+
+    /// Returns the store of the anchor log.
+    pub(crate) fn anchors(&self) -> AnchorStore<'_> {
+        AnchorStore { dir: &self.dir }
     }
 
     /// Returns the backups in the trash.

@@ -1,9 +1,9 @@
-//! The place of a chain's anchor log, `PREFIX/anchors/CHAIN`, and the objects that it needs.
+//! The location of a chain's anchor log, `PREFIX/anchors/CHAIN`, and the objects that it needs.
 
 use crate::{BackupError, dir::ChainDir, format::ANCHORS};
 use object_store::path::Path;
 
-/// The leaves in a pack of the log.
+/// The number of leaves in a pack of the log.
 pub const PACK_LEAVES: usize = 1_024;
 
 /// Lists the objects of the anchor log that a chain has started.
@@ -25,6 +25,7 @@ impl<'a> AnchorStore<'a> {
         let later = first.clone().join("origins");
         let listed = self.dir.store().list_with_delimiter(Some(&later)).await;
         let listed = listed.map_err(|error| self.dir.listing_failed(&later, error))?;
+
         let mut paths = self.log_paths(&first, |path| !path.prefix_matches(&later)).await?;
         for directory in listed.common_prefixes {
             paths.extend(self.log_paths(&directory, |_| true).await?);
@@ -32,6 +33,8 @@ impl<'a> AnchorStore<'a> {
         Ok(paths)
     }
 
+    /// Lists the objects of one log that `is_own` accepts, apart from the numbered ones that its
+    /// consecutive packs cover.
     async fn log_paths(
         self,
         directory: &Path,
@@ -43,6 +46,7 @@ impl<'a> AnchorStore<'a> {
             packs.iter().any(|path| path.filename().is_some_and(|name| name.starts_with(&prefix)))
         };
         let packed = (0..).take_while(has_pack).count() * PACK_LEAVES;
+
         let is_needed = |path: &Path| {
             let index = path.filename().and_then(|name| name.parse::<usize>().ok());
             is_own(path) && index.is_none_or(|index| index >= packed)

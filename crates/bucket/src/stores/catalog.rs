@@ -14,8 +14,9 @@ use crate::{
 };
 use object_store::{ObjectMeta, path::Path};
 
-/// The name of an entry: `SEQUENCE-OWNER-ID`.
+/// An entry of the catalog, as its name `SEQUENCE-OWNER-ID` describes it.
 pub(crate) struct CatalogEntry {
+    /// The backup's last sequence.
     pub(crate) sequence: u64,
     /// The [`owner_tag`] of the backup's cluster.
     pub(crate) owner: String,
@@ -29,23 +30,24 @@ impl CatalogEntry {
     pub(crate) fn parse(name: &str, found: &ObjectMeta) -> Option<Self> {
         let (sequence, rest) = name.split_once('-')?;
         let (owner, id) = rest.split_once('-')?;
-        let (path, written) = (found.location.clone(), found.last_modified.timestamp());
         Some(Self {
             sequence: sequence.parse().ok()?,
             owner: owner.into(),
             id: id.into(),
-            path,
-            written,
+            path: found.location.clone(),
+            written: found.last_modified.timestamp(),
         })
     }
 }
 
 impl<'a> ManifestStore<'a> {
+    /// Returns the path that a backup's entry gets.
     pub(crate) fn entry_path(self, id: &str, manifest: &ManifestView) -> Path {
         let name = format!("{:020}-{}-{id}", manifest.sequence, owner_tag(&manifest.cluster));
         self.dir.path_in(Directory::Catalog, &name)
     }
 
+    /// Lists the entries of the catalog.
     pub(crate) async fn catalog(self) -> Result<Vec<CatalogEntry>, BackupError> {
         let listed = self.dir.list(Directory::Catalog).await?;
         Ok(listed.iter().filter_map(|(name, found)| CatalogEntry::parse(name, found)).collect())
@@ -55,18 +57,12 @@ impl<'a> ManifestStore<'a> {
     /// those that have been pruned since.
     pub(crate) async fn verified_end_at(self, second: i64) -> Result<u64, BackupError> {
         let mut entries = self.catalog().await?;
-        let removed = self
-            .dir
-            .trash()
-            .await?
-            .into_iter()
-            .filter(|entry| entry.directory == Directory::Catalog);
+        let trash = self.dir.trash().await?;
+        let removed = trash.into_iter().filter(|entry| entry.directory == Directory::Catalog);
         entries.extend(removed.filter_map(|entry| CatalogEntry::parse(&entry.name, &entry.found)));
-        Ok(entries
-            .iter()
-            .filter(|entry| entry.written <= second)
-            .map(|entry| entry.sequence)
-            .fold(0, u64::max))
+
+        let earlier = entries.iter().filter(|entry| entry.written <= second);
+        Ok(earlier.map(|entry| entry.sequence).fold(0, u64::max))
     }
 
     /// Returns the path of a backup's entry, or [`BackupError::Missing`].
@@ -76,7 +72,8 @@ impl<'a> ManifestStore<'a> {
         entry.map(|entry| entry.path).ok_or_else(missing)
     }
 
-    /// Reads the manifest in a catalog entry, which may be in the trash.
+    /// Reads the manifest in a catalog entry, which may be in the trash. Returns `None` if it is
+    /// unreadable.
     pub(crate) async fn summary_at(
         self,
         entry: &CatalogEntry,

@@ -9,10 +9,6 @@ use crate::{
     format::{Directory, document::parse_revision},
 };
 
-fn revision(list: &str) -> Option<u64> {
-    list.split_once(' ')?.0.parse().ok()
-}
-
 impl<'a> DocumentStore<'a> {
     /// Stores a client list, unless the bucket has it.
     ///
@@ -20,8 +16,8 @@ impl<'a> DocumentStore<'a> {
     /// [`BackupError::Settings`] if it has no revision, and [`BackupError::Bucket`].
     pub async fn write_client_list(self, list: &str) -> Result<(), BackupError> {
         let malformed = || BackupError::Settings("the client list has no revision".to_owned());
-        let (revision, object) =
-            (revision(list).ok_or_else(malformed)?, self.blobs.describe(list.as_bytes()));
+        let revision = revision(list).ok_or_else(malformed)?;
+        let object = self.blobs.describe(list.as_bytes());
         let name = format!("{revision}-{}-{}", object.bytes, object.name());
         for path in self.dir.both_paths(Directory::Clients, &name) {
             if self.blobs.get_at(path.clone(), &object).await.is_err() {
@@ -31,7 +27,7 @@ impl<'a> DocumentStore<'a> {
         Ok(())
     }
 
-    /// The client list with the highest revision. An older one never stands in for it.
+    /// Reads the client list with the highest revision. An older one never stands in for it.
     ///
     /// # Errors
     /// Those of `BlobStore::get`.
@@ -41,14 +37,20 @@ impl<'a> DocumentStore<'a> {
         let newest = parsed.max_by_key(|((revision, object), _)| {
             (*revision, self.dir.keys().decrypts(object.key))
         });
-        let Some(((named, object), name)) = newest else { return Ok(None) };
+        let Some(((named_revision, object), name)) = newest else { return Ok(None) };
+
         let path = self.dir.path_in(Directory::Clients, name);
         let content = self.read(Directory::Clients, name, &object).await?;
         let list = String::from_utf8_lossy(&content).into_owned();
-        if revision(&list) != Some(named) {
+        if revision(&list) != Some(named_revision) {
             let why = "it has another revision than its name".to_owned();
             return Err(BackupError::Damaged { object: self.dir.shown(&path), why });
         }
         Ok(Some(list))
     }
+}
+
+/// Parses the revision at the start of a list.
+fn revision(list: &str) -> Option<u64> {
+    list.split_once(' ')?.0.parse().ok()
 }

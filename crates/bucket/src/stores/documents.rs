@@ -29,11 +29,14 @@ impl<'a> DocumentStore<'a> {
         let listed = self.dir.names(directory).await?.into_iter();
         let mut names: Vec<_> =
             listed.filter_map(|name| Some((parse_revision(&name)?, name))).collect();
+
         // Anybody who can write to the bucket can add an unencrypted one.
         names.retain(|((_, object), _)| {
             self.dir.keys().decrypts(object.key)
                 && (object.key.is_some() || self.dir.keys().current_id().is_none())
         });
+
+        // Of two documents with the same number, the one under the current key comes first.
         names.sort_by_key(|((number, object), _)| {
             Reverse((*number, object.key == self.dir.keys().current_id()))
         });
@@ -60,38 +63,27 @@ impl<'a> DocumentStore<'a> {
         }
     }
 
-    /// Reads either copy of a document.
-    pub(crate) async fn read(
-        self,
-        directory: Directory,
-        name: &str,
-        object: &Object,
-    ) -> Result<Bytes, BackupError> {
-        let [first, second] = self.dir.both_paths(directory, name);
-        or_replica(self.blobs.get_at(first, object).await, self.blobs.get_at(second, object)).await
-    }
-
-    /// Returns the paths of a document's copies.
-    fn paths(self, directory: Directory, name: &str) -> Vec<Path> {
-        let copies = if DOCUMENTS.contains(&directory) { 2 } else { 1 };
-        self.dir.both_paths(directory, name).into_iter().take(copies).collect()
-    }
-
-    /// Writes a document, and returns its name.
-    pub(crate) async fn write(
+    /// Writes a document, and then removes the `previous` ones as far as the bucket allows.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn replace(
         self,
         directory: Directory,
         number: u64,
-        document: &impl Serialize,
-    ) -> Result<String, BackupError> {
-        let content = serde_json::to_vec(document);
-        let content = content.map_err(|error| BackupError::Settings(error.to_string()))?;
-        let object = self.blobs.describe(&content);
-        let name = format!("{number}-{}-{}", object.bytes, object.name());
-        for path in self.paths(directory, &name) {
-            self.blobs.write_at(path, object, content.clone().into()).await?;
+        document: &(impl Serialize + Sync),
+        previous: &[(String, Object)],
+    ) -> Result<(), BackupError> {
+        let written = self.write(directory, number, document).await?;
+
+        // A retention policy releases the oldest first.
+        for (name, _) in previous.iter().rev().filter(|(name, _)| *name != written) {
+            if let Err(error) = self.remove(directory, name).await {
+                warn!(%error, "an outdated document was not removed");
+                break;
+            }
         }
-        Ok(name)
+        Ok(())
     }
 
     /// Removes a document.
@@ -105,25 +97,38 @@ impl<'a> DocumentStore<'a> {
         Ok(())
     }
 
-    /// Writes a document, and then removes the `previous` ones as far as the bucket allows.
-    ///
-    /// # Errors
-    /// [`BackupError::Bucket`].
-    pub async fn replace(
+    /// Reads either copy of a document.
+    pub(crate) async fn read(
+        self,
+        directory: Directory,
+        name: &str,
+        object: &Object,
+    ) -> Result<Bytes, BackupError> {
+        let [first, second] = self.dir.both_paths(directory, name);
+        or_replica(self.blobs.get_at(first, object).await, self.blobs.get_at(second, object)).await
+    }
+
+    /// Writes a document, and returns its name.
+    pub(crate) async fn write(
         self,
         directory: Directory,
         number: u64,
-        document: &(impl Serialize + Sync),
-        previous: &[(String, Object)],
-    ) -> Result<(), BackupError> {
-        let written = self.write(directory, number, document).await?;
-        // A retention policy releases the oldest first.
-        for (name, _) in previous.iter().rev().filter(|(name, _)| *name != written) {
-            if let Err(error) = self.remove(directory, name).await {
-                warn!(%error, "an outdated document was not removed");
-                break;
-            }
+        document: &impl Serialize,
+    ) -> Result<String, BackupError> {
+        let content = serde_json::to_vec(document);
+        let content = content.map_err(|error| BackupError::Settings(error.to_string()))?;
+        let object = self.blobs.describe(&content);
+        let name = format!("{number}-{}-{}", object.bytes, object.name());
+
+        for path in self.paths(directory, &name) {
+            self.blobs.write_at(path, object, content.clone().into()).await?;
         }
-        Ok(())
+        Ok(name)
+    }
+
+    /// Returns the paths of a document's copies.
+    fn paths(self, directory: Directory, name: &str) -> Vec<Path> {
+        let copies = if DOCUMENTS.contains(&directory) { 2 } else { 1 };
+        self.dir.both_paths(directory, name).into_iter().take(copies).collect()
     }
 }

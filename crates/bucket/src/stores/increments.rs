@@ -1,4 +1,4 @@
-//! Lists, reads and writes increments.
+//! Lists, reads and writes increments: the small objects that the archiver writes between backups.
 
 use super::{BlobStore, OrderStore};
 use crate::{
@@ -23,11 +23,7 @@ pub struct IncrementStore<'a> {
 }
 
 impl<'a> IncrementStore<'a> {
-    pub(crate) fn path(self, name: &str) -> Path {
-        self.dir.root.clone().join(Directory::Continuous).join(name)
-    }
-
-    /// The increments that are encrypted with `key`, ordered by their first sequence.
+    /// Lists the increments that are encrypted with `key`, ordered by their first sequence.
     ///
     /// # Errors
     /// [`BackupError::Bucket`].
@@ -40,7 +36,7 @@ impl<'a> IncrementStore<'a> {
         Ok(names)
     }
 
-    /// The increments that the key ring decrypts, ordered by their first sequence.
+    /// Lists the increments that the key ring decrypts, ordered by their first sequence.
     ///
     /// # Errors
     /// [`BackupError::Bucket`].
@@ -50,13 +46,15 @@ impl<'a> IncrementStore<'a> {
         Ok(names)
     }
 
-    /// At least the increments that start at or after `first`, whatever their keys.
+    /// Lists at least the increments that start at or after `first`, whatever their keys. Those
+    /// before the start of the repository's scope are left out.
     pub async fn list_from(self, first: u64) -> Result<Vec<IncrementName>, BackupError> {
         let first = first.max(self.first_listed);
         let offset = (first > 0).then(|| format!("{first:020}"));
         let listed = self.dir.list_after(Directory::Continuous, offset).await?.into_iter();
+
         let mut names: Vec<_> =
-            listed.filter_map(|(name, found)| IncrementName::parse(&name, found.size)).collect();
+            listed.filter_map(|(name, meta)| IncrementName::parse(&name, meta.size)).collect();
         names.sort_by_key(|name| (name.first, name.last));
         Ok(names)
     }
@@ -72,10 +70,12 @@ impl<'a> IncrementStore<'a> {
         if crate::guard!(OrdersPrecedeIncrement) {
             self.orders.store().await?;
         }
+
         let content = Bytes::from(encode(&(complete_at.as_millisecond(), increment)));
         let name = IncrementName { first, last, object: self.blobs.describe(&content) };
         let path = self.path(&name.to_string());
-        Ok(IncrementName { object: self.blobs.write_at(path, name.object, content).await?, ..name })
+        let object = self.blobs.write_at(path, name.object, content).await?;
+        Ok(IncrementName { object, ..name })
     }
 
     /// Returns the last sequence that the archiver has stored, and the time of that increment.
@@ -100,8 +100,13 @@ impl<'a> IncrementStore<'a> {
         let damaged = |why: String| BackupError::Damaged { object: self.dir.shown(&path), why };
         let content =
             self.blobs.get_or_mark(path.clone(), &name.object, Some(name.object.bytes)).await?;
+
         let (time, increment) = decode(&content).map_err(|error| damaged(error.to_string()))?;
         let time = Timestamp::from_millisecond(time).map_err(|error| damaged(error.to_string()))?;
         Ok((time, increment))
+    }
+
+    pub(crate) fn path(self, name: &str) -> Path {
+        self.dir.root.clone().join(Directory::Continuous).join(name)
     }
 }

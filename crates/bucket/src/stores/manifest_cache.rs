@@ -11,14 +11,7 @@ use cretoai_types::Hash;
 use object_store::path::Path;
 use std::sync::Arc;
 
-/// A manifest without its segments.
-struct Entry {
-    e_tag: String,
-    manifest: Manifest,
-    /// The digests of its chunks, in order.
-    chunks: Vec<Hash>,
-}
-
+/// Caches manifests with their ETags, by their paths.
 #[derive(Debug)]
 pub(crate) struct ManifestCache {
     entries: Cache<Path, Arc<Entry>>,
@@ -26,6 +19,7 @@ pub(crate) struct ManifestCache {
 }
 
 impl ManifestCache {
+    /// Creates a cache with this budget, of which the segments get seven eighths.
     pub(crate) fn new(bytes: usize) -> Self {
         Self { entries: Cache::new(bytes / 8), chunks: Cache::new(bytes - bytes / 8) }
     }
@@ -38,15 +32,17 @@ impl ManifestCache {
         Some((entry.e_tag.clone(), entry.manifest.with_segments(segments)))
     }
 
+    /// Caches a manifest. Its segments are cut into chunks, which other manifests may share.
     pub(crate) fn insert(&self, path: Path, e_tag: String, manifest: &Manifest) {
         let mut chunks = Vec::new();
         // The content defines the boundaries, so they stay when the oldest segments expire.
-        for chunk in manifest.segments.split_inclusive(|it| it.object.hash.0[0] == 0) {
+        for chunk in manifest.segments.split_inclusive(|segment| segment.object.hash.0[0] == 0) {
             let Ok(encoded) = serde_json::to_vec(chunk) else { return };
             let digest = Hash::of_bytes(&encoded);
             self.chunks.insert(digest, chunk.into(), size_of_val(chunk));
             chunks.push(digest);
         }
+
         let size = size_of::<Entry>()
             + size_of_val(&*chunks)
             + size_of_val(&*manifest.pages)
@@ -54,6 +50,14 @@ impl ManifestCache {
         let manifest = manifest.with_segments(Vec::new());
         self.entries.insert(path, Arc::new(Entry { e_tag, manifest, chunks }), size);
     }
+}
+
+/// A manifest without its segments.
+struct Entry {
+    e_tag: String,
+    manifest: Manifest,
+    /// The digests of its chunks, in order.
+    chunks: Vec<Hash>,
 }
 
 #[cfg(test)]
@@ -70,8 +74,13 @@ mod tests {
     }
 
     fn manifest(records: Range<u64>) -> Manifest {
-        let (chain_hash, payloads, blocks) = (Hash::ZERO, 0, true);
-        let segment = |last| Segment { object: object(last), last, chain_hash, payloads, blocks };
+        let segment = |last| Segment {
+            object: object(last),
+            last,
+            chain_hash: Hash::ZERO,
+            payloads: 0,
+            blocks: true,
+        };
         Manifest {
             version: VERSION,
             chain_id: Hash::ZERO,
@@ -79,7 +88,7 @@ mod tests {
             node: String::new(),
             made_at: Timestamp::UNIX_EPOCH,
             sequence: records.end - 1,
-            chain_hash,
+            chain_hash: Hash::ZERO,
             lineage: object(0),
             snapshot: None,
             erasures: Vec::new(),
@@ -108,7 +117,8 @@ mod tests {
 
     #[test]
     fn manifest_with_an_evicted_chunk_is_a_miss() {
-        let (cache, [old, new]) = (cache_for(2), ["old", "new"].map(Path::from));
+        let cache = cache_for(2);
+        let [old, new] = ["old", "new"].map(Path::from);
         cache.insert(old.clone(), String::new(), &manifest(0..SEGMENTS));
         cache.insert(new.clone(), String::new(), &manifest(SEGMENTS..2 * SEGMENTS));
         assert!(cache.get(&old).is_none() && cache.get(&new).is_some());
@@ -116,7 +126,8 @@ mod tests {
 
     #[test]
     fn same_objects_with_other_facts_are_not_shared() {
-        let (cache, honest) = (cache_for(4), manifest(0..9));
+        let cache = cache_for(4);
+        let honest = manifest(0..9);
         let mut altered = honest.clone();
         altered.segments[3].last += 1;
         cache.insert("honest".into(), String::new(), &honest);

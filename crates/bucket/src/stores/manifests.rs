@@ -10,7 +10,7 @@ use bytes::Bytes;
 use jiff::Timestamp;
 use object_store::{GetOptions, path::Path};
 
-/// The most that a manifest may have.
+/// The largest size of a stored manifest, in bytes.
 pub(crate) const MAX_MANIFEST: u64 = 256 << 20;
 
 /// Reads and writes the manifests of finished and unfinished backups.
@@ -24,44 +24,6 @@ pub struct ManifestStore<'a> {
 }
 
 impl<'a> ManifestStore<'a> {
-    pub(crate) fn path(self, id: &str) -> Path {
-        self.dir.root.clone().join(Directory::Backups).join(format!("{id}.json"))
-    }
-
-    /// Writes the manifest, with which the backup exists. Returns its id.
-    ///
-    /// # Errors
-    /// [`BackupError::Bucket`], and those of `Backups::manifest`.
-    pub(crate) async fn publish_view(self, manifest: &ManifestView) -> Result<String, BackupError> {
-        let manifest = Box::pin(self.pages.paginate(manifest)).await?;
-        let (id, encoded) = (manifest.id(), Bytes::from(manifest.encode()));
-        if encoded.len() as u64 > MAX_MANIFEST {
-            return Err(BackupError::Settings(format!(
-                "a manifest of version {} cannot name {} objects; raise the chain to protocol 3",
-                manifest.version,
-                manifest.segments.len()
-            )));
-        }
-        self.dir.write_bytes(&self.path(&id), encoded).await?;
-        Ok(id)
-    }
-
-    /// The time at which a manifest was written, by the bucket's clock.
-    pub async fn published_at(self, id: &str) -> Result<Timestamp, BackupError> {
-        Ok(Timestamp::from_second(self.stat(id).await?.modified).unwrap_or_default())
-    }
-
-    /// Asks the bucket about a manifest, or about its catalog entry if the manifest is lost.
-    pub(crate) async fn stat(self, id: &str) -> Result<Stored, BackupError> {
-        let head = |path: Path| async move {
-            let found = self.dir.get_object(&path, GetOptions::new().with_head(true)).await;
-            found.map(|found| found.meta).map_err(|error| self.dir.failed("reading", &path, &error))
-        };
-        let entry = async { head(self.find_entry(id).await?).await };
-        let found = or_replica(head(self.path(id)).await, entry).await?;
-        Ok(Stored::from(&found))
-    }
-
     /// Writes a manifest that has all its segments, and returns the backup's ID.
     ///
     /// # Errors
@@ -70,12 +32,53 @@ impl<'a> ManifestStore<'a> {
         self.publish_view(&manifest.to_view()).await
     }
 
+    /// Returns the time at which a manifest was written, by the bucket's clock.
+    pub async fn published_at(self, id: &str) -> Result<Timestamp, BackupError> {
+        let stored = self.stat(id).await?;
+        Ok(Timestamp::from_second(stored.modified).unwrap_or_default())
+    }
+
+    /// Writes the pages and then the manifest, with which the backup exists. Returns its ID.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`], and those of `Backups::manifest`.
+    pub(crate) async fn publish_view(self, manifest: &ManifestView) -> Result<String, BackupError> {
+        let manifest = Box::pin(self.pages.paginate(manifest)).await?;
+        let id = manifest.id();
+        let encoded = Bytes::from(manifest.encode());
+        if encoded.len() as u64 > MAX_MANIFEST {
+            return Err(BackupError::Settings(format!(
+                "a manifest of version {} cannot name {} objects; raise the chain to protocol 3",
+                manifest.version,
+                manifest.segments.len()
+            )));
+        }
+
+        self.dir.write_bytes(&self.path(&id), encoded).await?;
+        Ok(id)
+    }
+
+    /// Returns the size and time of a manifest, or of its catalog entry if the manifest is lost.
+    pub(crate) async fn stat(self, id: &str) -> Result<Stored, BackupError> {
+        let head = |path: Path| async move {
+            let response = self.dir.get_object(&path, GetOptions::new().with_head(true)).await;
+            response
+                .map(|response| response.meta)
+                .map_err(|error| self.dir.failed("reading", &path, &error))
+        };
+
+        let entry = async { head(self.find_entry(id).await?).await };
+        let meta = or_replica(head(self.path(id)).await, entry).await?;
+        Ok(Stored::from(&meta))
+    }
+
     /// Returns a manifest as it is stored, from either copy.
     pub(crate) async fn read_bytes(self, id: &str) -> Result<Bytes, BackupError> {
         let entry = async { self.read_bytes_at(&self.find_entry(id).await?, id).await };
         or_replica(self.read_bytes_at(&self.path(id), id).await, entry).await
     }
 
+    /// Reads one copy of a manifest as it is stored, and checks it against the backup's ID.
     pub(crate) async fn read_bytes_at(self, path: &Path, id: &str) -> Result<Bytes, BackupError> {
         let bytes = self.dir.read(path, MAX_MANIFEST).await?;
         let checked = Manifest::check_id(id, &bytes);
@@ -83,14 +86,17 @@ impl<'a> ManifestStore<'a> {
         Ok(bytes)
     }
 
+    /// Reads and decodes one copy of a manifest. A cached one is downloaded only if it has changed.
     pub(crate) async fn read_once(self, path: Path, id: &str) -> Result<Manifest, BackupError> {
         let cached = self.cache.get(&path);
-        let known = cached.as_ref().map(|(e_tag, _)| e_tag.clone());
-        let Some((bytes, e_tag)) = self.dir.read_if_changed(&path, MAX_MANIFEST, known).await?
+        let cached_e_tag = cached.as_ref().map(|(e_tag, _)| e_tag.clone());
+        let Some((bytes, e_tag)) =
+            self.dir.read_if_changed(&path, MAX_MANIFEST, cached_e_tag).await?
         else {
             let unchanged = cached.map(|(_, manifest)| manifest);
             return unchanged.ok_or_else(|| self.dir.unexpected_not_modified(&path));
         };
+
         let manifest = self.decode(&path, id, &bytes)?;
         if let Some(e_tag) = e_tag.filter(|_| self.fills_cache) {
             self.cache.insert(path, e_tag, &manifest);
@@ -98,7 +104,8 @@ impl<'a> ManifestStore<'a> {
         Ok(manifest)
     }
 
-    /// The manifest of the backup `id` of this chain, as it was read from `path`.
+    /// Decodes the bytes from `path`, and checks that they are the manifest of the backup `id` of
+    /// this chain.
     pub(crate) fn decode(
         self,
         path: &Path,
@@ -107,10 +114,15 @@ impl<'a> ManifestStore<'a> {
     ) -> Result<Manifest, BackupError> {
         let damaged = |why| BackupError::Damaged { object: self.dir.shown(path), why };
         let manifest = Manifest::read(id, bytes).map_err(damaged)?;
+
         let chain = manifest.chain_id.to_string();
         if !self.dir.is_of_chain(&chain) {
             return Err(damaged(format!("it is of chain {chain}")));
         }
         Ok(manifest)
+    }
+
+    pub(crate) fn path(self, id: &str) -> Path {
+        self.dir.root.clone().join(Directory::Backups).join(format!("{id}.json"))
     }
 }

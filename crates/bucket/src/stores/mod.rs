@@ -1,8 +1,8 @@
 //! One store for each kind of object in a chain's directory.
 //!
 //! A store reads and writes its own kind, and decides nothing about the others. It borrows the
-//! [`ChainDir`](crate::dir::ChainDir), the stores that it builds on and its own cache, so it is cheap
-//! to copy. A [`Repository`](crate::repository::Repository) hands the stores out.
+//! [`ChainDir`](crate::dir::ChainDir), the stores that it builds on and its own cache, so it is
+//! cheap to copy. A [`Repository`](crate::repository::Repository) hands the stores out.
 //!
 //! | store | its objects |
 //! |---|---|
@@ -69,7 +69,8 @@ use std::time::Duration;
 /// The sizes from which an archive is treated as a large one.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Thresholds {
-    /// The least number of segments in a page. The average is about twice that, and the most 8 times.
+    /// The least number of segments in a page. The average is about twice that, and the maximum is
+    /// 8 times that.
     pub(crate) page_segments: usize,
     /// The number of objects from which a listing is reused.
     pub(crate) reused_objects: usize,
@@ -77,7 +78,7 @@ pub(crate) struct Thresholds {
     pub(crate) sparse_segments: usize,
     /// The age up to which a verified backup of any size may stand in for a listing.
     pub(crate) assumed_age: Duration,
-    /// The number of a cluster's backups up to which a narrowed view reads them all.
+    /// The number of a cluster's backups up to which a narrowed scope reads them all.
     pub(crate) backups: usize,
 }
 

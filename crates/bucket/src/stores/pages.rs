@@ -23,55 +23,8 @@ use std::{collections::BTreeMap, ops::RangeInclusive, sync::Arc};
 use tracing::warn;
 
 const MAX_PAGE_BYTES: u64 = 4 << 20;
+/// The number of pages that are read at a time.
 pub(crate) const CONCURRENCY: usize = 8;
-
-impl Page {
-    /// Describes the segments whose encoding has this hash and size, unless there is none.
-    fn of(hash: Hash, bytes: u64, segments: &[Segment]) -> Option<Self> {
-        let Segment { last, chain_hash, payloads, .. } = *segments.last()?;
-        let stored =
-            segments.iter().map(|segment| segment.object.stored).fold(0, u64::saturating_add);
-        let blocks = segments.iter().any(|segment| segment.blocks);
-        Some(Self {
-            hash,
-            bytes,
-            segments: segments.len(),
-            last,
-            chain_hash,
-            payloads,
-            stored,
-            blocks,
-        })
-    }
-}
-
-fn encode(segments: &[Segment]) -> Vec<u8> {
-    // A segment has only text and numbers, which always serialize.
-    serde_json::to_vec(segments).unwrap_or_default()
-}
-
-/// Returns the full pages at the start of `parts`. The last segment is never in one, because the
-/// next backup may replace it. Fails with the first page that has to be loaded, because it does not
-/// start at a boundary or ends the backup.
-fn split(parts: &[Part], min: usize) -> Result<Vec<Page>, Page> {
-    let (mut pages, mut open) = (Vec::new(), Vec::new());
-    let Some((last, earlier)) = parts.split_last() else { return Ok(pages) };
-    for part in earlier {
-        match *part {
-            Part::Page(page, _) if open.is_empty() => pages.push(page),
-            Part::Page(page, _) => return Err(page),
-            _ => open.extend(part.segment()),
-        }
-        let [low, high, ..] = part.end().chain_hash.0;
-        let is_boundary = usize::from(u16::from_le_bytes([low, high])).is_multiple_of(min);
-        if (open.len() >= min && is_boundary) || open.len() >= 8 * min {
-            let content = encode(&open);
-            pages.extend(Page::of(Hash::of_bytes(&content), content.len() as u64, &open));
-            open.clear();
-        }
-    }
-    last.page().map_or(Ok(pages), |page| Err(*page))
-}
 
 /// Reads and writes pages, and loads them into the views of manifests.
 #[derive(Clone, Copy)]
@@ -83,8 +36,60 @@ pub struct PageStore<'a> {
 }
 
 impl<'a> PageStore<'a> {
-    pub(crate) fn paths(self, page: &Page) -> [Path; 2] {
-        self.dir.both_paths(Directory::Pages, &page.hash.to_string())
+    /// Loads the pages that have any of these records, which shifts the indexes of later parts.
+    /// Returns whether there was one.
+    ///
+    /// # Errors
+    /// The bucket failed, or both copies of a page are lost.
+    pub async fn load_records(
+        self,
+        manifest: &mut ManifestView,
+        records: RangeInclusive<u64>,
+    ) -> Result<bool, BackupError> {
+        let first = manifest.index_of(*records.start());
+        let last = manifest.index_of(*records.end());
+        let ends = *records.start()..=manifest.parts.get(last).map_or(u64::MAX, Part::last);
+
+        // A search asks for one record after another, so it must not scan all parts each time.
+        if manifest.parts.iter().take(last + 1).skip(first).all(|part| part.page().is_none()) {
+            return Ok(false);
+        }
+        self.load_if(manifest, |page| ends.contains(&page.last)).await
+    }
+
+    /// Loads the pages that `is_selected` accepts, which shifts the indexes of later parts. Returns
+    /// whether there was one.
+    pub(crate) async fn load_if(
+        self,
+        manifest: &mut ManifestView,
+        is_selected: impl Fn(&Page) -> bool,
+    ) -> Result<bool, BackupError> {
+        let selected: Vec<(usize, Page)> = (0..)
+            .zip(&manifest.parts)
+            .filter_map(|(index, part)| Some((index, part.page().copied().filter(&is_selected)?)))
+            .collect();
+        if selected.is_empty() {
+            return Ok(false);
+        }
+
+        let pages = self.get_all(selected.iter().map(|(_, page)| *page).collect()).await?;
+        let added: usize = pages.iter().map(|page| page.len()).sum();
+
+        let mut parts = Vec::with_capacity(manifest.parts.len() + added);
+        let mut next = 0;
+        for ((index, page), segments) in selected.into_iter().zip(&pages) {
+            let ends = segments.first().zip(manifest.parts[..index].last());
+            if ends.is_some_and(|(first, before)| first.last <= before.last()) {
+                return Err(self.mismatch(&page));
+            }
+
+            parts.extend_from_slice(&manifest.parts[next..index]);
+            parts.extend(segments.iter().copied().map(Part::Object));
+            next = index + 1;
+        }
+        parts.extend_from_slice(&manifest.parts[next..]);
+        manifest.parts = parts;
+        Ok(true)
     }
 
     /// Stores the pages of a new manifest, and returns it in the form that names them.
@@ -95,12 +100,14 @@ impl<'a> PageStore<'a> {
             self.load_if(&mut manifest, |_| true).await?;
             return Ok(manifest.to_stored());
         }
+
         manifest.pages = loop {
             match split(&manifest.parts, self.thresholds.page_segments) {
                 Ok(pages) => break pages,
                 Err(needed) => self.load_if(&mut manifest, |page| *page == needed).await?,
             };
         };
+
         self.store(&manifest, false).await?;
         Ok(manifest.to_stored())
     }
@@ -116,12 +123,16 @@ impl<'a> PageStore<'a> {
         if manifest.pages.is_empty() {
             return Ok(());
         }
+
         let listed = self.dir.list(Directory::Pages).await?.into_iter();
         let sizes: BTreeMap<_, _> = listed.map(|(_, found)| (found.location, found.size)).collect();
+
         let mut parts = &manifest.parts[..];
         for page in &manifest.pages {
-            let (is_loaded, own) = (!manifest.has_unloaded(page), parts);
+            // A loaded page has a part for each segment, and an unloaded one is a single part.
+            let is_loaded = !manifest.has_unloaded(page);
             let count = if is_loaded { page.segments.min(parts.len()) } else { 1 };
+            let own = parts;
             parts = parts.get(count..).unwrap_or_default();
             let paths = self.paths(page);
             let [first, second] = paths.each_ref().map(|path| sizes.get(path).copied());
@@ -129,6 +140,7 @@ impl<'a> PageStore<'a> {
             if first > Some(0) && first == second && !is_due {
                 continue;
             }
+
             let content = if is_loaded {
                 encode(&Vec::from_iter(own[..count].iter().filter_map(Part::segment).copied()))
             } else {
@@ -150,26 +162,6 @@ impl<'a> PageStore<'a> {
         Ok(())
     }
 
-    /// Loads the pages that have any of these records, which shifts the indexes of later parts.
-    /// Returns whether there was one.
-    ///
-    /// # Errors
-    /// The bucket failed, or both copies of a page are lost.
-    pub async fn load_records(
-        self,
-        manifest: &mut ManifestView,
-        records: RangeInclusive<u64>,
-    ) -> Result<bool, BackupError> {
-        let (first, last) =
-            (manifest.index_of(*records.start()), manifest.index_of(*records.end()));
-        let ends = *records.start()..=manifest.parts.get(last).map_or(u64::MAX, Part::last);
-        // A search asks for one record after another, so it must not scan all parts each time.
-        if manifest.parts.iter().take(last + 1).skip(first).all(|part| part.page().is_none()) {
-            return Ok(false);
-        }
-        self.load_if(manifest, |page| ends.contains(&page.last)).await
-    }
-
     /// Loads the pages that only one of two backups has as a part, so that their parts can
     /// be compared one by one.
     pub(crate) async fn align(
@@ -182,36 +174,6 @@ impl<'a> PageStore<'a> {
         Ok(())
     }
 
-    /// As [`Self::load_records`], for the pages that `is_wanted` accepts.
-    pub(crate) async fn load_if(
-        self,
-        manifest: &mut ManifestView,
-        is_wanted: impl Fn(&Page) -> bool,
-    ) -> Result<bool, BackupError> {
-        let wanted: Vec<(usize, Page)> = (0..)
-            .zip(&manifest.parts)
-            .filter_map(|(index, part)| Some((index, part.page().copied().filter(&is_wanted)?)))
-            .collect();
-        if wanted.is_empty() {
-            return Ok(false);
-        }
-        let pages = self.get_all(wanted.iter().map(|(_, page)| *page).collect()).await?;
-        let added: usize = pages.iter().map(|page| page.len()).sum();
-        let (mut parts, mut next) = (Vec::with_capacity(manifest.parts.len() + added), 0);
-        for ((index, named), page) in wanted.into_iter().zip(&pages) {
-            let ends = page.first().zip(manifest.parts[..index].last());
-            if ends.is_some_and(|(first, before)| first.last <= before.last()) {
-                return Err(self.mismatch(&named));
-            }
-            parts.extend_from_slice(&manifest.parts[next..index]);
-            parts.extend(page.iter().copied().map(Part::Object));
-            next = index + 1;
-        }
-        parts.extend_from_slice(&manifest.parts[next..]);
-        manifest.parts = parts;
-        Ok(true)
-    }
-
     /// Returns the segment that holds `sequence`, also from a page that is not loaded.
     pub(crate) async fn segment_at(
         self,
@@ -221,7 +183,8 @@ impl<'a> PageStore<'a> {
         match manifest.parts.get(manifest.index_of(sequence)) {
             Some(Part::Page(page, _)) => {
                 let segments = Box::pin(self.get(*page)).await?;
-                Ok(segments.get(segments.partition_point(|it| it.last < sequence)).copied())
+                let index = segments.partition_point(|segment| segment.last < sequence);
+                Ok(segments.get(index).copied())
             }
             part => Ok(part.and_then(Part::segment).copied()),
         }
@@ -242,6 +205,7 @@ impl<'a> PageStore<'a> {
         if let Some(segments) = self.cache.get(&path) {
             return self.check_segments(page, &segments).map(|()| segments);
         }
+
         let segments: Arc<[_]> = self.read(page).await?.into();
         self.cache.insert(path, Arc::clone(&segments), size_of_val(&*segments));
         Ok(segments)
@@ -259,11 +223,15 @@ impl<'a> PageStore<'a> {
         or_replica(read, self.read_copy(second, page)).await
     }
 
-    /// As [`Self::read`], and fails unless both copies are intact.
+    /// Reads a page without the cache, and fails unless both copies are intact.
     pub(crate) async fn read_both_copies(self, page: Page) -> Result<Vec<Segment>, BackupError> {
         let [first, second] = self.paths(&page);
         let segments = self.read_copy(first, page).await?;
         self.blobs.get_at(second, &page.object()).await.map(|_| segments)
+    }
+
+    pub(crate) fn paths(self, page: &Page) -> [Path; 2] {
+        self.dir.both_paths(Directory::Pages, &page.hash.to_string())
     }
 
     async fn read_copy(self, path: Path, page: Page) -> Result<Vec<Segment>, BackupError> {
@@ -271,12 +239,15 @@ impl<'a> PageStore<'a> {
         if page.bytes > MAX_PAGE_BYTES {
             return Err(damaged(format!("no page has {} bytes", page.bytes)));
         }
+
         let content = self.blobs.get_at(path.clone(), &page.object()).await?;
         let segments: Vec<_> =
             serde_json::from_slice(&content).map_err(|error| damaged(error.to_string()))?;
         self.check_segments(page, &segments).map(|()| segments)
     }
 
+    /// Fails unless the segments are in order, have possible sizes, and match what the manifest
+    /// says of their page.
     fn check_segments(self, page: Page, segments: &[Segment]) -> Result<(), BackupError> {
         if Page::of(page.hash, page.bytes, segments) != Some(page)
             || !segments.is_sorted_by(|one, next| one.last < next.last)
@@ -291,6 +262,58 @@ impl<'a> PageStore<'a> {
         let object = self.dir.shown(&self.paths(page)[0]);
         BackupError::Damaged { object, why: "it does not match its manifest".to_owned() }
     }
+}
+
+impl Page {
+    /// Returns the page of the segments whose encoding has this hash and size, unless it is empty.
+    fn of(hash: Hash, bytes: u64, segments: &[Segment]) -> Option<Self> {
+        let Segment { last, chain_hash, payloads, .. } = *segments.last()?;
+        let stored =
+            segments.iter().map(|segment| segment.object.stored).fold(0, u64::saturating_add);
+        let blocks = segments.iter().any(|segment| segment.blocks);
+        Some(Self {
+            hash,
+            bytes,
+            segments: segments.len(),
+            last,
+            chain_hash,
+            payloads,
+            stored,
+            blocks,
+        })
+    }
+}
+
+/// Returns the full pages at the start of `parts`. The last segment is never in one, because the
+/// next backup may replace it. Fails with the first page that has to be loaded, because it does not
+/// start at a boundary or ends the backup.
+fn split(parts: &[Part], min: usize) -> Result<Vec<Page>, Page> {
+    let mut pages = Vec::new();
+    let Some((last, earlier)) = parts.split_last() else { return Ok(pages) };
+
+    let mut open = Vec::new();
+    for part in earlier {
+        match *part {
+            Part::Page(page, _) if open.is_empty() => pages.push(page),
+            Part::Page(page, _) => return Err(page),
+            _ => open.extend(part.segment()),
+        }
+
+        let [low, high, ..] = part.end().chain_hash.0;
+        let is_boundary = usize::from(u16::from_le_bytes([low, high])).is_multiple_of(min);
+        if (open.len() >= min && is_boundary) || open.len() >= 8 * min {
+            let content = encode(&open);
+            pages.extend(Page::of(Hash::of_bytes(&content), content.len() as u64, &open));
+            open.clear();
+        }
+    }
+
+    last.page().map_or(Ok(pages), |page| Err(*page))
+}
+
+fn encode(segments: &[Segment]) -> Vec<u8> {
+    // A segment has only text and numbers, which always serialize.
+    serde_json::to_vec(segments).unwrap_or_default()
 }
 
 #[cfg(test)]

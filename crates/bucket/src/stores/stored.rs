@@ -2,7 +2,7 @@
 
 use object_store::ObjectMeta;
 
-/// What the bucket says of an object.
+/// The size of an object in the bucket, and the time of its last write.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Stored {
     pub(crate) size: u64,
@@ -20,8 +20,8 @@ impl Stored {
 }
 
 impl From<&ObjectMeta> for Stored {
-    fn from(found: &ObjectMeta) -> Self {
-        let time = found.last_modified;
-        Self { size: found.size, modified: time.timestamp(), nanos: time.timestamp_subsec_nanos() }
+    fn from(meta: &ObjectMeta) -> Self {
+        let time = meta.last_modified;
+        Self { size: meta.size, modified: time.timestamp(), nanos: time.timestamp_subsec_nanos() }
     }
 }
