@@ -1,4 +1,7 @@
-//! Finds out which age is in force, and tells people of one that needs their confirmation.
+//! Determines the maximum age of records that is in force.
+//!
+//! A configured age that would delete stored records may need a person's confirmation first. A
+//! review compares the settings with the bucket's log of ages, and reports such an age.
 //!
 //! Invariant: nothing expires, and no expired record leaves the trash, before the first review.
 
@@ -18,7 +21,7 @@ use tracing::{info, warn};
 
 const DAY_MS: u64 = 86_400_000;
 
-/// What a person has set for the expiry of records.
+/// The settings for the expiry of records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AgeSettings {
     /// The age from which records expire. Without one, none leaves the trash either.
@@ -38,11 +41,7 @@ impl AgeSettings {
     }
 }
 
-fn date_of(time_ms: u64) -> Date {
-    Offset::UTC.to_datetime(timestamp(time_ms)).date()
-}
-
-/// The settings, and what the bucket makes of them.
+/// The settings, and the result of their last review.
 #[derive(Default)]
 pub(super) struct Age {
     pub(super) settings: AgeSettings,
@@ -52,6 +51,7 @@ pub(super) struct Age {
 }
 
 impl Age {
+    /// Returns the decision of the last review, or `None` before the first.
     pub(super) fn decision(&self) -> Option<Decision> {
         self.review.map(|review| review.decision)
     }
@@ -73,22 +73,24 @@ impl Age {
             Some(days) => format!("{days} days stay in force"),
             None => "nothing expires".to_owned(),
         };
-        let misfit =
+        let wrong_date =
             self.settings.confirmed_before.map(|date| format!("{date} is no confirmation of it; "));
+
         Some(format!(
             "the age of {days} days would delete the records{} until {before}, so {in_force}; \
              {}correct it, or confirm it with spec.backup.records.confirmExpiryBefore or \
              --confirm-expiry-before {before}",
             from.unwrap_or_default(),
-            misfit.unwrap_or_default()
+            wrong_date.unwrap_or_default()
         ))
     }
 }
 
-/// Keeps the age in force.
+/// Reviews the settings, and remembers the age in force.
 pub(super) struct AgeReviewer {
     context: Arc<Context>,
     state: Mutex<Age>,
+    /// The bucket's log of ages. It is locked for a whole review.
     log: tokio::sync::Mutex<AgeLog>,
 }
 
@@ -101,14 +103,15 @@ impl AgeReviewer {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the time of the first expiry from a week before it, as of the last review.
+    /// Returns the time of the first expiry as of the last review, once it is at most a week away.
     pub(super) fn first_expiry(&self) -> Option<Timestamp> {
         let time_ms = self.state().decision()?.first_expiry_ms?;
         let is_near = self.context.repository.now() >= timestamp(time_ms.saturating_sub(NOTICE_MS));
         guard!(FirstExpiryIsAnnounced, is_near).then(|| timestamp(time_ms / 1000 * 1000))
     }
 
-    /// Returns the settings by which the trash deletes. It computes the age by itself.
+    /// Returns the settings by which the trash deletes, with the age in force. The trash computes
+    /// the age of records by itself.
     pub(super) fn expiry_settings(&self) -> ExpirySettings {
         let decision = self.state().decision();
         ExpirySettings {
@@ -118,7 +121,7 @@ impl AgeReviewer {
         }
     }
 
-    /// As [`Self::expiry_settings`], with the age that a person has set.
+    /// Returns the trash's settings with the configured age, even if that is not in force.
     pub(super) fn requested_expiry_settings(&self) -> ExpirySettings {
         let max_age_days = self.state().settings.max_age_days;
         ExpirySettings { max_age_days, ..self.expiry_settings() }
@@ -173,4 +176,8 @@ impl AgeReviewer {
         }
         Ok(())
     }
+}
+
+fn date_of(time_ms: u64) -> Date {
+    Offset::UTC.to_datetime(timestamp(time_ms)).date()
 }

@@ -9,7 +9,7 @@ use futures::TryStreamExt;
 use std::{pin::pin, time::Duration};
 use tokio::time::{sleep, timeout};
 
-/// Rounds within which a logged entry has to reach the archive.
+/// The number of rounds within which a logged entry has to reach the archive.
 const ROUNDS: u32 = 3;
 const LOG_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -50,8 +50,10 @@ impl Rounds {
         bail!("a merge is under way")
     }
 
-    /// Has a node submit an entry. Only a certified record after the sequence `after` is proof of
-    /// that, because the node may be Byzantine.
+    /// Has one node after the other submit an entry, until it is in the archive.
+    ///
+    /// Only a certified record after the sequence `after` proves that, because a node may be
+    /// Byzantine.
     pub(super) async fn announce(&self, entry: Announcement<'_>, after: u64) -> Result<()> {
         let mut failure = anyhow!("no address resolves");
         for (name, node) in self.pool.nodes.resolve().await {
@@ -73,30 +75,33 @@ impl Rounds {
         Err(failure)
     }
 
+    /// Runs a round, and returns whether the archive has executed `entry` after the sequence
+    /// `after`.
     async fn is_logged(&self, entry: Announcement<'_>, after: u64) -> Result<bool> {
-        let (mut timeline, (name, data)) = (self.current_timeline().await?, entry.topic_and_data());
-        self.context
-            .repository
-            .pages()
-            .load_records(&mut timeline.manifest, after..=u64::MAX)
-            .await?;
+        let repository = &self.context.repository;
+        let mut timeline = self.current_timeline().await?;
+        repository.pages().load_records(&mut timeline.manifest, after..=u64::MAX).await?;
+
+        let (name, data) = entry.topic_and_data();
         let is_entry = |(payload, outcome): (&Payload, &Outcome)| {
             *outcome == Outcome::Executed
                 && payload.topic.as_ref().is_some_and(|topic| topic.as_str() == name)
                 && payload.data == data
         };
+
         let TimelineView { id, manifest, lineage, .. } = &timeline;
         let index = manifest.count_through(after);
         let mut check = Check::of(id, manifest, lineage)?.skip(index);
-        let (mut contents, mut found) =
-            (pin!(timeline.contents(&self.context.repository, index)), false);
+        let mut contents = pin!(timeline.contents(repository, index));
+        let mut found = false;
         while !found && let Some((segment, content)) = contents.try_next().await? {
-            check.visit(&segment, &content, |taken| {
-                found |= taken.vertex.is_some_and(|it| {
-                    it.vertex.payloads().map(|it| it.1).zip(&it.outcomes).any(is_entry)
-                }) || taken
-                    .unsigned
-                    .is_some_and(|it| it.vertex.payloads.iter().zip(&it.outcomes).any(is_entry));
+            check.visit(&segment, &content, |step| {
+                found |= step.vertex.is_some_and(|signed| {
+                    let payloads = signed.vertex.payloads().map(|(_, payload)| payload);
+                    payloads.zip(&signed.outcomes).any(is_entry)
+                }) || step.unsigned.is_some_and(|unsigned| {
+                    unsigned.vertex.payloads.iter().zip(&unsigned.outcomes).any(is_entry)
+                });
             })?;
         }
         Ok(found)

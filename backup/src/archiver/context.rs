@@ -1,14 +1,14 @@
-//! What all tasks of an archiver share.
+//! The archive, the settings and the signals that all tasks of an archiver share.
 
 use cretoai_bucket::repository::Repository;
 use cretoai_types::Hash;
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// Rounds within the permitted lag. One may fail without exceeding it.
+/// The number of rounds within the permitted lag. One may fail without exceeding it.
 pub(super) const ROUNDS: u32 = 3;
 
-/// The archive, its settings, and the signals by which the tasks wake each other.
+/// The part of an archiver that never changes, and the signals by which its tasks wake each other.
 pub(super) struct Context {
     pub(super) repository: Repository,
     pub(super) chain_id: Hash,
@@ -16,6 +16,8 @@ pub(super) struct Context {
     pub(super) cluster: String,
     /// The time by which the archive may be behind the nodes.
     pub(super) max_lag: Duration,
+    /// Requests an inventory before its interval has passed.
     pub(super) needs_inventory: Notify,
+    /// Requests a check of the trash before its interval has passed.
     pub(super) needs_trash_check: Notify,
 }

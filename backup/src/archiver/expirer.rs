@@ -2,8 +2,8 @@
 //!
 //! The steps are: log the cutoff in the chain, find it in the archive, and store it in the bucket
 //! with the last records of the epochs before it. The next merge then starts after it, and pruning
-//! removes what no backup names. Each step leaves all verified backups whole, so the archiver may be
-//! killed at any time. The records of the chains that this one continues expire only on request.
+//! removes what no backup names. Each step leaves all verified backups whole, so the archiver may
+//! be killed at any time. The records of the chains that this one continues expire only on request.
 
 use super::{
     age::AgeReviewer,
@@ -46,7 +46,7 @@ pub(super) struct Expirer {
     pub(super) uploader: Arc<Uploader>,
     pub(super) age: Arc<AgeReviewer>,
     pub(super) overdue: Arc<OverdueMonitor>,
-    /// Says why the last expiry has failed.
+    /// The reason why the last expiry has failed.
     pub(super) warning: Mutex<Option<String>>,
 }
 
@@ -76,6 +76,7 @@ impl Expirer {
         }
     }
 
+    /// Reviews the age, and expires records if an age is in force and its start has come.
     async fn expire_by_age_in_force(&self, now: Timestamp) -> Result<()> {
         // A copy or a repair may have brought older records since the last review.
         self.age.review_again().await?;
@@ -89,7 +90,7 @@ impl Expirer {
     }
 
     /// Lets `delay` pass on the monotonic clock, and returns the earlier of the times before and
-    /// after that. A record thus goes only if it was old at both.
+    /// after that. A record thus expires only if it was old at both.
     async fn wait(&self, resumed: Option<Wait>, max_age: Duration, delay: Duration) -> Timestamp {
         let fresh = Wait { max_age, before: self.context.repository.now(), waited: Duration::ZERO };
         let mut wait = resumed.unwrap_or(fresh);
@@ -102,31 +103,32 @@ impl Expirer {
             {
                 warn!(%error, "a restart would repeat a part of the wait before an expiry");
             }
+
             sleep((delay / SAVES).min(delay - wait.waited)).await;
             wait.waited += started.elapsed();
         }
+
         wait.before.min(self.context.repository.now())
     }
 
     /// Advances the cutoff past the objects that are older than `max_age` by the earliest of three
     /// clocks: `now`, chain time and the bucket's. Returns the cutoff if it has moved.
     pub(super) async fn expire(&self, max_age: Duration, now: Timestamp) -> Result<Option<Cutoff>> {
+        let repository = &self.context.repository;
         let mut timeline = self.rounds.current_timeline().await?;
         let includes_ancestors = self.age.state().expires_ancestors && timeline.lineage.0.len() > 1;
         let before_ms = self.expiry_time(&timeline, max_age, now).await?;
+
+        // If nothing in the timeline is old enough, the records of an ancestor may be.
         let mut last = self.last_expired(&mut timeline, before_ms).await?;
         let mut older = None;
         if last.is_none() && includes_ancestors {
-            let inventory = older.insert(Inventory::open(&self.context.repository).await?);
+            let inventory = older.insert(Inventory::open(repository).await?);
             last = inventory.older_cutoff(before_ms).await?;
         }
-        let stored = self
-            .context
-            .repository
-            .cutoffs()
-            .newest(&self.context.cluster)
-            .await?
-            .map_or(0, |old| old.sequence);
+
+        let stored = repository.cutoffs().newest(&self.context.cluster).await?;
+        let stored = stored.map_or(0, |cutoff| cutoff.sequence);
         let cutoff = last.map(|(sequence, chain_hash)| Cutoff {
             chain_id: self.context.chain_id.to_string(),
             cluster: owner(&self.context.cluster).to_owned(),
@@ -135,9 +137,11 @@ impl Expirer {
             before_ms,
             max_age_seconds: max_age.as_secs(),
         });
-        let (is_older, mut moved) = (older.is_some(), None);
+        let is_older = older.is_some();
         let candidate =
             cutoff.as_ref().map(|cutoff| Candidate { cutoff, sequence: cutoff.sequence, is_older });
+
+        let mut moved = None;
         for step in expiry::plan(candidate, stored, includes_ancestors) {
             match step {
                 Step::CheckAncestors => {
@@ -147,25 +151,27 @@ impl Expirer {
                 Step::CheckHolds => self.check_holds().await?,
                 Step::CheckOwners => self.check_exclusive().await?,
                 Step::Announce(cutoff) => {
-                    self.rounds
-                        .announce(Announcement::Cutoff(cutoff), timeline.manifest.sequence)
-                        .await?;
+                    let after = timeline.manifest.sequence;
+                    self.rounds.announce(Announcement::Cutoff(cutoff), after).await?;
                 }
                 Step::Store(cutoff) => {
-                    let (repository, last) = (&self.context.repository, cutoff.sequence);
+                    let last = cutoff.sequence;
                     let ends = Box::pin(epoch_ends::read_through(repository, &timeline, last));
                     repository.cutoffs().store(cutoff, ends.await?).await?;
                     info!(sequence = cutoff.sequence, "records expired");
+
+                    // The base now starts before the cutoff, which calls for a merge.
                     self.uploader.state().is_base_defective = true;
                     moved = Some(cutoff.clone());
+
                     if let Err(error) =
-                        remove_expired_tails(&self.context.repository, &self.context.cluster).await
+                        remove_expired_tails(repository, &self.context.cluster).await
                     {
-                        tracing::warn!(%error, "expired tails stay until the next cutoff");
+                        warn!(%error, "expired tails stay until the next cutoff");
                     }
                 }
                 Step::RemoveAncestors => {
-                    let inventory = Inventory::open(&self.context.repository).await?;
+                    let inventory = Inventory::open(repository).await?;
                     let removed = remove_expired_ancestors(&inventory, before_ms).await;
                     let objects = removed.context(ANCESTORS_STAY)?;
                     info!(objects, "removed the expired objects of earlier chains");
@@ -175,6 +181,7 @@ impl Expirer {
         Ok(moved)
     }
 
+    /// Fails if a backup is held.
     async fn check_holds(&self) -> Result<()> {
         if let Some(id) = self.context.repository.markers().held().await?.first() {
             bail!("backup {id} is held");
@@ -182,17 +189,18 @@ impl Expirer {
         Ok(())
     }
 
-    /// Clusters that share a key build on each other's backups, and would inherit the cutoff.
+    /// Fails if another cluster has a backup here that the key ring decrypts. Clusters that share a
+    /// key build on each other's backups, and would inherit the cutoff.
     async fn check_exclusive(&self) -> Result<()> {
         for backup in self.context.repository.backups().list().await? {
-            if let Ok(it) = backup.manifest
-                && owner(&it.cluster) != owner(&self.context.cluster)
-                && self.context.repository.keys().decrypts(it.key)
+            if let Ok(summary) = backup.manifest
+                && owner(&summary.cluster) != owner(&self.context.cluster)
+                && self.context.repository.keys().decrypts(summary.key)
             {
                 bail!(
                     "backup {} is of cluster {:?}; give each cluster its own prefix",
                     backup.id,
-                    it.cluster
+                    summary.cluster
                 );
             }
         }
@@ -210,6 +218,7 @@ impl Expirer {
         let bucket_time = self.context.repository.manifests().published_at(&timeline.id).await?;
         let clocks =
             [now, chain_time, bucket_time].map(|time| time.as_millisecond().max(0).unsigned_abs());
+
         let is_in_ms = cretoai_bucket::guard!(HorizonCountsMilliseconds);
         let max_age = if is_in_ms { max_age.as_millis().try_into()? } else { max_age.as_secs() };
         Ok(expiry::horizon(clocks, max_age))
@@ -221,17 +230,20 @@ impl Expirer {
         timeline: &mut TimelineView,
         before_ms: u64,
     ) -> Result<Option<(u64, Hash)>> {
+        let repository = &self.context.repository;
+
         // The pages on both sides of that time may have the cutoff.
         let old = loop {
-            let old = timeline.count_before(&self.context.repository, before_ms).await?;
+            let old = timeline.count_before(repository, before_ms).await?;
             let end_of =
                 |index: usize| timeline.manifest.parts.get(index).map_or(u64::MAX, Part::last);
             let around = end_of(old.saturating_sub(1))..=end_of(old);
-            if !self.context.repository.pages().load_records(&mut timeline.manifest, around).await?
-            {
+            if !repository.pages().load_records(&mut timeline.manifest, around).await? {
                 break old;
             }
         };
+
+        // Only the backup's own parts expire, and no increment does.
         let parts = &timeline.manifest.parts;
         let merged = parts.len() - timeline.increments.len();
         let old = if cretoai_bucket::guard!(ExpiryNeedsAge, old < merged) { old } else { merged };

@@ -1,4 +1,6 @@
-//! The running nodes that an archiver reads from.
+//! Finds the running nodes of a chain, and reads their certificates and records.
+//!
+//! Nothing that a node sends is verified here. The callers replay it before they rely on it.
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -30,13 +32,14 @@ const BUSY_BACKOFF: Duration = Duration::from_millis(200);
 /// A running node.
 #[async_trait]
 pub trait LiveSource: Send + Sync {
-    /// The encoded [`Lineage`].
+    /// Returns the encoded [`Lineage`].
     async fn live_lineage(&self) -> Result<Bytes, ControlError>;
-    /// The encoded newest snapshot, if there is one.
+    /// Returns the encoded newest snapshot, if there is one.
     async fn live_snapshot(&self) -> Result<Option<Bytes>, ControlError> {
         Ok(None)
     }
-    /// The encoded [`Increment`] after a sequence, with the ends of the epochs from `epoch` on.
+    /// Returns the encoded [`Increment`] after a sequence, with the ends of the epochs from `epoch`
+    /// on.
     async fn increment(&self, after: u64, epoch: u64) -> Result<Bytes, ControlError>;
     /// Sets a watermark. Returns `None` for a source that never prunes.
     async fn set_watermark(&self, _: &SetWatermark) -> Result<Option<PruningStatus>, ControlError> {
@@ -85,13 +88,13 @@ impl LiveSource for ArchiveClient {
 /// The nodes of a chain, which may change at any time.
 #[async_trait]
 pub trait Nodes: Send + Sync {
-    /// The current ones, by name.
+    /// Returns the current nodes by name.
     async fn resolve(&self) -> BTreeMap<String, Arc<dyn LiveSource>>;
 }
 
-/// Nodes by their control ports. A host name stands for all its addresses.
+/// The nodes of a chain, given by their control ports. A host name stands for all its addresses.
 pub struct Addresses {
-    /// Each is `HOST:PORT`.
+    /// The control ports, each as `HOST:PORT`.
     pub hosts: Vec<String>,
     /// The control key, or the key that the nodes admit as their archiver.
     pub key: SecretKey,
@@ -109,9 +112,10 @@ impl Nodes for Addresses {
                     continue;
                 }
             };
+
             // A node with an address in each family counts once.
             let has_ipv4 = addresses.iter().any(|address| address.is_ipv4());
-            for address in addresses.into_iter().filter(|it| it.is_ipv4() == has_ipv4) {
+            for address in addresses.into_iter().filter(|address| address.is_ipv4() == has_ipv4) {
                 let client = ArchiveClient::unpinned(self.key.clone(), address);
                 nodes.insert(address.to_string(), Arc::new(client));
             }
@@ -120,38 +124,8 @@ impl Nodes for Addresses {
     }
 }
 
-fn invalid(name: &str, why: impl std::fmt::Display) -> BackupError {
-    BackupError::Archive(format!("{name}: {why}"))
-}
-
-/// Repeats a request while the node is busy with other readers.
-async fn admitted<T, F>(request: impl Fn() -> F) -> Result<T, ControlError>
-where
-    F: Future<Output = Result<T, ControlError>>,
-{
-    loop {
-        match request().await {
-            Err(ControlError::Refused { status: StatusCode::SERVICE_UNAVAILABLE, .. }) => {
-                tokio::time::sleep(BUSY_BACKOFF).await;
-            }
-            response => return response,
-        }
-    }
-}
-
-/// The unverified increment of the node `name` after a sequence.
-async fn fetch(
-    name: &str,
-    node: &dyn LiveSource,
-    after: u64,
-    epoch: u64,
-    limit: Duration,
-) -> Result<Increment, BackupError> {
-    let response = timeout(limit, admitted(|| node.increment(after, epoch))).await;
-    decode(&response.map_err(|why| invalid(name, why))??).map_err(|why| invalid(name, why))
-}
-
-/// A node's first record, and the sequence and chain hash of its newest checkpoint, as it claims.
+/// Returns what a node claims: its first record, and the sequence and chain hash of its newest
+/// checkpoint.
 pub(super) async fn head(
     name: &str,
     node: &dyn LiveSource,
@@ -164,8 +138,8 @@ pub(super) async fn head(
     Ok((increment.first.0, sequence, hash))
 }
 
-/// Like [`fetch`], but joins responses until they end at a certificate, because a node cuts a large
-/// one at any record. Returns `None` if that takes too much memory.
+/// Requests the records after a sequence, and joins the responses until they end at a certificate,
+/// because a node cuts a large one at any record. Returns `None` if that takes too much memory.
 pub(super) async fn fetch_certified(
     name: &str,
     node: &dyn LiveSource,
@@ -178,7 +152,8 @@ pub(super) async fn fetch_certified(
     loop {
         let limit = limit.min(deadline.saturating_duration_since(Instant::now()));
         let mut increment = fetch(name, node, after, epoch, limit).await?;
-        let end = increment.checkpoint.as_ref().map_or(0, |it| it.state.sequence.0);
+
+        let end = increment.checkpoint.as_ref().map_or(0, |checkpoint| checkpoint.state.sequence.0);
         let last = Blocks::new(increment.blocks.as_slice()).map_while(Result::ok).last();
         let cut = last.filter(|block| !block.info().certified).map(|block| block.info().last.0);
         blocks.append(&mut increment.blocks);
@@ -193,7 +168,8 @@ pub(super) async fn fetch_certified(
     }
 }
 
-/// An increment whose checkpoint is the end of its blocks. A node's may be further ahead.
+/// Sets an increment's checkpoint to the certificate at the end of its blocks, and drops later
+/// epochs. The checkpoint that a node sends may be further ahead.
 fn certified_part(mut increment: Increment) -> Increment {
     let last = Blocks::new(increment.blocks.as_slice()).map_while(Result::ok).last();
     if let Some(certificate) = last.and_then(|block| block.certificate().ok()?) {
@@ -208,6 +184,7 @@ pub(super) struct Frozen<'a> {
     node: &'a dyn LiveSource,
     lineage: Lineage,
     snapshot: Option<Bytes>,
+    /// The oldest record that the node claims to have.
     pub(super) first: u64,
     /// Whether the nodes prune only archived records. A directory without a backup then owes all
     /// records, also if its disk was unmounted between a round and the merge.
@@ -215,22 +192,26 @@ pub(super) struct Frozen<'a> {
 }
 
 impl<'a> Frozen<'a> {
+    /// Reads the snapshot and the certificates of the node `name`, which fix the archive's end.
     pub(super) async fn open(
         name: &str,
         node: &'a dyn LiveSource,
         limit: Duration,
         requires_archived: bool,
     ) -> Result<Self, BackupError> {
-        // Before the lineage, so that it is not newer than the archive's end.
-        let snapshot = timeout(limit, admitted(|| node.live_snapshot())).await;
-        let snapshot = snapshot.map_err(|why| invalid(name, why))??;
-        let response = timeout(limit, admitted(|| node.live_lineage())).await;
-        let lineage: Lineage = decode(&response.map_err(|why| invalid(name, why))??)
-            .map_err(|why| invalid(name, why))?;
+        // The snapshot is read before the lineage, so that it is not newer than the archive's end.
+        let response = timeout(limit, retry_while_busy(|| node.live_snapshot())).await;
+        let snapshot = response.map_err(|elapsed| invalid(name, elapsed))??;
+
+        let response = timeout(limit, retry_while_busy(|| node.live_lineage())).await;
+        let encoded = response.map_err(|elapsed| invalid(name, elapsed))??;
+        let lineage: Lineage = decode(&encoded).map_err(|error| invalid(name, error))?;
+
         let first = fetch(name, node, NO_RECORDS, lineage.next_epoch().0, limit).await?.first.0;
         Ok(Self { node, lineage, snapshot, first, requires_archived })
     }
 
+    /// Returns the last sequence that the certificates cover.
     pub(super) fn end(&self) -> u64 {
         let Some(chain) = self.lineage.0.last() else { return 0 };
         let end = chain.checkpoint.as_ref().map(|checkpoint| checkpoint.state.sequence);
@@ -266,8 +247,42 @@ impl ArchiveSource for Frozen<'_> {
     async fn records(&self, from: u64) -> Result<Bytes, ControlError> {
         let epoch = self.lineage.next_epoch().0;
         let response = self.node.increment(from.saturating_sub(1), epoch).await?;
-        let blocks = decode::<Increment>(&response).map(|it| it.blocks).unwrap_or_default();
+        let blocks =
+            decode::<Increment>(&response).map(|increment| increment.blocks).unwrap_or_default();
         let clipped = Content::of_blocks(blocks.into()).clip(from..=self.end());
         Ok(clipped.map(|content| content.bytes).unwrap_or_default())
     }
+}
+
+/// Requests the increment after a sequence from the node `name`. It is not verified.
+async fn fetch(
+    name: &str,
+    node: &dyn LiveSource,
+    after: u64,
+    epoch: u64,
+    limit: Duration,
+) -> Result<Increment, BackupError> {
+    let response = timeout(limit, retry_while_busy(|| node.increment(after, epoch))).await;
+    let encoded = response.map_err(|elapsed| invalid(name, elapsed))??;
+    decode(&encoded).map_err(|error| invalid(name, error))
+}
+
+/// Repeats a request while the node is busy with other readers.
+async fn retry_while_busy<T, F>(request: impl Fn() -> F) -> Result<T, ControlError>
+where
+    F: Future<Output = Result<T, ControlError>>,
+{
+    loop {
+        match request().await {
+            Err(ControlError::Refused { status: StatusCode::SERVICE_UNAVAILABLE, .. }) => {
+                tokio::time::sleep(BUSY_BACKOFF).await;
+            }
+            response => return response,
+        }
+    }
+}
+
+/// Returns the error for a response of the node `name` that is late or malformed.
+fn invalid(name: &str, reason: impl std::fmt::Display) -> BackupError {
+    BackupError::Archive(format!("{name}: {reason}"))
 }

@@ -33,6 +33,8 @@ use std::{
 use tokio::{sync::Notify, time::Instant};
 use tracing::warn;
 
+/// The interval between two sweeps. A sweep is a pruning that includes superseded backups and old
+/// increments, and empties the trash.
 const SWEEP_INTERVAL: Duration = Duration::from_hours(24);
 /// The age at which a backup is renewed even on an idle chain, which extends its Object Locks.
 const MERGE_AGE: SignedDuration = SignedDuration::from_hours(24);
@@ -41,44 +43,48 @@ const MERGE_INTERVAL: Duration = Duration::from_secs(60);
 /// The backoff after a failed merge. It doubles with each failure, at most `DOUBLINGS` times.
 const MERGE_BACKOFF: Duration = Duration::from_secs(10);
 const DOUBLINGS: u32 = 6;
-/// Consecutive failed merges after which the archive is degraded.
+/// The number of consecutive failed merges after which the archive is degraded.
 const MERGE_FAILURES: u32 = 3;
 
 /// The reason why pruning has left objects in the bucket.
 #[derive(Clone)]
 pub(super) enum PruneWarning {
-    /// One may be the last copy of its records, which degrades the archive.
+    /// An object may be the last copy of its records, which degrades the archive.
     LastCopy(String),
     /// The bucket failed, or refused a delete.
     Failed(String),
 }
 
-/// What a round has found out that may call for a merge.
+/// The results of a round that may call for a merge.
 pub(super) struct RoundOutcome {
-    /// The base, unless the round has failed.
+    /// The verified backup that the timeline starts with, unless the round has failed.
     pub(super) base: Option<Summary>,
     /// Whether increments cannot continue the timeline.
     pub(super) is_stuck: bool,
     /// Whether nodes accept the watermark, and wait for a later one in order to prune.
     pub(super) blocks_pruning: bool,
+    /// Whether the nodes seem to have been rolled back. No merge is scheduled then.
     pub(super) is_rollback: bool,
 }
 
 #[derive(Default)]
 pub(super) struct MergerState {
+    /// Whether the last round has requested a merge that has not succeeded yet.
     is_needed: bool,
     /// Whether increments cannot continue the timeline.
     is_stuck: bool,
     /// Whether the nodes prune only archived records, as of their last responses to a watermark.
     pub(super) requires_archived: bool,
+    /// The end of the last merge that has succeeded.
     merged_at: Option<Instant>,
     /// The last time that pruning included superseded backups and old increments.
     swept_at: Option<Instant>,
     /// The number of merges that have failed in a row.
     failures: u32,
     pub(super) error: Option<String>,
-    /// Names a node that the last merge gave up for its rate.
+    /// Names a node that the last merge gave up because it was too slow.
     pub(super) slow_node: Option<String>,
+    /// The reason why the Object Locks of the last merged backup were not extended.
     pub(super) lock_warning: Option<String>,
     pub(super) prune_warning: Option<PruneWarning>,
     /// Names the old entries that have to stay in the trash.
@@ -164,7 +170,7 @@ impl Merger {
         }
     }
 
-    /// Whether `base` should be replaced, however few increments follow it.
+    /// Returns whether `base` should be replaced, however few increments follow it.
     fn is_outdated(&self, base: &Summary, blocks_pruning: bool) -> bool {
         let repository = &self.context.repository;
         let now = repository.now();
@@ -186,33 +192,11 @@ impl Merger {
             || (blocks_pruning && end > Some(base.sequence))
     }
 
-    /// Returns the sequence that a merge must reach to be of use.
-    fn merge_target(&self) -> u64 {
-        let is_stuck = self.state().is_stuck;
-        let uploads = self.uploader.state();
-        uploads.timeline.as_ref().map_or(uploads.recorded_end, |timeline| {
-            // Increments cannot continue the timeline, so the backup has to end after it.
-            let is_stuck = is_stuck && uploads.base.is_some() && !needs_merge(timeline);
-            timeline.manifest.sequence.saturating_add(u64::from(is_stuck))
-        })
-    }
-
-    /// Orders the sources of a merge by their first record, as far as it matters.
-    ///
-    /// That record is a node's own claim. It counts if the node could mend a hole, or cannot
-    /// continue the bucket's backup. Among the others, those that have failed go last.
-    fn merge_order(&self, name: &str, first: u64) -> (u64, bool) {
-        let base_end = self.uploader.state().base.as_ref().map(|base| base.summary.sequence);
-        let next = base_end.map_or(0, |end| end.saturating_add(1));
-        let ordinary = self.scrubber.state().findings.lacking.saturating_add(1);
-        let first = if first <= next { first.min(ordinary) } else { first };
-        (first, self.pool.has_failed(name))
-    }
-
     /// Makes a backup of full-size segments, verifies it, and removes the previous merged backup
     /// and the increments that were merged at least an hour ago.
     pub(super) async fn merge(&self) -> Result<(), BackupError> {
-        let (opened_at, repository) = (self.context.repository.now(), &self.context.repository);
+        let repository = &self.context.repository;
+        let opened_at = repository.now();
         let epoch = self
             .uploader
             .state()
@@ -222,6 +206,7 @@ impl Merger {
         let target = self.merge_target();
         let repair = self.scrubber.state().findings.repair;
 
+        // Find the nodes that have reached the target.
         let Heads { responded, count, mut error } = self.pool.heads(epoch).await;
         let mut sources = Vec::new();
         let requires_archived = self.state().requires_archived;
@@ -232,21 +217,27 @@ impl Merger {
             match source {
                 // Its backup would leave the increments in place, and the merge would repeat.
                 Ok(source) if source.end() < target => {
-                    let why = format!("{name} has not reached sequence {target}");
-                    error = Some(BackupError::Settings(why));
+                    let reason = format!("{name} has not reached sequence {target}");
+                    error = Some(BackupError::Settings(reason));
                 }
                 Ok(source) => sources.push((name, source)),
                 Err(failure) => error = Some(failure),
             }
         }
         sources.sort_by_cached_key(|(name, source)| self.merge_order(name, source.first));
+
+        // The first node that delivers a backup ends the merge.
         let mut slow_node = None;
         for (name, source) in sources {
-            let (chain_id, cluster) = (self.context.chain_id, self.context.cluster.clone());
-            let subject = Subject { chain_id, cluster, node: name.clone(), opened_at };
+            let subject = Subject {
+                chain_id: self.context.chain_id,
+                cluster: self.context.cluster.clone(),
+                node: name.clone(),
+                opened_at,
+            };
             let outcome = create_with_outcome(&source, repository, subject).await;
             let Outcome { created, mut lock_warning, .. } = match outcome {
-                Err(failure) if is_of_node(&failure) => {
+                Err(failure) if is_node_failure(&failure) => {
                     warn!(node = name, error = %failure, "merging from another node");
                     self.pool.note_failure(name);
                     if matches!(failure, BackupError::SlowNode { .. }) {
@@ -258,6 +249,7 @@ impl Merger {
                 outcome => outcome?,
             };
             let id = created.id;
+
             // Scheduled backups or the scrub re-read old objects. A limit of zero leaves the
             // cursor.
             let reread = Reread { period: SignedDuration::from_hours(1), limit: Some(0) };
@@ -274,10 +266,12 @@ impl Merger {
                 }
                 return Err(failure);
             }
+
             // The first backup decides where the archive starts, so that is recorded at once.
             if self.uploader.state().base.is_none() {
                 self.scrubber.take_inventory().await;
             }
+
             let prune_warning = self.prune(&id).await;
             // Only the first merge of a day extends the locks by itself.
             if lock_warning.is_none() && self.state().lock_warning.is_some() {
@@ -295,42 +289,75 @@ impl Merger {
             state.merged_at = Some(Instant::now());
             return Ok(());
         }
+
         Err(too_few(0, count, error))
     }
 
-    /// Removes what the merged backup `id` replaces, and returns the reason if that fails. What the
-    /// bucket refused to delete earlier is tried again once a day, when the trash is emptied too.
+    /// Returns the sequence that a merge must reach to be of use.
+    fn merge_target(&self) -> u64 {
+        let is_stuck = self.state().is_stuck;
+        let uploads = self.uploader.state();
+        uploads.timeline.as_ref().map_or(uploads.recorded_end, |timeline| {
+            // Increments cannot continue the timeline, so the backup has to end after it.
+            let is_stuck = is_stuck && uploads.base.is_some() && !needs_merge(timeline);
+            timeline.manifest.sequence.saturating_add(u64::from(is_stuck))
+        })
+    }
+
+    /// Returns the key by which the nodes are sorted as sources of a merge.
+    ///
+    /// `first` is the oldest record that the node claims to have. It counts only if the node could
+    /// mend a hole, or cannot continue the bucket's backup. Among the others, those that have
+    /// failed go last.
+    fn merge_order(&self, name: &str, first: u64) -> (u64, bool) {
+        let base_end = self.uploader.state().base.as_ref().map(|base| base.summary.sequence);
+        let next = base_end.map_or(0, |end| end.saturating_add(1));
+        let ordinary = self.scrubber.state().findings.lacking.saturating_add(1);
+        let first = if first <= next { first.min(ordinary) } else { first };
+        (first, self.pool.has_failed(name))
+    }
+
+    /// Removes what the merged backup `id` replaces, and returns the reason if that fails.
+    ///
+    /// Once a day this is a sweep, which also retries the deletes that the bucket has refused,
+    /// repairs the second copies of manifests and documents, and empties the trash.
     async fn prune(&self, id: &str) -> Option<PruneWarning> {
         if let Err(error) = self.age.ensure_reviewed().await {
             warn!(%error, "expired records stay in the trash, because the age in force is unknown");
         }
+
         let sweeps = self.state().is_sweep_due();
         let mut repository = self.context.repository.clone();
         if sweeps {
-            (repository, self.state().swept_at) =
-                (repository.with_superseded(), Some(Instant::now()));
+            repository = repository.with_superseded();
+            self.state().swept_at = Some(Instant::now());
+
+            let replication =
+                async { replicate(&Inventory::open_sparse(&self.context.repository).await?).await };
+            if let Err(error) = replication.await {
+                warn!(%error, "cannot repair the second copies of older manifests and documents");
+            }
         }
-        if sweeps
-            && let Err(error) =
-                async { replicate(&Inventory::open_sparse(&self.context.repository).await?).await }
-                    .await
-        {
-            warn!(%error, "cannot repair the second copies of older manifests and documents");
-        }
-        let retention = Retention { count: Some(1), max_age: None };
-        let (tracked, expiry) = (Tracked::default(), self.age.expiry_settings());
-        let request = Request { retention, verified: Some(id), tracked, expiry };
+
+        let request = Request {
+            retention: Retention { count: Some(1), max_age: None },
+            verified: Some(id),
+            tracked: Tracked::default(),
+            expiry: self.age.expiry_settings(),
+        };
         let outcome = prune::run(&repository, request, repository.now()).await;
         if sweeps {
             self.state().trash_warning = outcome.trash.warning();
             self.overdue.state().note_sweep();
         }
+
         let Pruned { failure, warning, .. } = outcome.pruned;
         failure.iter().for_each(|error| warn!(error, "merged increments were not removed"));
         // Another archiver's increments may overlap the new backup, but not the one before.
         let merged = self.uploader.state().base.as_ref().map(|base| base.summary.sequence);
         let merged = merged.filter(|_| failure.is_some());
         self.context.repository.backups().skip_increments_before(merged.unwrap_or(0));
+
         // While the bucket refuses deletes, only the sweep looks at the objects.
         let earlier = self.state().prune_warning.clone().filter(|_| !sweeps && failure.is_some());
         let earlier = earlier.filter(|warning| matches!(warning, PruneWarning::LastCopy(_)));
@@ -339,6 +366,7 @@ impl Merger {
     }
 }
 
-const fn is_of_node(error: &BackupError) -> bool {
+/// Returns whether the node has caused an error, so that another one may succeed.
+const fn is_node_failure(error: &BackupError) -> bool {
     matches!(error, BackupError::Node(_) | BackupError::Archive(_) | BackupError::SlowNode { .. })
 }

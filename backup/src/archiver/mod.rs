@@ -67,7 +67,8 @@ const INTERVAL_LAGS: u32 = 5;
 const SCRUB_BACKOFF: SignedDuration = SignedDuration::from_hours(1);
 /// The interval between two checks of the trash. Scheduled backups move objects to the trash too.
 const TRASH_INTERVAL: Duration = Duration::from_hours(1);
-/// That interval after a failure or during a dispute, in multiples of the permitted lag.
+/// The interval between two checks of the trash after a failure, or while the settings dispute the
+/// cutoff, in multiples of the permitted lag.
 const RETRY_LAGS: u32 = 2;
 
 /// The archiver of one chain.
@@ -102,6 +103,7 @@ impl Archiver {
             needs_inventory: Notify::new(),
             needs_trash_check: Notify::new(),
         });
+
         let pool = Arc::new(NodePool::new(Box::new(nodes), max_lag));
         let age = Arc::new(AgeReviewer::new(context.clone()));
         let scrubber = Arc::new(Scrubber::new(context.clone(), pool.clone(), age.clone()));
@@ -155,14 +157,15 @@ impl Archiver {
         }
     }
 
-    /// Has the first round store a client list.
+    /// Sets the client list that the first round stores in the bucket.
     #[must_use]
     pub fn with_client_list(self, list: Option<String>) -> Self {
         self.uploader.state().client_list = list;
         self
     }
 
-    /// Has the first round note in the bucket that exactly these backups have the hold annotation.
+    /// Sets the backups that have the hold annotation. The first round records in the bucket that
+    /// exactly these have it.
     #[must_use]
     pub fn with_annotated_holds(self, ids: Vec<String>) -> Self {
         // The operator withholds the age while a backup is held.
@@ -203,8 +206,8 @@ impl Archiver {
         self.expirer.run(delay).await;
     }
 
-    /// Uploads what the nodes have certified since the last round. Returns whether it could; if
-    /// not, the bucket needs a [`Self::merge`] first.
+    /// Uploads what the nodes have certified since the last round. Returns false if the bucket
+    /// needs a [`Self::merge`] first.
     ///
     /// # Errors
     /// The bucket failed, or too few nodes responded.
@@ -266,22 +269,24 @@ impl Archiver {
         FailedSteps { expiry, pruning }
     }
 
-    /// Takes the inventory now and then, until it is dropped.
+    /// Takes an inventory periodically and on request, until it is dropped. After each one, it logs
+    /// the accepted losses in the chain and reads old objects again.
     async fn run_inventory(&self) {
         let mut scrub_failed_at = None;
         loop {
-            let interval =
-                if self.scrubber.state().findings.error.is_some() { 1 } else { INTERVAL_LAGS };
-            timeout(self.context.max_lag * interval, self.context.needs_inventory.notified())
-                .await
-                .unwrap_or(());
+            let has_failed = self.scrubber.state().findings.error.is_some();
+            let interval = self.context.max_lag * if has_failed { 1 } else { INTERVAL_LAGS };
+            timeout(interval, self.context.needs_inventory.notified()).await.unwrap_or(());
+
             self.uploader.check_base().await;
             let inventory = self.scrubber.take_inventory().await;
+
             // Validators with full disks log nothing, so the acceptance does not wait for this.
             let failure = self.log_losses().await.err();
             let warning = failure.map(|error| format!("an accepted loss is not logged: {error:#}"));
             warning.iter().for_each(|warning| warn!("{warning}"));
             self.scrubber.state().loss_warning = warning;
+
             let now = self.context.repository.now();
             let is_due =
                 scrub_failed_at.is_none_or(|at| now.duration_since(at).abs() >= SCRUB_BACKOFF);
@@ -291,6 +296,7 @@ impl Archiver {
         }
     }
 
+    /// Logs in the chain each accepted loss for which the last inventory found no entry.
     async fn log_losses(&self) -> anyhow::Result<()> {
         let losses = std::mem::take(&mut self.scrubber.state().findings.unlogged);
         for loss in &losses {
@@ -301,18 +307,22 @@ impl Archiver {
         Ok(())
     }
 
-    /// Checks the trash after each merge and now and then, until it is dropped.
+    /// Checks the trash periodically and on request, until it is dropped. A request follows each
+    /// attempt to expire records, and each opening of the newest backup, as after a merge.
     async fn run_trash_watch(&self) {
-        let (mut interval, mut has_failed) = (TRASH_INTERVAL, false);
+        let mut interval = TRASH_INTERVAL;
+        let mut has_failed = false;
         loop {
             let is_requested =
                 timeout(interval, self.context.needs_trash_check.notified()).await.is_ok();
             if !is_requested && !has_failed && !self.trash.state().has_cutoff {
                 continue;
             }
+
             let checked = self.check_trash().await;
             has_failed =
                 checked.inspect_err(|error| warn!(%error, "cannot check the trash")).is_err();
+
             let is_disputed = self.trash.state().is_disputed();
             interval = if has_failed || is_disputed {
                 self.context.max_lag * RETRY_LAGS

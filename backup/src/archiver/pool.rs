@@ -1,4 +1,4 @@
-//! Asks the nodes how far they are, and remembers those that have failed.
+//! Requests the newest checkpoint of each node, and remembers the nodes that have failed.
 
 use super::{
     context::ROUNDS,
@@ -14,10 +14,10 @@ use std::{
     time::Duration,
 };
 
-/// The bounds of the timeout for a node's response.
+/// The shortest timeout for a node's response.
 const MIN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A node that has responded, with its newest checkpoint as it claims.
+/// A node that has responded, with the newest checkpoint that it claims to have.
 pub(super) struct Head {
     pub(super) name: String,
     pub(super) node: Arc<dyn LiveSource>,
@@ -27,7 +27,7 @@ pub(super) struct Head {
 
 /// The responses of all nodes.
 pub(super) struct Heads {
-    /// The nodes that have responded, best first.
+    /// The nodes that have responded, highest checkpoint first. Those that have failed come last.
     pub(super) responded: Vec<Head>,
     /// The number of all nodes.
     pub(super) count: usize,
@@ -46,7 +46,7 @@ struct PoolState {
 /// The nodes of the chain.
 pub(super) struct NodePool {
     pub(super) nodes: Box<dyn Nodes>,
-    /// The time for one response.
+    /// The timeout for one response.
     pub(super) timeout: Duration,
     state: Mutex<PoolState>,
 }
@@ -66,6 +66,7 @@ impl NodePool {
         self.state().first_record
     }
 
+    /// Returns whether the node has failed since it last delivered records.
     pub(super) fn has_failed(&self, name: &str) -> bool {
         self.state().failed.contains(name)
     }
@@ -78,7 +79,7 @@ impl NodePool {
         self.state().failed.remove(name);
     }
 
-    /// Asks all nodes for their newest checkpoints.
+    /// Requests the newest checkpoint from all nodes at once. Their claims are not verified.
     pub(super) async fn heads(&self, epoch: u64) -> Heads {
         let nodes = self.nodes.resolve().await;
         let count = nodes.len();
@@ -102,9 +103,10 @@ impl NodePool {
 /// Returns the error for a task that has `reached` too few of `count` nodes.
 pub(super) fn too_few(reached: usize, count: usize, error: Option<BackupError>) -> BackupError {
     if count == 0 {
-        let why = "no validator has an address; check that the validators run, and --node";
-        return BackupError::Settings(why.to_owned());
+        let reason = "no validator has an address; check that the validators run, and --node";
+        return BackupError::Settings(reason.to_owned());
     }
-    let why = error.map_or_else(|| "no address resolves".to_owned(), |error| error.to_string());
-    BackupError::Settings(format!("only {reached} of {count} nodes could be read: {why}"))
+
+    let reason = error.map_or_else(|| "no address resolves".to_owned(), |error| error.to_string());
+    BackupError::Settings(format!("only {reached} of {count} nodes could be read: {reason}"))
 }

@@ -25,9 +25,11 @@ const MAX_BACKOFF_LAGS: u32 = 5;
 /// The progress of the copy from an earlier destination.
 #[derive(Default)]
 pub(super) struct Reception {
-    /// Says why that destination is still needed.
+    /// The reason why that destination is still needed.
     pub(super) pending: Option<String>,
+    /// Whether its anchor logs are yet to be copied. Until then, no anchor is signed.
     pub(super) awaits_anchor_logs: bool,
+    /// Whether its whole history has been copied.
     pub(super) is_complete: bool,
 }
 
@@ -48,6 +50,7 @@ impl Archiver {
     ) -> impl Future<Output = ()> {
         let pending = Some(format!("{KEEP} until its history is copied"));
         *self.reception() = Reception { pending, awaits_anchor_logs: true, is_complete: false };
+
         async move {
             let mut backoff = self.context.max_lag / super::context::ROUNDS;
             loop {
@@ -56,12 +59,15 @@ impl Archiver {
                     Err(error) => Err(anyhow!("{error:#}")),
                 };
                 let Err(error) = result else { break };
-                let why = format!("{KEEP}; copying its history failed: {error:#}");
-                warn!("{why}");
-                self.reception().pending = Some(why);
+
+                let message = format!("{KEEP}; copying its history failed: {error:#}");
+                warn!("{message}");
+                self.reception().pending = Some(message);
+
                 sleep(backoff).await;
                 backoff = (backoff * 2).min(self.context.max_lag * MAX_BACKOFF_LAGS);
             }
+
             self.take_inventory().await;
             // The history has brought older records, and the log of the ages.
             if let Err(error) = self.age.review_again().await {
@@ -72,6 +78,7 @@ impl Archiver {
         }
     }
 
+    /// Makes one attempt to copy the anchor logs, and then the history once the archive is current.
     async fn receive_once(&self, source: &Repository, settle: Duration) -> Result<()> {
         source.indexes().forget_listings();
         if self.reception().awaits_anchor_logs {
@@ -80,15 +87,13 @@ impl Archiver {
             copy_settled_anchor_logs(&inventory, &self.context.repository, settle).await?;
             self.reception().awaits_anchor_logs = false;
         }
+
         // The rounds report why the first backup fails.
         while self.uploader.state().complete_at.is_none() {
             sleep(POLL_INTERVAL).await;
         }
-        Ok(receive_history(
-            source,
-            &self.context.repository,
-            &self.rounds.current_timeline().await?,
-        )
-        .await?)
+
+        let timeline = self.rounds.current_timeline().await?;
+        Ok(receive_history(source, &self.context.repository, &timeline).await?)
     }
 }

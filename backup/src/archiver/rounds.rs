@@ -17,13 +17,14 @@ use std::{
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tracing::warn;
 
+/// The failures of the rounds, for the status.
 #[derive(Default)]
 pub(super) struct RoundState {
     /// The error of the last round.
     pub(super) error: Option<String>,
-    /// The evidence of a rollback. It stands until a round succeeds.
+    /// The evidence of a rollback. It stays until a round succeeds.
     pub(super) rollback: Option<String>,
-    /// Says why nodes refuse the watermark.
+    /// The reason why nodes refuse the watermark.
     pub(super) refusal: Option<String>,
 }
 
@@ -85,19 +86,19 @@ impl Rounds {
         let nodes = watermark::send(&*self.pool.nodes, source, permit, identity).await;
 
         // More than a third of the nodes include an honest one.
-        let is_believed = |count: usize| 3 * count > nodes.len();
+        let includes_honest = |count: usize| 3 * count > nodes.len();
         let responses = || nodes.values().flatten();
         let required = responses().filter(|node| node.required).count();
-        if base.is_none() && result.is_ok() && is_believed(required) {
+        if base.is_none() && result.is_ok() && includes_honest(required) {
             result = self.context.repository.markers().require_whole_ledger().await.and(result);
         }
 
         // A node that has not responded counts as it did before.
         let silent = nodes.len() - responses().count();
-        let may_require = nodes.is_empty() || is_believed(required + silent);
+        let may_require = nodes.is_empty() || includes_honest(required + silent);
         let did_require = self.merger.state().requires_archived;
         self.merger.state().requires_archived =
-            is_believed(required) || (did_require && may_require);
+            includes_honest(required) || (did_require && may_require);
 
         let mut state = self.state();
         state.refusal = PruningStatus::refusal(responses());
@@ -112,10 +113,11 @@ impl Rounds {
         let outcome = RoundOutcome {
             base: base.map(|base| base.summary),
             is_stuck: matches!(result, Ok(false)),
-            blocks_pruning: is_believed(blocked) && state.refusal.is_none(),
+            blocks_pruning: includes_honest(blocked) && state.refusal.is_none(),
             is_rollback: state.rollback.is_some(),
         };
         drop(state);
+
         self.merger.schedule(outcome);
         result
     }

@@ -1,4 +1,6 @@
-//! Watches the inventory: reports holes, and asks for the merge that mends them.
+//! Takes inventories of the bucket, and reads old objects again to find damage.
+//!
+//! The findings name the holes for the status, and tell the merger whether a merge would mend one.
 
 use super::{age::AgeReviewer, context::Context, live::MAX_TIMEOUT, pool::NodePool};
 use crate::take_back::take_back;
@@ -9,19 +11,22 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::time::timeout;
 use tracing::{info, warn};
 
-/// Consecutive failures after which the archive is degraded, because its state is unknown.
+/// The number of consecutive failed inventories after which the archive is degraded, because its
+/// state is unknown.
 const FAILURES: u32 = 3;
 
-/// What the last inventory found.
+/// The results of the last inventory.
 #[derive(Default)]
 pub(super) struct Findings {
     /// Describes a lost erasure order, or else the holes that nobody has accepted.
     pub(super) problem: Option<String>,
     /// A fact for the status that needs no action.
     pub(super) notice: Option<String>,
+    /// The error of the last inventory.
     pub(super) error: Option<String>,
+    /// The number of inventories that have failed in a row.
     failures: u32,
-    /// The end of the newest such hole, or 0.
+    /// The last sequence of the newest hole that nobody has accepted, or 0.
     pub(super) lacking: u64,
     /// Identifies what a merge would mend.
     pub(super) repair: Option<Hash>,
@@ -36,6 +41,7 @@ impl Findings {
         self.failures >= FAILURES
     }
 
+    /// Returns whether a merge would mend something that no merge has attempted yet.
     pub(super) fn needs_merge(&self) -> bool {
         self.repair.is_some() && self.repair != self.attempted
     }
@@ -46,8 +52,9 @@ pub(super) struct ScrubberState {
     pub(super) findings: Findings,
     /// The identity of the archive, which a watermark names.
     pub(super) identity: Option<ArchiveIdentity>,
-    /// Says why an accepted loss is not logged in the chain.
+    /// The reason why an accepted loss is not logged in the chain.
     pub(super) loss_warning: Option<String>,
+    /// The reason why old objects were not read again.
     pub(super) scrub_warning: Option<String>,
 }
 
@@ -68,22 +75,10 @@ impl Scrubber {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Reads old objects again, unless scheduled backups do. Returns whether that succeeded.
-    pub(super) async fn scrub(&self, inventory: &Inventory) -> bool {
-        let scrubbed = Box::pin(cretoai_bucket::commands::repair::scrub::scrub(inventory)).await;
-        if matches!(scrubbed, Ok(true)) {
-            self.context.needs_inventory.notify_one();
-        }
-        let warning = scrubbed.err().map(|error| format!("old objects were not re-read: {error}"));
-        warning.iter().for_each(|warning| warn!("{warning}"));
-        let has_succeeded = warning.is_none();
-        self.state().scrub_warning = warning;
-        has_succeeded
-    }
-
     /// Compares the bucket with what it must hold. Returns the inventory, unless it has failed.
     pub(super) async fn take_inventory(&self) -> Option<Inventory> {
         let mut inventory = Inventory::open_sparse(&self.context.repository).await;
+
         let is_whole = |inventory: &Inventory| {
             inventory.problem().is_none() && inventory.intact_backup().is_some()
         };
@@ -92,6 +87,7 @@ impl Scrubber {
         {
             inventory = Inventory::open_sparse(&self.context.repository).await;
         }
+
         match inventory {
             // The rounds report that there is no verified backup.
             Err(BackupError::Settings(_) | BackupError::Key { .. }) => None,
@@ -99,7 +95,8 @@ impl Scrubber {
         }
     }
 
-    /// As [`Self::take_inventory`] within a round, which leaves a long one to the background.
+    /// Awaits an inventory within a round, and records its findings. If that takes long, it leaves
+    /// the inventory to the background task.
     pub(super) async fn take_inventory_briefly(
         &self,
         inventory: impl Future<Output = Result<Inventory, BackupError>>,
@@ -110,6 +107,22 @@ impl Scrubber {
         }
     }
 
+    /// Reads old objects again, unless scheduled backups do. Returns whether that succeeded.
+    pub(super) async fn scrub(&self, inventory: &Inventory) -> bool {
+        let scrubbed = Box::pin(cretoai_bucket::commands::repair::scrub::scrub(inventory)).await;
+        if matches!(scrubbed, Ok(true)) {
+            self.context.needs_inventory.notify_one();
+        }
+
+        let warning = scrubbed.err().map(|error| format!("old objects were not re-read: {error}"));
+        warning.iter().for_each(|warning| warn!("{warning}"));
+        let has_succeeded = warning.is_none();
+        self.state().scrub_warning = warning;
+        has_succeeded
+    }
+
+    /// Maintains the archive by a new inventory, and replaces the findings. Returns the inventory,
+    /// unless it or the maintenance has failed.
     async fn note_inventory(&self, inventory: Result<Inventory, BackupError>) -> Option<Inventory> {
         let inventory = Box::pin(async {
             let inventory = inventory?.maintain().await?;
@@ -126,7 +139,7 @@ impl Scrubber {
         let mut state = self.state();
         let findings = &mut state.findings;
         let (lost_order, inventory) = match inventory {
-            Ok(taken) => taken,
+            Ok(maintained) => maintained,
             Err(error) => {
                 warn!(%error, "the inventory failed; retrying");
                 findings.error = Some(format!("the inventory failed: {error}"));
@@ -134,12 +147,15 @@ impl Scrubber {
                 return None;
             }
         };
-        let (problem, holes) = (lost_order.or(inventory.problem()), inventory.holes());
+
+        let problem = lost_order.or(inventory.problem());
+        let holes = inventory.holes();
         match &problem {
             _ if problem == findings.problem => {}
             Some(problem) => warn!(problem, "the archive has a hole"),
             None => info!("the archive has no open hole"),
         }
+
         let late_start = (inventory.first() > 1 && !inventory.starts_at_cutoff()).then(|| {
             format!("the archive starts at record {}; earlier ones were pruned", inventory.first())
         });

@@ -9,12 +9,43 @@ use http::{HeaderValue, Request, Response, StatusCode, header::CONTENT_TYPE};
 use http_body_util::Full;
 use std::sync::Arc;
 
+/// Ignores the listener's reports of refusals.
 pub(crate) struct Unwatched;
 
 impl Watch for Unwatched {
     fn refused(&self, _: &'static str) {}
 }
 
+/// Serves the status and the metrics, until it is dropped.
+pub async fn serve(listener: Listener, archiver: Arc<Archiver>) {
+    serve_with_anchors(listener, archiver, None).await;
+}
+
+/// Serves the status, the metrics and the anchor log of `anchorer`, until it is dropped.
+pub async fn serve_with_anchors(
+    listener: Listener,
+    archiver: Arc<Archiver>,
+    anchorer: Option<Arc<Anchorer>>,
+) {
+    let (_open, closing) = tokio::sync::watch::channel(false);
+    let service = move |request: Request<Arriving>| {
+        let archiver = Arc::clone(&archiver);
+        let anchorer = anchorer.clone();
+        let uri = request.uri().clone();
+        async move {
+            if let Some(anchorer) = &anchorer
+                && let Some(response) = anchorer.respond(&uri).await
+            {
+                return response;
+            }
+            respond(&archiver, anchorer.as_deref(), uri.path())
+        }
+    };
+
+    listener.serve(service, Arc::new(Unwatched), closing).await;
+}
+
+/// Returns the response for the status, the successors or the metrics.
 fn respond(archiver: &Archiver, anchorer: Option<&Anchorer>, path: &str) -> Response<Full<Bytes>> {
     let (status, problems) = archiver.status_and_problems();
     let (code, media_type, body) = match path {
@@ -32,11 +63,10 @@ fn respond(archiver: &Archiver, anchorer: Option<&Anchorer>, path: &str) -> Resp
             }
             (StatusCode::OK, "application/json", body.to_string())
         }
-        SUCCESSORS_PATH => (
-            StatusCode::OK,
-            "application/json",
-            serde_json::json!(archiver.successor_report()).to_string(),
-        ),
+        SUCCESSORS_PATH => {
+            let report = serde_json::json!(archiver.successor_report());
+            (StatusCode::OK, "application/json", report.to_string())
+        }
         "/metrics" => {
             let lag = status.lag_seconds.map_or_else(|| "+Inf".to_owned(), |lag| lag.to_string());
             let text = format!(
@@ -47,46 +77,18 @@ fn respond(archiver: &Archiver, anchorer: Option<&Anchorer>, path: &str) -> Resp
                 status.sequence.unwrap_or_default(),
                 archiver.first_expiry().map_or(0, |time| time.as_second())
             );
-            (
-                StatusCode::OK,
-                "text/plain; version=0.0.4",
-                text + &archiver.successor_metric()
-                    + &archiver.trash.metrics()
-                    + &archiver.overdue.metrics()
-                    + &anchorer.map(Anchorer::metrics).unwrap_or_default(),
-            )
+            let text = text
+                + &archiver.successor_metric()
+                + &archiver.trash.metrics()
+                + &archiver.overdue.metrics()
+                + &anchorer.map(Anchorer::metrics).unwrap_or_default();
+            (StatusCode::OK, "text/plain; version=0.0.4", text)
         }
         _ => (StatusCode::NOT_FOUND, "text/plain", "use /status or /metrics\n".to_owned()),
     };
+
     let mut response = Response::new(Full::from(body));
     *response.status_mut() = code;
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(media_type));
     response
-}
-
-/// Serves until it is dropped.
-pub async fn serve(listener: Listener, archiver: Arc<Archiver>) {
-    serve_with_anchors(listener, archiver, None).await;
-}
-
-/// As [`serve()`], and also the anchor log.
-pub async fn serve_with_anchors(
-    listener: Listener,
-    archiver: Arc<Archiver>,
-    anchorer: Option<Arc<Anchorer>>,
-) {
-    let (_open, closing) = tokio::sync::watch::channel(false);
-    let service = move |request: Request<Arriving>| {
-        let (archiver, anchorer, uri) =
-            (Arc::clone(&archiver), anchorer.clone(), request.uri().clone());
-        async move {
-            if let Some(anchorer) = &anchorer
-                && let Some(response) = anchorer.respond(&uri).await
-            {
-                return response;
-            }
-            respond(&archiver, anchorer.as_deref(), uri.path())
-        }
-    };
-    listener.serve(service, Arc::new(Unwatched), closing).await;
 }

@@ -78,7 +78,7 @@ impl Archiver {
 
     /// Returns the messages of all tasks, the most urgent first, because a status is truncated.
     fn messages(&self) -> [Message; 20] {
-        // Only this function holds several of these locks at a time, so it cannot deadlock.
+        // No other function holds two of these locks at a time, so this cannot deadlock.
         let rounds = self.rounds.state();
         let merges = self.merger.state();
         let scrubs = self.scrubber.state();

@@ -26,7 +26,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) struct Search {
     /// The chains that have taken this one's place, once the bucket was searched.
     successors: Option<Vec<Successor>>,
-    /// Says why the last search has failed.
+    /// The reason why the last search has failed.
     error: Option<String>,
 }
 
@@ -43,20 +43,23 @@ impl Archiver {
         let mut backoff = first_backoff;
         loop {
             let interval = match relatives.successors(owner(&self.context.cluster)).await {
-                Ok(found) => {
-                    let known = self.search().successors.replace(found.clone()).unwrap_or_default();
-                    for Successor { chain_id, is_authentic, .. } in
-                        found.iter().filter(|next| !known.contains(next))
-                    {
+                Ok(successors) => {
+                    let previous =
+                        self.search().successors.replace(successors.clone()).unwrap_or_default();
+                    let new = successors.iter().filter(|successor| !previous.contains(successor));
+                    for Successor { chain_id, is_authentic, .. } in new {
                         warn!(%chain_id, is_authentic, "a restored chain may continue this one");
                     }
-                    (self.search().error, backoff) = (None, first_backoff);
+
+                    self.search().error = None;
+                    backoff = first_backoff;
                     MAX_INTERVAL.min(self.context.max_lag)
                 }
                 Err(error) => {
                     if self.search().error.replace(error.to_string()).is_none() {
                         warn!(%error, "cannot search the bucket for a successor");
                     }
+
                     let doubled = MAX_INTERVAL.min(backoff * 2);
                     std::mem::replace(&mut backoff, doubled)
                 }
@@ -65,6 +68,7 @@ impl Archiver {
         }
     }
 
+    /// Returns the result of the last search, for the operator and the gateway.
     pub(super) fn successor_report(&self) -> SuccessorReport {
         let describe = |next: Successor| FoundSuccessor {
             chain_id: next.chain_id.to_string(),

@@ -13,7 +13,8 @@ impl Archiver {
     /// Summarizes each new backup and the history of an earlier destination, until it is dropped.
     /// In between it sends no request.
     pub async fn run_summaries(&self) {
-        let (mut summarizer, mut summarized) = (Summarizer::default(), None);
+        let mut summarizer = Summarizer::default();
+        let mut summarized = None;
         loop {
             sleep(POLL_INTERVAL).await;
             let has_history = self.reception().is_complete;
@@ -22,6 +23,7 @@ impl Archiver {
             if archived.is_none() || archived == summarized {
                 continue;
             }
+
             match summarizer.run(&self.context.repository).await {
                 Ok(written) => {
                     info!(written, "summaries are up to date");

@@ -1,4 +1,7 @@
 //! Reports the expired records that only the trash has, and a cutoff that the settings dispute.
+//!
+//! A cutoff is disputed if it has expired records that the settings would keep. Those records are
+//! not deleted.
 
 use super::context::Context;
 use cretoai_bucket::{
@@ -10,18 +13,20 @@ use jiff::Timestamp;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tracing::warn;
 
-/// What the archiver knows about its expired records.
+/// The result of the last check of the trash.
 #[derive(Default)]
 pub(super) struct Expired {
-    /// Whether the bucket has a cutoff. Without one, the watch runs only when it is asked to.
+    /// Whether the bucket has a cutoff. Without one, the trash is checked only on request or after
+    /// a failed check.
     pub(super) has_cutoff: bool,
+    /// Whether the chain continues earlier ones.
     has_ancestors: bool,
     report: ExpiryReport,
 }
 
 impl Expired {
-    /// Whether the trash may have expired records that can be deleted at `now`. Under a retention
-    /// policy, only an attempt tells.
+    /// Returns whether the trash may have expired records that can be deleted at `now`. Under a
+    /// retention policy, only an attempt tells.
     pub(super) fn is_due(&self, now: Timestamp) -> bool {
         self.report.only_in_trash.as_ref().is_some_and(|trash| {
             trash.until.is_some_and(|until| until <= now)
@@ -53,7 +58,7 @@ impl Expired {
 pub(super) struct TrashMonitor {
     context: Arc<Context>,
     state: Mutex<Expired>,
-    /// It is locked for a whole check, which includes the search for the oldest records.
+    /// This lock is held for a whole check, which includes the search for the oldest records.
     pub(super) watch: tokio::sync::Mutex<TrashWatch>,
 }
 
@@ -66,11 +71,12 @@ impl TrashMonitor {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the expired records that only the trash has, as of the last look at it.
+    /// Returns the expired records that only the trash has, as of the last check.
     pub(super) fn only_in_trash(&self) -> Option<OnlyInTrash> {
         self.state().report.only_in_trash.clone()
     }
 
+    /// Returns the metrics in the text format of Prometheus.
     pub(super) fn metrics(&self) -> String {
         let trash = self.only_in_trash();
         let records = trash.as_ref().map_or(0, |trash| trash.records);
@@ -82,7 +88,7 @@ impl TrashMonitor {
         )
     }
 
-    /// Notes what the newest backup has shown, and asks for a check.
+    /// Records what the uploader found when it opened the newest backup, and requests a check.
     pub(super) fn note_opened(&self, has_ancestors: bool, has_cutoff: bool) {
         let mut expired = self.state();
         expired.has_ancestors = has_ancestors;
@@ -90,7 +96,7 @@ impl TrashMonitor {
         self.context.needs_trash_check.notify_one();
     }
 
-    /// Takes a new report. If the bucket fails, the previous one stays.
+    /// Replaces the report with a new one. If the bucket fails, the previous one stays.
     pub(super) async fn check(
         &self,
         watch: &mut TrashWatch,

@@ -1,8 +1,8 @@
 //! Uploads newly certified records as increments.
 //!
 //! Nodes are not trusted: a record is uploaded only after it was replayed up to a quorum's
-//! certificate. Invariant: the lag resets only when the bucket reaches the checkpoints of a majority
-//! of the nodes.
+//! certificate. Invariant: the lag resets only when the bucket reaches the checkpoints of a
+//! majority of the nodes.
 
 use super::{
     context::{Context, ROUNDS},
@@ -33,7 +33,8 @@ use tracing::{info, warn};
 /// Increments are merged once there are this many, or they have this many bytes.
 const MERGE_COUNT: usize = 180;
 const MERGE_BYTES: u64 = 128 << 20;
-/// Rounds between two checks that the bucket still has the objects behind the watermark.
+/// The number of rounds between two audits, which check that the bucket still has the objects
+/// behind the watermark.
 const AUDIT_ROUNDS: u32 = 30;
 
 /// The verified backup that the timeline starts with.
@@ -48,7 +49,8 @@ pub(super) struct Base {
 pub(super) struct UploaderState {
     /// The timeline as of the last round.
     pub(super) timeline: Option<TimelineView>,
-    /// Without a base, the next round opens the newest backup again.
+    /// The backup that the timeline starts with. Without it, the next round opens the newest backup
+    /// again.
     pub(super) base: Option<Base>,
     /// Whether the base starts before the cutoff, or only the catalog says that it is verified.
     pub(super) is_base_defective: bool,
@@ -58,15 +60,15 @@ pub(super) struct UploaderState {
     pub(super) complete_at: Option<Instant>,
     /// The end of the newest backup, even if that is damaged.
     pub(super) recorded_end: u64,
-    /// The merges since a backup last served as the base.
+    /// The number of merges since a backup last served as the base.
     pub(super) merges_without_base: u32,
     /// The client list, until it is in the bucket.
     pub(super) client_list: Option<String>,
     /// The backups with the hold annotation, until the bucket has their markers.
     pub(super) annotated_holds: Option<Vec<String>>,
-    /// Consecutive rounds in which most nodes lacked the end of the archive.
+    /// The number of consecutive rounds in which most nodes lacked the end of the archive.
     rounds_behind: u32,
-    /// Rounds since the last audit.
+    /// The number of rounds since the last audit.
     rounds_cached: u32,
     audited_at: Option<Instant>,
     /// The name after which the next audit lists objects.
@@ -105,21 +107,44 @@ impl Uploader {
         Ok(self.reopen_if_damaged().await? && is_open)
     }
 
+    /// Drops the base, and with it the watermark, if that backup is not intact. An inventory does
+    /// not show that, because it may follow another backup.
+    pub(super) async fn check_base(&self) {
+        let id = self.state().timeline.as_ref().map(|timeline| timeline.id.clone());
+        let Some(id) = id else { return };
+
+        let repository = &self.context.repository;
+        let checked = async {
+            let manifest = repository.backups().view(&id).await?;
+            repository.objects().check_listed(&manifest).await
+        };
+        if let Err(error) = checked.await {
+            info!(%error, "opening the newest backup again");
+            self.state().base = None;
+        }
+    }
+
+    /// Stores a pending client list and pending holds, and then the new records. Returns false if
+    /// the bucket needs a merge first.
     async fn try_upload(&self) -> Result<bool, BackupError> {
         let list = self.state().client_list.clone();
         if let Some(list) = list {
             self.context.repository.documents().write_client_list(&list).await?;
             self.state().client_list = None;
         }
+
         let holds = self.state().annotated_holds.clone();
         if let Some(ids) = holds {
             note_annotated_holds(&self.context.repository, &self.context.cluster, &ids, true)
                 .await?;
             self.state().annotated_holds = None;
         }
+
         let Some(mut timeline) = self.timeline().await? else { return Ok(false) };
-        let (started, time) = (Instant::now(), self.context.repository.now());
+        let started = Instant::now();
+        let time = self.context.repository.now();
         let result = self.catch_up(&mut timeline, time).await;
+
         let mut state = self.state();
         state.sequence = Some(timeline.manifest.sequence);
         if matches!(result, Ok(true)) {
@@ -142,7 +167,8 @@ impl Uploader {
         Ok(is_open)
     }
 
-    /// Lists the marks again. If they show damage, it drops the base and returns false.
+    /// Lists the marks of damaged objects again, and renews the permit for the watermark. If they
+    /// show damage to the base, it drops the base and returns false.
     async fn renew_permit(&self) -> Result<bool, BackupError> {
         let timeline = self.state().timeline.clone();
         let base = self.state().base.clone();
@@ -160,15 +186,17 @@ impl Uploader {
         Ok(true)
     }
 
-    /// The timeline in the bucket. The cached one counts only while all its parts are there.
+    /// Returns the timeline in the bucket, or `None` if no backup can serve as its base.
+    ///
+    /// The cached timeline counts only while the bucket still has all its parts.
     async fn timeline(&self) -> Result<Option<TimelineView>, BackupError> {
-        let (repository, cached) = (&self.context.repository, self.state().timeline.clone());
+        let repository = &self.context.repository;
+        let cached = self.state().timeline.clone();
         self.state().rounds_cached += 1;
+
         // A process that was stopped has counted no rounds meanwhile.
-        let is_recent = self
-            .state()
-            .audited_at
-            .is_some_and(|at| at.elapsed() < self.context.max_lag * AUDIT_ROUNDS);
+        let max_audit_age = self.context.max_lag * AUDIT_ROUNDS;
+        let is_recent = self.state().audited_at.is_some_and(|at| at.elapsed() < max_audit_age);
         let is_fresh = is_recent && self.state().rounds_cached <= AUDIT_ROUNDS;
         if let Some(cached) = cached.filter(|_| self.state().base.is_some()) {
             // Under a retention policy merged increments stay, so the listing skips them.
@@ -183,6 +211,7 @@ impl Uploader {
                 return Ok(Some(cached));
             }
         }
+
         self.state().base = None;
         let mut opened = Box::pin(self.open()).await;
         if opened.as_ref().is_err_and(|error| !error.is_outage()) && take_back(repository).await {
@@ -195,66 +224,50 @@ impl Uploader {
             Err(error) if error.is_unreadable() => warn!(%error, "the newest backup is broken"),
             Err(error) => return Err(error),
         }
+
         let mut state = self.state();
-        (state.sequence, state.complete_at) = (None, None);
+        state.sequence = None;
+        state.complete_at = None;
         Ok(None)
     }
 
     /// Checks that no lifecycle rule or person has removed an object of a backup. Consecutive calls
     /// cover all objects, one page of the listing each.
     async fn audit(&self, id: &str) -> Result<(), BackupError> {
-        let (base, after) =
-            (self.context.repository.backups().view(id).await?, self.state().audited.clone());
-        let audited = self.context.repository.objects().check_listed_after(&base, &after).await?;
+        let repository = &self.context.repository;
+        let base = repository.backups().view(id).await?;
+        let after = self.state().audited.clone();
+        let audited = repository.objects().check_listed_after(&base, &after).await?;
+
         let mut state = self.state();
-        (state.audited, state.rounds_cached) = (audited, 0);
+        state.audited = audited;
+        state.rounds_cached = 0;
         state.audited_at = Some(Instant::now());
         Ok(())
     }
 
-    /// Withdraws the watermark if its backup is not intact. The inventory may follow another one.
-    pub(super) async fn check_base(&self) {
-        let id = self.state().timeline.as_ref().map(|timeline| timeline.id.clone());
-        let Some(id) = id else { return };
-        let checked = async {
-            self.context
-                .repository
-                .objects()
-                .check_listed(&self.context.repository.backups().view(&id).await?)
-                .await
-        };
-        if let Err(error) = checked.await {
-            info!(%error, "opening the newest backup again");
-            self.state().base = None;
-        }
-    }
-
+    /// Loads the newest verified backup with its increments, and makes that backup the base.
     async fn open(&self) -> Result<TimelineView, BackupError> {
-        let timeline = TimelineView::load(&self.context.repository, LATEST, Paging::Sparse).await?;
-        let mut manifest = self.context.repository.backups().view(&timeline.id).await?;
+        let repository = &self.context.repository;
+        let timeline = TimelineView::load(repository, LATEST, Paging::Sparse).await?;
+        let mut manifest = repository.backups().view(&timeline.id).await?;
         self.state().recorded_end = manifest.sequence;
-        check_encryption(&self.context.repository, &self.context.cluster, &timeline.lineage)
-            .await?;
-        self.context.repository.orders().store().await?;
-        let permit =
-            Box::pin(Permit::of_backup(&self.context.repository, &timeline.id, &manifest)).await?;
-        let identity =
-            Some(self.context.repository.identity().for_watermark(&manifest, false).await?);
-        self.scrubber.state().identity = identity;
+
+        check_encryption(repository, &self.context.cluster, &timeline.lineage).await?;
+        repository.orders().store().await?;
+
+        let permit = Box::pin(Permit::of_backup(repository, &timeline.id, &manifest)).await?;
+        let identity = repository.identity().for_watermark(&manifest, false).await?;
+        self.scrubber.state().identity = Some(identity);
 
         let summary = manifest.summary();
-        let cutoff = self.context.repository.cutoffs().newest(&self.context.cluster).await?;
-        let expired =
-            self.context.repository.cutoffs().expired_up_to(cutoff.as_ref(), &mut manifest).await?;
+        let cutoff = repository.cutoffs().newest(&self.context.cluster).await?;
+        let expired = repository.cutoffs().expired_up_to(cutoff.as_ref(), &mut manifest).await?;
         let has_expired_segments = expired_segments(&manifest, expired) > 0;
-        let lacks_marker =
-            self.context.repository.markers().reread_cursor(&timeline.id).await?.is_none();
-        let inventory = Inventory::up_to(
-            &self.context.repository,
-            manifest,
-            timeline.lineage.clone(),
-            Paging::Sparse,
-        );
+        let lacks_marker = repository.markers().reread_cursor(&timeline.id).await?.is_none();
+
+        let inventory =
+            Inventory::up_to(repository, manifest, timeline.lineage.clone(), Paging::Sparse);
         self.scrubber.take_inventory_briefly(Box::pin(inventory)).await;
 
         self.trash.note_opened(timeline.lineage.0.len() > 1, cutoff.is_some());
@@ -268,6 +281,12 @@ impl Uploader {
         Ok(timeline)
     }
 
+    /// Extends `timeline` from one node after the other, until it has the checkpoints of a
+    /// majority.
+    ///
+    /// Returns false if only a merge can get there, because a node has pruned the next records or
+    /// they are too large for an increment. Fails if too few nodes can be read, or most lack the
+    /// archive's end.
     async fn catch_up(
         &self,
         timeline: &mut TimelineView,
@@ -275,11 +294,14 @@ impl Uploader {
     ) -> Result<bool, BackupError> {
         let Heads { responded: heads, count, mut error } =
             self.pool.heads(timeline.lineage.next_epoch().0).await;
+
         // A majority claims no more than this, so one node cannot prolong the round.
         let mut claims: Vec<u64> = heads.iter().map(|head| head.sequence).collect();
         claims.sort_unstable();
         let target = claims.get(count / 2).or(claims.last()).copied().unwrap_or_default();
-        let (end, end_hash) = (timeline.manifest.sequence, timeline.manifest.chain_hash);
+
+        let end = timeline.manifest.sequence;
+        let end_hash = timeline.manifest.chain_hash;
         // A restored chain starts without a checkpoint of its own.
         let behind =
             heads.iter().filter(|head| head.sequence.max(timeline.opening()) < end).count();
@@ -287,11 +309,13 @@ impl Uploader {
             head.sequence == end && head.chain_hash.is_some_and(|hash| hash != end_hash)
         });
         let mut forks = forks.count();
+
         let mut needs_backup = false;
         for Head { name, node, sequence, .. } in &heads {
             if *sequence <= timeline.manifest.sequence {
                 continue;
             }
+
             match self.copy(timeline, (name, &**node), target.min(*sequence), time).await {
                 Ok(false) => {
                     warn!(node = name, "too many records between two certificates");
@@ -310,10 +334,9 @@ impl Uploader {
                     | BackupError::Conflict { .. }
                     | BackupError::Diverged(_)),
                 ) => {
-                    forks += usize::from(matches!(
-                        failure,
-                        BackupError::Conflict { .. } | BackupError::Diverged(_)
-                    ));
+                    let is_fork =
+                        matches!(failure, BackupError::Conflict { .. } | BackupError::Diverged(_));
+                    forks += usize::from(is_fork);
                     warn!(node = name, error = %failure, "trying another node");
                     needs_backup |= matches!(
                         &failure,
@@ -325,6 +348,7 @@ impl Uploader {
                 Err(failure) => return Err(failure),
             }
         }
+
         self.check_rollback(end, behind, forks, count)?;
         match claims.partition_point(|claim| *claim <= timeline.manifest.sequence) {
             reached if 2 * reached > count => Ok(true),
@@ -347,12 +371,13 @@ impl Uploader {
             state.rounds_behind = 0;
             return Ok(());
         }
+
         state.rounds_behind = state.rounds_behind.saturating_add(1);
-        let why = format!("{} of {count} nodes lack the archived record {end}", behind + forks);
+        let reason = format!("{} of {count} nodes lack the archived record {end}", behind + forks);
         if 2 * forks > count || state.rounds_behind >= ROUNDS {
-            return Err(BackupError::Diverged(why));
+            return Err(BackupError::Diverged(reason));
         }
-        Err(BackupError::Settings(why))
+        Err(BackupError::Settings(reason))
     }
 
     /// Copies one node's new records, up to at least `sequence`. Returns false if the records up
@@ -365,12 +390,15 @@ impl Uploader {
         time: Timestamp,
     ) -> Result<bool, BackupError> {
         loop {
-            let (after, epoch) = (timeline.manifest.sequence, first_epoch_to_fetch(timeline));
+            let after = timeline.manifest.sequence;
+            let epoch = first_epoch_to_fetch(timeline);
             let Some(increment) = fetch_certified(name, node, after, epoch, MAX_TIMEOUT).await?
             else {
                 return Ok(false);
             };
-            if claimed_hash(&increment, after).is_some_and(|it| it != timeline.manifest.chain_hash)
+
+            if claimed_hash(&increment, after)
+                .is_some_and(|hash| hash != timeline.manifest.chain_hash)
                 && after > timeline.opening()
             {
                 return Err(BackupError::Diverged(format!("{name} has another record {after}")));
@@ -379,14 +407,11 @@ impl Uploader {
             else {
                 return Err(BackupError::Archive(format!("{name} sent no record after {after}")));
             };
+
             let last = extension.1.sequence;
             let time = if last >= sequence { time } else { Timestamp::UNIX_EPOCH };
-            let stored = self
-                .context
-                .repository
-                .increments()
-                .write((after + 1, last), time, &increment)
-                .await?;
+            let repository = &self.context.repository;
+            let stored = repository.increments().write((after + 1, last), time, &increment).await?;
             info!(sequence = last, node = name, "archived");
             timeline.push(stored, time, extension);
             if last >= sequence {
@@ -408,7 +433,7 @@ fn first_epoch_to_fetch(timeline: &TimelineView) -> u64 {
     repeated.map_or_else(|| timeline.lineage.next_epoch(), |end| end.epoch).0
 }
 
-/// Whether the increments of a timeline are numerous or large enough for a merge.
+/// Returns whether the increments of a timeline are numerous or large enough for a merge.
 pub(super) fn needs_merge(timeline: &TimelineView) -> bool {
     let bytes: u64 = timeline.increments.iter().map(|name| name.object.bytes).sum();
     timeline.increments.len() >= MERGE_COUNT || bytes >= MERGE_BYTES

@@ -17,15 +17,11 @@ const RECENT_WAIT: SignedDuration = SignedDuration::from_hours(7 * 24);
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Wait {
+    /// The configured age. Only an archiver with the same one resumes the wait.
     pub(super) max_age: Duration,
+    /// The time at which the wait began.
     pub(super) before: Timestamp,
     pub(super) waited: Duration,
-}
-
-async fn stored_wait(repository: &Repository) -> Result<Option<Wait>, BackupError> {
-    let names = repository.documents().list(Directory::Expiry).await?;
-    let Some((name, object)) = names.first() else { return Ok(None) };
-    repository.documents().get(Directory::Expiry, name, object).await
 }
 
 /// Returns the age that was in force for an archiver within the last week.
@@ -48,13 +44,23 @@ pub(super) async fn load_wait(repository: &Repository, max_age: Duration) -> Opt
     wait.ok()?.filter(|wait| wait.max_age == max_age)
 }
 
+/// Stores `wait` under the next number, in place of the earlier documents.
 pub(super) async fn save_wait(repository: &Repository, wait: &Wait) -> Result<()> {
     let previous = repository.documents().list(Directory::Expiry).await?;
-    // They pile up under a retention policy, so another is added only once the oldest can go.
+
+    // Under a retention policy they pile up, so one is added only once the oldest can be removed.
     if let Some((oldest, _)) = previous.last().filter(|_| previous.len() >= SAVES as usize) {
         repository.documents().remove(Directory::Expiry, oldest).await?;
     }
+
     let newest = previous.first().and_then(|(name, _)| name.split('-').next()?.parse().ok());
     let number = newest.map_or(0, |newest: u64| newest.saturating_add(1));
     Ok(repository.documents().replace(Directory::Expiry, number, wait, &previous).await?)
+}
+
+/// Reads the newest stored wait.
+async fn stored_wait(repository: &Repository) -> Result<Option<Wait>, BackupError> {
+    let names = repository.documents().list(Directory::Expiry).await?;
+    let Some((name, object)) = names.first() else { return Ok(None) };
+    repository.documents().get(Directory::Expiry, name, object).await
 }

@@ -22,6 +22,7 @@ pub(crate) async fn send(
 ) -> BTreeMap<String, Result<PruningStatus, String>> {
     let watermark = permit.and_then(|permit| permit.watermark(archive));
     let request = &SetWatermark { source, watermark };
+
     let requests = nodes.resolve().await.into_iter().map(|(name, node)| async move {
         let response = match timeout(TIMEOUT, node.set_watermark(request)).await {
             Ok(Ok(Some(status))) => Ok(status),

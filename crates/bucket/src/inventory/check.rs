@@ -1,4 +1,4 @@
-//! Re-reads the objects of an inventory, and records what is owed and what is damaged.
+//! Reads the objects of an inventory again, and reports and records what is damaged.
 
 use super::{Cause, Hole, Inventory, Span, Tail};
 use crate::{BackupError, format::key::KeyId, readahead::AHEAD, replay::timeline::TimelineView};
@@ -8,6 +8,7 @@ use serde::Serialize;
 use std::collections::BTreeSet;
 use tracing::warn;
 
+/// The most damaged objects that a report names.
 const MAX_DAMAGED: usize = 10;
 
 /// The result of a check.
@@ -37,22 +38,12 @@ pub struct Checked {
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct NeededKey {
-    /// Its ID.
+    /// The ID of the key.
     pub key: KeyId,
-    /// The first of those records.
+    /// The first record that needs it.
     pub first: u64,
-    /// The last of them.
+    /// The last record that needs it.
     pub last: u64,
-}
-
-async fn is_readable(span: &Span, eras: &[Era]) -> Result<bool, BackupError> {
-    match span.download().await {
-        Ok(content) => {
-            span.replay(eras, &content, drop).map(|_| true).map_err(|why| span.error(why))
-        }
-        Err(error) if error.is_unreadable() => Ok(false),
-        Err(error) => Err(error),
-    }
 }
 
 impl Inventory {
@@ -62,7 +53,8 @@ impl Inventory {
     pub fn needed_keys(&self) -> Vec<NeededKey> {
         let mut keys = Vec::<NeededKey>::new();
         for span in self.spans.iter().filter(|span| !span.is_accepted) {
-            let (Some(key), last) = (span.key_id(), span.last) else { continue };
+            let Some(key) = span.key_id() else { continue };
+            let last = span.last;
             match keys.iter_mut().find(|needed| needed.key == key) {
                 Some(needed) => needed.last = last,
                 None => keys.push(NeededKey { key, first: span.first, last }),
@@ -71,8 +63,9 @@ impl Inventory {
         keys
     }
 
-    /// Whether it ends early because a later backup could not be read, and `latest` has since
-    /// become another one. Neither of them then accounts for the records in between.
+    /// Returns whether the inventory ends early because a later backup could not be read, and
+    /// `latest` has since become another backup. Neither of them then accounts for the records in
+    /// between.
     #[must_use]
     pub fn is_outdated_by(&self, latest: &TimelineView) -> bool {
         self.is_fallback && self.id.as_ref() != Some(&latest.id)
@@ -110,6 +103,8 @@ impl Inventory {
         Ok(inventory)
     }
 
+    /// Reads the objects that are marked as unreadable, and takes the inventory again if a mark has
+    /// changed.
     pub(crate) async fn recheck(self) -> Result<Self, BackupError> {
         let mut has_changed = false;
         for chain in &self.chains {
@@ -118,40 +113,52 @@ impl Inventory {
         if has_changed { self.retake().await } else { Ok(self) }
     }
 
+    /// Takes the inventory again, up to the same backup.
     pub(crate) async fn retake(self) -> Result<Self, BackupError> {
-        let taken = Box::pin(Self::with_spans(
+        let inventory = Box::pin(Self::with_spans(
             &self.chains[0].directory,
             self.head,
             self.lineage,
             Vec::new(),
             self.paging,
         ));
-        let (id, is_fallback, scheduled_ms) = (self.id, self.is_fallback, self.scheduled_ms);
-        Ok(Self { id, is_fallback, scheduled_ms, ..taken.await? })
+        let inventory = inventory.await?;
+        Ok(Self {
+            id: self.id,
+            is_fallback: self.is_fallback,
+            scheduled_ms: self.scheduled_ms,
+            ..inventory
+        })
     }
 
-    /// Replays every object, including those marked as unreadable. This needs only read access; with
-    /// write access it updates the marks, so that archiver and reader learn the result.
+    /// Replays every object, including those marked as unreadable.
+    ///
+    /// This needs only read access. With write access it also updates the marks, so that the
+    /// archiver and the reader learn the result.
     ///
     /// # Errors
     /// The bucket failed, or an object contradicts the certificates.
     pub async fn replay_all(mut self) -> Result<Self, BackupError> {
         self = self.recheck().await?;
-        let (mut read, mut unreadable) = (BTreeSet::new(), BTreeSet::new());
+
+        let mut read = BTreeSet::new();
+        let mut unreadable = BTreeSet::new();
         // Another copy may take the place of a bad one, and is then read too.
         loop {
             let mut is_due =
                 |span: &Span| span.fault.is_none() && read.insert((span.first, span.path()));
             let due: Vec<usize> =
-                (0..self.spans.len()).filter(|at| is_due(&self.spans[*at])).collect();
+                (0..self.spans.len()).filter(|index| is_due(&self.spans[*index])).collect();
             let failed = self.replay(&self.spans, due).await?;
             let has_failed = crate::guard!(CheckReportsFailedReads, !failed.is_empty());
             if !has_failed {
                 break;
             }
-            unreadable.extend(failed.into_iter().map(|at| self.spans[at].path()));
+
+            unreadable.extend(failed.into_iter().map(|index| self.spans[index].path()));
             self = self.retake().await?;
         }
+
         // A listing may still show an object that a read did not find.
         for span in &mut self.spans {
             if span.fault.is_none() && unreadable.contains(&span.path()) {
@@ -161,6 +168,7 @@ impl Inventory {
         }
         self.holes = Hole::among(&self.spans);
         self.observed_at = self.repository().dir().uptime();
+
         if !self.repository().marks().are_local()
             && let Err(error) = self.record_returned().await
         {
@@ -178,7 +186,7 @@ impl Inventory {
         Ok(self.problems_and_tail(None).await?.0)
     }
 
-    /// As [`Self::problems`]. Also returns what follows the newest backup, if that can be opened.
+    /// Returns [`Self::problems`], and the records after the newest backup if they can be opened.
     /// `anchored` is the sequence of the chain's newest anchor.
     ///
     /// # Errors
@@ -187,14 +195,17 @@ impl Inventory {
         &self,
         anchored: Option<u64>,
     ) -> Result<(Vec<String>, Option<Tail>), BackupError> {
-        let (mut problems, mut tail) = (Vec::from_iter(self.problem()), None);
+        let mut problems = Vec::from_iter(self.problem());
+        let mut tail = None;
+
+        let client_list = self.repository().documents().client_list().await.map(drop);
+        let orders = self.orders().await.and_then(|orders| orders.check(self.first()));
+        let end = self.tail(anchored).await.and_then(|loaded| tail.insert(loaded).check());
+
         for (part, result) in [
-            ("the client list", self.repository().documents().client_list().await.map(drop)),
-            ("hidden entries", self.orders().await.and_then(|orders| orders.check(self.first()))),
-            (
-                "the end of the ledger",
-                self.tail(anchored).await.and_then(|it| tail.insert(it).check()),
-            ),
+            ("the client list", client_list),
+            ("hidden entries", orders),
+            ("the end of the ledger", end),
         ] {
             match result {
                 Err(error) if error.is_outage() => return Err(error),
@@ -211,11 +222,23 @@ impl Inventory {
         spans: &[Span],
         positions: impl IntoIterator<Item = usize>,
     ) -> Result<BTreeSet<usize>, BackupError> {
-        let reads = stream::iter(positions).map(|at| async move {
-            let is_readable = is_readable(&spans[at], &self.eras).await?;
-            Ok::<_, BackupError>((!is_readable).then_some(at))
+        let reads = stream::iter(positions).map(|index| async move {
+            let is_readable = is_readable(&spans[index], &self.eras).await?;
+            Ok::<_, BackupError>((!is_readable).then_some(index))
         });
         let failed: Vec<Option<usize>> = reads.buffered(AHEAD).try_collect().await?;
         Ok(failed.into_iter().flatten().collect())
+    }
+}
+
+/// Downloads and replays a span. Returns false if its object is unreadable, and fails if its
+/// records contradict the certificates.
+async fn is_readable(span: &Span, eras: &[Era]) -> Result<bool, BackupError> {
+    match span.download().await {
+        Ok(content) => {
+            span.replay(eras, &content, drop).map(|_| true).map_err(|fault| span.error(fault))
+        }
+        Err(error) if error.is_unreadable() => Ok(false),
+        Err(error) => Err(error),
     }
 }

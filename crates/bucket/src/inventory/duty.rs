@@ -1,4 +1,4 @@
-//! The sequence from which a bucket must hold the ledger, and the losses that were accepted.
+//! Finds the sequence from which a bucket must hold the ledger, and the losses that were accepted.
 //!
 //! The marker `inventory/from-SEQUENCE-OWNER` records that the archive has held the records from
 //! there on. The lowest one counts, so a forged marker can raise an alarm, but cannot silence one.
@@ -21,11 +21,14 @@ use cretoai_types::Hash;
 use cretoai_verify::anchor::RecordHeader;
 use std::{collections::BTreeSet, ops::RangeInclusive, sync::Arc};
 
-/// `returned-ACCEPTED-FIRST-LAST` ends the acceptance of that time for these records.
+/// The marker `returned-ACCEPTED-FIRST-LAST` says that the records FIRST to LAST are intact again.
+/// The loss that was accepted at the time ACCEPTED then no longer covers them.
 const RETURNED: &str = "returned";
 
-/// What the bucket owes.
+/// The records that the bucket must hold: all from `first` on, unless they have expired or their
+/// loss was accepted.
 pub(crate) struct Duty {
+    /// The chain's own directory.
     pub(crate) directory: Arc<Repository>,
     /// The first sequence, before expiry.
     pub(crate) first: u64,
@@ -48,57 +51,35 @@ pub(crate) struct Duty {
     inherited_epoch_ends: Vec<RecordHeader>,
     /// The accepted losses, each with whether the chain's own directory has it under its key.
     losses: Vec<(Loss, bool)>,
-    /// Their parts whose records have not returned since.
+    /// The parts of the accepted losses whose records have not returned since.
     outstanding: Vec<Loss>,
     /// The accepted losses that the chain has no entry for yet.
     unlogged: Vec<Loss>,
 }
 
-/// Returns the parts of an accepted loss whose records have not returned since.
-fn outstanding(loss: &Loss, markers: &BTreeSet<String>) -> Vec<Loss> {
-    let prefix = format!("{RETURNED}-{}-", loss.accepted_ms);
-    let returned = markers.iter().filter_map(|name| {
-        let (first, last) = name.strip_prefix(&prefix)?.split_once('-')?;
-        first
-            .parse::<u64>()
-            .ok()
-            .zip(last.parse::<u64>().ok())
-            .filter(|(first, last)| first <= last)
-    });
-    returned.fold(vec![loss.clone()], |parts, (first, last)| {
-        let split = parts.into_iter().flat_map(|part| {
-            let before = Loss { last: part.last.min(first.saturating_sub(1)), ..part.clone() };
-            [before, Loss { first: part.first.max(last.saturating_add(1)), ..part }]
-        });
-        split.filter(|part| part.first <= part.last).collect()
-    })
-}
-
-fn start_marker(first: u64, tag: &str) -> String {
-    format!("from-{first}-{tag}")
-}
-
-fn parse_marker(name: &str, tag: &str) -> Option<u64> {
-    let (first, owner) = name.strip_prefix("from-")?.split_once('-')?;
-    first.parse().ok().filter(|first| *first > 0 && owner == tag)
-}
-
 impl Duty {
+    /// Reads the markers, the losses and the cutoffs of all `chains`, and decides where the ledger
+    /// starts. It writes nothing; [`Self::record`] does.
     pub(crate) async fn load(
         chains: &[Chain],
         head: &ManifestView,
         candidates: &Candidates,
     ) -> Result<Self, BackupError> {
-        let (directory, tag) = (Arc::clone(&chains[0].directory), owner_tag(&head.cluster));
-        let (mut recorded, mut is_required, mut losses) = (Vec::new(), false, Vec::new());
+        let directory = Arc::clone(&chains[0].directory);
+        let tag = owner_tag(&head.cluster);
+
+        let mut recorded = Vec::new();
+        let mut is_required = false;
+        let mut losses = Vec::new();
         let mut names = BTreeSet::new();
         let mut markers_by_chain = Vec::new();
         for (depth, chain) in chains.iter().enumerate() {
             let markers = chain.directory.dir().names(Directory::Inventory).await?;
             is_required |= depth == 0 && markers.contains(REQUIRED);
-            recorded.push(markers.iter().filter_map(|name| parse_marker(name, &tag)).min());
+            recorded.push(markers.iter().filter_map(|name| parse_start_marker(name, &tag)).min());
             names.extend(markers.iter().cloned());
             markers_by_chain.push(markers);
+
             for (name, object) in chain.directory.documents().list(Directory::Losses).await? {
                 let loss = chain
                     .directory
@@ -115,30 +96,37 @@ impl Duty {
                 }
             }
         }
+
         let held = candidates.all.iter().map(|candidate| candidate.span.first).min();
         let held = held.unwrap_or(head.first()).min(head.first());
-        // A bucket of an earlier release has no marker, and owes what it has or names.
+        // A bucket of an earlier release has no marker. It must hold what it has or names.
         let is_unmarked = recorded.iter().all(Option::is_none);
         let held =
             candidates.first_named.filter(|_| is_unmarked).map_or(held, |first| first.min(held));
+
+        // Without a marker, a lost manifest may have named any earlier record.
         let is_doubtful = is_unmarked && candidates.has_lost_manifest;
         let owes_all = is_doubtful || (is_required && !candidates.has_ancestor);
         let first = recorded.iter().flatten().copied().fold(held, u64::min);
         let first = if owes_all { 1 } else { first };
         let first = if crate::guard!(InventoryOwesFromStart, first < held) { first } else { held };
+
         let is_new = !is_doubtful && recorded[0].is_none_or(|recorded| first < recorded);
         let unrecorded = is_new.then(|| start_marker(first, &tag));
+
         // A restore may have left records behind in an archive that is elsewhere. That is not
         // recorded, because the ancestor's own start counts once its directory has arrived.
         let lacks_ancestor = chains.len() > 1
             && !candidates.has_ancestor
             && recorded[1..].iter().all(Option::is_none);
         let first = if lacks_ancestor { 1 } else { first };
+
         let cutoff = directory.cutoffs().newest(&head.cluster).await?;
         let mut inherited_epoch_ends = Vec::new();
         for ancestor in chains[1..].iter().filter(|_| candidates.inherited.is_some()) {
             inherited_epoch_ends.extend(ancestor.directory.cutoffs().kept_epoch_ends().await?);
         }
+
         let all = losses.iter().map(|(loss, _)| loss);
         let unlogged = all.filter(|loss| names.insert(logged_marker(loss))).cloned().collect();
         Ok(Self {
@@ -170,14 +158,15 @@ impl Duty {
         self.outstanding.iter().map(|loss| loss.first..=loss.last)
     }
 
-    /// Whether accepted losses cover all these records.
+    /// Returns whether accepted losses cover all these records.
     pub(crate) fn accepts(&self, first: u64, last: u64) -> bool {
         let is_open = crate::guard!(HoleNeedsAcceptance, !covers(self.accepted(), &(first..=last)));
         !is_open
     }
 
-    /// Writes the start if it has moved back. Copies accepted losses and an ancestor's cutoff to the
-    /// chain's own directory and key, so that they outlive that directory and the old key.
+    /// Writes the start if it has moved back. It also copies accepted losses and an ancestor's
+    /// cutoff to the chain's own directory and key, so that they outlive the ancestor's directory
+    /// and the old key.
     pub(crate) async fn record(&self, chain_id: Hash) -> Result<(), BackupError> {
         if let Some(name) = &self.unrecorded {
             self.directory.dir().mark_twice(Directory::Inventory, name).await?;
@@ -185,6 +174,7 @@ impl Duty {
         if let Some(cutoff) = &self.inherited {
             self.directory.cutoffs().store(cutoff, self.inherited_epoch_ends.clone()).await?;
         }
+
         for (loss, _) in &self.losses {
             let is_copy = |(other, is_current): &(Loss, bool)| {
                 *is_current
@@ -200,8 +190,10 @@ impl Duty {
     }
 }
 
-/// Gives up records that the bucket cannot supply. It needs no node, and deletes nothing: records
-/// whose object returns are served again.
+/// Accepts the loss of records that the bucket cannot supply. They must be exactly one hole, or
+/// several that adjoin.
+///
+/// It needs no node, and deletes nothing: records whose object returns are served again.
 ///
 /// # Errors
 /// [`BackupError::Settings`] if one of the records can be read, and the bucket's errors.
@@ -212,8 +204,8 @@ pub async fn accept_loss(
     Box::pin(accept_loss_with(&Inventory::open(repository).await?, records, None)).await
 }
 
-/// As [`accept_loss`], also for records at the end that only an anchor shows. `anchored` is the
-/// sequence of the chain's newest one.
+/// Accepts a loss as [`accept_loss`] does, but also of records at the end that only an anchor
+/// shows. `anchored` is the sequence of the chain's newest anchor.
 ///
 /// # Errors
 /// Those of [`accept_loss`].
@@ -222,11 +214,13 @@ pub async fn accept_loss_with(
     records: RangeInclusive<u64>,
     anchored: Option<u64>,
 ) -> Result<Loss, BackupError> {
-    let (repository, (first, last)) = (inventory.repository(), records.into_inner());
+    let repository = inventory.repository();
+    let (first, last) = records.into_inner();
     let mut holes = inventory.holes();
     if last > inventory.last() {
         holes.extend(inventory.tail(anchored).await?.holes);
     }
+
     let mut run = holes.iter().skip_while(|hole| hole.first != first).peekable();
     while let Some(hole) = run.next() {
         if hole.last == last {
@@ -240,11 +234,12 @@ pub async fn accept_loss_with(
             break;
         }
     }
+
     let ranges: Vec<_> = holes.iter().map(|hole| format!("{}-{}", hole.first, hole.last)).collect();
-    let known = if ranges.is_empty() { "none".to_owned() } else { ranges.join(", ") };
+    let listed = if ranges.is_empty() { "none".to_owned() } else { ranges.join(", ") };
     Err(BackupError::Settings(format!(
         "records {first} to {last} are not a hole; name one, or several that adjoin. The \
-         inventory has: {known}"
+         inventory has: {listed}"
     )))
 }
 
@@ -274,11 +269,13 @@ impl Inventory {
         self.end_acceptance(intact).await
     }
 
-    /// Does that for these ranges, each given by its first and its last record.
+    /// Ends the acceptance of the lost records in the `intact` ranges, each of which is given by
+    /// its first and its last sequence.
     pub(crate) async fn end_acceptance(&self, intact: Vec<(u64, u64)>) -> Result<(), BackupError> {
         for (first, last) in intact {
             for loss in &self.duty.outstanding {
-                let (first, last) = (first.max(loss.first), last.min(loss.last));
+                let first = first.max(loss.first);
+                let last = last.min(loss.last);
                 if first <= last {
                     let name = format!("{RETURNED}-{}-{first}-{last}", loss.accepted_ms);
                     self.repository().dir().mark_twice(Directory::Inventory, &name).await?;
@@ -288,22 +285,49 @@ impl Inventory {
         Ok(())
     }
 
-    /// Records in a new destination that it owes all records of this inventory. Until they arrive,
-    /// they are a hole there, and do not look pruned.
+    /// Records in a new destination that it must hold all records of this inventory. Until they
+    /// arrive, they are a hole there, and do not look pruned.
     ///
     /// # Errors
     /// [`BackupError::Bucket`].
     pub async fn record_start_in(&self, destination: &Repository) -> Result<(), BackupError> {
         let name = start_marker(self.first(), &owner_tag(&self.head.cluster));
-        if destination
-            .dir()
-            .list(Directory::Inventory)
-            .await?
-            .iter()
-            .all(|(listed, _)| *listed != name)
-        {
+        let markers = destination.dir().list(Directory::Inventory).await?;
+        if markers.iter().all(|(listed, _)| *listed != name) {
             destination.dir().mark_twice(Directory::Inventory, &name).await?;
         }
         Ok(())
     }
+}
+
+/// Returns the parts of an accepted loss whose records have not returned since.
+fn outstanding(loss: &Loss, markers: &BTreeSet<String>) -> Vec<Loss> {
+    let prefix = format!("{RETURNED}-{}-", loss.accepted_ms);
+    let returned = markers.iter().filter_map(|name| {
+        let (first, last) = name.strip_prefix(&prefix)?.split_once('-')?;
+        let range = first.parse::<u64>().ok().zip(last.parse::<u64>().ok());
+        range.filter(|(first, last)| first <= last)
+    });
+
+    // Each range that has returned cuts a part into what lies before it and what lies after it.
+
+    returned.fold(vec![loss.clone()], |parts, (first, last)| {
+        let split = parts.into_iter().flat_map(|part| {
+            let before = Loss { last: part.last.min(first.saturating_sub(1)), ..part.clone() };
+            let after = Loss { first: part.first.max(last.saturating_add(1)), ..part };
+            [before, after]
+        });
+        split.filter(|part| part.first <= part.last).collect()
+    })
+}
+
+/// Returns the name of the marker by which the owner `tag` records `first` as the start.
+fn start_marker(first: u64, tag: &str) -> String {
+    format!("from-{first}-{tag}")
+}
+
+/// Returns the start that a marker records, if it is one of the owner `tag`.
+fn parse_start_marker(name: &str, tag: &str) -> Option<u64> {
+    let (first, owner) = name.strip_prefix("from-")?.split_once('-')?;
+    first.parse().ok().filter(|first| *first > 0 && owner == tag)
 }

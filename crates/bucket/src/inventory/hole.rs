@@ -1,4 +1,4 @@
-//! A range of records that the bucket must hold, but cannot supply.
+//! Describes the ranges of records that the bucket must hold, but cannot supply.
 
 use super::{Cause, Span};
 use crate::format::key::OLD_KEYS;
@@ -24,12 +24,14 @@ pub struct Hole {
 }
 
 impl Hole {
-    /// Joins the faulty ones among consecutive spans.
+    /// Returns the holes in consecutive spans. Neighbours form one hole if they have the same
+    /// fault, and are either both accepted or both not.
     pub(super) fn among(spans: &[Span]) -> Vec<Self> {
         let state = |span: &Span| (span.fault, span.is_accepted);
         let runs = spans.chunk_by(|one, next| state(one) == state(next));
         let holes = runs.filter_map(|run| {
-            let (oldest, newest) = (run.first()?, run.last()?);
+            let oldest = run.first()?;
+            let newest = run.last()?;
             Some(Self {
                 first: oldest.first,
                 last: newest.last,

@@ -4,6 +4,12 @@
 //! continues. The start is recorded in the bucket. Invariant: the spans of an [`Inventory`] cover
 //! every sequence in between that has not expired, so records without a readable object show as a
 //! [`Hole`] and never as a later start.
+//!
+//! An inventory is taken in three steps:
+//!
+//! 1. `candidates` gathers the objects that may hold the records.
+//! 2. `duty` finds the first record that the bucket must hold, and the accepted losses.
+//! 3. `walk` chooses one object for each record.
 
 pub(crate) mod candidates;
 mod check;
@@ -17,8 +23,7 @@ pub(crate) mod stored_tails;
 mod tail;
 mod walk;
 
-pub use crate::replay::span::Cause;
-pub use crate::replay::span::{Span, eras_from};
+pub use crate::replay::span::{Cause, Span, eras_from};
 pub use check::{Checked, NeededKey};
 pub use duty::{accept_loss, accept_loss_with};
 pub use erasures::forget_order;
@@ -53,6 +58,7 @@ pub const MARKER_DIRECTORIES: [Directory; 4] =
 
 /// A chain of the lineage.
 pub(crate) struct Chain {
+    /// The chain's directory in the bucket.
     pub(crate) directory: Arc<Repository>,
     /// The last sequence that belongs to the ledger. A restore discarded any later ones.
     pub(crate) end: u64,
@@ -70,12 +76,13 @@ pub struct Inventory {
     pub eras: Vec<Era>,
     /// Consecutive spans, oldest first.
     pub spans: Vec<Span>,
-    /// The faulty ranges among them.
+    /// The ranges of the spans that have a fault.
     pub(crate) holes: Vec<Hole>,
     /// Whether the records before the first span have expired.
     pub is_expired: bool,
     /// The chain, and then its ancestors, newest first.
     pub(crate) chains: Vec<Chain>,
+    /// The start of the ledger, its cutoff and its accepted losses.
     duty: Duty,
     /// The older backups that name spans.
     pub(crate) older: Vec<SourceBackup>,
@@ -101,8 +108,10 @@ impl Inventory {
         Self::open_with(repository, Paging::Eager).await
     }
 
-    /// As [`Self::open`], with one span for each intact page. It names the same holes, and serves
-    /// to report and maintain the archive, but not to replay, copy or expire records.
+    /// Takes the inventory with one span for each intact page, which it does not load.
+    ///
+    /// It names the same holes as [`Self::open`], and serves to report and maintain the archive,
+    /// but not to replay, copy or expire records.
     ///
     /// # Errors
     /// Those of [`Self::open`].
@@ -110,53 +119,18 @@ impl Inventory {
         Self::open_with(repository, Paging::Sparse).await
     }
 
-    async fn open_with(repository: &Repository, paging: Paging) -> Result<Self, BackupError> {
-        match Box::pin(Self::open_once(repository, paging)).await {
-            // A merge may have replaced the newest backup meanwhile, or one of its pages is lost.
-            Err(error) if error.is_unreadable() => {
-                Box::pin(Self::open_once(repository, paging)).await
-            }
-            opened => opened,
-        }
-    }
-
-    /// As [`Self::open`], for the earlier destination of a copy.
+    /// Takes the inventory of an earlier destination, from which the history is to be copied.
     ///
     /// # Errors
-    /// The same. One for a chain without a backup names the way to its ancestor's.
+    /// Those of [`Self::open`]. If the chain has no backup there, the error says how to copy those
+    /// of its ancestor.
     pub async fn open_source(repository: &Repository) -> Result<Self, BackupError> {
         Self::open(repository).await.map_err(|error| match error {
-            BackupError::Settings(why) => BackupError::Settings(format!(
+            BackupError::Settings(reason) => BackupError::Settings(format!(
                 "if this chain was restored and never backed up there, run `cretoai-backup copy` \
-                 with its ancestor's --chain-id, and abandon that destination; {why}"
+                 with its ancestor's --chain-id, and abandon that destination; {reason}"
             )),
             other => other,
-        })
-    }
-
-    async fn open_once(repository: &Repository, paging: Paging) -> Result<Self, BackupError> {
-        let backups = repository.backups().list_with(paging).await?;
-        let (id, chosen) = select(repository, &backups).await?;
-        let is_fallback =
-            repository.backups().counted(&backups).await?.iter().any(|(backup, _)| {
-                backup
-                    .manifest
-                    .as_ref()
-                    .map_or(backup.id > id, |other| other.sequence > chosen.sequence)
-            });
-        let verified = backups.iter().filter(|backup| backup.verified).flat_map(|it| &it.manifest);
-        let scheduled = verified.filter(|summary| summary.cluster == owner(&chosen.cluster));
-        let scheduled_ms = scheduled.map(|summary| summary.made_at.as_millisecond()).collect();
-        drop(backups);
-        let TimelineView { manifest, lineage, .. } =
-            TimelineView::load(repository, &id, paging).await?;
-        // The gateway vouches for the end in the manifest, so the certificates must lead there.
-        Check::of(&id, &manifest, &lineage)?;
-        Ok(Self {
-            id: Some(id),
-            is_fallback,
-            scheduled_ms,
-            ..Self::with_spans(repository, manifest, lineage, Vec::new(), paging).await?
         })
     }
 
@@ -174,7 +148,52 @@ impl Inventory {
         Self::with_spans(repository, head, lineage, Vec::new(), paging).await
     }
 
-    /// As [`Self::up_to`]. The spans in `unnamed` serve for records that no backup has.
+    /// Takes the inventory, and tries once more if an object turns out to be unreadable.
+    async fn open_with(repository: &Repository, paging: Paging) -> Result<Self, BackupError> {
+        match Box::pin(Self::open_once(repository, paging)).await {
+            // A merge may have replaced the newest backup meanwhile, or one of its pages is lost.
+            Err(error) if error.is_unreadable() => {
+                Box::pin(Self::open_once(repository, paging)).await
+            }
+            opened => opened,
+        }
+    }
+
+    async fn open_once(repository: &Repository, paging: Paging) -> Result<Self, BackupError> {
+        let backups = repository.backups().list_with(paging).await?;
+        let (id, chosen) = select(repository, &backups).await?;
+        let is_fallback =
+            repository.backups().counted(&backups).await?.iter().any(|(backup, _)| {
+                match &backup.manifest {
+                    Ok(other) => other.sequence > chosen.sequence,
+                    Err(_) => backup.id > id,
+                }
+            });
+
+        let verified =
+            backups.iter().filter(|backup| backup.verified).flat_map(|backup| &backup.manifest);
+        let scheduled = verified.filter(|summary| summary.cluster == owner(&chosen.cluster));
+        let scheduled_ms = scheduled.map(|summary| summary.made_at.as_millisecond()).collect();
+        drop(backups);
+
+        let TimelineView { manifest, lineage, .. } =
+            TimelineView::load(repository, &id, paging).await?;
+        // The gateway vouches for the end in the manifest, so the certificates must lead there.
+        Check::of(&id, &manifest, &lineage)?;
+
+        Ok(Self {
+            id: Some(id),
+            is_fallback,
+            scheduled_ms,
+            ..Self::with_spans(repository, manifest, lineage, Vec::new(), paging).await?
+        })
+    }
+
+    /// Takes the inventory up to `head`. The spans in `unnamed` serve for records that no backup
+    /// has.
+    ///
+    /// The repository may leave out older backups and increments. If a hole remains that one of
+    /// those could fill, the inventory is taken again with a wider view.
     pub(crate) async fn with_spans(
         repository: &Repository,
         head: ManifestView,
@@ -182,37 +201,44 @@ impl Inventory {
         unnamed: Vec<Span>,
         paging: Paging,
     ) -> Result<Self, BackupError> {
-        let taken = Self::take(repository, head, lineage, unnamed.clone(), paging, false);
-        let mut taken = Box::pin(taken).await?;
+        let first_pass = Self::take(repository, head, lineage, unnamed.clone(), paging, false);
+        let mut inventory = Box::pin(first_pass).await?;
+
         // The newest backups start after an accepted loss, so only omitted ones name the records
         // before it. If 500 to 510 are lost, one backup that reaches 499 usually has all of those.
-        let pairs = taken.holes.windows(2).filter(|pair| !pair[0].accepted && pair[1].accepted);
+        let pairs = inventory.holes.windows(2).filter(|pair| !pair[0].accepted && pair[1].accepted);
         let sought = Vec::from_iter(pairs.map(|pair| pair[0].last));
         if !sought.is_empty()
-            && taken.chains.iter().any(|chain| chain.directory.backups().omits_backups())
+            && inventory.chains.iter().any(|chain| chain.directory.backups().omits_backups())
         {
             let view = repository.seeking(sought);
-            let again =
-                Self::take(&view, taken.head, taken.lineage, unnamed.clone(), paging, false);
-            taken = Box::pin(again).await?;
+            let Self { head, lineage, .. } = inventory;
+            let second_pass = Self::take(&view, head, lineage, unnamed.clone(), paging, false);
+            inventory = Box::pin(second_pass).await?;
         }
+
         let hides_backups =
-            taken.chains.iter().any(|chain| chain.directory.backups().hides_backups());
-        let oldest = taken.holes.iter().find(|hole| !hole.accepted);
+            inventory.chains.iter().any(|chain| chain.directory.backups().hides_backups());
+        let oldest = inventory.holes.iter().find(|hole| !hole.accepted);
         let may_have_copy = |hole: &Hole| {
-            let is_inherited = taken.chains.get(1).is_some_and(|parent| hole.first <= parent.end);
+            let parent = inventory.chains.get(1);
+            let is_inherited = parent.is_some_and(|parent| hole.first <= parent.end);
             (hides_backups && !repository.backups().omits_only_before(hole.first))
                 || hole.first <= repository.backups().first_increment()
                 || (is_inherited && repository.dir().shows_trash())
         };
         if !oldest.is_some_and(may_have_copy) {
-            return Ok(taken);
+            return Ok(inventory);
         }
+
         // A superseded backup or a merged increment has the last copy if the backup that replaced
         // it has lost an object since.
-        Box::pin(Self::take(repository, taken.head, taken.lineage, unnamed, paging, true)).await
+        let Self { head, lineage, .. } = inventory;
+        Box::pin(Self::take(repository, head, lineage, unnamed, paging, true)).await
     }
 
+    /// Takes the inventory with one view of the bucket. With `with_superseded`, that view includes
+    /// superseded backups and merged increments.
     async fn take(
         repository: &Repository,
         mut head: ManifestView,
@@ -221,10 +247,12 @@ impl Inventory {
         paging: Paging,
         with_superseded: bool,
     ) -> Result<Self, BackupError> {
-        let eras = lineage.verify(head.chain_id, &MlDsa87).map_err(|why| BackupError::Refused {
-            object: format!("the certificates of chain {}", head.chain_id),
-            why,
-        })?;
+        let eras =
+            lineage.verify(head.chain_id, &MlDsa87).map_err(|error| BackupError::Refused {
+                object: format!("the certificates of chain {}", head.chain_id),
+                why: error,
+            })?;
+
         let geneses = lineage.0.iter().rev().map(|chain| &chain.genesis.genesis);
         let view = |directory: Repository| {
             Arc::new(if with_superseded { directory.with_superseded() } else { directory })
@@ -235,6 +263,7 @@ impl Inventory {
         });
         let own = Chain { directory: view(repository.clone()), end: head.sequence };
         let mut chains: Vec<Chain> = [own].into_iter().chain(ancestors).collect();
+
         if with_superseded && repository.dir().shows_trash() {
             // A view of the trash shows the manifests of one chain, so each ancestor needs its own.
             for ancestor in &mut chains[1..] {
@@ -242,6 +271,7 @@ impl Inventory {
                 ancestor.directory = Arc::new(Box::pin(live.with_trash()).await?);
             }
         }
+
         repository.pages().load_if(&mut head, |_| paging == Paging::Eager).await?;
         let mut candidates = Candidates::gather(&chains, &mut head, paging).await?;
         let orphans = unnamed.iter().filter_map(Span::path).collect();
@@ -249,7 +279,8 @@ impl Inventory {
         let duty = Duty::load(&chains, &head, &candidates).await?;
         let damaged = std::mem::take(&mut candidates.damaged);
         let (spans, older) = walk::select(candidates, &head, &eras, &duty).await?;
-        let (holes, is_expired) = (Hole::among(&spans), false);
+        let holes = Hole::among(&spans);
+
         let mut inventory = Self {
             id: None,
             head,
@@ -257,7 +288,7 @@ impl Inventory {
             eras,
             spans,
             holes,
-            is_expired,
+            is_expired: false,
             chains,
             duty,
             older,
@@ -272,6 +303,7 @@ impl Inventory {
         Ok(inventory)
     }
 
+    /// Returns the directory of the newest chain.
     pub(crate) fn repository(&self) -> &Repository {
         &self.chains[0].directory
     }
@@ -288,8 +320,8 @@ impl Inventory {
         self.head.sequence
     }
 
-    /// Whether the records before [`Self::first`] have expired. If not, they were pruned before
-    /// the first backup.
+    /// Returns whether the records before [`Self::first`] have expired. If not, they were pruned
+    /// before the first backup.
     #[must_use]
     pub const fn starts_at_cutoff(&self) -> bool {
         self.is_expired
@@ -324,14 +356,15 @@ impl Inventory {
             ),
             None => hole.to_string(),
         };
+
         Some(match open.count() {
             0 => oldest,
             more => format!("{oldest} (and {more} more)"),
         })
     }
 
-    /// Whether the record `sequence` is known to be outside the chain's own directory: it precedes
-    /// the archive, an ancestor supplies it, or its loss was accepted.
+    /// Returns whether the record `sequence` is known to be outside the chain's own directory: it
+    /// precedes the archive, an ancestor supplies it, or its loss was accepted.
     pub(crate) fn explains_absence(&self, sequence: u64) -> bool {
         let span = self.spans.iter().find(|span| (span.first..=span.last).contains(&sequence));
         span.map_or(sequence < self.first(), |span| {
@@ -367,22 +400,21 @@ impl Inventory {
         paths.extend(self.older_spans().filter_map(Span::path));
         for directory in [Directory::Identity, Directory::Erasures] {
             let listed = self.repository().dir().list(directory).await?;
-            paths.extend(listed.into_iter().map(|(_, found)| found.location));
+            paths.extend(listed.into_iter().map(|(_, stored)| stored.location));
         }
+
         for SourceBackup { directory, id } in &self.older {
-            let (mut names, manifest) =
-                (vec![id.clone()], directory.backups().view_with(id, Paging::Eager).await?);
+            let manifest = directory.backups().view_with(id, Paging::Eager).await?;
             paths.extend(manifest.pages.iter().flat_map(|page| directory.pages().paths(page)));
+
+            let mut names = vec![id.clone()];
             names.extend(manifest.certificates().iter().map(Object::name));
             for object in manifest.certificates() {
-                paths.extend(
-                    directory
-                        .blobs()
-                        .stat(&object)
-                        .await?
-                        .map(|_| directory.blobs().path(&object.name())),
-                );
+                if directory.blobs().stat(&object).await?.is_some() {
+                    paths.push(directory.blobs().path(&object.name()));
+                }
             }
+
             for kind in [
                 Directory::Backups,
                 Directory::Catalog,
@@ -393,7 +425,7 @@ impl Inventory {
                 let listed = directory.dir().list(kind).await?.into_iter();
                 let own =
                     listed.filter(|(listed, _)| names.iter().any(|name| listed.contains(name)));
-                paths.extend(own.map(|(_, found)| found.location));
+                paths.extend(own.map(|(_, stored)| stored.location));
             }
         }
         Ok(paths)
@@ -405,7 +437,7 @@ impl Inventory {
         for Chain { directory, .. } in &self.chains {
             for name in DOCUMENTS.into_iter().chain([Directory::Inventory, Directory::Tails]) {
                 let listed = directory.dir().list(name).await?;
-                paths.extend(listed.into_iter().map(|(_, found)| found.location));
+                paths.extend(listed.into_iter().map(|(_, stored)| stored.location));
             }
         }
         Ok(paths)
@@ -426,19 +458,22 @@ impl Inventory {
         first: u64,
         part: &Part,
     ) -> Result<Option<(Segment, Content)>, BackupError> {
-        let (end, blocks) = (part.end(), part.has_blocks());
+        let end = part.end();
+        let blocks = part.has_blocks();
         let rest = &self.spans[self.spans.partition_point(|span| span.last < first)..];
         let spans = &rest[..rest.partition_point(|span| span.first <= end.sequence)];
         let is_usable = |span: &Span| span.fault.is_none() && span.blocks == blocks;
         if first < self.first() || end.sequence > self.last() || !spans.iter().all(is_usable) {
             return Ok(None);
         }
+
         let mut bytes = Vec::new();
         for span in spans {
             let records = span.first.max(first)..=span.last.min(end.sequence);
-            let part = span.download().await?.clip(records).map_err(|why| span.error(why))?;
+            let part = span.download().await?.clip(records).map_err(|fault| span.error(fault))?;
             bytes.extend_from_slice(&part.bytes);
         }
+
         let Some(object) = spans.last().and_then(Span::object) else { return Ok(None) };
         let Position { sequence: last, chain_hash, payloads } = end;
         let segment = Segment { object, last, chain_hash, payloads, blocks };

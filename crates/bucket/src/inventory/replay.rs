@@ -11,9 +11,10 @@ impl Inventory {
         &self.lineage
     }
 
-    /// Passes the replay of the object with `sequence` and of the later ones to `visit`, until that
-    /// returns true. It also ends with the newest backup or at an accepted loss, and passes nothing
-    /// for a record before the start of the archive.
+    /// Replays the object with `sequence` and the later ones, and passes each result to `visit`.
+    ///
+    /// It stops after the object for which `visit` returns true, at an accepted loss, or at the end
+    /// of the newest backup. It passes nothing if `sequence` is before the start of the archive.
     ///
     /// # Errors
     /// The bucket failed, or the replay has reached a hole that nobody has accepted.
@@ -25,15 +26,18 @@ impl Inventory {
         if sequence < self.first() {
             return Ok(());
         }
+
         let first = self.spans.partition_point(|span| span.last < sequence);
         for part in self.spans[first..].iter().take_while(|span| !span.is_accepted) {
             if part.fault.is_some() {
                 return Err(BackupError::Settings(self.describe_hole(part)));
             }
+
             for span in part.load().await?.iter().filter(|span| span.last >= sequence) {
-                let (content, mut is_done) = (span.download().await?, false);
-                let replayed = span.replay(&self.eras, &content, |taken| is_done |= visit(taken));
-                replayed.map_err(|why| span.error(why))?;
+                let content = span.download().await?;
+                let mut is_done = false;
+                let replayed = span.replay(&self.eras, &content, |step| is_done |= visit(step));
+                replayed.map_err(|fault| span.error(fault))?;
                 if is_done {
                     return Ok(());
                 }

@@ -1,4 +1,5 @@
-//! Checks and re-encrypts the [tails](crate::tail) of a ledger's chains.
+//! Checks the stored [tails](crate::format::tail) of a ledger's chains, and finds the keys that
+//! they need.
 
 use super::{Chain, Inventory, NeededKey};
 use crate::{BackupError, format::tail::TailRecords, stores::checkpoint_of};
@@ -14,22 +15,8 @@ pub struct CheckedTails {
     /// Names the final records that a restore would lack, because their tail is missing or damaged.
     pub problems: Vec<String>,
     /// Names the records that one node has reported without a proof, and the damaged tails of
-    /// ancestors. The last are no problem, because they may have been resubmitted.
+    /// ancestors. Those tails are no problem, because their records may have been resubmitted.
     pub warnings: Vec<String>,
-}
-
-/// Turns a refusal into `None`, because credentials may be limited to the running chain.
-pub(crate) fn if_allowed<T>(
-    result: Result<T, BackupError>,
-    depth: usize,
-) -> Result<Option<T>, BackupError> {
-    match result {
-        Err(error) if depth > 0 && error.is_forbidden() => {
-            warn!(%error, "cannot access the tails of an ancestor");
-            Ok(None)
-        }
-        result => result.map(Some),
-    }
 }
 
 impl Inventory {
@@ -42,11 +29,12 @@ impl Inventory {
         let mut checked = CheckedTails::default();
         let proofs = latest.unwrap_or(&self.lineage).0.iter().rev();
         for (depth, (proof, chain)) in proofs.zip(&self.chains).enumerate() {
-            let found = if_allowed(chain.directory.tails().find(proof, false).await, depth)?;
-            let found = found.flatten();
+            let result = chain.directory.tails().find(proof, false).await;
+            let tail = if_allowed(result, depth)?.flatten();
+
             // Without `latest`, increments may have taken the place of the tail.
             if depth == 0 && latest.is_some() {
-                let stored = found.as_ref().map_or(checkpoint_of(proof), |tail| tail.stored);
+                let stored = tail.as_ref().map_or(checkpoint_of(proof), |tail| tail.stored);
                 let announced = self.head.announced_tail().filter(|end| *end > stored);
                 checked.problems.extend(announced.map(|end| {
                     format!(
@@ -56,8 +44,10 @@ impl Inventory {
                     )
                 }));
             }
-            let Some(tail) = found else { continue };
-            let (records, damage) = (tail.records, tail.damage(proof.genesis.genesis.chain_id()));
+
+            let Some(tail) = tail else { continue };
+            let records = tail.records;
+            let damage = tail.damage(proof.genesis.genesis.chain_id());
             if depth == 0 {
                 checked.newest = Some(records);
                 checked.problems.extend(damage);
@@ -69,7 +59,7 @@ impl Inventory {
         Ok(checked)
     }
 
-    /// As [`Self::needed_keys`], with the earlier keys that only a tail still needs.
+    /// Returns [`Self::needed_keys`], followed by the earlier keys that only a tail still needs.
     ///
     /// # Errors
     /// [`BackupError::Bucket`].
@@ -78,6 +68,7 @@ impl Inventory {
         if self.repository().keys().old_keys().is_empty() {
             return Ok(keys);
         }
+
         for (depth, Chain { directory, end }) in self.chains.iter().enumerate() {
             let tails = if_allowed(directory.tails().needed_keys(*end).await, depth)?;
             for (key, TailRecords { first, last, .. }) in tails.into_iter().flatten() {
@@ -87,5 +78,20 @@ impl Inventory {
             }
         }
         Ok(keys)
+    }
+}
+
+/// Turns a denied access to an ancestor's directory into `None`, because credentials may be limited
+/// to the running chain. `depth` is 0 for that chain, 1 for its parent, and so on.
+pub(crate) fn if_allowed<T>(
+    result: Result<T, BackupError>,
+    depth: usize,
+) -> Result<Option<T>, BackupError> {
+    match result {
+        Err(error) if depth > 0 && error.is_forbidden() => {
+            warn!(%error, "cannot access the tails of an ancestor");
+            Ok(None)
+        }
+        result => result.map(Some),
     }
 }

@@ -1,4 +1,4 @@
-//! The records after the newest backup, which only increments have.
+//! Finds the holes among the records after the newest backup, which only increments have.
 //!
 //! No manifest names an increment, so its loss shows only in the names of those that are left, or
 //! in an anchor. The archiver anchors only what it has stored.
@@ -47,16 +47,21 @@ impl Tail {
 }
 
 impl Inventory {
-    /// Replays the increments after the newest backup. `anchored` is the sequence of the chain's
-    /// newest anchor.
+    /// Replays the increments after the newest backup, and finds their holes by the rules in the
+    /// module's comment. `anchored` is the sequence of the chain's newest anchor.
     pub(crate) async fn tail(&self, anchored: Option<u64>) -> Result<Tail, BackupError> {
         let repository = self.repository();
         let timeline = TimelineView::load_with(repository, LATEST, 0, true, Paging::Eager).await?;
-        let (end, mut lost) = (timeline.manifest.sequence, Vec::from_iter(timeline.gaps()));
+        let end = timeline.manifest.sequence;
+
+        // Rule 1: the gaps that the timeline has crossed.
+        let mut lost = Vec::from_iter(timeline.gaps());
         let mut names = Vec::new();
         if !lost.is_empty() || timeline.unreachable.is_some() {
             names = repository.increments().list_readable().await?;
         }
+
+        // Rule 2: the records after its end.
         let ends = names.iter().map(|name| name.last);
         let named = timeline.unreachable.map(|next| ends.fold(next.last, u64::max));
         // With a confirmed chain hash, the timeline leaves all increments out.
@@ -64,9 +69,12 @@ impl Inventory {
         if let Some(last) = named.max(anchored).filter(|last| *last > end) {
             lost.push(end + 1..=last);
         }
+
+        // Rule 3: later records lack only their key or their manifest.
         if matches!(timeline.check_complete(), Err(BackupError::Unreadable { .. })) {
             lost.clear();
         }
+
         let holes = lost.iter().map(|records| {
             let damaged = names.iter().find(|name| overlap(&(name.first..=name.last), records));
             let damaged = damaged.filter(|name| !timeline.increments.contains(name));
@@ -75,6 +83,7 @@ impl Inventory {
             Hole { cause, object, ..self.hole(records) }
         });
         let holes = holes.collect();
+
         let intact = timeline.increments.iter().map(|name| (name.first, name.last)).collect();
         if let Err(error) = self.end_acceptance(intact).await {
             warn!(%error, "the loss of records that have returned still counts as accepted");
@@ -87,8 +96,9 @@ impl Inventory {
         let next = self.last() + 1;
         let later = timeline.gaps().filter(|gap| *gap.end() >= next);
         let mut gaps = Vec::from_iter(later.map(|gap| next.max(*gap.start())..=*gap.end()));
+
         // If a page of the timeline's backup is lost, the inventory ends with an older backup.
-        if let Some(increment) = timeline.increments.first().filter(|it| it.first > next)
+        if let Some(increment) = timeline.increments.first().filter(|name| name.first > next)
             && !gaps.iter().any(|gap| gap.contains(&next))
         {
             gaps.retain(|gap| *gap.start() >= increment.first);
@@ -97,8 +107,10 @@ impl Inventory {
         gaps.iter().map(|gap| self.hole(gap)).collect()
     }
 
+    /// Returns the hole for records that no object has.
     fn hole(&self, records: &Records) -> Hole {
-        let (first, last) = (*records.start(), *records.end());
+        let first = *records.start();
+        let last = *records.end();
         let accepted = self.duty.accepts(first, last);
         Hole { first, last, cause: Cause::NoBackup, object: None, accepted }
     }

@@ -1,4 +1,4 @@
-//! Turns the map of a ledger into the spans of its inventory.
+//! Chooses one span for each record of a ledger, by walking its map from the end to the start.
 
 use super::{
     Span,
@@ -17,7 +17,8 @@ use cretoai_archive::Era;
 use cretoai_archive_rules::map::Ledger;
 use std::collections::BTreeSet;
 
-/// Returns consecutive spans, oldest first, and the older backups that name them.
+/// Returns consecutive spans, oldest first, and the older backups that name them. Records that no
+/// candidate has get a span with a fault.
 pub(super) async fn select(
     candidates: Candidates,
     head: &ManifestView,
@@ -34,11 +35,13 @@ pub(super) async fn select(
         expired: duty.expired,
         accepted: duty.accepted().collect(),
     };
-    let (mut spans, mut ranks) =
-        (Vec::with_capacity(all.len().max(head.parts.len())), BTreeSet::new());
+
+    let mut spans = Vec::with_capacity(all.len().max(head.parts.len()));
+    let mut ranks = BTreeSet::new();
     let unrivalled =
         Span::of_manifest(&duty.directory, head).rev().take_while(move |span| span.last > lacking);
     let mut map = RecordMap::new(head.chain_id, ledger, unrivalled, all);
+
     while let Some(part) = map.next().await? {
         let span = match part {
             Mapped::Supplied(supplied) => {
@@ -53,6 +56,7 @@ pub(super) async fn select(
         spans.push(Span { is_accepted, ..span });
     }
     spans.reverse();
+
     let used = ranks.into_iter().filter_map(|rank| backups.get(rank)).flatten();
     Ok((spans, used.cloned().collect()))
 }

@@ -26,16 +26,16 @@ use tracing::info;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Verified {
-    /// The backup.
+    /// The ID of the backup.
     pub id: String,
-    /// The chain.
+    /// The ID of the chain.
     pub chain_id: String,
     /// The first sequence, if earlier records are absent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub first: Option<u64>,
     /// The last sequence.
     pub sequence: u64,
-    /// The chain hash there.
+    /// The chain hash after the last sequence.
     pub chain_hash: String,
     /// The number of payloads.
     pub payloads: u64,
@@ -54,13 +54,14 @@ pub struct Check<'a> {
     id: &'a str,
     manifest: Cow<'a, ManifestView>,
     replay: Replay,
-    /// Has the erasure orders of the segment that was taken last.
+    /// The erasure orders of the segment that [`Self::take`] has replayed last.
     pub(crate) finder: OrderFinder,
     time: Option<Timestamp>,
 }
 
 impl<'a> Check<'a> {
-    /// Verifies the certificates, and that they prove what the manifest claims.
+    /// Starts a check. It verifies the certificates, and that they prove the end that the manifest
+    /// claims.
     pub fn of(
         id: &'a str,
         manifest: &'a ManifestView,
@@ -69,21 +70,23 @@ impl<'a> Check<'a> {
         Self::new(id, Cow::Borrowed(manifest), lineage)
     }
 
+    /// Starts a check of a manifest that may be owned. See [`Self::of`].
     pub(crate) fn new(
         id: &'a str,
         manifest: Cow<'a, ManifestView>,
         lineage: &Lineage,
     ) -> Result<Self, BackupError> {
         let replay = Replay::begin(lineage, manifest.chain_id, Arc::new(MlDsa87))
-            .map_err(|why| refused(id, &manifest.lineage, why))?;
+            .map_err(|error| refused(id, &manifest.lineage, error))?;
+
         let claimed = (Sequence(manifest.sequence), manifest.chain_hash);
         if replay.end() != claimed {
-            let why = format!(
+            let reason = format!(
                 "its certificates prove sequence {}, and the manifest claims {}",
                 replay.end().0,
                 claimed.0
             );
-            return Err(damaged(id, &manifest.lineage, why));
+            return Err(damaged(id, &manifest.lineage, reason));
         }
         Ok(Self { id, manifest, replay, finder: OrderFinder::default(), time: None }.skip(0))
     }
@@ -103,22 +106,28 @@ impl<'a> Check<'a> {
         content: &Content,
         mut pass: impl FnMut(Mark),
     ) -> Result<(), BackupError> {
-        let (mut payloads, mut time) = (self.payloads(), self.time);
+        let mut payloads = self.payloads();
+        let mut time = self.time;
         let mut finder = OrderFinder::default();
-        self.visit(segment, content, |taken| {
-            finder.visit(&taken);
-            let outcomes =
-                taken.vertex.map(|it| it.outcomes).or(taken.unsigned.map(|it| it.outcomes));
+
+        self.visit(segment, content, |step| {
+            finder.visit(&step);
+
+            let signed_outcomes = step.vertex.map(|signed| signed.outcomes);
+            let outcomes = signed_outcomes.or(step.unsigned.map(|unsigned| unsigned.outcomes));
             payloads += outcomes.map_or(0, |outcomes| outcomes.len() as u64);
-            if let Some(finished) = &taken.finished {
+            if let Some(finished) = &step.finished {
                 let time_ms = i64::try_from(finished.record.proposal.time_ms).ok();
                 time = time_ms.and_then(|ms| Timestamp::from_millisecond(ms).ok());
             }
-            if let Some(checkpoint) = taken.checkpoint {
+
+            if let Some(checkpoint) = step.checkpoint {
                 pass(Mark { checkpoint, payloads, time });
             }
         })?;
-        (self.time, self.finder) = (time, finder);
+
+        self.time = time;
+        self.finder = finder;
         Ok(())
     }
 
@@ -133,12 +142,13 @@ impl<'a> Check<'a> {
         })
     }
 
-    /// The payloads since the start of the backup.
+    /// Returns the number of payloads since the start of the backup.
     fn payloads(&self) -> u64 {
-        self.replay.payloads().saturating_sub(self.manifest.start.map_or(0, |it| it.payloads))
+        self.replay.payloads().saturating_sub(self.manifest.start.map_or(0, |start| start.payloads))
     }
 
-    /// Replays the next segment, and gives each result to `visit`.
+    /// Replays the next segment, gives each result to `visit`, and checks that the segment ends
+    /// where the manifest says.
     pub fn visit(
         &mut self,
         segment: &Segment,
@@ -146,32 +156,40 @@ impl<'a> Check<'a> {
         visit: impl FnMut(Taken),
     ) -> Result<(), BackupError> {
         content.replay(&mut self.replay, visit).map_err(|fault| match fault {
-            Fault::Damaged(why) => damaged(self.id, &segment.object, why),
-            Fault::Refused(why) => refused(self.id, &segment.object, why),
+            Fault::Damaged(reason) => damaged(self.id, &segment.object, reason),
+            Fault::Refused(reason) => refused(self.id, &segment.object, reason),
         })?;
-        let (sequence, payloads) = (self.replay.sequence().0, self.replay.payloads());
+
+        let sequence = self.replay.sequence().0;
+        let payloads = self.replay.payloads();
         if (sequence, payloads) != (segment.last, segment.payloads) {
-            let why = format!(
+            let reason = format!(
                 "it ends at sequence {sequence} with {payloads} payloads, and the manifest says {} \
                  with {}",
                 segment.last, segment.payloads
             );
-            return Err(damaged(self.id, &segment.object, why));
+            return Err(damaged(self.id, &segment.object, reason));
         }
+
         // An incremental verification resumes from this hash.
         if self.replay.chain_hash() != segment.chain_hash {
-            let why = format!("the manifest has another chain hash for sequence {sequence}");
-            return Err(damaged(self.id, &segment.object, why));
+            let reason = format!("the manifest has another chain hash for sequence {sequence}");
+            return Err(damaged(self.id, &segment.object, reason));
         }
+
         info!(sequence, of = self.manifest.sequence, "verified");
         Ok(())
     }
 
-    /// Checks that nothing is missing.
+    /// Checks that the replay has reached the certificate, and returns what the backup proves.
     pub(crate) fn finish(self) -> Result<Verified, BackupError> {
-        let (id, verified, manifest) = (self.id, self.progress(), &self.manifest);
-        let last = manifest.segments().next_back().map_or(&manifest.lineage, |it| &it.object);
-        self.replay.finish().map_err(|why| refused(id, last, why))?;
+        let id = self.id;
+        let verified = self.progress();
+        let manifest = &self.manifest;
+
+        let last =
+            manifest.segments().next_back().map_or(&manifest.lineage, |segment| &segment.object);
+        self.replay.finish().map_err(|error| refused(id, last, error))?;
         Ok(verified)
     }
 
@@ -195,19 +213,7 @@ impl<'a> Check<'a> {
     }
 }
 
-fn named(id: &str, object: &Object) -> String {
-    format!("object {} of backup {id}", object.hash)
-}
-
-pub(crate) fn refused(id: &str, object: &Object, why: ArchiveError) -> BackupError {
-    BackupError::Refused { object: named(id, object), why }
-}
-
-pub(crate) fn damaged(id: &str, object: &Object, why: String) -> BackupError {
-    BackupError::Damaged { object: named(id, object), why }
-}
-
-/// The content of the objects among `parts` in their order, not verified yet.
+/// Streams the content of the objects among `parts` in their order. It is not verified yet.
 pub(crate) fn segments<'a>(
     repository: &'a Repository,
     parts: &'a [Part],
@@ -227,6 +233,7 @@ pub(crate) fn check_snapshot(
 ) -> Result<(), String> {
     let snapshot: Snapshot = decode(encoded).map_err(|error| error.to_string())?;
     let epoch = snapshot.certificate.state.epoch;
+
     let eras = lineage.verify(chain_id, &MlDsa87).map_err(|error| error.to_string())?;
     let era = eras.iter().find(|era| (era.domain.chain_id, era.domain.epoch) == (chain_id, epoch));
     let era = era.ok_or_else(|| format!("the snapshot is of the unknown epoch {epoch}"))?;
@@ -246,6 +253,7 @@ pub(crate) async fn replay_after(
     let first = base.saturating_add(1).min(manifest.sequence);
     repository.pages().load_records(manifest, first..=u64::MAX).await?;
     let index = manifest.index_of(first);
+
     let mut check = Check::of(id, manifest, lineage)?.skip(index);
     let new = manifest.parts.get(index..).unwrap_or_default();
     let mut segments = std::pin::pin!(segments(repository, new));
@@ -262,12 +270,26 @@ pub(crate) fn expect(
     manifest: &ManifestView,
     expected: Option<Hash>,
 ) -> Result<(), BackupError> {
-    let found = manifest.chain_hash;
-    match expected.filter(|expected| *expected != found) {
+    let actual = manifest.chain_hash;
+    match expected.filter(|expected| *expected != actual) {
         None => Ok(()),
         Some(expected) => Err(BackupError::Damaged {
             object: format!("the manifest of backup {id}"),
-            why: format!("it ends at chain hash {found}, not {expected}"),
+            why: format!("it ends at chain hash {actual}, not {expected}"),
         }),
     }
+}
+
+/// Returns the error for an object of the backup `id` that the replay rejects.
+pub(crate) fn refused(id: &str, object: &Object, reason: ArchiveError) -> BackupError {
+    BackupError::Refused { object: describe_object(id, object), why: reason }
+}
+
+/// Returns the error for a damaged object of the backup `id`.
+pub(crate) fn damaged(id: &str, object: &Object, reason: String) -> BackupError {
+    BackupError::Damaged { object: describe_object(id, object), why: reason }
+}
+
+fn describe_object(id: &str, object: &Object) -> String {
+    format!("object {} of backup {id}", object.hash)
 }

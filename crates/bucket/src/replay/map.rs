@@ -1,6 +1,7 @@
-//! Asks the map which object supplies each record, and reads what the map needs for that.
+//! Chooses the object that supplies each record of a ledger, newest first.
 //!
-//! The rules are in [`cretoai_archive_rules::map`].
+//! The rules are in [`cretoai_archive_rules::map`], which does no I/O. This module reads the pages
+//! and increments that those rules need.
 
 use super::{
     forks::claimed_hash,
@@ -20,9 +21,9 @@ pub(crate) struct Candidate {
     pub(crate) rank: usize,
 }
 
-/// Consecutive records of the map.
+/// A range of consecutive records, and its source.
 pub(crate) enum Mapped {
-    /// The span is cut to the records that it supplies. They are a hole if it has a fault.
+    /// A span that is cut to the records that it supplies. They are a hole if it has a fault.
     Supplied(Box<Candidate>),
     /// No candidate has these records.
     Gap(Records),
@@ -30,15 +31,17 @@ pub(crate) enum Mapped {
 
 type Extents<'a> = Box<dyn Iterator<Item = Extent<Span, Hash>> + Send + 'a>;
 
-/// The parts of one chain's ledger, newest first.
+/// Yields the parts of one chain's ledger, newest first.
 pub(crate) struct RecordMap<'a> {
     walk: Walk<Span, Hash, Extents<'a>>,
     chain_id: String,
 }
 
 impl<'a> RecordMap<'a> {
-    /// Starts at the end of `ledger`. `unrivalled` yields the newest backup's spans after its last
-    /// fault, newest first.
+    /// Starts at the end of `ledger`.
+    ///
+    /// `unrivalled` yields the newest backup's spans after its last fault, newest first. No other
+    /// candidate competes with them. `others` are the candidates for the records before.
     pub(crate) fn new(
         chain_id: Hash,
         ledger: Ledger<Hash>,
@@ -46,7 +49,10 @@ impl<'a> RecordMap<'a> {
         others: Vec<Candidate>,
     ) -> Self {
         let chain_id = chain_id.to_string();
-        let others = others.into_iter().map(|it| extent(it.span, it.rank, &chain_id)).collect();
+        let others = others
+            .into_iter()
+            .map(|candidate| extent(candidate.span, candidate.rank, &chain_id))
+            .collect();
         let own = chain_id.clone();
         let unrivalled: Extents<'a> = Box::new(unrivalled.map(move |span| extent(span, 0, &own)));
         Self { walk: Walk::new(ledger, unrivalled, others), chain_id }
@@ -80,8 +86,8 @@ impl<'a> RecordMap<'a> {
         Ok(None)
     }
 
-    /// Returns the next older span of a single object, unless a gap comes first. It passes over
-    /// pages that are unreadable.
+    /// Returns the next older span of a single object, unless a gap comes first. It loads pages,
+    /// and skips those that are unreadable.
     pub(crate) async fn next_object(&mut self) -> Result<Option<Span>, BackupError> {
         loop {
             let result = match self.next().await {
@@ -105,6 +111,7 @@ impl<'a> RecordMap<'a> {
         self.walk.reject();
     }
 
+    /// Loads a page, and adds its objects as candidates.
     async fn add_objects(&mut self, page: &Span, rank: usize) -> Result<(), BackupError> {
         let objects = page.load().await?.into_iter();
         self.walk.add(objects.map(|span| extent(span, rank, &self.chain_id)));
@@ -140,9 +147,12 @@ fn extent(span: Span, rank: usize, chain_id: &str) -> Extent<Span, Hash> {
 fn supplied(extent: Extent<Span, Hash>) -> Candidate {
     let Extent { place: mut span, first, last, before, after, rank, .. } = extent;
     let is_whole = (first, last) == (span.first, span.last);
-    (span.first, span.previous, span.payloads) =
-        (first, before, span.payloads.filter(|_| is_whole));
-    (span.last, span.chain_hash) = (last, after.unwrap_or(span.chain_hash));
+
+    span.first = first;
+    span.last = last;
+    span.previous = before;
+    span.chain_hash = after.unwrap_or(span.chain_hash);
+    span.payloads = span.payloads.filter(|_| is_whole);
     Candidate { span, rank }
 }
 
@@ -150,11 +160,12 @@ fn supplied(extent: Extent<Span, Hash>) -> Candidate {
 /// `None` if it is damaged. No manifest states them, so they are cached.
 async fn increment_hashes(span: &Span, last: u64) -> Result<Option<(Hash, Hash)>, BackupError> {
     let Place::Increment(name) = &span.place else { return Ok(None) };
-    let (cache, key) =
-        (&span.source.caches.increments, (name.object.hash, name.object.stored, last));
+    let cache = &span.source.caches.increments;
+    let key = (name.object.hash, name.object.stored, last);
     if let Some(hashes) = cache.get(&key) {
         return Ok(Some(hashes));
     }
+
     let increment = match span.source.increments().get(name).await {
         Err(error) if error.is_unreadable() => return Ok(None),
         read => read?.1,

@@ -9,6 +9,9 @@
 //! | [`forks`] | detects forks among backups, and resolves `latest` |
 //! | [`timeline`] | follows a backup through the increments that continue it |
 //! | [`span`] | downloads and replays one range of records |
+//! | [`point`] | finds the last checkpoint before a sequence or a time |
+//! | `map` | chooses the object that supplies each record |
+//! | `end` | finds evidence of records after the last readable one |
 //! | [`reread`] | chooses the old objects that are read again |
 
 pub mod check;

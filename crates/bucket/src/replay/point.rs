@@ -1,4 +1,4 @@
-//! Finds the last checkpoint before a point.
+//! Finds the last checkpoint up to a point, which is a sequence or a time to restore to.
 //!
 //! The rule: a chain begins again only after a checkpoint that a quorum signed, and only if that
 //! checkpoint belongs to the backup's history. `docs/internals/decisions/restore.md` has the
@@ -13,7 +13,7 @@ use cretoai_types::{CheckpointCertificate, Sequence};
 use jiff::Timestamp;
 use std::fmt;
 
-/// A checkpoint of a backup, and the history up to it.
+/// A checkpoint of a backup, with the number of payloads and the chain time there.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Mark {
     pub(crate) checkpoint: CheckpointCertificate,
@@ -22,6 +22,7 @@ pub(crate) struct Mark {
 }
 
 impl Mark {
+    /// Returns whether the checkpoint is not after `point`.
     fn is_within(&self, point: Point) -> bool {
         match point {
             Point::Sequence(sequence) => self.checkpoint.state.sequence.0 <= sequence,
@@ -46,12 +47,14 @@ pub(crate) struct Search {
     point: Point,
     /// The last sequence of the chains that this one continues.
     opening: Sequence,
-    first: Option<Mark>,
-    found: Option<Mark>,
+    /// The first checkpoint after the point.
+    first_after: Option<Mark>,
+    /// The last checkpoint up to the point.
+    last_within: Option<Mark>,
 }
 
 impl Search {
-    /// Begins, unless the backup ends before the point.
+    /// Starts a search in the backup `id`. Fails if that backup ends before the point.
     pub(crate) fn begin(
         id: &str,
         manifest: &ManifestView,
@@ -63,58 +66,64 @@ impl Search {
             Point::Time(time) => time > manifest.made_at,
         };
         if ends_before {
-            let why = format!(
+            let reason = format!(
                 "it was made at {} and ends at sequence {}; name an earlier point, or a newer \
                  backup",
                 manifest.made_at, manifest.sequence
             );
-            return Err(BackupError::Outside { point, id: id.to_owned(), why });
+            return Err(BackupError::Outside { point, id: id.to_owned(), why: reason });
         }
+
         let newest = lineage.0.last();
         let opening = newest.map_or(Sequence(0), |chain| chain.genesis.genesis.opening());
-        Ok(Self { point, opening, first: None, found: None })
+        Ok(Self { point, opening, first_after: None, last_within: None })
     }
 
-    /// Takes a checkpoint of the backup, in any order.
+    /// Considers a checkpoint of the backup. They may come in any order, and those of earlier
+    /// chains are ignored.
     pub(crate) fn pass(&mut self, mark: Mark) {
         let sequence = |mark: &Mark| mark.checkpoint.state.sequence;
         if sequence(&mark) <= self.opening {
             return;
         }
+
         if mark.is_within(self.point) {
-            self.found = self.found.take().into_iter().chain([mark]).max_by_key(sequence);
+            self.last_within =
+                self.last_within.take().into_iter().chain([mark]).max_by_key(sequence);
         } else {
-            self.first = self.first.take().into_iter().chain([mark]).min_by_key(sequence);
+            self.first_after =
+                self.first_after.take().into_iter().chain([mark]).min_by_key(sequence);
         }
     }
 
-    /// Whether it has met a checkpoint up to the point.
+    /// Returns whether it has seen a checkpoint up to the point.
     pub(crate) const fn has_found(&self) -> bool {
-        self.found.is_some()
+        self.last_within.is_some()
     }
 
-    /// Whether it has met a checkpoint after the point.
+    /// Returns whether it has seen a checkpoint after the point.
     pub(crate) const fn has_later(&self) -> bool {
-        self.first.is_some()
+        self.first_after.is_some()
     }
 
-    /// The last checkpoint before the point.
+    /// Returns the last checkpoint up to the point. Without one, the error names the first
+    /// checkpoint that could be restored.
     pub(crate) fn end(self, id: &str) -> Result<Mark, BackupError> {
-        let Self { point, opening, first, found } = self;
-        found.ok_or_else(|| {
+        let Self { point, opening, first_after, last_within } = self;
+        last_within.ok_or_else(|| {
             let before = if opening.0 == 0 {
                 String::new()
             } else {
                 format!(", or a backup of the chain that it continues after sequence {opening}")
             };
-            let why = match first {
+            let reason = match first_after {
                 Some(first) => format!(
                     "the first checkpoint of its chain is after {first}; name that or a later \
                      point{before}"
                 ),
                 None => "its chain has no checkpoint; restore all of it".to_owned(),
             };
-            BackupError::Outside { point, id: id.to_owned(), why }
+            BackupError::Outside { point, id: id.to_owned(), why: reason }
         })
     }
 }
@@ -151,7 +160,8 @@ mod tests {
     }
 
     fn found(point: Point, opening: u64) -> Result<u64, String> {
-        let mut search = Search { point, opening: Sequence(opening), first: None, found: None };
+        let mut search =
+            Search { point, opening: Sequence(opening), first_after: None, last_within: None };
         (1..=4).for_each(|n| search.pass(mark(n * 64)));
         let mark = search.end("id").map_err(|error| error.to_string())?;
         Ok(mark.checkpoint.state.sequence.0)

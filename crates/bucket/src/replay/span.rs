@@ -1,4 +1,4 @@
-//! A range of records, and the object that holds it.
+//! Describes a range of records by the object that holds it, and downloads and replays that range.
 
 use crate::{
     BackupError,
@@ -32,23 +32,23 @@ pub enum Cause {
     Encrypted(KeyId),
 }
 
-/// The place in a directory that has some records.
+/// The location of some records in a chain's directory.
 #[derive(Clone)]
 pub enum Place {
     /// An object of a backup.
     Object(Object),
     /// An increment.
     Increment(Box<IncrementName>),
-    /// The objects of an intact page that is not loaded, which have this key.
+    /// The objects of an intact page that is not loaded, and the key that encrypts them.
     Page(Box<Page>, Option<KeyId>),
-    /// No manifest and no increment names an object for them.
+    /// No manifest and no increment names an object for the records.
     Nowhere,
 }
 
-/// Consecutive records in one place, which may hold more.
+/// Consecutive records in one location, which may hold other records too.
 #[derive(Clone)]
 pub struct Span {
-    /// The directory of the place, which may be that of an ancestor chain.
+    /// The directory that has the records, which may be that of an ancestor chain.
     pub source: Arc<Repository>,
     /// The object that holds the records.
     pub place: Place,
@@ -110,9 +110,11 @@ impl Span {
         parts.map(|(index, part)| Self::after(source, manifest.before(index), part))
     }
 
+    /// Returns the span of a manifest's `part`, which starts after the position `before`.
     fn after(source: &Arc<Repository>, before: Option<Position>, part: &Part) -> Self {
         let (before, previous, payloads) =
-            before.map_or((0, None, 0), |at| (at.sequence, Some(at.chain_hash), at.payloads));
+            before.map_or((0, None, 0), |end| (end.sequence, Some(end.chain_hash), end.payloads));
+
         let place = match *part {
             Part::Object(segment) => Place::Object(segment.object),
             Part::Page(page, key) => Place::Page(Box::new(page), key),
@@ -136,6 +138,7 @@ impl Span {
             chain_hash,
             payloads,
         });
+
         segments.iter().map(move |segment| {
             Self::after(&self.source, before.replace(segment.end()), &Part::Object(*segment))
         })
@@ -177,7 +180,8 @@ impl Span {
         Segment { object, last, chain_hash, payloads, blocks }
     }
 
-    /// Identifies the content, its place in one history, and what is hidden of it.
+    /// Returns a hash that identifies the content, its position in one history, and what is hidden
+    /// of it.
     pub fn id(&self) -> Hash {
         let content = self.object().map(|object| object.hash).or(self.page().map(|page| page.hash));
         // The names of stored summaries depend on this encoding.
@@ -187,8 +191,10 @@ impl Span {
         self.masked.as_deref().map_or(id, |digest| Hash::of_bytes(&encode(&(id, digest))))
     }
 
-    /// The key of its summary. Manifests are not authenticated, so calling an object unencrypted
-    /// must not make an unencrypted summary acceptable.
+    /// Returns the key of the span's search summary: that of its records, or else the current one.
+    ///
+    /// Manifests are not authenticated, so calling an object unencrypted must not make an
+    /// unencrypted summary acceptable.
     pub fn key(&self) -> Result<Option<&BackupKey>, BackupError> {
         self.source.keys().key_with(self.key_id().or(self.source.keys().current_id()))
     }
@@ -227,11 +233,13 @@ impl Span {
     ) -> Result<(Content, Replay), Fault> {
         let last = Sequence(self.last);
         let content = content.clip(self.first..=last.0)?;
+
         let eras = eras_from(eras, self.first).iter().take_while(|era| era.opening < last);
         let mut replay = Replay::of_eras(eras.cloned().collect(), Arc::new(MlDsa87));
         if let Some(previous) = self.previous {
             replay = replay.after(Sequence(self.first - 1), previous, 0);
         }
+
         content.replay(&mut replay, visit)?;
         if (replay.sequence(), replay.chain_hash()) != (last, self.chain_hash) {
             return Err(ArchiveError::OtherHistory(last).into());
@@ -239,11 +247,12 @@ impl Span {
         Ok((content, replay))
     }
 
-    /// Returns the error that names this span as the place of a fault.
+    /// Returns the error for a fault in this span.
     pub fn error(&self, fault: Fault) -> BackupError {
+        let object = self.to_string();
         match fault {
-            Fault::Damaged(why) => BackupError::Damaged { object: self.to_string(), why },
-            Fault::Refused(why) => BackupError::Refused { object: self.to_string(), why },
+            Fault::Damaged(reason) => BackupError::Damaged { object, why: reason },
+            Fault::Refused(reason) => BackupError::Refused { object, why: reason },
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A backup, and the increments that continue it.
+//! Follows a backup through the increments that continue it, and reads the records of both.
 //!
 //! Invariant: an increment joins the timeline only after it was replayed from the timeline's end to
 //! a certificate. Increments may overlap, because several archivers may run at once.
@@ -34,24 +34,24 @@ use tracing::warn;
 
 /// The bytes of increments that stay in memory, because a merge may delete them during a restore.
 pub(crate) const BUFFERED: usize = 192 << 20;
-/// Increments that are downloaded ahead. Most are small, so their latency dominates.
+/// The number of increments that are downloaded ahead. Most are small, so their latency dominates.
 const INCREMENTS_AHEAD: usize = 4;
 
-/// The newest records, as a node's retention keeps them.
+/// Limits that select the newest records, in the way that a node's retention does.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Retained {
     /// The age of the oldest record, counted from the newest one.
     pub max_age: Option<SignedDuration>,
-    /// The bytes on a node.
+    /// The size of the records on a node, in bytes.
     pub max_size: Option<u64>,
 }
 
-/// Everything that a restore or an extract reads.
+/// A backup and the increments that continue it, which is all that a restore or an extract reads.
 #[derive(Clone, Debug)]
 pub struct TimelineView {
-    /// The backup.
+    /// The ID of the backup.
     pub id: String,
-    /// Its manifest, with one more part for each increment and for each gap between them.
+    /// The backup's manifest, with one more part for each increment and each gap between them.
     pub manifest: ManifestView,
     /// The certificates up to the end of the last increment.
     pub lineage: Lineage,
@@ -65,7 +65,7 @@ pub struct TimelineView {
     unreadable: Option<String>,
     /// The ends of the segments that a restore has cut from another backup's longer object.
     pub(crate) joints: BTreeSet<u64>,
-    /// If set, it keeps the newest object for this timeline and its clones once that has been read.
+    /// If set, this caches the newest object for the timeline and its clones once it has been read.
     pub(crate) newest_object: Option<Arc<OnceCell<(Object, Bytes)>>>,
     /// Whether it was opened as [`LATEST`].
     pub(crate) is_latest: bool,
@@ -79,7 +79,7 @@ pub struct TimelineView {
 
 impl TimelineView {
     /// Opens the backup `id`. [`LATEST`] is the verified backup with the most records, continued by
-    /// increments unless a chain hash is confirmed. None of them stays in memory.
+    /// increments unless a chain hash is confirmed. No increment stays in memory.
     ///
     /// # Errors
     /// [`BackupError`], also if the bucket holds conflicting histories.
@@ -91,8 +91,8 @@ impl TimelineView {
         Self::load_with(repository, id, 0, false, paging).await
     }
 
-    /// As [`Self::load`], for a caller that reads the records. It keeps the oldest increments in
-    /// memory, and continues after lost ones.
+    /// Opens the backup `id` for a caller that reads the records. Unlike [`Self::load`], it keeps
+    /// the oldest increments in memory, and continues after lost ones.
     ///
     /// # Errors
     /// Those of [`Self::load`].
@@ -104,7 +104,11 @@ impl TimelineView {
         Self::load_with(repository, id, BUFFERED, crate::guard!(RestoreCrossesGaps), paging).await
     }
 
-    /// As [`Self::load`], and keeps at most `capacity` bytes of increments in memory.
+    /// Opens the backup `id`, checks it for forks, and appends the increments if `id` is
+    /// [`LATEST`].
+    ///
+    /// It keeps at most `capacity` bytes of increments in memory. With `crosses_gaps`, it continues
+    /// after lost ones.
     pub(crate) async fn load_with(
         repository: &Repository,
         id: &str,
@@ -115,11 +119,13 @@ impl TimelineView {
         let is_latest = id == LATEST;
         let id = match id {
             LATEST => {
-                forks::select(repository, &repository.backups().list_with(paging).await?).await?.0
+                let backups = repository.backups().list_with(paging).await?;
+                forks::select(repository, &backups).await?.0
             }
             id => id.to_owned(),
         };
         let manifest = repository.backups().view_with(&id, paging).await?;
+
         let (backups, is_listed) = match repository.backups().list_with(paging).await {
             // Credentials for a restore may allow reading alone.
             Err(error) if error.is_forbidden() => {
@@ -129,6 +135,7 @@ impl TimelineView {
             backups => (backups?, true),
         };
         forks::check(repository, &id, &manifest, &backups).await?;
+
         let lineage = read_lineage(repository, &id, &manifest.lineage).await?;
         let mut timeline = Self {
             is_latest,
@@ -145,6 +152,7 @@ impl TimelineView {
             joints: BTreeSet::new(),
             newest_object: None,
         };
+
         if is_latest
             && repository.trust().confirmed.is_none()
             && crate::guard!(RestoreReadsIncrements)
@@ -154,6 +162,8 @@ impl TimelineView {
         Ok(timeline)
     }
 
+    /// Appends each later increment that replays from the timeline's end, and skips the others. It
+    /// then notes the evidence of records that it has not reached, for [`Self::check_complete`].
     pub(crate) async fn roll_forward(
         &mut self,
         repository: &Repository,
@@ -161,14 +171,12 @@ impl TimelineView {
         mut capacity: usize,
         crosses_gaps: bool,
     ) -> Result<(), BackupError> {
-        let later = repository
-            .increments()
-            .list_from(repository.backups().first_increment_after(self.manifest.sequence))
-            .await?
-            .into_iter()
-            .filter(|name| name.last > self.manifest.sequence);
+        let first = repository.backups().first_increment_after(self.manifest.sequence);
+        let listed = repository.increments().list_from(first).await?;
+        let later = listed.into_iter().filter(|name| name.last > self.manifest.sequence);
         let (names, encrypted): (Vec<_>, Vec<_>) =
             later.partition(|name| repository.keys().decrypts(name.object.key));
+
         let mut gaps = Gaps::new(encrypted.iter().map(|name| name.first..=name.last).collect());
         let reads = stream::iter(names.clone())
             .map(|name| async move { (name, repository.increments().get(&name).await) });
@@ -181,15 +189,17 @@ impl TimelineView {
                 }
                 read => read?,
             };
+
             if crosses_gaps
                 && gaps.crosses(self.manifest.sequence, name.first)
                 && let Some(longer) = self.with_gap_before(&increment)
                 && longer
                     .verify(repository, &name.to_string(), &increment)
-                    .is_ok_and(|it| it.is_some())
+                    .is_ok_and(|extension| extension.is_some())
             {
                 *self = longer;
             }
+
             match self.verify(repository, &name.to_string(), &increment) {
                 Ok(Some(extension)) => {
                     self.push(*name, time, extension);
@@ -199,13 +209,14 @@ impl TimelineView {
                     }
                 }
                 Ok(None) => {}
-                Err(BackupError::Archive(why)) => {
-                    warn!(%name, why, "skipping an increment");
+                Err(BackupError::Archive(reason)) => {
+                    warn!(%name, why = reason, "skipping an increment");
                     gaps.note_invalid();
                 }
                 Err(error) => return Err(error),
             }
         }
+
         let end = (self.id.as_str(), &self.manifest.summary());
         self.unreadable = Box::pin(unreadable_after(repository, end, backups, &encrypted)).await?;
         self.unreachable = names.into_iter().find(|name| name.last > self.manifest.sequence);
@@ -218,14 +229,19 @@ impl TimelineView {
         let last = next.sequence.0.checked_sub(1).filter(|last| *last > self.manifest.sequence)?;
         let payloads =
             self.manifest.before(self.manifest.parts.len()).map_or(0, |end| end.payloads);
-        let (mut longer, chain_hash) = (self.clone(), next.prev);
+        let chain_hash = next.prev;
+
+        let mut longer = self.clone();
         longer.manifest.parts.push(Part::Gap(Position { sequence: last, chain_hash, payloads }));
-        (longer.manifest.sequence, longer.manifest.chain_hash) = (last, chain_hash);
+        longer.manifest.sequence = last;
+        longer.manifest.chain_hash = chain_hash;
         Some(longer)
     }
 
-    /// Replays the new records of an increment from `source`, if it has any. `repository` remembers
-    /// their erasure orders.
+    /// Replays the new records of an increment from `source`. Returns the certificates and the
+    /// position at its end for [`Self::push`], or `None` if it does not extend the timeline.
+    ///
+    /// `repository` remembers the erasure orders among those records.
     ///
     /// # Errors
     /// [`BackupError::Archive`] if it is invalid, and [`BackupError::Conflict`] if it is a fork.
@@ -235,35 +251,43 @@ impl TimelineView {
         source: &str,
         increment: &Increment,
     ) -> Result<Option<(Lineage, Position)>, BackupError> {
-        let invalid = |why: Fault| BackupError::Archive(why.to_string());
+        let invalid = |fault: Fault| BackupError::Archive(fault.to_string());
         let Some(lineage) = extend_lineage(&self.lineage, increment) else { return Ok(None) };
         let replay = Replay::begin(&lineage, self.manifest.chain_id, Arc::new(MlDsa87));
-        let mut replay = replay.map_err(|why| invalid(why.into()))?;
+        let mut replay = replay.map_err(|error| invalid(error.into()))?;
         let pinned = repository.trust().check_pin(source, &lineage);
         pinned.map_err(|error| BackupError::Archive(error.to_string()))?;
+
         let chains = self.lineage.0.last().zip(lineage.0.last());
         if let Some(epoch) = chains.and_then(|(ours, theirs)| ours.conflict(theirs)) {
-            let why = format!("their certificates disagree in epoch {epoch}");
-            return Err(BackupError::Conflict { one: self.id.clone(), other: source.into(), why });
+            let reason = format!("their certificates disagree in epoch {epoch}");
+            return Err(BackupError::Conflict {
+                one: self.id.clone(),
+                other: source.into(),
+                why: reason,
+            });
         }
+
         let (sequence, chain_hash) = replay.end();
         if sequence.0 <= self.manifest.sequence {
             return Ok(None);
         }
+
         if let Some(end) = self.manifest.before(self.manifest.parts.len()) {
             replay = end.resume(replay);
         }
         let content = Content::of_blocks(increment.blocks.clone().into());
         let content = content.clip(self.manifest.sequence + 1..=sequence.0).map_err(invalid)?;
         let mut finder = OrderFinder::default();
-        content.replay(&mut replay, |taken| finder.visit(&taken)).map_err(invalid)?;
-        replay.finish().map_err(|why| invalid(why.into()))?;
+        content.replay(&mut replay, |step| finder.visit(&step)).map_err(invalid)?;
+        replay.finish().map_err(|error| invalid(error.into()))?;
+
         repository.orders().remember(finder.orders(&lineage));
         let end = Position { sequence: sequence.0, chain_hash, payloads: replay.payloads() };
         Ok(Some((lineage, end)))
     }
 
-    /// The last sequence of the chains that this one continues.
+    /// Returns the last sequence of the chains that this one continues, or 0.
     pub fn opening(&self) -> u64 {
         self.lineage.0.last().map_or(0, |chain| chain.genesis.genesis.opening().0)
     }
@@ -275,10 +299,12 @@ impl TimelineView {
         time: Timestamp,
         (lineage, end): (Lineage, Position),
     ) {
-        let (Position { sequence: last, chain_hash, payloads }, object) = (end, name.object);
-        let segment = Segment { object, last, chain_hash, payloads, blocks: true };
+        let Position { sequence: last, chain_hash, payloads } = end;
+        let segment = Segment { object: name.object, last, chain_hash, payloads, blocks: true };
+
         self.manifest.parts.push(Part::Object(segment));
-        (self.manifest.sequence, self.manifest.chain_hash) = (last, chain_hash);
+        self.manifest.sequence = last;
+        self.manifest.chain_hash = chain_hash;
         self.manifest.made_at = self.manifest.made_at.max(time);
         self.lineage = lineage;
         self.increments.push(name);
@@ -292,7 +318,8 @@ impl TimelineView {
         &self,
         repository: &Repository,
     ) -> Result<Option<String>, BackupError> {
-        let (end, last) = (self.manifest.sequence, Box::pin(unverified_end(repository)).await?);
+        let end = self.manifest.sequence;
+        let last = Box::pin(unverified_end(repository)).await?;
         Ok((last > end).then(|| {
             format!(
                 "records {} to {last} existed, but no verified backup has them; unless a node \
@@ -315,11 +342,13 @@ impl TimelineView {
     /// [`BackupError::Gap`] or [`BackupError::Unreadable`].
     pub fn check_complete(&self) -> Result<(), BackupError> {
         let sequence = self.manifest.sequence;
-        if let Some(why) = self.unreadable.clone() {
-            return Err(BackupError::Unreadable { sequence, why });
+        if let Some(reason) = self.unreadable.clone() {
+            return Err(BackupError::Unreadable { sequence, why: reason });
         }
-        self.unreachable
-            .map_or(Ok(()), |it| Err(BackupError::Gap { sequence, next: it.to_string() }))
+        match self.unreachable {
+            Some(next) => Err(BackupError::Gap { sequence, next: next.to_string() }),
+            None => Ok(()),
+        }
     }
 
     /// Drops the oldest segments that `retained` does not keep, counting back from the segment that
@@ -338,8 +367,8 @@ impl TimelineView {
         Ok(())
     }
 
-    /// The number of segments that [`Self::retain`] drops. Loads the pages of the others up to
-    /// `end`.
+    /// Returns the number of segments that [`Self::retain`] drops. It loads the pages of the others
+    /// up to `end`.
     pub(crate) async fn count_expired(
         &mut self,
         repository: &Repository,
@@ -356,6 +385,7 @@ impl TimelineView {
         }
     }
 
+    /// Counts the parts that `retained` does not keep. A page that is not loaded is one part.
     async fn count_expired_as_loaded(
         &self,
         repository: &Repository,
@@ -366,6 +396,7 @@ impl TimelineView {
         if last == self.manifest.parts.len() {
             return Ok(0);
         }
+
         let mut count = 0;
         if let Some(age) = retained.max_age {
             let age = u64::try_from(age.as_millis()).unwrap_or_default();
@@ -385,8 +416,8 @@ impl TimelineView {
         Ok(count.min(last))
     }
 
-    /// The number of segments that are known to end before a time. It reads a logarithmic number of
-    /// them, and passes over lost ones.
+    /// Returns the number of segments that are known to end before a time. It reads a logarithmic
+    /// number of them, and skips lost ones.
     pub async fn count_before(
         &self,
         repository: &Repository,
@@ -418,7 +449,7 @@ impl TimelineView {
         Ok(None)
     }
 
-    /// The chain time of the last record.
+    /// Returns the chain time of the last record.
     ///
     /// # Errors
     /// The bucket's errors.
@@ -427,7 +458,7 @@ impl TimelineView {
         Ok(Timestamp::from_millisecond(time_ms.cast_signed()).unwrap_or(Timestamp::MAX))
     }
 
-    /// The unverified time of a segment's first record, in Unix milliseconds.
+    /// Returns the unverified time of a segment's first record, in Unix milliseconds.
     pub(crate) async fn start_ms(
         &self,
         repository: &Repository,
@@ -438,7 +469,7 @@ impl TimelineView {
         Ok(content.proposals().next().map(|first| first.time_ms))
     }
 
-    /// The chain hash after one of this chain's own records, if the timeline reaches it.
+    /// Returns the chain hash after one of this chain's own records, if the timeline reaches it.
     pub(crate) async fn chain_hash(
         &self,
         repository: &Repository,
@@ -447,6 +478,7 @@ impl TimelineView {
         if sequence <= self.opening() || sequence.saturating_add(1) < self.manifest.first() {
             return Ok(None);
         }
+
         let index = self.manifest.count_through(sequence);
         let Some(part) = self.manifest.parts.get(index) else {
             return Ok((sequence == self.manifest.sequence).then_some(self.manifest.chain_hash));
@@ -455,13 +487,25 @@ impl TimelineView {
         Ok(content.proposals().find(|next| next.sequence.0 > sequence).map(|next| next.prev))
     }
 
-    /// The time of a segment's last record.
+    /// Returns the unverified time of a segment's last record, in Unix milliseconds.
     async fn time_ms(&self, repository: &Repository, index: usize) -> Result<u64, BackupError> {
         let Some(part) = self.manifest.parts.get(index) else { return Ok(0) };
         let last = repository.pages().segment_at(&self.manifest, part.last()).await?;
         let (_, content) =
             self.content(repository, index, &last.map_or(*part, Part::Object)).await?;
         Ok(content.last().map_or(0, |(_, time_ms)| time_ms))
+    }
+
+    /// Streams the segments from `index` on, and reads ahead. They are not verified yet.
+    pub fn contents<'a>(
+        &'a self,
+        repository: &'a Repository,
+        index: usize,
+    ) -> impl Stream<Item = Result<(Segment, Content), BackupError>> + 'a {
+        let parts = self.manifest.parts.iter().copied().enumerate().skip(index);
+        let contents = parts
+            .map(move |(index, part)| async move { self.content(repository, index, &part).await });
+        read_ahead(contents, |read| read.as_ref().is_err_and(BackupError::is_unreadable))
     }
 
     /// Reads the records of the part at `index`, which is `part`. They are not verified yet.
@@ -471,7 +515,8 @@ impl TimelineView {
         index: usize,
         part: &Part,
     ) -> Result<(Segment, Content), BackupError> {
-        let (first, last) = (self.manifest.sequence_before(index) + 1, part.last());
+        let first = self.manifest.sequence_before(index) + 1;
+        let last = part.last();
         match part {
             Part::Object(segment) => Ok((*segment, self.read(repository, first, segment).await?)),
             Part::Page(..) => {
@@ -480,22 +525,6 @@ impl TimelineView {
             Part::Gap(_) => Err(BackupError::Missing(format!(
                 "an intact increment with records {first} to {last}"
             ))),
-        }
-    }
-
-    async fn download(
-        &self,
-        repository: &Repository,
-        segment: &Segment,
-    ) -> Result<Bytes, BackupError> {
-        let download = || repository.blobs().get(&segment.object);
-        let kept = self.newest_object.as_ref().filter(|_| segment.last == self.manifest.sequence);
-        let Some(kept) = kept else { return download().await };
-        let read =
-            kept.get_or_try_init(|| async { download().await.map(|it| (segment.object, it)) });
-        match read.await? {
-            (object, bytes) if *object == segment.object => Ok(bytes.clone()),
-            _ => download().await,
         }
     }
 
@@ -511,32 +540,42 @@ impl TimelineView {
             if self.joints.contains(&segment.last)
                 && content.last().is_some_and(|(last, _)| last.0 > segment.last)
             {
-                let damaged = |why: Fault| BackupError::Damaged {
+                let damaged = |fault: Fault| BackupError::Damaged {
                     object: segment.object.name(),
-                    why: why.to_string(),
+                    why: fault.to_string(),
                 };
                 return content.clip(first..=segment.last).map_err(damaged);
             }
             return Ok(content);
         };
-        let content = Content::of_blocks(match self.buffered.iter().find(|it| it.0 == *name) {
+
+        let blocks = match self.buffered.iter().find(|(buffered, _)| buffered == name) {
             Some((_, blocks)) => blocks.clone(),
             None => repository.increments().get(name).await?.1.blocks.into(),
-        });
-        let damaged =
-            |why: Fault| BackupError::Damaged { object: name.to_string(), why: why.to_string() };
+        };
+        let content = Content::of_blocks(blocks);
+        let damaged = |fault: Fault| BackupError::Damaged {
+            object: name.to_string(),
+            why: fault.to_string(),
+        };
         content.clip(first..=segment.last).map_err(damaged)
     }
 
-    /// The segments from `index` on, not verified yet.
-    pub fn contents<'a>(
-        &'a self,
-        repository: &'a Repository,
-        index: usize,
-    ) -> impl Stream<Item = Result<(Segment, Content), BackupError>> + 'a {
-        let parts = self.manifest.parts.iter().copied().enumerate().skip(index);
-        let contents = parts
-            .map(move |(index, part)| async move { self.content(repository, index, &part).await });
-        read_ahead(contents, |read| read.as_ref().is_err_and(BackupError::is_unreadable))
+    /// Downloads the object of a segment. The newest one comes from the cache, if there is a cache.
+    async fn download(
+        &self,
+        repository: &Repository,
+        segment: &Segment,
+    ) -> Result<Bytes, BackupError> {
+        let download = || repository.blobs().get(&segment.object);
+        let cache = self.newest_object.as_ref().filter(|_| segment.last == self.manifest.sequence);
+        let Some(cache) = cache else { return download().await };
+
+        let read = cache
+            .get_or_try_init(|| async { download().await.map(|bytes| (segment.object, bytes)) });
+        match read.await? {
+            (object, bytes) if *object == segment.object => Ok(bytes.clone()),
+            _ => download().await,
+        }
     }
 }
