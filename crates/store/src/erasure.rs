@@ -1,4 +1,4 @@
-//! The erasure orders in the store's records.
+//! Finds the erasure orders in the store's records, and derives the masks that hide erased content.
 //!
 //! | key in `consensus` | value |
 //! |---|---|
@@ -40,7 +40,7 @@ type Tails = BTreeMap<u64, (u64, Vec<RecordedOrder>)>;
 #[derive(Clone)]
 pub(crate) struct ScannedOrders {
     masks: Arc<Masks>,
-    /// The same masks, with the orders of the pending tails.
+    /// `masks`, extended by the orders of the pending tails.
     effective: Arc<Masks>,
     records: Range<u64>,
 }
@@ -84,22 +84,22 @@ impl ErasureOrders {
         newest: Sequence,
     ) -> Result<Arc<Masks>, StorageError> {
         let mut cached = lock(&self.scanned);
-        let known = cached.clone().map_or_else(|| self.saved_orders(), Ok)?;
+        let scanned = cached.clone().map_or_else(|| self.saved_orders(), Ok)?;
         let last = newest.0.min(self.topics.last_with_order().0);
-        let is_current = known.records.start <= first.0 && last < known.records.end;
+        let is_current = scanned.records.start <= first.0 && last < scanned.records.end;
         let current =
-            if is_current { known } else { self.scan_orders(genesis, known, first, newest)? };
+            if is_current { scanned } else { self.scan_orders(genesis, scanned, first, newest)? };
         Ok(Arc::clone(&cached.insert(current).effective))
     }
 
     /// Returns the masks of all orders that the store holds, without writing to it.
     ///
     /// # Errors
-    /// As [`Self::masks`].
+    /// When a record that may have an order cannot be read.
     pub fn read_masks(&self, genesis: &Genesis) -> Result<Masks, StorageError> {
         let ScannedOrders { effective: masks, records, .. } = self.saved_orders()?;
-        let held = self.chain.first()?.0..self.chain.state(genesis)?.sequence.0 + 1;
-        let (found, _) = self.orders_outside(genesis, &records, held)?;
+        let retained = self.chain.first()?.0..self.chain.state(genesis)?.sequence.0 + 1;
+        let (found, _) = self.orders_outside(genesis, &records, retained)?;
         Ok(masks.orders().iter().cloned().chain(found).collect())
     }
 
@@ -130,6 +130,7 @@ impl ErasureOrders {
         Ok(if orders.is_empty() { Arc::clone(masks) } else { Arc::new(masks.with(orders)) })
     }
 
+    /// Loads the result of the earlier scans from its rows.
     fn saved_orders(&self) -> Result<ScannedOrders, StorageError> {
         let orders: Option<Vec<RecordedOrder>> = self.db.get(CONSENSUS, ORDERS)?;
         let masks = Arc::new(orders.into_iter().flatten().collect());
@@ -152,7 +153,7 @@ impl ErasureOrders {
                 && sequence.0 < gap.end
             {
                 match self.orders_at(genesis, sequence) {
-                    // Its targets were pruned before it.
+                    // The record was pruned, and the targets of its orders before it.
                     Err(StorageError::Deleted(_)) => {}
                     orders => found.extend(orders?),
                 }
@@ -163,6 +164,7 @@ impl ErasureOrders {
         Ok((found, has_read))
     }
 
+    /// Extends the scanned range to `first..=newest`, and stores the orders that it finds.
     fn scan_orders(
         &self,
         genesis: &Genesis,
@@ -193,6 +195,8 @@ impl ErasureOrders {
         Ok(ScannedOrders { masks, effective, records })
     }
 
+    /// Returns the valid erasure orders in one record, verified against the validators of its
+    /// epoch.
     fn orders_at(
         &self,
         genesis: &Genesis,
@@ -202,6 +206,7 @@ impl ErasureOrders {
             |what: &str| self.chain.missing(sequence, format!("the {what} of sequence {sequence}"));
         let record = self.history.source(genesis.chain_id()).record(sequence)?;
         let record = record.ok_or_else(|| missing("record"))?;
+
         let epoch = record.head().domain.epoch;
         let validators = match self.chain.past_of(sequence)? {
             Some((_, chain)) => {

@@ -4,7 +4,8 @@ use crate::schema::FORMAT;
 use cretoai_types::{Hash, Sequence};
 use std::path::{Path, PathBuf};
 
-/// `None` for what is in a damaged segment, which must not keep a node from starting.
+/// Maps the error of a damaged segment to `None`, for reads that must not keep a node from
+/// starting.
 pub(crate) fn unless_segment<T>(
     read: Result<Option<T>, StorageError>,
 ) -> Result<Option<T>, StorageError> {
@@ -17,7 +18,7 @@ pub(crate) fn unless_segment<T>(
 /// An error of a store.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
-    /// The directory cannot be looked through.
+    /// An operation on the store's directory or files failed.
     #[error("the store at {path}: {source}")]
     Folder {
         /// The database.
@@ -25,7 +26,7 @@ pub enum StorageError {
         /// The system's error.
         source: std::io::Error,
     },
-    /// RocksDB refused.
+    /// RocksDB returned an error that does not indicate damage.
     #[error("RocksDB at {path}: {source}")]
     RocksDb {
         /// The database.
@@ -54,9 +55,9 @@ pub enum StorageError {
     Segment {
         /// The file.
         path: PathBuf,
-        /// Its first record.
+        /// The first record that the file covers.
         first: Sequence,
-        /// Its last record.
+        /// The last record that the file covers.
         last: Sequence,
         /// The damage.
         what: String,
@@ -69,9 +70,9 @@ pub enum StorageError {
     IdGap {
         /// The file.
         path: PathBuf,
-        /// Its first record.
+        /// The first record that the file covers.
         first: Sequence,
-        /// Its last record.
+        /// The last record that the file covers.
         last: Sequence,
         /// The damage.
         what: String,
@@ -84,7 +85,7 @@ pub enum StorageError {
         /// The reason.
         what: String,
     },
-    /// Retention deleted the record, or a snapshot took its place.
+    /// Retention deleted the record, or a snapshot replaced it.
     #[error("the record of sequence {0} was deleted while it was read")]
     Deleted(Sequence),
     /// A release with another format wrote the store.
@@ -118,7 +119,7 @@ pub enum StorageError {
         /// The error of RocksDB, which names the column families.
         source: rocksdb::Error,
     },
-    /// A node works on it.
+    /// Another process holds the database's lock.
     #[error("the database at {path} is in use: stop the node that runs on it first")]
     InUse {
         /// The database.
@@ -149,27 +150,28 @@ const fn format_remedy(found: u32) -> &'static str {
 }
 
 impl StorageError {
-    /// An error of RocksDB, with damage as its own kind.
+    /// Classifies an error of RocksDB as damage, as a foreign database, or as any other failure.
     pub(super) fn of(path: &Path, source: rocksdb::Error) -> Self {
         let path = path.to_owned();
-        let is_refused = source.kind() == rocksdb::ErrorKind::InvalidArgument;
-        if is_refused && source.as_ref().contains("Column families not opened") {
+        let is_invalid_argument = source.kind() == rocksdb::ErrorKind::InvalidArgument;
+        if is_invalid_argument && source.as_ref().contains("Column families not opened") {
             return Self::Foreign { path, source };
         }
 
-        let missing_family = is_refused && source.as_ref().contains("olumn famil");
+        let missing_family = is_invalid_argument && source.as_ref().contains("olumn famil");
         // A missing file and an unreadable part of the disk are lost data, too.
-        let lost = source.kind() == rocksdb::ErrorKind::IOError
+        let is_lost = source.kind() == rocksdb::ErrorKind::IOError
             && ["No such file", "Input/output error"]
                 .iter()
-                .any(|why| source.as_ref().contains(why));
-        if source.kind() == rocksdb::ErrorKind::Corruption || missing_family || lost {
+                .any(|message| source.as_ref().contains(message));
+
+        if source.kind() == rocksdb::ErrorKind::Corruption || missing_family || is_lost {
             return Self::Damaged { path, what: source.into_string() };
         }
         Self::RocksDb { path, source }
     }
 
-    /// The error alone, without its place and the advice.
+    /// Returns the message without the path and the remedy.
     pub fn brief(&self) -> String {
         match self {
             Self::Damaged { what, .. } => what.clone(),
@@ -181,20 +183,20 @@ impl StorageError {
         }
     }
 
-    /// Whether the error shows that data on the disk has changed since it was written.
+    /// Returns true if the error shows that data on the disk has changed since it was written.
     #[must_use]
     pub const fn is_damage(&self) -> bool {
         matches!(self, Self::Damaged { .. } | Self::Segment { .. })
     }
 }
 
-/// Whether the database is in use. RocksDB has no error kind for this, only the name of the lock
-/// file in its message.
+/// Returns true if the error says that the database is in use. RocksDB has no error kind for this,
+/// only the name of the lock file in its message.
 pub(crate) fn is_locked(error: &rocksdb::Error) -> bool {
     error.as_ref().contains("LOCK")
 }
 
-/// Nothing for what is damaged. The store noted the damage when it read that.
+/// Maps any damage to `None`. The read that failed has already recorded the damage.
 pub(crate) fn undamaged<T>(
     read: Result<Option<T>, StorageError>,
 ) -> Result<Option<T>, StorageError> {

@@ -75,9 +75,9 @@ pub struct Decision {
     pub epoch: Epoch,
     /// The chain hash after it.
     pub chain_hash: Hash,
-    /// Its time, in Unix milliseconds.
+    /// The time of the decision, in Unix milliseconds.
     pub time_ms: u64,
-    /// Its payloads in order, each with its ID and outcome.
+    /// The payloads in order, each with its ID and outcome.
     pub payloads: Vec<(Hash, Payload, Outcome)>,
 }
 
@@ -87,7 +87,7 @@ pub struct Format1Store {
     path: PathBuf,
     chain_id: Hash,
     _lock: Option<File>,
-    /// Takes RocksDB's info log, so that the store's directory stays unchanged.
+    /// The directory for RocksDB's info log, so that the store's directory stays unchanged.
     log: TempDir,
 }
 
@@ -111,6 +111,7 @@ impl Format1Store {
         options.set_db_log_dir(log.path());
         let db = DB::open_cf_for_read_only(&options, path, &families, false)
             .map_err(|source| StorageError::of(path, source))?;
+
         let store = Self { db, path: path.to_owned(), chain_id: Hash::ZERO, _lock: lock, log };
         let (None, Some(signed)) =
             (store.row(CONSENSUS, FORMAT_KEY)?, store.row(CONSENSUS, GENESIS)?)
@@ -145,13 +146,13 @@ impl Format1Store {
         opened.map(drop).map_err(lost)
     }
 
-    /// The ID of the chain.
+    /// Returns the ID of the chain.
     #[must_use]
     pub const fn chain_id(&self) -> Hash {
         self.chain_id
     }
 
-    /// The newest sequence, or 0 if nothing was decided.
+    /// Returns the newest sequence, or 0 if nothing was decided.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -162,8 +163,8 @@ impl Format1Store {
         Ok(self.decode::<Finalized>(&bytes, "the newest record")?.proposal.sequence)
     }
 
-    /// A decision. Every hash from its payloads up to its chain hash is recomputed, and its link to
-    /// the previous decision is checked.
+    /// Reads a decision. Recomputes every hash from its payloads up to its chain hash, and checks
+    /// its link to the previous decision.
     ///
     /// # Errors
     /// When a part of it is missing or damaged.
@@ -196,16 +197,15 @@ impl Format1Store {
                 return Err(self.damaged(format!("{what} does not match its ID")));
             }
 
-            for ((id, (key, valid_until_ms, data)), outcome) in
-                ids.into_iter().zip(vertex.payloads).zip(outcomes)
-            {
+            let rows = ids.into_iter().zip(vertex.payloads).zip(outcomes);
+            for ((id, (key, valid_until_ms, data)), outcome) in rows {
                 payloads.push((id, Payload { key, valid_until_ms, topic: None, data }, outcome));
             }
         }
         Ok(Decision { epoch, chain_hash, time_ms: proposal.time_ms, payloads })
     }
 
-    /// RocksDB's estimates for each column family.
+    /// Returns RocksDB's size estimates for each column family.
     #[must_use]
     pub fn family_sizes(&self) -> Vec<FamilySize> {
         let size = |name| {

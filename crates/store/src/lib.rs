@@ -23,7 +23,7 @@
 //! records lie in the *tail*. From protocol 2 on, certified records are *sealed* into segment
 //! files. Retention deletes the oldest records from either.
 
-/// Whether a test has removed this guard.
+/// Returns true if a mutation test has disabled this safety check.
 #[cfg(feature = "mutants")]
 macro_rules! planted {
     ($mutant:ident) => {
@@ -31,7 +31,7 @@ macro_rules! planted {
     };
 }
 
-/// Without the feature `mutants`, no guard can be removed.
+/// Without the feature `mutants`, no safety check can be disabled.
 #[cfg(not(feature = "mutants"))]
 macro_rules! planted {
     ($mutant:ident) => {

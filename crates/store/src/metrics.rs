@@ -20,7 +20,7 @@ pub struct StoreMetrics {
 }
 
 impl StoreMetrics {
-    /// Metrics that no registry exports, for offline tools and tests.
+    /// Creates metrics that no registry exports, for offline tools and tests.
     ///
     /// # Errors
     /// Prometheus rejected a metric.

@@ -1,9 +1,10 @@
-//! Deliberate removals of single guards. The test of a store's life must catch each.
+//! Switches that disable single safety checks, for mutation tests. The test of a store's life cycle
+//! must detect each.
 
 use crate::sync::lock;
 use std::sync::Mutex;
 
-/// A missing guard.
+/// A deliberately introduced bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutant {
     /// The size limit counts every byte on the disk.
@@ -36,7 +37,7 @@ pub enum Mutant {
 
 static PLANTED: Mutex<Option<Mutant>> = Mutex::new(None);
 
-/// Removes a guard in all stores of this process, or with `None` puts it back.
+/// Enables a mutant in all stores of this process. `None` restores the correct behaviour.
 pub fn plant(mutant: Option<Mutant>) {
     *lock(&PLANTED) = mutant;
 }

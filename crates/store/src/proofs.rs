@@ -1,5 +1,5 @@
-//! The proofs of decisions for other nodes: commit certificates, checkpoint certificates, and the
-//! ends of epochs.
+//! Stores the proofs of decisions that peers and receipts need: commit certificates, checkpoint
+//! certificates, and the ends of epochs.
 //!
 //! | key in `consensus` | value | how long |
 //! |---|---|---|
@@ -11,8 +11,8 @@
 //!
 //! A fast certificate is stored like a commit certificate, but no receipt may contain one.
 //!
-//! The rule: a proof is kept within `MAX_RECORDS` records and within one frame of any sequence,
-//! so that every range can be served as long as its records are here.
+//! Invariant: a proof is kept within `MAX_RECORDS` records and within one frame of any sequence, so
+//! that every range can be served as long as its records are retained.
 
 use crate::{
     chain::Chain,
@@ -32,11 +32,12 @@ use cretoai_types::{
 use rocksdb::{Direction, IteratorMode, ReadOptions, WriteBatch};
 use std::sync::Arc;
 
-/// The most bytes of records between two kept proofs: half a frame, which leaves room for the
-/// largest record and certificate.
+/// The maximum size of the records between two kept proofs: half a frame, which leaves space for
+/// the largest record and certificate.
 pub(crate) const MAX_RANGE: usize = MAX_FRAME / 2;
 
-/// Whether an encoded [`Certificate`] is a fast one. Its signatures are not decoded.
+/// Returns true if an encoded [`Certificate`] is one of the fast path. Its signatures are not
+/// decoded.
 fn is_fast(mut row: &[u8]) -> bool {
     matches!(decode_first::<(Epoch, Phase)>(&mut row), Ok((_, Phase::Prepare)))
 }
@@ -53,7 +54,7 @@ impl Proofs {
         Self { db: Arc::clone(db), chain: Arc::clone(chain), segments: Arc::clone(segments) }
     }
 
-    /// The proof of a sequence, if it is kept.
+    /// Returns the stored proof of exactly this sequence, preferring a commit certificate.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -64,8 +65,8 @@ impl Proofs {
         }
     }
 
-    /// The proof of a sequence, without a look at the stable checkpoint. That one holds a quorum's
-    /// signatures, and must not be read again for each of many records.
+    /// Returns the stored proof of a sequence, ignoring the stable checkpoint. That row holds a
+    /// quorum's signatures, and is too large to be read again for each of many records.
     pub(crate) fn proof_but_stable(
         &self,
         sequence: Sequence,
@@ -76,7 +77,7 @@ impl Proofs {
         Ok(self.retained_checkpoint_at(sequence)?.map(Proof::Checkpoint))
     }
 
-    /// The checkpoint certificate that stays with a record, in a row or in a segment.
+    /// Returns the checkpoint certificate that is kept with a record, in a row or in a segment.
     pub(crate) fn retained_checkpoint_at(
         &self,
         sequence: Sequence,
@@ -94,7 +95,7 @@ impl Proofs {
         }
     }
 
-    /// The checkpoint certificate of a sequence, if one is kept.
+    /// Returns the checkpoint certificate of a sequence, whether it is kept or only the stable one.
     pub(crate) fn checkpoint_at(
         &self,
         sequence: Sequence,
@@ -112,7 +113,8 @@ impl Proofs {
         }
     }
 
-    /// The first sequence in `first..=last` whose checkpoint certificate is a row.
+    /// Returns the first sequence in `first..=last` whose checkpoint certificate is stored as a
+    /// row.
     pub(crate) fn next_checkpoint_row(
         &self,
         first: Sequence,
@@ -127,58 +129,65 @@ impl Proofs {
         Ok(self.chain.stable()?.filter(|stable| stable.state.sequence == sequence))
     }
 
-    /// The nearest proof that covers a sequence, if it is at most [`MAX_FOLLOWING`] records away:
-    /// the checkpoint certificate of this sequence or a later one, or the commit certificate of a
-    /// later one, but never a fast certificate. Each kind has its rows in order, so the records
-    /// between need not be asked for their proofs.
+    /// Returns the nearest proof that covers `sequence`, at most [`MAX_FOLLOWING`] records away.
+    ///
+    /// That is the checkpoint certificate of this sequence or a later one, or the commit
+    /// certificate of a later one, but never a fast certificate. The rows of each kind are sorted,
+    /// so one seek replaces a lookup for each record.
     pub(crate) fn nearest_proof(&self, sequence: Sequence) -> Result<Option<Proof>, StorageError> {
-        let far = Sequence(sequence.0.saturating_add(MAX_FOLLOWING as u64));
-        let mut checkpoint = self.nearest_checkpoint(sequence, far)?;
+        let limit = Sequence(sequence.0.saturating_add(MAX_FOLLOWING as u64));
+        let mut checkpoint = self.nearest_checkpoint(sequence, limit)?;
+
         // A commit certificate proves the records before its own.
         let first = sequence.next();
-        let last = checkpoint.as_ref().map_or(far.next(), |found| found.state.sequence);
+        let last = checkpoint.as_ref().map_or(limit.next(), |found| found.state.sequence);
         let mut commits = Vec::new();
-        for kind in [certificate_key, kept_certificate_key] {
-            commits
-                .extend(self.first_proof::<Certificate>(kind, first, last, |row| !is_fast(row))?);
+        for key_of in [certificate_key, kept_certificate_key] {
+            let commit =
+                self.first_proof::<Certificate>(key_of, first, last, |row| !is_fast(row))?;
+            commits.extend(commit);
         }
 
         let commit = commits.into_iter().min_by_key(|certificate| certificate.sequence);
         if commit.is_none() && checkpoint.is_none() {
-            // One may have taken the place of the commit certificates just now.
-            checkpoint = self.nearest_checkpoint(sequence, far)?;
+            // A new checkpoint may have replaced the commit certificates between the two reads.
+            checkpoint = self.nearest_checkpoint(sequence, limit)?;
         }
         Ok(commit.map(Proof::Commit).or(checkpoint.map(Proof::Checkpoint)))
     }
 
-    /// The first checkpoint certificate between two sequences, which count as well.
+    /// Returns the first checkpoint certificate in `first..=last`.
     fn nearest_checkpoint(
         &self,
         first: Sequence,
         last: Sequence,
     ) -> Result<Option<CheckpointCertificate>, StorageError> {
-        let at = |certificate: &CheckpointCertificate| certificate.state.sequence;
-        let stable = self.chain.stable()?.filter(|stable| (first..=last).contains(&at(stable)));
-        let found = self.first_proof(checkpoint_key, first, last, |_| true)?;
+        let sequence_of = |certificate: &CheckpointCertificate| certificate.state.sequence;
+        let stable =
+            self.chain.stable()?.filter(|stable| (first..=last).contains(&sequence_of(stable)));
+        let row = self.first_proof(checkpoint_key, first, last, |_| true)?;
         let sealed = self.segments.sealed_checkpoint(first, last)?;
-        Ok(found.into_iter().chain(sealed).chain(stable).min_by_key(at))
+        Ok(row.into_iter().chain(sealed).chain(stable).min_by_key(sequence_of))
     }
 
-    /// The first proof of one kind between two sequences, which count as well, whose row `fits`.
+    /// Returns the first proof in `first..=last` under the keys of `key` whose row `accept`
+    /// accepts.
     fn first_proof<T: BorshDeserialize>(
         &self,
         key: fn(Sequence) -> Vec<u8>,
         first: Sequence,
         last: Sequence,
-        fits: impl Fn(&[u8]) -> bool,
+        accept: impl Fn(&[u8]) -> bool,
     ) -> Result<Option<T>, StorageError> {
         let mut options = ReadOptions::default();
-        // Without it, the search would go through all certificates that were deleted.
+        // Without the bound, the iterator would skip through the tombstones of all later
+        // certificates.
         options.set_iterate_upper_bound(key(last.next()));
         let first = key(first);
         let from = IteratorMode::From(&first, Direction::Forward);
         let mut rows = self.db.rocks.iterator_cf_opt(&self.db.family(CONSENSUS)?, options, from);
-        let found = rows.find(|row| !row.as_ref().is_ok_and(|(_, proof)| !fits(proof)));
+
+        let found = rows.find(|row| !row.as_ref().is_ok_and(|(_, proof)| !accept(proof)));
         let Some(row) = found else { return Ok(None) };
         let (_, certificate) = row.map_err(|e| self.db.failed(e))?;
         decode(&certificate).map(Some).map_err(|e| self.db.unreadable(&e))
@@ -199,7 +208,7 @@ impl Proofs {
         Ok(())
     }
 
-    /// Writes a proof that stays with its record, even before the record.
+    /// Writes a proof that is kept as long as its record. The record may be written later.
     pub(crate) fn put_kept(
         &self,
         batch: &mut WriteBatch,
@@ -216,8 +225,8 @@ impl Proofs {
         }
     }
 
-    /// Deletes the proofs of all records up to `last`. A store may have proofs below its base, so
-    /// this begins at the first one that is there.
+    /// Deletes the kept proofs of all records up to `last`. A store may have proofs below its base,
+    /// so each range tombstone begins at the first stored proof.
     pub(crate) fn delete_proofs(
         &self,
         batch: &mut WriteBatch,

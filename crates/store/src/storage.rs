@@ -42,7 +42,7 @@ use std::{
 
 /// A frozen copy is read once and in order, so a small cache is enough.
 const FROZEN_CACHE_BYTES: usize = 8 << 20;
-/// Files that a frozen copy may have open.
+/// The maximum number of open files of a frozen copy.
 const FROZEN_OPEN_FILES: i32 = 64;
 
 /// The store of one node. It opens the database and owns the components, and dereferences to its
@@ -90,8 +90,10 @@ impl std::ops::Deref for Storage {
 }
 
 impl Storage {
-    /// Opens the database. In a directory without any file of a database it makes one. Over the
-    /// remains of one it makes nothing. Writes that a power loss tore are truncated first.
+    /// Opens the store, after truncating any writes that a power loss tore.
+    ///
+    /// A new database is created only if the directory has no database files, and never over the
+    /// remains of one.
     ///
     /// # Errors
     /// When RocksDB cannot open the database: another process holds it, a permission is missing, or
@@ -105,20 +107,21 @@ impl Storage {
         Self::open_with(path, db_options(options), options, metrics)
     }
 
-    /// Opens the new store of a repair, which needs room beside the damaged one.
+    /// Opens the new store of a repair, without preallocation.
     ///
-    /// RocksDB would preallocate a write buffer's worth of WAL, such as 44 MiB for a store of 2.
+    /// It shares the disk with the damaged store. RocksDB would preallocate a write buffer's worth
+    /// of WAL, such as 44 MiB for a store of 2 MiB.
     ///
     /// # Errors
-    /// As [`Self::open`].
+    /// The errors of [`Self::open`].
     pub fn open_for_repair(
         path: &Path,
         options: StorageOptions,
         metrics: Arc<impl AsRef<StoreMetrics>>,
     ) -> Result<Self, StorageError> {
-        let frugal = db_options(options).get_options_from_string("allow_fallocate=false");
-        let frugal = frugal.map_err(|source| StorageError::of(path, source))?;
-        Self::open_with(path, frugal, options, metrics)
+        let repair_options = db_options(options).get_options_from_string("allow_fallocate=false");
+        let repair_options = repair_options.map_err(|source| StorageError::of(path, source))?;
+        Self::open_with(path, repair_options, options, metrics)
     }
 
     fn open_with(
@@ -142,6 +145,7 @@ impl Storage {
         background::start();
         db_options.create_if_missing(found == files::Found::Nothing);
         db_options.create_missing_column_families(found.is_new());
+
         let cache = cache(options.cache_bytes);
         let began = Instant::now();
         let ids = IdCatalog::default();
@@ -151,7 +155,7 @@ impl Storage {
             let families = with_id_filter(families, &cache, ids.clone());
             match DB::open_cf_descriptors(&db_options, path, families) {
                 Ok(db) => break db,
-                // A pod that was deleted by force may still be ending while its successor starts.
+                // A pod that was force-deleted may still hold the lock while its successor starts.
                 Err(error)
                     if error.kind() == rocksdb::ErrorKind::IOError
                         && is_locked(&error)
@@ -205,17 +209,19 @@ impl Storage {
         Ok(())
     }
 
-    /// Makes a frozen copy of the database in a new directory. The copy has hard links, so it takes
-    /// no time, and no room except for tables that compactions replace meanwhile.
+    /// Creates a frozen copy of the store in a new directory, from a RocksDB checkpoint. It
+    /// consists of hard links, so it is fast, and takes space only for the files that the live
+    /// store replaces meanwhile.
     ///
     /// # Errors
     /// When the links cannot be made.
     pub fn freeze(&self, directory: &Path) -> Result<(), StorageError> {
-        // No file of vertices goes between the copy of its rows and its link.
+        // The lock keeps a vertex file from being deleted between the checkpoint and its link.
         let _pruning = self.chain.lock_pruning();
         Checkpoint::new(&self.db.rocks)
             .and_then(|checkpoint| checkpoint.create_checkpoint(directory))
             .map_err(|error| StorageError::of(directory, error))?;
+
         self.link_segments(directory).map_err(|e| self.db.io_failed(e))?;
         self.tail.link_vertex_files(directory).map_err(|e| self.db.io_failed(e))
     }
@@ -230,12 +236,14 @@ impl Storage {
     ) -> Result<Self, StorageError> {
         let mut options = Options::default();
         options.set_max_open_files(FROZEN_OPEN_FILES);
-        // Without this, RocksDB crashes if the MANIFEST of the copy still names a log.
+        // Without this, RocksDB crashes if the MANIFEST of the copy still names a WAL.
         options.set_track_and_verify_wals_in_manifest(true);
+
         let cache = Cache::new_lru_cache(FROZEN_CACHE_BYTES);
         let families = families(&cache, directory);
         let db = DB::open_cf_descriptors_read_only(&options, directory, families, false)
             .map_err(|error| StorageError::of(directory, error))?;
+
         let storage = Self::assemble(db, directory, metrics, IdCatalog::default(), u64::MAX);
         storage.db.check_format()?;
         storage.load_catalogs()?;
@@ -390,133 +398,133 @@ impl Storage {
         }
     }
 
-    /// The RocksDB instance, with its path, flags and damage.
+    /// Returns the RocksDB instance, with its path, flags and damage.
     #[must_use]
     pub fn database(&self) -> &Database {
         &self.db
     }
 
-    /// The metadata of the chain.
+    /// Returns the metadata of the chain.
     #[must_use]
     pub fn chain(&self) -> &Chain {
         &self.chain
     }
 
-    /// The progress of the backfill.
+    /// Returns the progress of the backfill.
     #[must_use]
     pub fn backfill(&self) -> &BackfillState {
         &self.backfill
     }
 
-    /// The owner of this store's votes.
+    /// Returns the component that binds this store's votes to one key.
     #[must_use]
     pub fn signer(&self) -> &Signer {
         &self.signer
     }
 
-    /// The executed evidence.
+    /// Returns the log of executed evidence.
     #[must_use]
     pub fn evidence(&self) -> &EvidenceLog {
         &self.evidence
     }
 
-    /// The vertices that are not sealed yet.
+    /// Returns the vertices that are not sealed yet.
     #[must_use]
     pub fn tail(&self) -> &Tail {
         &self.tail
     }
 
-    /// The sealed records.
+    /// Returns the reader of sealed records.
     #[must_use]
     pub fn segments(&self) -> &Segments {
         &self.segments
     }
 
-    /// The certificates of the records.
+    /// Returns the reader of the records' certificates.
     #[must_use]
     pub fn proofs(&self) -> &Proofs {
         &self.proofs
     }
 
-    /// The index by topic.
+    /// Returns the index by topic.
     #[must_use]
     pub fn topics(&self) -> &TopicIndex {
         &self.topics
     }
 
-    /// The index by payload id.
+    /// Returns the index by payload id.
     #[must_use]
     pub fn ids(&self) -> &IdIndex {
         &self.ids
     }
 
-    /// The writer of a restore.
+    /// Returns the writer of a restore.
     #[must_use]
     pub fn restore(&self) -> &Restore {
         &self.restore
     }
 
-    /// The reader for backups.
+    /// Returns the reader for backups.
     #[must_use]
     pub fn exporter(&self) -> &Exporter {
         &self.exporter
     }
 
-    /// The reader for peers.
+    /// Returns the component that responds to peers.
     #[must_use]
     pub fn peer_server(&self) -> &PeerServer {
         &self.peer_server
     }
 
-    /// The accounting of disk space.
+    /// Returns the component that measures and frees disk space.
     #[must_use]
     pub fn reclaimer(&self) -> &Reclaimer {
         &self.reclaimer
     }
 
-    /// The consensus log.
+    /// Returns the consensus log.
     #[must_use]
     pub fn log(&self) -> &ConsensusLog {
         &self.log
     }
 
-    /// The segment files without a catalog row.
+    /// Returns the component that handles segment files without a catalog row.
     #[must_use]
     pub fn orphans(&self) -> &Orphans {
         &self.orphans
     }
 
-    /// The driver of sealing and compaction.
+    /// Returns the component that drives sealing and compaction.
     #[must_use]
     pub fn sealer(&self) -> &Sealer {
         &self.sealer
     }
 
-    /// The background check of segments.
+    /// Returns the component that checks segments in the background.
     #[must_use]
     pub fn scrubber(&self) -> &Scrubber {
         &self.scrubber
     }
 
-    /// The watermarks that limit pruning.
+    /// Returns the watermarks that limit pruning.
     #[must_use]
     pub fn archive_guard(&self) -> &ArchiveGuard {
         &self.archive_guard
     }
 
-    /// The driver of retention.
+    /// Returns the component that drives retention.
     #[must_use]
     pub fn pruner(&self) -> &Pruner {
         &self.pruner
     }
 
-    /// The erasure orders in the records.
+    /// Returns the reader of the erasure orders in the records.
     #[must_use]
     pub fn erasure(&self) -> &ErasureOrders {
         &self.erasure
     }
 
-    /// The check of the whole store.
+    /// Returns the component that checks the whole store.
     #[must_use]
     pub fn verifier(&self) -> &Verifier {
         &self.verifier

@@ -1,12 +1,13 @@
-//! The records of each topic, so that a list or a stream of one topic reads no other records.
+//! Indexes the records by topic, so that a list or a stream of one topic reads no other records.
 //!
 //! | key in `index_height` | value |
 //! |---|---|
 //! | byte 255, topic, byte 0, sequence | nothing |
 //! | byte 255, byte 0 | the first sequence that has no rows yet |
 //!
-//! The rule: the rows follow from the records, and come and go with them. No topic has the byte 0,
-//! and no validator an id that begins with the byte 255.
+//! Invariant: the rows are derived from the records, and are written and deleted with them. The
+//! keys are unambiguous because no topic contains the byte 0, and no validator id begins with the
+//! byte 255.
 //!
 //! The rows share `index_height` with the lanes, because the set of column families is fixed.
 
@@ -26,16 +27,16 @@ use std::{
     },
 };
 
-/// The beginning of all these keys.
+/// The prefix of all keys of this index.
 const TOPICS: &[u8] = &[u8::MAX];
-/// The key of the first sequence without rows.
+/// The key of the marker, which holds the first sequence that is not indexed yet.
 const FILED: &[u8] = &[u8::MAX, 0];
 
 fn key(topic: &Topic, sequence: Sequence) -> Vec<u8> {
     [TOPICS, topic.as_str().as_bytes(), &[0], &sequence.0.to_be_bytes()].concat()
 }
 
-/// The keys of a record that has these payloads.
+/// Returns one key for each distinct topic among the payloads of a record.
 fn keys<'p>(
     sequence: Sequence,
     payloads: impl IntoIterator<Item = &'p Payload>,
@@ -65,7 +66,7 @@ impl TopicIndex {
         }
     }
 
-    /// The first sequence from `from` on whose record has a payload of this topic.
+    /// Returns the first sequence from `from` on whose record has a payload of this topic.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -75,11 +76,13 @@ impl TopicIndex {
         from: Sequence,
     ) -> Result<Option<Sequence>, StorageError> {
         let mut options = ReadOptions::default();
-        // Without it, a search at the end of one topic goes through deleted rows of the next one.
+        // Without the bound, a search at the end of one topic skips through the tombstones of the
+        // next.
         options.set_iterate_upper_bound([TOPICS, topic.as_str().as_bytes(), &[1]].concat());
         let first = key(topic, from);
         let from = IteratorMode::From(&first, Direction::Forward);
         let mut rows = self.db.rocks.iterator_cf_opt(&self.db.family(INDEX_HEIGHT)?, options, from);
+
         let Some(row) = rows.next() else { return Ok(None) };
         let (key, _) = row.map_err(|e| self.db.failed(e))?;
         Ok(key.last_chunk().copied().map(u64::from_be_bytes).map(Sequence))
@@ -91,7 +94,7 @@ impl TopicIndex {
         Ok(())
     }
 
-    /// Files a record under the topics of these payloads.
+    /// Indexes a record under the topics of these payloads.
     pub(crate) fn put_topics<'p>(
         &self,
         batch: &mut WriteBatch,
@@ -107,8 +110,8 @@ impl TopicIndex {
         })
     }
 
-    /// Notes that a record has its rows, as all before it have. A store without that marker gets
-    /// none, because its older records may lack their rows.
+    /// Advances the marker past `sequence`. A store without the marker gets none, because its older
+    /// records may lack their rows.
     pub(crate) fn put_filed(
         &self,
         batch: &mut WriteBatch,
@@ -131,8 +134,8 @@ impl TopicIndex {
         Ok(())
     }
 
-    /// Whether a record is filed under all topics of these vertices. A record at or after the
-    /// marker passes.
+    /// Returns true if a record is indexed under all topics of these vertices, or is not below the
+    /// marker.
     pub(crate) fn has_topics(
         &self,
         sequence: Sequence,
@@ -152,8 +155,8 @@ impl TopicIndex {
         Ok(true)
     }
 
-    /// Notes that any stored record may have a topic, and in an empty store that no record lacks
-    /// its rows.
+    /// Initialises the index when the store opens. Any stored record is assumed to have a topic. An
+    /// empty store gets the marker, because none of its records can lack rows.
     pub(crate) fn open_topics(&self) -> Result<(), StorageError> {
         let mut rows = self.db.rocks.raw_iterator_cf(&self.db.family(FINALIZED)?);
         rows.seek_to_last();
@@ -175,12 +178,12 @@ impl TopicIndex {
         self.db.commit(batch, false)
     }
 
-    /// No record after this sequence has a payload with a topic.
+    /// Returns a sequence after which no record has a payload with a topic.
     pub(crate) fn last_with_topic(&self) -> Sequence {
         Sequence(self.last_with_topic.load(Ordering::Acquire))
     }
 
-    /// No record after this sequence has an erasure order.
+    /// Returns a sequence after which no record has an erasure order.
     pub(crate) fn last_with_order(&self) -> Sequence {
         Sequence(self.last_with_order.load(Ordering::Acquire))
     }

@@ -19,19 +19,19 @@ use std::{
     sync::Arc,
 };
 
-/// The most faults in the list. One damaged table may bring thousands.
+/// The maximum number of listed faults. One damaged SST file may cause thousands.
 pub const MAX_FAULTS: usize = 20;
 
 /// The result of [`crate::Verifier::verify`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Verified {
-    /// Decisions that were checked.
+    /// The number of decisions that were checked.
     pub decisions: u64,
-    /// Payloads in them.
+    /// The number of payloads in those decisions.
     pub payloads: u64,
-    /// Rows that were read.
+    /// The number of rows that were read.
     pub rows: u64,
-    /// Bytes in them and in segments.
+    /// The size of those rows and of the intact segments.
     pub bytes: u64,
     /// The faults, in the order of the chain, at most [`MAX_FAULTS`].
     pub faults: Vec<String>,
@@ -46,10 +46,11 @@ impl Verified {
         self.list(fault);
     }
 
-    /// Notes an error, with a prefix that says where it was met.
+    /// Records an error, with a prefix that says where it occurred.
     fn error(&mut self, prefix: &str, error: &StorageError) {
-        let heals = matches!(error, StorageError::IdGap { .. } | StorageError::Segment { .. });
-        self.needs_repair |= !heals || planted!(VerifyAlwaysAsksForRepair);
+        let is_self_healing =
+            matches!(error, StorageError::IdGap { .. } | StorageError::Segment { .. });
+        self.needs_repair |= !is_self_healing || planted!(VerifyAlwaysAsksForRepair);
         self.list(format!("{prefix}{}", error.brief()));
     }
 
@@ -104,7 +105,7 @@ impl Verifier {
         mut on_progress: impl FnMut(u64, u64),
     ) -> Result<Verified, StorageError> {
         let mut verified = Verified::default();
-        // The next start makes a family that an earlier release did not have.
+        // A store may lack a column family, which the next start creates.
         for name in FAMILIES.into_iter().filter(|name| self.db.rocks.cf_handle(name).is_some()) {
             if let Err(error) = self.read_all(name, &mut verified) {
                 verified.fault(format!("rows of {name} cannot be read: {}", error.brief()));
@@ -117,7 +118,6 @@ impl Verifier {
             let checked = segment.map(|segment| {
                 segment?.verify(|_| Ok(())).map_err(|e| self.segments.segment_failed(&info, e))
             });
-
             match checked {
                 Some(Err(error)) => {
                     verified.error("", &error);
@@ -133,14 +133,17 @@ impl Verifier {
 
         let state = self.chain.state(genesis)?;
         let beginnings = self.beginnings(genesis)?;
-        let before = |sequence: Sequence, previous| beginnings.get(&sequence).copied().or(previous);
+        let hash_before =
+            |sequence: Sequence, previous| beginnings.get(&sequence).copied().or(previous);
         let mut previous = None;
         for sequence in (self.chain.first()?.0..=state.sequence.0).map(Sequence) {
-            previous = before(sequence, previous);
+            previous = hash_before(sequence, previous);
             match self.check_decision(genesis.chain_id(), sequence, previous) {
                 Ok((finalized, vertices)) => {
-                    verified.payloads +=
-                        vertices.iter().map(|v| v.vertex().payloads.len() as u64).sum::<u64>();
+                    verified.payloads += vertices
+                        .iter()
+                        .map(|vertex| vertex.vertex().payloads.len() as u64)
+                        .sum::<u64>();
                     previous = Some(finalized.chain_hash);
                 }
                 // Listing each of its records would crowd out all other faults.
@@ -149,7 +152,7 @@ impl Verifier {
                 }
                 Err(error) => {
                     verified.error(&format!("sequence {sequence}: "), &error);
-                    // The following records are judged by themselves.
+                    // The next record is checked without its link to this one.
                     previous = None;
                 }
             }
@@ -158,7 +161,7 @@ impl Verifier {
             on_progress(sequence.0, state.sequence.0);
         }
 
-        let last = before(state.sequence.next(), previous);
+        let last = hash_before(state.sequence.next(), previous);
         if last.is_some_and(|last| last != state.chain_hash) {
             verified.fault(format!("the state does not follow from sequence {}", state.sequence));
         }
@@ -169,7 +172,8 @@ impl Verifier {
         Ok(verified)
     }
 
-    fn read_all(&self, name: &'static str, found: &mut Verified) -> Result<(), StorageError> {
+    /// Reads every row of a column family, which makes RocksDB verify its checksums.
+    fn read_all(&self, name: &'static str, verified: &mut Verified) -> Result<(), StorageError> {
         let mut options = ReadOptions::default();
         options.fill_cache(false);
         options.set_readahead_size(1 << 20);
@@ -177,16 +181,16 @@ impl Verifier {
 
         for row in self.db.rocks.iterator_cf_opt(&family, options, IteratorMode::Start) {
             let (key, value) = row.map_err(|e| self.db.failed(e))?;
-            found.rows += 1;
-            found.bytes += (key.len() + value.len()) as u64;
+            verified.rows += 1;
+            verified.bytes += (key.len() + value.len()) as u64;
             if name == VERTICES && Extent::of(&value).is_some() {
-                found.bytes += self.tail.encoded(&key)?.map_or(0, |vertex| vertex.len() as u64);
+                verified.bytes += self.tail.encoded(&key)?.map_or(0, |vertex| vertex.len() as u64);
             }
         }
         Ok(())
     }
 
-    /// The chain hash before the first record that is kept, and before the first record of each
+    /// Returns the chain hash before the first retained record, and before the first record of each
     /// later chain in this store.
     fn beginnings(&self, genesis: &Genesis) -> Result<BTreeMap<Sequence, Hash>, StorageError> {
         let (before, chain_hash, _) = self.chain.beginning(genesis)?;
@@ -211,9 +215,8 @@ impl Verifier {
         let leaves = finalized.leaves(&vertices);
         for leaf in leaves.iter().filter(|leaf| leaf.outcome == Outcome::Executed) {
             if !self.ids.is_indexed(&leaf.payload, sequence, leaf.index)? {
-                return Err(self
-                    .db
-                    .damaged(format!("payload {} is not found by its id", leaf.payload)));
+                let what = format!("payload {} is not found by its id", leaf.payload);
+                return Err(self.db.damaged(what));
             }
         }
 
@@ -223,6 +226,7 @@ impl Verifier {
         Ok((finalized, vertices))
     }
 
+    /// Verifies the signatures of the stable checkpoint, and that it certifies the stored chain.
     fn check_stable(&self, genesis: &Genesis) -> Result<(), StorageError> {
         let Some(stable) = self.chain.stable()? else { return Ok(()) };
         let state = &stable.state;
@@ -233,7 +237,7 @@ impl Verifier {
         }
 
         match self.history.record_at(state.sequence)? {
-            Some(finalized) if finalized.chain_hash != state.chain_hash => {
+            Some(stored) if stored.chain_hash != state.chain_hash => {
                 Err(self.db.damaged("a quorum signed another chain"))
             }
             _ => Ok(()),

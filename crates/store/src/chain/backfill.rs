@@ -1,4 +1,4 @@
-//! The durable state of a backfill.
+//! The durable state of a backfill, which copies the records below the base from peers.
 //!
 //! | key in `consensus` | value |
 //! |---|---|
@@ -6,8 +6,9 @@
 //! | `restored/backfill` | the sequence of the [`Base`], on a node that replays a restored chain |
 //! | `backfill/missing` | the newest record that the last backfill found on no peer, or 0 |
 //!
-//! All repeat the sequence of the base. Retention moves only the base, which ends the copy. A
-//! backfill therefore stops at the node's limits, under all the guards that pruning has.
+//! The first two rows repeat the sequence of the base. Retention moves the base without updating
+//! them, and that mismatch ends the copy. A backfill therefore stops at the node's retention
+//! limits, subject to the same checks as pruning.
 
 use super::{Chain, base::Base};
 use crate::{
@@ -28,10 +29,10 @@ const JOIN: &[u8] = b"backfill";
 const RESTORED: &[u8] = b"restored/backfill";
 const MISSING: &[u8] = b"backfill/missing";
 
-/// The snapshot below which records are copied.
+/// The snapshot at which this node joined. The backfill copies the records up to it.
 #[derive(BorshSerialize, BorshDeserialize)]
 pub(crate) struct Join {
-    /// The base as the backfill left it.
+    /// The sequence of the base, as the snapshot or the backfill last set it.
     base: Sequence,
     pub(crate) certificate: CheckpointCertificate,
     /// The hash over all evidence up to the snapshot.
@@ -61,17 +62,17 @@ impl BackfillState {
         }
     }
 
-    /// The number of older records that the last backfill gave up, until retention passes them.
-    /// Never waits for the disk.
+    /// Returns the number of older records that the last backfill found on no peer, until retention
+    /// passes them. Does no I/O.
     #[must_use]
     pub fn missing_records(&self) -> Option<u64> {
-        let is_over = self.backfill_end.load(Ordering::Acquire) == 0;
+        let is_finished = self.backfill_end.load(Ordering::Acquire) == 0;
         let missing = self.backfill_missing.load(Ordering::Relaxed);
-        let is_wanted = self.chain.pruned.load(Ordering::Relaxed) <= missing;
-        (is_over && missing > 0 && is_wanted).then_some(missing)
+        let is_retained = self.chain.pruned.load(Ordering::Relaxed) <= missing;
+        (is_finished && missing > 0 && is_retained).then_some(missing)
     }
 
-    /// The progress, while the history is incomplete. Never waits for the disk.
+    /// Returns the progress of the pending backfill, if there is one. Does no I/O.
     #[must_use]
     pub fn backfill_status(&self) -> Option<BackfillStatus> {
         let end = self.backfill_end.load(Ordering::Relaxed);
@@ -105,25 +106,27 @@ impl BackfillState {
         Ok(())
     }
 
-    /// Starts to report what the last backfill gave up.
+    /// Starts to report the records that the last backfill found on no peer.
     pub(crate) fn publish_missing(&self) -> Result<(), StorageError> {
         let missing = self.db.get(CONSENSUS, MISSING)?.unwrap_or_default();
         self.backfill_missing.store(missing, Ordering::Relaxed);
         Ok(())
     }
 
-    /// `None` under protocol 1, whose stores have no segments.
+    /// Returns the snapshot whose backfill is pending. Returns `None` under protocol 1, whose
+    /// stores have no segments.
     pub(crate) fn join(&self) -> Result<Option<Join>, StorageError> {
         let Some(join) = self.db.get(CONSENSUS, JOIN)? else { return Ok(None) };
         Ok(self.chain.is_compact()?.then_some(join))
     }
 
-    /// The base, if a backfill or its snapshot was the last to move it.
+    /// Returns the base, if a backfill or its snapshot was the last to move it.
     pub(crate) fn backfill_base(&self) -> Result<Option<Base>, StorageError> {
-        let noted = self.join()?.map(|join| join.base).or(self.db.get(CONSENSUS, RESTORED)?);
-        Ok(self.chain.base()?.filter(|base| Some(base.sequence) == noted))
+        let expected = self.join()?.map(|join| join.base).or(self.db.get(CONSENSUS, RESTORED)?);
+        Ok(self.chain.base()?.filter(|base| Some(base.sequence) == expected))
     }
 
+    /// Adds the new base to `batch`, and records that the backfill has moved it.
     pub(crate) fn put_backfill_base(
         &self,
         batch: &mut WriteBatch,
@@ -138,26 +141,26 @@ impl BackfillState {
         }
     }
 
+    /// Adds the end of the backfill to `batch`. The records that it did not copy are recorded as
+    /// missing, unless retention has ended it.
     pub(crate) fn delete_backfill(&self, batch: &mut WriteBatch) -> Result<(), StorageError> {
         let is_pruned = self.backfill_base()? != self.chain.base()?;
         let missing = if is_pruned { 0 } else { self.chain.first()?.0 - 1 };
         self.db.put(batch, CONSENSUS, MISSING, &encode(&missing))?;
+
         let family = self.db.family(CONSENSUS)?;
         batch.delete_cf(&family, JOIN);
         batch.delete_cf(&family, RESTORED);
 
         // After a snapshot the base stays, because a restart needs the snapshot's time.
-        if self
-            .chain
-            .base()?
-            .is_some_and(|base| base.sequence == Sequence(0) && base.joined_ms.is_none())
-        {
+        let base = self.chain.base()?;
+        if base.is_some_and(|base| base.sequence == Sequence(0) && base.joined_ms.is_none()) {
             batch.delete_cf(&family, BASE);
         }
         Ok(())
     }
 
-    /// The newest record that the pending backfill copies, or 0.
+    /// Returns the newest record that the pending backfill copies, or 0 if none is pending.
     pub(crate) fn end(&self) -> Sequence {
         Sequence(self.backfill_end.load(Ordering::Relaxed))
     }

@@ -13,33 +13,35 @@ use cretoai_types::{
 };
 use std::sync::atomic::Ordering;
 
-/// The place in the chain before the first record that is here.
+/// The position in the chain before the first retained record.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Base {
-    /// The last sequence whose record is not here.
+    /// The last sequence whose record is not in the store.
     pub sequence: Sequence,
-    /// The chain hash after it.
+    /// The chain hash after that record.
     pub chain_hash: Hash,
-    /// Its time, Unix milliseconds.
+    /// The time of that record, Unix milliseconds.
     pub time_ms: u64,
-    /// The decided tip of each lane after it. This is empty if an older chain, which this one
-    /// continues, decided that sequence: the lanes of this chain begin anew.
+    /// The decided tip of each lane after that record. Empty if an ancestor chain decided the
+    /// record, because the lanes of this chain start anew.
     pub tips: Vec<(NodeId, Tip)>,
-    /// The time of the snapshot at which the node began, Unix milliseconds, if it began at one.
+    /// The time of the snapshot at which the node joined, if any, Unix milliseconds.
     pub joined_ms: Option<u64>,
 }
 
 impl Base {
-    /// Whether a payload may have executed up to this place.
+    /// Returns true if `payload` may have executed at or before the base.
     pub(crate) const fn may_have_executed(&self, payload: &Payload) -> bool {
         self.sequence.0 > 0
             && payload.valid_until_ms <= self.time_ms.saturating_add(VALIDITY_WINDOW_MS)
     }
 
-    /// Whether this node can judge the payloads of all later decisions on its own, without asking
-    /// others for outcomes. `newest_ms` is the time of the newest record here. The time of the next
-    /// decision is later, and at most [`MAX_BEHIND_MS`] behind the clocks, or no quorum votes for
-    /// it.
+    /// Returns true if this node can compute the outcomes of all later decisions without asking its
+    /// peers.
+    ///
+    /// That requires every payload that executed before the node's snapshot to have expired by the
+    /// next decision. That decision is later than `newest_ms`, the time of the newest stored
+    /// record, and at most [`MAX_BEHIND_MS`] behind the clocks, or no quorum votes for it.
     #[must_use]
     pub fn can_judge(&self, newest_ms: u64, now_ms: u64) -> bool {
         let next_ms = newest_ms.max(now_ms.saturating_sub(MAX_BEHIND_MS));
@@ -48,7 +50,7 @@ impl Base {
 }
 
 impl Chain {
-    /// The place at which the records here begin, if older ones are missing.
+    /// Returns the base, or `None` if the store has not recorded one.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -56,21 +58,21 @@ impl Chain {
         self.db.get(CONSENSUS, BASE)
     }
 
-    /// The first record that is here, if older ones are missing. This never waits for the disk.
+    /// Returns the first retained record, if older ones are missing. Does no I/O.
     #[must_use]
     pub fn pruned(&self) -> Option<Sequence> {
         let base = Sequence(self.pruned.load(Ordering::Relaxed));
         (base > Sequence(0)).then(|| base.next())
     }
 
-    /// The sequence before the first record of this chain that is here.
+    /// Returns the sequence before the first retained record of this chain, ignoring ancestors.
     pub(crate) fn before_first(&self) -> Result<Sequence, StorageError> {
         let opening = self.opening()?;
         Ok(self.base()?.map_or(opening, |base| base.sequence.max(opening)))
     }
 
-    /// The place before the first record of this chain that is here: sequence, chain hash, and the
-    /// tips of the lanes.
+    /// Returns the sequence, the chain hash and the lane tips before the first retained record of
+    /// this chain.
     pub(crate) fn beginning(
         &self,
         genesis: &Genesis,
@@ -79,16 +81,18 @@ impl Chain {
             let tips = base.tips.into_iter().map(|(_, tip)| tip).collect();
             return Ok((base.sequence, base.chain_hash, tips));
         }
+
         let opening = ChainState::at_genesis(genesis);
         Ok((opening.sequence, opening.chain_hash, Vec::new()))
     }
 
-    /// The error for a missing part of a record. It is damage, unless retention deleted the whole
-    /// record after the reader had found it.
+    /// Returns the error for a missing part of a record. It is damage, unless retention deleted the
+    /// whole record after the reader had found it.
     pub(crate) fn missing(&self, sequence: Sequence, what: String) -> StorageError {
         if self.pruned().is_some_and(|first| sequence < first) {
             return StorageError::Deleted(sequence);
         }
+
         match self.base() {
             Ok(Some(base)) if sequence <= base.sequence => StorageError::Deleted(sequence),
             Ok(_) => self.db.damaged(format!("{what} is missing")),
@@ -108,7 +112,7 @@ impl Chain {
         self.pruned().is_some_and(|first| sequence < first)
     }
 
-    /// The first record that is here.
+    /// Returns the first retained record, which may belong to an ancestor chain.
     ///
     /// # Errors
     /// When the store cannot be read.

@@ -35,7 +35,7 @@ impl Chain {
         self.db.commit(batch, true)
     }
 
-    /// The checkpoint that ended an epoch.
+    /// Returns the checkpoint certificate that ended `epoch`.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -46,8 +46,8 @@ impl Chain {
         self.db.get(CONSENSUS, &epoch_certificate_key(epoch))
     }
 
-    /// The last height in the lane of a validator that left the chain. The ends of all epochs are
-    /// kept, even if no record of the lane is.
+    /// Returns the last height in the lane of a validator that left the chain. This works even if
+    /// all records of the lane are pruned, because the ends of all epochs are kept.
     pub(crate) fn end_of_lane(&self, author: NodeId) -> Result<Option<Height>, StorageError> {
         let Some(SignedGenesis { genesis, .. }) = self.genesis()? else { return Ok(None) };
         let has_left = |epoch: u64| -> Result<bool, StorageError> {
@@ -74,14 +74,14 @@ impl Chain {
             }
         }
 
-        let last = Epoch(low.saturating_sub(1));
-        let validators = self.validators(&genesis, last)?;
+        let last_epoch = Epoch(low.saturating_sub(1));
+        let validators = self.validators(&genesis, last_epoch)?;
         let position = validators.and_then(|validators| validators.position(author));
-        let end = position.zip(self.epoch_certificate(last)?);
-        Ok(end.and_then(|(at, end)| Some(end.state.tips.get(at)?.height)))
+        let end = position.zip(self.epoch_certificate(last_epoch)?);
+        Ok(end.and_then(|(lane, end)| Some(end.state.tips.get(lane)?.height)))
     }
 
-    /// The ends of all epochs before one.
+    /// Returns the ends of all epochs before `epoch`, and reports damage if one is missing.
     pub(crate) fn epochs_before(
         &self,
         genesis: &Genesis,
@@ -90,17 +90,14 @@ impl Chain {
         let mut steps = Vec::new();
         for ended in (0..epoch.0).map(Epoch) {
             let step = self.epoch_end(genesis, ended)?;
-            steps.push(
-                step.ok_or_else(|| {
-                    self.db.damaged(format!("the end of epoch {ended} is missing"))
-                })?,
-            );
+            let missing = || self.db.damaged(format!("the end of epoch {ended} is missing"));
+            steps.push(step.ok_or_else(missing)?);
         }
         Ok(steps)
     }
 
-    /// The ends of the epochs from `first` on, at most `bytes` bytes, but at least one if there is
-    /// one.
+    /// Returns the ends of the epochs from `first` on, as many as fit in `bytes`. The first one is
+    /// returned even if it does not fit.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -111,11 +108,11 @@ impl Chain {
         bytes: usize,
     ) -> Result<Vec<EpochStep>, StorageError> {
         let mut steps = Vec::new();
-        let mut taken = 0;
+        let mut total_bytes = 0;
         let mut ended = first;
         while let Some(step) = self.epoch_end(genesis, ended)? {
-            taken += encode(&step).len();
-            if taken > bytes && !steps.is_empty() {
+            total_bytes += encode(&step).len();
+            if total_bytes > bytes && !steps.is_empty() {
                 break;
             }
             steps.push(step);
@@ -124,6 +121,7 @@ impl Chain {
         Ok(steps)
     }
 
+    /// Returns the certificate that ended an epoch, with the validators of the next one.
     fn epoch_end(
         &self,
         genesis: &Genesis,

@@ -1,5 +1,5 @@
-//! The evidence that counted, by its place in the chain. It is equal on all nodes, and kept for
-//! ever.
+//! The log of the evidence of misbehaviour that the chain has executed, in chain order. It is equal
+//! on all nodes, and never pruned.
 //!
 //! | key in `consensus` | value |
 //! |---|---|
@@ -24,7 +24,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 const PREFIX: &[u8] = b"evidence/";
 
-/// One piece of evidence that counted.
+/// One piece of evidence that the chain has executed and counted against a validator.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Counted {
     /// The sequence that executed it.
@@ -35,13 +35,13 @@ pub struct Counted {
     pub evidence: Evidence,
 }
 
-/// The place of one piece in the list of all.
+/// The entry of one piece of evidence in the in-memory index.
 #[derive(Debug)]
-pub(crate) struct Listed {
+pub(crate) struct IndexEntry {
     key: Vec<u8>,
     sequence: Sequence,
     /// The hash over all evidence up to this piece.
-    all: Hash,
+    running_hash: Hash,
 }
 
 fn key(sequence: Sequence, index: u32) -> Vec<u8> {
@@ -52,25 +52,25 @@ fn key(sequence: Sequence, index: u32) -> Vec<u8> {
 pub struct EvidenceLog {
     db: Arc<Database>,
     chain: Arc<Chain>,
-    /// The keys of the evidence, as far as a reader has asked for them.
-    listed: Mutex<Vec<Listed>>,
+    /// The index of the evidence rows. Readers extend it on demand.
+    entries: Mutex<Vec<IndexEntry>>,
 }
 
 impl EvidenceLog {
     pub(crate) fn new(db: &Arc<Database>, chain: &Arc<Chain>) -> Self {
-        Self { db: Arc::clone(db), chain: Arc::clone(chain), listed: Mutex::default() }
+        Self { db: Arc::clone(db), chain: Arc::clone(chain), entries: Mutex::default() }
     }
 
-    /// Evidence in the order of the chain, at most `count` pieces from number `first` on, and the
-    /// total number.
+    /// Returns at most `count` pieces of evidence from number `first` on, in chain order, and the
+    /// total number of pieces.
     ///
     /// # Errors
     /// When the store cannot be read.
     pub fn page(&self, first: usize, count: usize) -> Result<(Vec<Counted>, usize), StorageError> {
         let (keys, total) = {
-            let listed = self.listed_evidence()?;
-            let page = listed.iter().skip(first).take(count);
-            (page.map(|piece| piece.key.clone()).collect::<Vec<_>>(), listed.len())
+            let entries = self.lock_index()?;
+            let page = entries.iter().skip(first).take(count);
+            (page.map(|piece| piece.key.clone()).collect::<Vec<_>>(), entries.len())
         };
 
         let mut page = Vec::with_capacity(keys.len());
@@ -81,30 +81,32 @@ impl EvidenceLog {
         Ok((page, total))
     }
 
-    /// The list of all evidence. Each piece is read once after a start.
-    fn listed_evidence(&self) -> Result<MutexGuard<'_, Vec<Listed>>, StorageError> {
-        let mut listed = lock(&self.listed);
+    /// Locks the index, and extends it by the rows that were written since the last call. Each row
+    /// is thus read once after a start.
+    fn lock_index(&self) -> Result<MutexGuard<'_, Vec<IndexEntry>>, StorageError> {
+        let mut entries = lock(&self.entries);
+
         // New evidence always has a greater key.
-        let after = listed.last().map(|last| [last.key.as_slice(), &[0]].concat());
+        let after = entries.last().map(|last| [last.key.as_slice(), &[0]].concat());
         let after = after.unwrap_or_else(|| PREFIX.to_vec());
         let from = IteratorMode::From(&after, Direction::Forward);
-
         for entry in self.db.rocks.iterator_cf(&self.db.family(CONSENSUS)?, from) {
             let (key, bytes) = entry.map_err(|e| self.db.failed(e))?;
             if !key.starts_with(PREFIX) {
                 break;
             }
+
             let Counted { sequence, evidence, .. } =
                 decode(&bytes).map_err(|e| self.db.unreadable(&e))?;
-            let before = listed.last().map_or(Hash::ZERO, |last| last.all);
-            let all = evidence.counted_after(before, sequence);
-            listed.push(Listed { key: key.into_vec(), sequence, all });
+            let before = entries.last().map_or(Hash::ZERO, |last| last.running_hash);
+            let running_hash = evidence.counted_after(before, sequence);
+            entries.push(IndexEntry { key: key.into_vec(), sequence, running_hash });
         }
-        Ok(listed)
+        Ok(entries)
     }
 
-    /// Whether evidence that counted is missing here, because this node began at a later snapshot.
-    /// The evidence that is here then has other numbers than on other nodes.
+    /// Returns true if evidence is missing because this node joined at a later snapshot. The stored
+    /// evidence then has other numbers than on other nodes.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -112,14 +114,15 @@ impl EvidenceLog {
         if self.chain.base()?.is_none_or(|base| base.joined_ms.is_none()) {
             return Ok(false);
         }
+
         let Some(state) = self.db.get::<ChainState>(CONSENSUS, STATE)? else { return Ok(false) };
-        let listed = self.listed_evidence()?;
+        let entries = self.lock_index()?;
         // More evidence may have counted since the state was read.
-        let counted = listed.iter().rfind(|piece| piece.sequence <= state.sequence);
-        Ok(counted.map_or(Hash::ZERO, |last| last.all) != state.evidence)
+        let counted = entries.iter().rfind(|piece| piece.sequence <= state.sequence);
+        Ok(counted.map_or(Hash::ZERO, |last| last.running_hash) != state.evidence)
     }
 
-    /// The evidence up to `last` for a peer's backfill, unless some is missing here.
+    /// Returns the evidence up to `last` for a peer's backfill, or `None` if this node lacks some.
     pub(crate) fn export_evidence(
         &self,
         last: Sequence,
@@ -127,11 +130,9 @@ impl EvidenceLog {
         if self.lacks_evidence()? {
             return Ok(None);
         }
-        let all = self
-            .page(0, usize::MAX)?
-            .0
-            .into_iter()
-            .map(|counted| (counted.sequence, counted.evidence));
+
+        let (pieces, _) = self.page(0, usize::MAX)?;
+        let all = pieces.into_iter().map(|counted| (counted.sequence, counted.evidence));
         Ok(Some(all.take_while(|(sequence, _)| *sequence <= last).collect()))
     }
 
@@ -144,6 +145,7 @@ impl EvidenceLog {
         let hash =
             list.iter().fold(Hash::ZERO, |hash, (at, evidence)| evidence.counted_after(hash, *at));
         ensure!(hash == certified, "the evidence does not match the snapshot");
+
         let mut batch = WriteBatch::default();
         for of_record in list.chunk_by(|a, b| a.0 == b.0) {
             for (index, (sequence, evidence)) in (0..).zip(of_record.iter().cloned()) {
@@ -153,11 +155,12 @@ impl EvidenceLog {
             }
         }
 
-        let mut listed = lock(&self.listed);
-        listed.clear();
+        let mut entries = lock(&self.entries);
+        entries.clear();
         Ok(self.db.commit_unsynced(batch)?)
     }
 
+    /// Adds the evidence that a decision has executed to `batch`.
     pub(crate) fn put_evidence(
         &self,
         batch: &mut WriteBatch,

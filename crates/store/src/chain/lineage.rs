@@ -1,4 +1,7 @@
-//! Reads the ancestors of a restored chain, and tells which chain decided a sequence.
+//! Reads the ancestors of a restored chain, and finds the chain that decided a sequence.
+//!
+//! A restore starts a new chain that continues the records of an older one. The *lineage* holds the
+//! genesis and the certificates of each of these chains.
 
 use super::Chain;
 use crate::{
@@ -14,7 +17,7 @@ use cretoai_types::{
     CheckpointCertificate, Domain, Epoch, EpochStep, Genesis, Hash, Origin, Sequence, SignedGenesis,
 };
 
-/// The certificates that end the epochs and chains of a lineage.
+/// Returns the certificates that end the epochs and chains of a lineage.
 pub(crate) fn era_ends(lineage: &Lineage) -> Vec<CheckpointCertificate> {
     let chains = lineage.0.iter();
     let ends = chains.flat_map(|chain| {
@@ -26,18 +29,18 @@ pub(crate) fn era_ends(lineage: &Lineage) -> Vec<CheckpointCertificate> {
 /// The end of the imported records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Progress {
-    /// The last whole record.
+    /// The last complete record.
     pub sequence: Sequence,
-    /// The chain hash after it.
+    /// The chain hash after that record.
     pub chain_hash: Hash,
-    /// The payloads up to there.
+    /// The number of payloads up to that record.
     pub payloads: u64,
     /// The time of that record, Unix milliseconds.
     pub time_ms: u64,
 }
 
-/// The chain hash before the record `first`, which names `previous`. The first record of a restored
-/// chain names its chain id instead, so the ends of the eras take precedence.
+/// Returns the chain hash before the record `first`, which names `previous`. The first record of a
+/// restored chain names its chain id instead, so a certificate in `ends` takes precedence.
 pub(crate) fn chain_hash_before(
     ends: &[CheckpointCertificate],
     first: Sequence,
@@ -62,7 +65,7 @@ impl Chain {
         Ok(chain.map(|(_, chain)| chain.epochs.as_slice()))
     }
 
-    /// The genesis of an older chain whose records are here.
+    /// Returns the genesis of an ancestor whose records are in this store.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -71,7 +74,7 @@ impl Chain {
         Ok(chain.map(|(_, chain)| chain.genesis.clone()))
     }
 
-    /// The certificates that lead from the first genesis to the stable checkpoint.
+    /// Returns the certificates that lead from the first genesis to the stable checkpoint.
     ///
     /// # Errors
     /// When the store cannot be read, or has no genesis yet.
@@ -82,12 +85,13 @@ impl Chain {
             Some(checkpoint) => self.epochs_before(&genesis.genesis, checkpoint.state.epoch)?,
             None => Vec::new(),
         };
+
         let mut chains: Vec<_> = self.past()?.iter().map(|(_, chain)| chain.clone()).collect();
         chains.push(ChainProof { genesis, epochs, checkpoint });
         Ok(Lineage(chains))
     }
 
-    /// The certificates and the progress of a restore, if there was one.
+    /// Returns the lineage and the progress of a restore, if there was one.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -96,23 +100,26 @@ impl Chain {
         Ok(lineage.zip(self.db.get(CONSENSUS, PROGRESS)?))
     }
 
-    /// The chains that this one continues and whose records are here, the oldest first, with their
-    /// ids. This is read only once there is a genesis, because only a backfill changes it then.
+    /// Returns the ancestors whose records are in this store, oldest first, with their chain ids.
+    ///
+    /// The result is cached. Call this only once there is a genesis: from then on only a backfill
+    /// changes the ancestors.
     pub(crate) fn past(&self) -> Result<&[(Hash, ChainProof)], StorageError> {
         if let Some(past) = self.adopted_past.get().or(self.past.get()) {
             return Ok(past);
         }
+
         let past = self.restored()?.map(|(lineage, _)| lineage.0).unwrap_or_default();
         Ok(self.past.get_or_init(|| past.into_iter().map(with_id).collect()))
     }
 
-    /// Whether the store is known to have the lineage of older chains. Never waits for the disk.
+    /// Returns true if the store is known to have the lineage of older chains. Does no I/O.
     pub fn has_past(&self) -> bool {
         self.adopted_past.get().or(self.past.get()).is_some_and(|past| !past.is_empty())
     }
 
-    /// The histories that the chain of `genesis` continues, the oldest first. Older ones than the
-    /// newest are known only if their records were restored here.
+    /// Returns the histories that the chain of `genesis` continues, oldest first. All but the
+    /// newest are known only if their records were restored into this store.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -121,19 +128,19 @@ impl Chain {
         Ok(past.chain([genesis]).filter_map(|genesis| genesis.origin.clone()).collect())
     }
 
-    /// The chain that decided a sequence, with its id, if it is not this one.
+    /// Returns the ancestor that decided `sequence`, with its id, or `None` if no ancestor did.
     pub(crate) fn past_of(
         &self,
         sequence: Sequence,
     ) -> Result<Option<&(Hash, ChainProof)>, StorageError> {
-        let end = |chain: &ChainProof| {
+        let last_sequence = |chain: &ChainProof| {
             chain.checkpoint.as_ref().map_or(Sequence(0), |end| end.state.sequence)
         };
-        Ok(self.past()?.iter().find(|(_, chain)| sequence <= end(chain)))
+        Ok(self.past()?.iter().find(|(_, chain)| sequence <= last_sequence(chain)))
     }
 
-    /// The chain and the epoch that decided a sequence. `chain_id` is the newest chain; it may
-    /// continue an older one, whose records are here as well.
+    /// Returns the chain and the epoch that decided `sequence`. `chain_id` is the id of the current
+    /// chain, which applies unless an ancestor decided the sequence.
     pub(crate) fn domain_of(
         &self,
         chain_id: Hash,

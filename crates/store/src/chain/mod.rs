@@ -33,11 +33,11 @@ use std::sync::{
 /// which the retained records begin.
 pub struct Chain {
     db: Arc<Database>,
-    /// The id of the chain, once its genesis was read.
+    /// The chain id, cached at the first read of the genesis.
     chain_id: OnceLock<Hash>,
     /// The sequence of the base, or 0 if no record is missing.
     pruned: AtomicU64,
-    /// Whoever moves the base or changes a catalog of files holds this lock.
+    /// The pruning lock. It is held while the base moves or a catalog of files changes.
     pruning: Mutex<()>,
     /// The ancestors whose records a restore brought, oldest first, with their ids. They are read
     /// at the first use.
@@ -61,12 +61,13 @@ impl Chain {
         }
     }
 
-    /// Keeps everybody else from moving the base and from changing a catalog of files.
+    /// Takes the pruning lock, so that no other thread moves the base or changes a catalog of
+    /// files.
     pub(crate) fn lock_pruning(&self) -> MutexGuard<'_, ()> {
         lock(&self.pruning)
     }
 
-    /// The stable checkpoint.
+    /// Returns the certificate of the stable checkpoint.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -74,7 +75,7 @@ impl Chain {
         self.db.get(CONSENSUS, STABLE)
     }
 
-    /// The validators of an epoch that must be here.
+    /// Returns the validators of `epoch`, and reports damage if they are not stored.
     pub(crate) fn validators_of(
         &self,
         genesis: &Genesis,
@@ -86,7 +87,7 @@ impl Chain {
             .ok_or_else(|| self.db.damaged(format!("the validators of epoch {epoch} are missing")))
     }
 
-    /// The genesis, once it was accepted.
+    /// Returns the genesis, or `None` if the node has not accepted one yet.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -94,7 +95,7 @@ impl Chain {
         self.db.get(CONSENSUS, GENESIS)
     }
 
-    /// The id of the chain, once the genesis was accepted.
+    /// Returns the chain id, or `None` if the node has not accepted a genesis yet.
     pub(crate) fn chain_id(&self) -> Result<Option<Hash>, StorageError> {
         if let Some(chain_id) = self.chain_id.get() {
             return Ok(Some(*chain_id));
@@ -103,12 +104,12 @@ impl Chain {
         Ok(genesis.map(|signed| *self.chain_id.get_or_init(|| signed.genesis.chain_id())))
     }
 
-    /// The sequence before the chain's first decision.
+    /// Returns the sequence before the chain's first decision, or 0 if there is no genesis.
     pub(crate) fn opening(&self) -> Result<Sequence, StorageError> {
         Ok(self.genesis()?.map_or(Sequence(0), |signed| signed.genesis.opening()))
     }
 
-    /// The validators of an epoch that was opened here.
+    /// Returns the validators of `epoch`, or `None` if the store does not know that epoch.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -123,7 +124,8 @@ impl Chain {
         self.db.get(CONSENSUS, &validators_key(epoch))
     }
 
-    /// The state after the newest decision, or the state with which the epoch began.
+    /// Returns the state after the newest decision, or the epoch's initial state if it has none
+    /// yet.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -131,7 +133,8 @@ impl Chain {
         Ok(self.db.get(CONSENSUS, STATE)?.unwrap_or_else(|| ChainState::at_genesis(genesis)))
     }
 
-    /// The genesis and the stable checkpoint, if the chain runs protocol 2.
+    /// Returns the genesis and the stable checkpoint if records may be sealed, which requires
+    /// protocol 2 or later.
     pub(crate) fn sealable(
         &self,
     ) -> Result<Option<(Genesis, CheckpointCertificate)>, StorageError> {
@@ -141,8 +144,8 @@ impl Chain {
         Ok((validators.protocol >= PROTOCOL_2).then_some((genesis, stable)))
     }
 
-    /// Whether the store may lack vertex signatures: it has the format for that, or its chain runs
-    /// protocol 2.
+    /// Returns true if the store may lack vertex signatures, because its format has segments or its
+    /// chain runs protocol 2 or later.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -150,12 +153,13 @@ impl Chain {
         if self.db.get::<u32>(CONSENSUS, FORMAT_KEY)? >= Some(WITH_SEGMENTS) {
             return Ok(true);
         }
+
         let Some(SignedGenesis { genesis, .. }) = self.genesis()? else { return Ok(false) };
         Ok(self.validators_of(&genesis, self.state(&genesis)?.epoch)?.protocol >= PROTOCOL_2)
     }
 
-    /// The newest block version that this node may write or send. Like the version of a backup's
-    /// manifest, it follows the protocol of the stable checkpoint.
+    /// Returns the newest block version that this node may write or send. Like the version of a
+    /// backup's manifest, it follows the protocol of the stable checkpoint.
     pub(crate) fn block_version(&self) -> Result<BlockVersion, StorageError> {
         if self.is_protocol_3.load(Ordering::Relaxed) {
             return Ok(BlockVersion::V2);

@@ -1,4 +1,5 @@
-//! Binds a store to one key. A key must never be separated from its votes.
+//! Binds a store to one signing key. A key must never be separated from its votes, or it could
+//! equivocate.
 
 use super::Chain;
 use crate::{
@@ -43,7 +44,7 @@ impl Signer {
         }
     }
 
-    /// Whether the votes in this store are those of the key with this fingerprint.
+    /// Returns true if the votes in this store belong to the key with this fingerprint.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -51,21 +52,21 @@ impl Signer {
         Ok(self.db.get::<Hash>(CONSENSUS, OWNER)? == Some(key))
     }
 
-    /// Whether a key was a validator's and can never vote again. Its validator left the chain or
-    /// has another key now, or this store was restored from an older copy.
+    /// Returns true if `key` was a validator's and can never vote again: the validator has left the
+    /// chain or changed its key, or this store was restored from an older copy.
     ///
     /// # Errors
     /// When the store cannot be read.
     pub fn is_spent(&self, genesis: &Genesis, key: &PublicKey) -> Result<bool, StorageError> {
         let state = self.chain.state(genesis)?;
         let validators = self.chain.validators(genesis, state.epoch)?;
-        let votes = validators.is_none_or(|validators| validators.by_key(key).is_some());
-        let stale = self.db.get::<()>(CONSENSUS, STALE)?.is_some();
-        Ok(stale || (state.used_key(key) && !votes))
+        let is_member = validators.is_none_or(|validators| validators.by_key(key).is_some());
+        let is_stale = self.db.get::<()>(CONSENSUS, STALE)?.is_some();
+        Ok(is_stale || (state.used_key(key) && !is_member))
     }
 
-    /// Gives the store to a key that has never signed. The records stay. All signatures of the
-    /// earlier key are erased, durably and at once.
+    /// Transfers the store to a key that has never signed. The records stay. All signatures of the
+    /// previous key are erased in one synced batch.
     ///
     /// # Errors
     /// When it cannot be written.
@@ -92,7 +93,7 @@ impl Signer {
         self.db.commit(batch, true)
     }
 
-    /// The newest object of each kind that this node signed.
+    /// Returns the signing high-water mark: the newest object of each kind that this node signed.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -100,6 +101,7 @@ impl Signer {
         self.db.get(CONSENSUS, MARK)
     }
 
+    /// Returns the newest checkpoint that this node signed.
     pub(crate) fn own_checkpoint(&self) -> Result<Option<Checkpoint>, StorageError> {
         self.db.get(CONSENSUS, CHECKPOINT)
     }

@@ -8,34 +8,35 @@ use crate::{
 use cretoai_types::{REMEMBERED_MS, Snapshot, decode};
 use rocksdb::{Direction, IteratorMode};
 
-/// Whether no payload that executed before a snapshot can come again after `time_ms`.
+/// Returns true if `snapshot` may be served at the chain time `time_ms`, because no payload that
+/// executed before it can be ordered again.
 pub(crate) const fn is_served(snapshot: &Snapshot, time_ms: u64) -> bool {
     snapshot.state.time_ms.saturating_add(REMEMBERED_MS) < time_ms
 }
 
 impl Chain {
-    /// All snapshots, the oldest first.
+    /// Returns all snapshots, oldest first.
     pub(crate) fn snapshots(&self) -> Result<Vec<Snapshot>, StorageError> {
-        let mut found = Vec::new();
+        let mut snapshots = Vec::new();
         let from = IteratorMode::From(SNAPSHOT_PREFIX, Direction::Forward);
         for entry in self.db.rocks.iterator_cf(&self.db.family(CONSENSUS)?, from) {
             let (key, bytes) = entry.map_err(|e| self.db.failed(e))?;
             if !key.starts_with(SNAPSHOT_PREFIX) {
                 break;
             }
-            found.push(decode(&bytes).map_err(|e| self.db.unreadable(&e))?);
+            snapshots.push(decode(&bytes).map_err(|e| self.db.unreadable(&e))?);
         }
-        Ok(found)
+        Ok(snapshots)
     }
 
-    /// The newest snapshot that may be served when the chain's time is `time_ms`.
+    /// Returns the newest snapshot that may be served at the chain time `time_ms`.
     pub(crate) fn served_snapshot(&self, time_ms: u64) -> Result<Option<Snapshot>, StorageError> {
-        let mut held = self.snapshots()?;
-        let served = held.iter().rposition(|snapshot| is_served(snapshot, time_ms));
-        Ok(served.map(|served| held.swap_remove(served)))
+        let mut snapshots = self.snapshots()?;
+        let served = snapshots.iter().rposition(|snapshot| is_served(snapshot, time_ms));
+        Ok(served.map(|index| snapshots.swap_remove(index)))
     }
 
-    /// The newest snapshot, if there is one.
+    /// Returns the newest snapshot, whether or not it may be served yet.
     ///
     /// # Errors
     /// When the store cannot be read.

@@ -1,4 +1,4 @@
-//! Deletes the vertices that no decision will name. See `tail::lanes` for the rule.
+//! Deletes the vertices that no decision will ever order. `tail::lanes` explains which those are.
 
 use super::ConsensusLog;
 use crate::{
@@ -12,17 +12,17 @@ use cretoai_types::{Height, NodeId, Tip, encode};
 use rocksdb::WriteBatch;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The key of the heights up to which leftovers of each lane were deleted.
+/// The key of the row that holds, for each lane, the height up to which undecided vertices have
+/// been deleted.
 const SWEPT: &[u8] = b"swept";
 
 impl ConsensusLog {
-    /// Deletes the vertices that no decision will ever name. This is called when a checkpoint
-    /// becomes stable, before it replaces the previous one.
+    /// Deletes the undecided vertices up to the tips of the stored stable checkpoint. Call it when
+    /// a new checkpoint becomes stable, before that one replaces the stored one.
     pub(super) fn delete_leftovers(&self, batch: &mut WriteBatch) -> Result<(), StorageError> {
         let Some((stable, genesis)) = self.chain.stable()?.zip(self.chain.genesis()?) else {
             return Ok(());
         };
-
         let Some(validators) = self.chain.validators(&genesis.genesis, stable.state.epoch)? else {
             return Ok(());
         };
@@ -34,7 +34,8 @@ impl ConsensusLog {
             return Ok(());
         }
 
-        for author in swept.keys().chain(tips.keys().filter(|author| !swept.contains_key(author))) {
+        let new_authors = tips.keys().filter(|author| !swept.contains_key(author));
+        for author in swept.keys().chain(new_authors) {
             let from = swept.get(author).copied().unwrap_or_default();
             // Nothing more is decided in the lane of a validator that left.
             let up_to = tips.get(author).copied().unwrap_or(Height(u64::MAX));
@@ -45,7 +46,7 @@ impl ConsensusLog {
         self.db.put(batch, CONSENSUS, SWEPT, &encode(&tips))
     }
 
-    /// The vertices of a lane above a height and up to another that no sequence decided.
+    /// Returns the undecided vertices of a lane with heights `above` < h <= `up_to`.
     fn undecided(
         &self,
         author: NodeId,
@@ -55,30 +56,30 @@ impl ConsensusLog {
         let rows = |family| self.tail.lane_rows(family, author, above.next(), up_to);
         let stored = rows(INDEX_HEIGHT)?;
         let mut decided = rows(METADATA)?;
-        let mut next = decided.next().transpose().map_err(|e| self.db.failed(e))?;
-        let mut found = Vec::new();
+        let mut next_decided = decided.next().transpose().map_err(|e| self.db.failed(e))?;
+        let mut undecided = Vec::new();
 
-        // Both families have the same order.
+        // Both column families have the same key order, so one merge pass finds the difference.
         for entry in stored {
             let (key, _) = entry.map_err(|e| self.db.failed(e))?;
             let Some(tip) = read_place(author, &key).filter(|tip| tip.height <= up_to) else {
                 break;
             };
-
-            while next.as_ref().is_some_and(|(decided, _)| *decided < key) {
-                next = decided.next().transpose().map_err(|e| self.db.failed(e))?;
+            while next_decided.as_ref().is_some_and(|(decided, _)| *decided < key) {
+                next_decided = decided.next().transpose().map_err(|e| self.db.failed(e))?;
             }
-
-            if next.as_ref().is_none_or(|(decided, _)| *decided != key) {
-                found.push(tip);
+            if next_decided.as_ref().is_none_or(|(decided, _)| *decided != key) {
+                undecided.push(tip);
             }
         }
-        Ok(found)
+        Ok(undecided)
     }
 
-    /// Deletes what stands above these tips of the chains that this one continues, whose lanes
-    /// began anew. The undecided vertices of this chain stay, also those that this turn writes.
-    /// This chain has no vertex here of a validator with the id `next_id` or a higher one.
+    /// Deletes the vertices of ancestor chains above `tips`. They share their key ranges with this
+    /// chain, whose lanes started anew.
+    ///
+    /// The undecided vertices of this chain stay, including those that `turn` writes. Assumes that
+    /// the store has no vertex of this chain from a validator with an id of `next_id` or higher.
     pub(super) fn delete_past(
         &self,
         batch: &mut WriteBatch,
@@ -103,10 +104,11 @@ impl ConsensusLog {
                 Write::Vertex(vertex) if vertex.header().author == *author => Some(vertex.tip()),
                 _ => None,
             });
-
             let stored = self.undecided(*author, decided.height, Height(u64::MAX))?;
             let kept = stored.into_iter().chain(written).filter(|tip| tip.height > decided.height);
             let kept: BTreeSet<_> = kept.map(|tip| place(*author, tip)).collect();
+
+            // Delete the key ranges between the vertices that stay.
             let mut from = slot_of(*author, decided.height.next()).to_vec();
             for place in &kept {
                 delete(&from, place)?;

@@ -12,18 +12,19 @@ use crate::{
 use cretoai_consensus::engine::{Execution, Turn, Write};
 use rocksdb::WriteBatch;
 
-/// The first capacity of a turn's batch. A batch is copied each time that it outgrows its capacity.
+/// The initial capacity of a turn's batch. A batch is copied each time that it outgrows its
+/// capacity.
 const BATCH_CAPACITY: usize = 128 << 10;
 
 impl ConsensusLog {
-    /// Writes a turn of the engine in one batch, durably if the turn asks for it.
+    /// Writes a turn of the engine in one batch, and syncs the WAL if `turn.sync` is set.
     ///
     /// # Errors
     /// When the write fails. The node must then stop, because it would vote on a state that it may
     /// forget.
     pub fn write(&self, turn: &Turn) -> Result<(), StorageError> {
-        let joins = turn.writes.iter().any(|write| matches!(write, Write::Snapshot(_)));
-        if !joins {
+        let installs_snapshot = turn.writes.iter().any(|write| matches!(write, Write::Snapshot(_)));
+        if !installs_snapshot {
             return self.write_turn(turn);
         }
 
@@ -36,36 +37,40 @@ impl ConsensusLog {
         self.reclaimer.free_vertex_files(&pruning)
     }
 
-    /// Writes a turn of a node that copies old records and signs nothing. Without the log, each
-    /// byte goes to the disk once. A crash takes back the newest of these turns, which others have.
+    /// Writes a turn of a node that copies old records and signs nothing.
+    ///
+    /// Unless the turn needs a sync, it bypasses the WAL, so each byte goes to the disk once. A
+    /// crash loses the newest of these turns, which peers still have.
     ///
     /// # Errors
-    /// As [`Self::write`].
+    /// When the write fails. The node must then stop.
     pub fn copy(&self, turn: &Turn) -> Result<(), StorageError> {
         if turn.sync {
             return self.write(turn);
         }
         self.write_waiting()?;
         let batch = self.batch(turn)?;
+        // The flag marks the memtables as ahead of the WAL, which unsynced writes then bypass.
         *self.db.lock_writes() = true;
         self.db.commit_unsynced(batch)
     }
 
-    /// An empty batch for a turn. Its leading sync marker outlives the loss of the batch's end.
+    /// Returns a new batch for a turn. It begins with a sync marker, which survives the loss of the
+    /// batch's end.
     pub(super) fn turn_batch(&self) -> WriteBatch {
         let mut batch = WriteBatch::with_capacity_bytes(BATCH_CAPACITY);
         self.db.sync_marker.append_to(&mut batch);
         batch
     }
 
-    /// The rows of a turn, with its vertices in them.
+    /// Returns the batch for a whole turn, with its vertices in rows and not in a vertex file.
     pub(super) fn batch(&self, turn: &Turn) -> Result<WriteBatch, StorageError> {
         let mut batch = self.turn_batch();
         self.put_writes(&mut batch, turn, turn.writes.iter())?;
         Ok(batch)
     }
 
-    /// Adds the rows of some writes of a turn to a batch.
+    /// Adds the rows of `writes`, which are some or all of the writes of `turn`, to `batch`.
     pub(super) fn put_writes<'t>(
         &self,
         batch: &mut WriteBatch,
@@ -73,12 +78,13 @@ impl ConsensusLog {
         writes: impl Iterator<Item = &'t Write>,
     ) -> Result<(), StorageError> {
         let mut indexer = Indexer::default();
-        // A turn of a node that catches up has many decisions. Only the last one's state lasts.
+
+        // A node that catches up has many decisions in a turn. Only the state after the last is
+        // stored.
         let last = turn.writes.iter().rev().find_map(|write| match write {
             Write::Execution(execution) => Some(&execution.record.proposal),
             _ => None,
         });
-
         if let Some(last) = last {
             self.recent.forget_expired(batch, last.time_ms)?;
         }
@@ -109,10 +115,11 @@ impl ConsensusLog {
                 Write::RangeProof(proof) => self.proofs.put_kept(batch, proof)?,
                 Write::Execution(execution) => {
                     self.put_execution(batch, &mut indexer, turn, execution)?;
-                    if last.is_some_and(|last| last.sequence == execution.record.proposal.sequence)
-                    {
+
+                    let sequence = execution.record.proposal.sequence;
+                    if last.is_some_and(|last| last.sequence == sequence) {
                         self.db.put_consensus_row(batch, STATE, &execution.state)?;
-                        self.topics.put_filed(batch, execution.record.proposal.sequence)?;
+                        self.topics.put_filed(batch, sequence)?;
                     }
                 }
                 Write::Epoch { certificate, validators, state } => {

@@ -38,9 +38,11 @@ pub struct ConsensusLog {
     history: Arc<History>,
     records: Arc<RecordWriter>,
     reclaimer: Arc<Reclaimer>,
-    /// The records since the newest kept proof, once they are counted.
+    /// The records since the newest kept proof. `None` until they are first counted.
     range: Mutex<Option<Range>>,
+    /// How far the commit certificates below the stable checkpoint have been deleted.
     sweep: Mutex<Sweep>,
+    /// The candidates for the next snapshot.
     states: Mutex<States>,
 }
 

@@ -1,4 +1,7 @@
-//! Chooses the certificates that a turn keeps. See `crate::proofs` for their rows and their rule.
+//! Decides which certificates are stored, and for how long.
+//!
+//! A *kept* proof stays as long as its record. Any other commit certificate is deleted once a
+//! stable checkpoint covers it. `crate::proofs` describes the rows and their invariant.
 
 use super::ConsensusLog;
 use crate::{
@@ -31,28 +34,29 @@ pub(crate) struct Range {
     kept: Sequence,
     /// The newest record.
     last: Sequence,
-    /// Whether it has a proof, if only for a while.
+    /// Whether the newest record has a proof, kept or not.
     proven: bool,
-    /// The bytes of the records between.
+    /// The encoded size of the records after `kept`.
     bytes: usize,
 }
 
-/// The first commit certificate that a stable checkpoint covers and that may still be there.
-/// Deletions of ranges do not overlap, because RocksDB sorts all deletions in a memory table for
-/// every read after them.
+/// Tracks the first commit certificate that may not be deleted yet.
+///
+/// This keeps range tombstones from overlapping, because RocksDB sorts all of those in a memtable
+/// for every read after them.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Sweep {
     from: Sequence,
 }
 
 impl Sweep {
-    /// A certificate is written.
+    /// Notes that the commit certificate of `sequence` is written.
     fn written(&mut self, sequence: Sequence) {
         self.from = self.from.min(sequence);
     }
 
-    /// The sequences that a stable checkpoint at `stable` covers and whose certificates are not
-    /// deleted yet.
+    /// Returns the sequences up to `stable` whose certificates are not deleted yet, and counts them
+    /// as deleted.
     fn next(&mut self, stable: Sequence) -> Option<std::ops::Range<Sequence>> {
         let range = self.from..stable.next();
         (range.start < range.end).then(|| {
@@ -68,15 +72,11 @@ impl ConsensusLog {
         batch: &mut WriteBatch,
         certificate: &CheckpointCertificate,
     ) -> Result<(), StorageError> {
-        self.db.put(
-            batch,
-            CONSENSUS,
-            &epoch_certificate_key(certificate.state.epoch),
-            &encode(certificate),
-        )
+        let key = epoch_certificate_key(certificate.state.epoch);
+        self.db.put(batch, CONSENSUS, &key, &encode(certificate))
     }
 
-    /// A checkpoint takes the place of the commit certificates up to it.
+    /// Stores a new stable checkpoint, and deletes the commit certificates that it covers.
     pub(super) fn put_stable(
         &self,
         batch: &mut WriteBatch,
@@ -85,6 +85,7 @@ impl ConsensusLog {
         let state = &certificate.state;
         self.delete_leftovers(batch)?;
         self.db.put(batch, CONSENSUS, STABLE, &encode(certificate))?;
+
         let family = self.db.family(CONSENSUS)?;
         let covered = lock(&self.sweep).next(state.sequence);
         if let Some(covered) = covered {
@@ -96,13 +97,15 @@ impl ConsensusLog {
         }
 
         self.put_snapshot(batch, certificate)?;
-        // A checkpoint that a pause made is kept only as the stable one, because later checkpoints
-        // prove its records too.
+
+        // A checkpoint off the interval, which a pause causes, is stored only as the stable one,
+        // because later checkpoints prove its records too.
         let interval = self.parameters(state.epoch)?.checkpoint_interval.max(1);
         let is_regular = state.sequence.0.is_multiple_of(interval) || state.successor.is_some();
         if is_regular || self.lacks_checkpoint_below(state.epoch, state.sequence)? {
             batch.delete_cf(&family, kept_certificate_key(state.sequence));
             self.db.put(batch, CONSENSUS, &checkpoint_key(state.sequence), &encode(certificate))?;
+
             let mut range = lock(&self.range);
             if let Some(range) = range.as_mut().filter(|range| range.kept < state.sequence) {
                 range.kept = state.sequence;
@@ -112,8 +115,8 @@ impl ConsensusLog {
         Ok(())
     }
 
-    /// Whether this node missed so many checkpoints of the interval that receipts need the one of
-    /// `sequence` instead. On the fast path no commit certificates stand in for them.
+    /// Returns true if this node missed so many regular checkpoints that receipts need the one at
+    /// `sequence` instead. On the fast path, commit certificates cannot replace them.
     fn lacks_checkpoint_below(
         &self,
         epoch: Epoch,
@@ -128,21 +131,19 @@ impl ConsensusLog {
         }
 
         let Some(genesis) = self.chain.genesis()? else { return Ok(false) };
-        Ok(self
-            .chain
-            .validators(&genesis.genesis, epoch)?
-            .is_some_and(|validators| validators.has_fast_path()))
+        let validators = self.chain.validators(&genesis.genesis, epoch)?;
+        Ok(validators.is_some_and(|validators| validators.has_fast_path()))
     }
 
-    /// Intervals of an epoch; the usual ones in a store without a genesis.
+    /// Returns the parameters of `epoch`, or the defaults if the store has no genesis.
     pub(super) fn parameters(&self, epoch: Epoch) -> Result<Parameters, StorageError> {
         let Some(genesis) = self.chain.genesis()? else { return Ok(Parameters::default()) };
-        Ok(self
-            .chain
-            .validators(&genesis.genesis, epoch)?
-            .map_or(genesis.genesis.parameters, |validators| validators.parameters))
+        let validators = self.chain.validators(&genesis.genesis, epoch)?;
+        Ok(validators.map_or(genesis.genesis.parameters, |validators| validators.parameters))
     }
 
+    /// Stores the proof of an executed record, if it came with one, and adds the record to the
+    /// current range.
     pub(super) fn put_proof(
         &self,
         batch: &mut WriteBatch,
@@ -153,10 +154,11 @@ impl ConsensusLog {
         let previous = Sequence(sequence.0.saturating_sub(1));
         let mut range = self.range_up_to(previous)?;
         range.bytes += encode(&execution.record).len();
+
         match &execution.proof {
             None => {
-                // This record was learnt from a later proof. The proof of the records before it
-                // must stay.
+                // Only a later proof covers this record, so the proof of the records before it must
+                // be kept.
                 if range.proven && range.kept < previous && self.keep(batch, turn, previous)? {
                     range.kept = previous;
                     range.bytes = 0;
@@ -171,7 +173,7 @@ impl ConsensusLog {
         Ok(())
     }
 
-    /// A proof that came after its decision was written.
+    /// Stores a proof that arrived after its decision was written.
     pub(super) fn put_late_proof(
         &self,
         batch: &mut WriteBatch,
@@ -184,8 +186,9 @@ impl ConsensusLog {
         Ok(())
     }
 
-    /// Writes the proof of the newest record. It stays with the record if there is no other proof
-    /// near it.
+    /// Stores the proof of the newest record. A checkpoint is always kept. A commit certificate is
+    /// kept if the range has reached the size of one response, or if the record before has no
+    /// proof.
     fn place_proof(
         &self,
         batch: &mut WriteBatch,
@@ -200,24 +203,16 @@ impl ConsensusLog {
                 range.bytes = 0;
             }
             Proof::Commit(certificate) => {
-                let many = sequence.0.saturating_sub(range.kept.0) >= MAX_RECORDS as u64
+                let is_full = sequence.0.saturating_sub(range.kept.0) >= MAX_RECORDS as u64
                     || range.bytes >= MAX_RANGE;
-                if many || !range.proven {
-                    self.db.put(
-                        batch,
-                        CONSENSUS,
-                        &kept_certificate_key(sequence),
-                        &encode(certificate),
-                    )?;
+                if is_full || !range.proven {
+                    let key = kept_certificate_key(sequence);
+                    self.db.put(batch, CONSENSUS, &key, &encode(certificate))?;
                     range.kept = sequence;
                     range.bytes = 0;
                 } else {
-                    self.db.put(
-                        batch,
-                        CONSENSUS,
-                        &certificate_key(sequence),
-                        &encode(certificate),
-                    )?;
+                    let key = certificate_key(sequence);
+                    self.db.put(batch, CONSENSUS, &key, &encode(certificate))?;
                     lock(&self.sweep).written(sequence);
                 }
             }
@@ -227,8 +222,8 @@ impl ConsensusLog {
         Ok(())
     }
 
-    /// Keeps the proof of a sequence with its record, if there is one, even one of this very turn.
-    /// Returns whether there is.
+    /// Makes the proof of `sequence` a kept one, whether it is stored or written by `turn`. Returns
+    /// false if there is no such proof.
     fn keep(
         &self,
         batch: &mut WriteBatch,
@@ -248,33 +243,32 @@ impl ConsensusLog {
         Ok(true)
     }
 
-    /// The records up to `last` since the newest kept proof. The store counts them as they come,
-    /// and reads them once after a start.
+    /// Returns the range from the newest kept proof up to `last`. It is normally cached, and is
+    /// rebuilt from the rows after a start.
     fn range_up_to(&self, last: Sequence) -> Result<Range, StorageError> {
-        let known = *lock(&self.range);
-        if let Some(range) = known.filter(|range| range.last == last) {
+        let cached = *lock(&self.range);
+        if let Some(range) = cached.filter(|range| range.last == last) {
             return Ok(range);
         }
 
         let family = self.db.family(CONSENSUS)?;
-        let held = |key: Vec<u8>| {
+        let has_row = |key: Vec<u8>| {
             self.db
                 .rocks
                 .get_pinned_cf(&family, key)
-                .map(|found| found.is_some())
+                .map(|row| row.is_some())
                 .map_err(|e| self.db.failed(e))
         };
-
         let opening = self.chain.before_first()?;
         let proven =
             last == opening || self.segments.is_sealed(last) || self.proofs.proof(last)?.is_some();
+
         let mut range = Range { kept: opening, last, proven, bytes: 0 };
         let oldest = last.0.saturating_sub(MAX_RECORDS as u64).max(opening.0);
-
         for sequence in (oldest + 1..=last.0).rev().map(Sequence) {
             // The newest segment ends with a certificate.
-            if held(kept_certificate_key(sequence))?
-                || held(checkpoint_key(sequence))?
+            if has_row(kept_certificate_key(sequence))?
+                || has_row(checkpoint_key(sequence))?
                 || self.segments.is_sealed(sequence)
             {
                 range.kept = sequence;
@@ -289,7 +283,7 @@ impl ConsensusLog {
         Ok(range)
     }
 
-    /// The newest record, as far as one was written since the start.
+    /// Returns the newest record written since the store was opened, or 0.
     pub(super) fn last_written(&self) -> Sequence {
         lock(&self.range).map_or(Sequence(0), |range| range.last)
     }

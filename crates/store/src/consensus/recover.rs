@@ -1,4 +1,4 @@
-//! The state that the engine gets back when a node starts.
+//! Reads the state that the engine resumes from when a node starts.
 
 use super::ConsensusLog;
 use crate::{
@@ -27,6 +27,7 @@ impl ConsensusLog {
     pub fn recover(&self, genesis: &Genesis, key: &PublicKey) -> Result<Recovered, StorageError> {
         let mut recovered = Recovered::at_genesis(genesis);
         let chain_id = genesis.chain_id();
+
         if let Some(state) = self.db.get::<ChainState>(CONSENSUS, STATE)? {
             recovered.validators = self.chain.validators_of(genesis, state.epoch)?;
             if let Some(before) = state.epoch.0.checked_sub(1).map(Epoch) {
@@ -50,14 +51,14 @@ impl ConsensusLog {
         }
 
         recovered.recent = self.recent.recent(recovered.state.time_ms)?;
+
         let domain = Domain { chain_id, epoch: recovered.validators.epoch };
         let lanes: Vec<(NodeId, Tip)> =
             recovered.validators.ids().zip(recovered.state.tips.iter().copied()).collect();
-        let own = recovered.validators.by_key(key).map(|member| member.id);
-
+        let own_id = recovered.validators.by_key(key).map(|member| member.id);
         for (author, tip) in lanes {
             self.recover_lane(&domain, author, tip, &mut recovered.undecided)?;
-            if Some(author) == own {
+            if Some(author) == own_id {
                 recovered.left_behind = self.left_behind(&domain, author, tip)?;
             }
         }
@@ -69,6 +70,7 @@ impl ConsensusLog {
         let votes: [Option<Vote>; 2] =
             [self.db.get(CONSENSUS, PREPARE)?, self.db.get(CONSENSUS, COMMIT)?];
         recovered.votes = votes.into_iter().flatten().collect();
+
         recovered.joined_ms = self.chain.base()?.and_then(|base| base.joined_ms);
         recovered.has_records = self.chain.first()? <= recovered.state.sequence;
         recovered.mark = self.signer.mark()?.unwrap_or_default();
@@ -78,7 +80,7 @@ impl ConsensusLog {
         Ok(recovered)
     }
 
-    /// The newest sequence of the epoch whose proof is kept.
+    /// Returns the newest sequence in `opening` < s <= `executed` that has a stored proof.
     fn certified(
         &self,
         opening: Sequence,
@@ -86,22 +88,22 @@ impl ConsensusLog {
     ) -> Result<Option<Certified>, StorageError> {
         for sequence in (opening.next().0..=executed.0).rev().map(Sequence) {
             if let Some(proof) = self.proofs.proof(sequence)? {
-                let chain_hash =
-                    match self.chain.stable()?.filter(|stable| stable.state.sequence == sequence) {
-                        Some(stable) if self.segments.is_sealed(sequence) => {
-                            stable.state.chain_hash
-                        }
-                        _ => self.history.required_record(sequence)?.chain_hash,
-                    };
+                let stable = self.chain.stable()?;
+                let chain_hash = match stable.filter(|stable| stable.state.sequence == sequence) {
+                    Some(stable) if self.segments.is_sealed(sequence) => stable.state.chain_hash,
+                    _ => self.history.required_record(sequence)?.chain_hash,
+                };
                 return Ok(Some(Certified { sequence, chain_hash, proof }));
             }
         }
         Ok(None)
     }
 
-    /// A lane's decided tip and the stored vertices above it, by height, with all vertices of a
-    /// slot. The engine's votes decide which branch of a fork counts. Vertices of older epochs are
-    /// left out.
+    /// Appends the vertex at a lane's decided tip and all stored vertices above it to `into`, by
+    /// height.
+    ///
+    /// Every branch of a fork is included, because the engine's votes decide which one counts.
+    /// Vertices of older epochs are left out.
     fn recover_lane(
         &self,
         domain: &Domain,
@@ -109,14 +111,14 @@ impl ConsensusLog {
         decided: Tip,
         into: &mut Vec<Arc<CheckedVertex>>,
     ) -> Result<(), StorageError> {
-        let mut recall = |vertex: Vertex| {
+        let mut push_if_current = |vertex: Vertex| {
             if vertex.header.epoch == domain.epoch {
                 into.push(Arc::new(CheckedVertex::trusted(vertex, domain)));
             }
         };
 
         if let Some(tip) = unless_segment(self.history.vertex(author, decided))? {
-            recall(tip);
+            push_if_current(tip);
         }
 
         let mut height = decided.height.next();
@@ -129,32 +131,32 @@ impl ConsensusLog {
             for tip in slot {
                 let missing =
                     || self.db.damaged(format!("vertex {} is indexed but missing", tip.id));
+                let stored = self.tail.tail_vertex(author, tip)?.ok_or_else(missing)?;
+
                 // An unsigned vertex counts only together with the record that orders it.
-                if let Some(vertex) =
-                    self.tail.tail_vertex(author, tip)?.ok_or_else(missing)?.into_signed()
-                {
-                    recall(vertex);
+                if let Some(vertex) = stored.into_signed() {
+                    push_if_current(vertex);
                 }
             }
             height = height.next();
         }
     }
 
-    /// A lane's vertices of older epochs that no sequence decided, by height. They are above the
-    /// tip at which this epoch began. The node seals their payloads and items first.
+    /// Returns a lane's undecided vertices of older epochs, by height. They are above the tip at
+    /// which this epoch began. The node puts their payloads and items into its new vertices first.
     fn left_behind(
         &self,
         domain: &Domain,
         author: NodeId,
         decided: Tip,
     ) -> Result<Vec<Arc<CheckedVertex>>, StorageError> {
-        let mut left = Vec::new();
+        let mut undecided = Vec::new();
         let mut height =
             Height(decided.height.0.saturating_sub(Limits::default().lane as u64)).next();
         loop {
             let slot = self.tail.tail_slots(author, height, height)?;
             if slot.is_empty() && height > decided.height {
-                return Ok(left);
+                return Ok(undecided);
             }
 
             for tip in slot {
@@ -162,10 +164,11 @@ impl ConsensusLog {
                 if self.db.get::<VertexMetadata>(METADATA, &place(author, tip))?.is_some() {
                     continue;
                 }
+
                 let vertex = self.history.vertex(author, tip)?;
                 if let Some(vertex) = vertex.filter(|vertex| vertex.header.epoch < domain.epoch) {
                     let domain = Domain { epoch: vertex.header.epoch, ..*domain };
-                    left.push(Arc::new(CheckedVertex::trusted(vertex, &domain)));
+                    undecided.push(Arc::new(CheckedVertex::trusted(vertex, &domain)));
                 }
             }
             height = height.next();

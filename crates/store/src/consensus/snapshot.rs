@@ -1,13 +1,14 @@
-//! Snapshots that others can begin at, and the place at which this store begins.
+//! Keeps the snapshots at which other nodes can join, and installs the one at which this node
+//! joins.
 //!
 //! | key in `consensus` | value | how long |
 //! |---|---|---|
 //! | `snapshot/` sequence | [`Snapshot`] | until a newer one is old enough to be served |
 //! | `base` | [`Base`] | for ever, if records are missing at the beginning |
 //!
-//! The rule: a snapshot is served once none of the payloads that executed before it can come again,
-//! because its state does not name them. Whoever begins at it learns what executed since from the
-//! records that follow.
+//! Invariant: a snapshot is served only once none of the payloads that executed before it can be
+//! ordered again, because its state does not list them. A node that joins at it learns of later
+//! executions from the records that follow.
 
 use super::ConsensusLog;
 use crate::{
@@ -26,27 +27,27 @@ use cretoai_types::{
 use rocksdb::WriteBatch;
 use std::collections::VecDeque;
 
-/// The least time of the chain between two snapshots that are kept.
+/// The minimum chain time between two stored snapshots.
 const INTERVAL_MS: u64 = 30_000;
-/// States that wait for the certificate of their checkpoint.
+/// The maximum number of states that wait for their checkpoint certificate.
 const MAX_STATES: usize = 1_024;
 
-/// States of the newest checkpoints, from which the next snapshot is made.
+/// The candidates for the next snapshot.
 #[derive(Debug, Default)]
 pub(crate) struct States {
+    /// The states that wait for their checkpoint certificate, oldest first.
     newest: VecDeque<ChainState>,
-    /// The time of the newest snapshot since the start.
+    /// The chain time of the newest snapshot that was stored since the store was opened.
     kept_ms: Option<u64>,
 }
 
 impl ConsensusLog {
-    /// Notes the state after an execution, if it may become the next snapshot.
+    /// Remembers the state after an execution, if it may become the next snapshot.
     pub(super) fn note_state(&self, execution: &Execution) -> Result<(), StorageError> {
         let state = &execution.state;
         let is_due = |states: &States| {
             states.kept_ms.is_none_or(|kept| state.time_ms >= kept.saturating_add(INTERVAL_MS))
         };
-
         if !is_due(&lock(&self.states)) || state.successor.is_some() {
             return Ok(());
         }
@@ -64,7 +65,8 @@ impl ConsensusLog {
         Ok(())
     }
 
-    /// Keeps a snapshot if its state waits for this certificate. Older ones go that nobody needs.
+    /// Stores a snapshot if `certificate` certifies one of the waiting states. Deletes the
+    /// snapshots that are older than the newest one that may be served.
     pub(super) fn put_snapshot(
         &self,
         batch: &mut WriteBatch,
@@ -81,12 +83,11 @@ impl ConsensusLog {
             state
         };
 
-        let held = self.chain.snapshots()?;
-        let served = held.iter().rev().find(|held| is_served(held, state.time_ms));
+        let stored = self.chain.snapshots()?;
+        let served = stored.iter().rev().find(|snapshot| is_served(snapshot, state.time_ms));
         let served = served.map(|served| served.state.sequence);
         let family = self.db.family(CONSENSUS)?;
-
-        for old in held.iter().filter(|old| Some(old.state.sequence) < served) {
+        for old in stored.iter().filter(|old| Some(old.state.sequence) < served) {
             batch.delete_cf(&family, snapshot_key(old.state.sequence));
         }
 
@@ -94,23 +95,20 @@ impl ConsensusLog {
         self.db.put(batch, CONSENSUS, &snapshot_key(snapshot.state.sequence), &encode(&snapshot))
     }
 
-    /// The validators of an epoch that this node did not reach by itself yet.
+    /// Stores the end of an epoch and the validators of the next one, which this node has not
+    /// reached by executing records.
     pub(super) fn put_epoch_end(
         &self,
         batch: &mut WriteBatch,
         step: &EpochStep,
     ) -> Result<(), StorageError> {
         self.put_epoch_certificate(batch, &step.certificate)?;
-        self.db.put(
-            batch,
-            CONSENSUS,
-            &validators_key(step.validators.epoch),
-            &encode(&step.validators),
-        )
+        let key = validators_key(step.validators.epoch);
+        self.db.put(batch, CONSENSUS, &key, &encode(&step.validators))
     }
 
-    /// Goes on from a snapshot: all in one batch, so that a crash leaves the old state or the new
-    /// one.
+    /// Installs a snapshot, and deletes the records before it. Everything goes into one batch, so a
+    /// crash leaves either the old state or the new one.
     pub(super) fn put_joined(
         &self,
         batch: &mut WriteBatch,
@@ -129,10 +127,12 @@ impl ConsensusLog {
         self.erase_votes(batch, turn, state.sequence)?;
         self.db.put(batch, CONSENSUS, &snapshot_key(state.sequence), &encode(snapshot))?;
         self.backfill.put_join(batch, snapshot)?;
+
         self.recent.forget_recent(batch)?;
         self.topics.forget_topics(batch)?;
         batch.delete_range_cf(&self.db.family(PAYLOADS)?, &[0; 32][..], &[u8::MAX; 33][..]);
         *lock(&self.range) = None;
+
         let members = state.conduct.iter().map(|conduct| conduct.id);
         let base = Base {
             sequence: state.sequence,
@@ -142,8 +142,9 @@ impl ConsensusLog {
             joined_ms: Some(state.time_ms),
         };
 
-        // There is no vertex here of a validator that joined in a later epoch than this node's. A
-        // few of these lanes may be deleted already: a node seldom begins at a snapshot.
+        // The store has no vertex of a validator that joined after this node's epoch. Some of the
+        // other lanes may be deleted already, which is acceptable because snapshots are rarely
+        // installed.
         let genesis = self.chain.genesis()?;
         let validators =
             genesis.map(|signed| self.chain.validators(&signed.genesis, epoch)).transpose()?;

@@ -12,14 +12,14 @@ use cretoai_types::{CheckedVertex, NodeId};
 use std::{sync::Arc, time::Duration};
 
 /// The smallest body for which a vertex is worth one more fsync, in bytes.
-const LARGE: usize = 8 << 10;
-/// The same for the vertices that this node seals in one turn. Their clients wait for that fsync,
-/// and no other vertex shares it.
-const LARGE_OF_OWN: usize = 64 << 10;
-/// The most bytes of vertices whose rows wait.
-const MOST_WAITING: usize = 8 << 20;
+const LARGE_VERTEX_BYTES: usize = 8 << 10;
+/// The smallest total size for which this node's own vertices of one turn are worth one more fsync.
+/// It is higher because their clients wait for that fsync, and no other vertex shares it.
+const LARGE_OWN_VERTICES_BYTES: usize = 64 << 10;
+/// A vertex file is synced once it has this many bytes of vertices whose rows wait for that.
+const MAX_WAITING_BYTES: usize = 8 << 20;
 
-/// The vertices that a turn writes.
+/// Returns the vertices that a turn writes.
 fn vertices(turn: &Turn) -> impl Iterator<Item = &Arc<CheckedVertex>> + Clone {
     turn.writes.iter().filter_map(|write| match write {
         Write::Vertex(vertex) => Some(vertex),
@@ -27,27 +27,33 @@ fn vertices(turn: &Turn) -> impl Iterator<Item = &Arc<CheckedVertex>> + Clone {
     })
 }
 
-/// This node's lane, if the turn's vertices of that lane go into their rows. The fsync of the turn
-/// then needs none of a file.
+/// Returns this node's lane if the turn's vertices of that lane are stored in rows. Syncing the
+/// turn then needs no fsync of a vertex file.
 fn lane_in_rows(turn: &Turn) -> Option<NodeId> {
     turn.only_lane.filter(|own| {
         let of_lane = vertices(turn).filter(|vertex| vertex.header().author == *own);
-        of_lane.map(|vertex| vertex.body_bytes()).sum::<usize>() < LARGE_OF_OWN
+        of_lane.map(|vertex| vertex.body_bytes()).sum::<usize>() < LARGE_OWN_VERTICES_BYTES
     })
 }
 
-/// Whether a turn is written after the rows that wait. An execution need not be, unless it orders
-/// one of their vertices, and so its clients wait for no fsync.
-fn needs(turn: &Turn, waiting: &Waiting) -> bool {
-    let waits =
+/// Returns true if the waiting rows must be written before `turn`, which costs an fsync of the
+/// vertex file.
+///
+/// An execution may overtake them unless it orders one of their vertices, so its clients do not
+/// wait for that fsync.
+fn must_follow_waiting(turn: &Turn, waiting: &Waiting) -> bool {
+    let is_waiting =
         |vertex: &CheckedVertex| waiting.contains_key(&place(vertex.header().author, vertex.tip()));
-    let is_alone = lane_in_rows(turn).is_some();
-    let needs = |write: &Write| match write {
+    let syncs_rows_only = lane_in_rows(turn).is_some();
+
+    let must_follow = |write: &Write| match write {
         Write::Vertex(_) => false,
-        Write::Execution(execution) => execution.vertices.iter().any(|(vertex, _)| waits(vertex)),
-        _ => !is_alone,
+        Write::Execution(execution) => {
+            execution.vertices.iter().any(|(vertex, _)| is_waiting(vertex))
+        }
+        _ => !syncs_rows_only,
     };
-    (turn.sync && !is_alone) || turn.writes.iter().any(needs)
+    (turn.sync && !syncs_rows_only) || turn.writes.iter().any(must_follow)
 }
 
 impl ConsensusLog {
@@ -58,7 +64,9 @@ impl ConsensusLog {
         let in_rows = lane_in_rows(turn);
         let is_for_file = |vertex: &CheckedVertex| Some(vertex.header().author) != in_rows;
         let vertices = vertices(turn).filter(|vertex| is_for_file(vertex));
-        if newest.waiting == 0 && vertices.clone().all(|vertex| vertex.body_bytes() < LARGE) {
+        if newest.waiting == 0
+            && vertices.clone().all(|vertex| vertex.body_bytes() < LARGE_VERTEX_BYTES)
+        {
             return self.db.commit(self.batch(turn)?, turn.sync);
         }
 
@@ -73,24 +81,22 @@ impl ConsensusLog {
             waiting.insert(place, (Arc::clone(vertex), extent));
         }
 
-        let others = turn
+        let other_writes = turn
             .writes
             .iter()
             .filter(|write| !matches!(write, Write::Vertex(vertex) if is_for_file(vertex)));
-        let is_due = newest.waiting >= MOST_WAITING || needs(turn, &waiting);
-        if is_due || others.clone().next().is_some() {
+        let is_sync_due =
+            newest.waiting >= MAX_WAITING_BYTES || must_follow_waiting(turn, &waiting);
+        if is_sync_due || other_writes.clone().next().is_some() {
             let mut batch = self.turn_batch();
-            let mut synced = Duration::ZERO;
-            if is_due {
-                synced = self.tail.put_waiting(
-                    &mut batch,
-                    &mut newest,
-                    &std::mem::take(&mut waiting),
-                )?;
+            let mut sync_duration = Duration::ZERO;
+            if is_sync_due {
+                let rows = std::mem::take(&mut waiting);
+                sync_duration = self.tail.put_waiting(&mut batch, &mut newest, &rows)?;
             }
 
-            self.put_writes(&mut batch, turn, others)?;
-            self.db.commit_after(synced, batch, turn.sync)?;
+            self.put_writes(&mut batch, turn, other_writes)?;
+            self.db.commit_after(sync_duration, batch, turn.sync)?;
         }
 
         *lock(&self.tail.vertex_files.waiting) = waiting;
@@ -100,7 +106,7 @@ impl ConsensusLog {
         Ok(())
     }
 
-    /// Writes the rows that wait, if any do.
+    /// Syncs the vertex file and writes the rows that wait for that, if there are any.
     pub(super) fn write_waiting(&self) -> Result<(), StorageError> {
         if lock(&self.tail.vertex_files.waiting).is_empty() {
             return Ok(());

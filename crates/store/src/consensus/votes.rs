@@ -18,12 +18,13 @@ use cretoai_types::{
 };
 use rocksdb::WriteBatch;
 
-/// The key of a vote.
-fn slot_of(vote: &Vote) -> &'static [u8] {
+/// Returns the key of a vote's row. Only the newest vote of each phase is stored.
+fn vote_key(vote: &Vote) -> &'static [u8] {
     if vote.ballot.phase == Phase::Commit { COMMIT } else { PREPARE }
 }
 
 impl ConsensusLog {
+    /// Adds a vote to `batch`, with the proposal and its vote if `proposed` is given.
     pub(super) fn put_vote(
         &self,
         batch: &mut WriteBatch,
@@ -33,9 +34,11 @@ impl ConsensusLog {
         if let Some(proposed) = proposed {
             self.db.put(batch, CONSENSUS, PROPOSED, &encode(proposed))?;
         }
-        self.db.put(batch, CONSENSUS, slot_of(vote), &encode(vote))
+        self.db.put(batch, CONSENSUS, vote_key(vote), &encode(vote))
     }
 
+    /// Adds an epoch change to `batch`: the certificate that ends the old epoch, and the validators
+    /// and the initial state of the new one.
     pub(super) fn put_epoch(
         &self,
         batch: &mut WriteBatch,
@@ -58,18 +61,18 @@ impl ConsensusLog {
         Ok(())
     }
 
-    /// Erases votes and prepared certificates up to a stable checkpoint. Those that this very turn
-    /// wrote stay: they replace the ones in the store, and the next checkpoint erases them.
+    /// Erases votes and prepared certificates up to a stable checkpoint. Rows that `turn` itself
+    /// writes stay: they replace the stored ones, and the next checkpoint erases them.
     pub(super) fn erase_votes(
         &self,
         batch: &mut WriteBatch,
         turn: &Turn,
         stable: Sequence,
     ) -> Result<(), StorageError> {
-        let of_vote = |vote: Vote| vote.ballot.sequence;
-        let held = [
-            (PREPARE, self.db.get(CONSENSUS, PREPARE)?.map(of_vote)),
-            (COMMIT, self.db.get(CONSENSUS, COMMIT)?.map(of_vote)),
+        let sequence_of = |vote: Vote| vote.ballot.sequence;
+        let stored = [
+            (PREPARE, self.db.get(CONSENSUS, PREPARE)?.map(sequence_of)),
+            (COMMIT, self.db.get(CONSENSUS, COMMIT)?.map(sequence_of)),
             (
                 PROPOSED,
                 self.db
@@ -83,10 +86,11 @@ impl ConsensusLog {
                     .map(|prepared| prepared.certificate.sequence),
             ),
         ];
-        let written = |key: &[u8]| {
+
+        let is_overwritten = |key: &[u8]| {
             turn.writes.iter().any(|write| match write {
                 Write::Vote { vote, proposed } => {
-                    slot_of(vote) == key || (key == PROPOSED && proposed.is_some())
+                    vote_key(vote) == key || (key == PROPOSED && proposed.is_some())
                 }
                 Write::Prepared(_) => key == PREPARED,
                 _ => false,
@@ -94,8 +98,8 @@ impl ConsensusLog {
         };
 
         let family = self.db.family(CONSENSUS)?;
-        for (key, sequence) in held {
-            if sequence.is_some_and(|sequence| sequence <= stable) && !written(key) {
+        for (key, sequence) in stored {
+            if sequence.is_some_and(|sequence| sequence <= stable) && !is_overwritten(key) {
                 batch.delete_cf(&family, key);
             }
         }

@@ -1,38 +1,39 @@
-//! The threads for flushes, compactions and sealing.
+//! Runs flushes, compactions and sealing on threads of a lower priority.
 //!
-//! Their work comes in bursts and can wait for seconds, and a decision cannot. The rule: on busy
-//! processors they yield to the node's other threads, but still get a share. With RocksDB's own
-//! lowest priority they would get none, until writes have to stop for them.
+//! Their work comes in bursts and can wait for seconds, but a decision cannot. On busy CPUs they
+//! yield to the node's other threads, but still get a share. With RocksDB's own lowest priority
+//! they would get none, until writes stall.
 
 use rocksdb::Env;
 use std::{io, panic::resume_unwind, sync::Once, thread};
 
-/// How much nicer these threads are than the node. A flush has seconds until writes need its
-/// memory, and a compaction has as long as 16 flushes take.
-const FLUSHES: i32 = 5;
-const COMPACTIONS: i32 = 15;
+/// The nice value of flushes, relative to the node. A flush has seconds until writes need its
+/// memory.
+const FLUSH_NICE: i32 = 5;
+/// The nice value of compactions, relative to the node. A compaction has as long as 16 flushes
+/// take.
+const COMPACTION_NICE: i32 = 15;
 
 /// The ledger and the search index share the process's thread pools, and each runs one flush and
 /// one compaction at a time. With fewer threads a long compaction of the index stalls the ledger.
 const DATABASES: i32 = 2;
 
-/// Starts them, before the first database of this process would. A thread is as nice as the one
-/// that starts it.
+/// Starts RocksDB's thread pools, before the first database of this process would. A thread
+/// inherits the nice value of the one that starts it.
 pub(crate) fn start() {
     static STARTED: Once = Once::new();
     STARTED.call_once(|| {
         let start = || -> anyhow::Result<()> {
             let mut env = Env::new()?;
-            rustix::process::nice(FLUSHES)?;
+            rustix::process::nice(FLUSH_NICE)?;
             env.set_high_priority_background_threads(DATABASES);
-            rustix::process::nice(COMPACTIONS - FLUSHES)?;
+            rustix::process::nice(COMPACTION_NICE - FLUSH_NICE)?;
             env.set_background_threads(DATABASES);
             Ok(())
         };
 
-        if let Ok(Ok(Err(error))) =
-            thread::Builder::new().spawn(start).map(|starter| starter.join())
-        {
+        let result = thread::Builder::new().spawn(start).map(|starter| starter.join());
+        if let Ok(Ok(Err(error))) = result {
             tracing::warn!(
                 %error,
                 "cannot lower the priority of flushes and compactions; they may delay decisions"
@@ -41,13 +42,13 @@ pub(crate) fn start() {
     });
 }
 
-/// Runs `work` at the priority of compactions, and waits for it. It must not take a lock for which
-/// a turn waits: on busy CPUs it would hold that for long.
+/// Runs `work` at the priority of compactions, and waits for it. `work` must not take a lock for
+/// which a turn waits, because on busy CPUs it would hold that lock for a long time.
 pub(crate) fn run<T: Send>(work: impl FnOnce() -> T + Send) -> io::Result<T> {
-    run_nicer("creto-seal-work", COMPACTIONS, work)
+    run_nicer("creto-seal-work", COMPACTION_NICE, work)
 }
 
-/// Runs `work` on a new thread that is `nice` nicer than this one, and waits for it. A pooled
+/// Runs `work` on a new thread whose nice value is higher by `nice`, and waits for it. A pooled
 /// thread could not regain its priority.
 pub fn run_nicer<T: Send>(name: &str, nice: i32, work: impl FnOnce() -> T + Send) -> io::Result<T> {
     thread::scope(|scope| {

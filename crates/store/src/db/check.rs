@@ -16,25 +16,25 @@ use std::fs;
 impl Database {
     /// Checks that the store has a format that this release reads, or is not in use yet.
     pub(crate) fn check_format(&self) -> Result<(), StorageError> {
-        let used = self.get::<Hash>(CONSENSUS, OWNER)?.is_some();
+        let is_used = self.get::<Hash>(CONSENSUS, OWNER)?.is_some();
         let found = self.get::<u32>(CONSENSUS, FORMAT_KEY)?.unwrap_or(1);
-        if used && !(WITHOUT_VERTEX_FILES..=FORMAT).contains(&found) {
+        if is_used && !(WITHOUT_VERTEX_FILES..=FORMAT).contains(&found) {
             return Err(StorageError::Format { path: self.path.clone(), found });
         }
         Ok(())
     }
 
-    /// Checks that no table or blob file is missing or has another length than before.
+    /// Checks that every live SST and blob file exists and has the length that RocksDB recorded.
     pub(crate) fn check_files(&self) -> Result<(), StorageError> {
         let tables = || self.rocks.live_files().map_err(|e| self.failed(e));
-        let is_whole = |table: &LiveFile| {
+        let is_intact = |table: &LiveFile| {
             let path = self.path().join(table.name.trim_start_matches('/'));
             fs::metadata(path).is_ok_and(|file| file.len() == table.size as u64)
         };
 
         let suspects: Vec<String> = tables()?
             .into_iter()
-            .filter(|table| !is_whole(table))
+            .filter(|table| !is_intact(table))
             .map(|table| table.name)
             .collect();
         if !suspects.is_empty() {
@@ -45,28 +45,32 @@ impl Database {
             }
         }
 
-        // RocksDB does not name the files of vertices, only their number and total length.
+        // RocksDB does not list its blob files, only their number and total length.
         let family = self.family(VERTICES)?;
         let number = |property: &str| {
             self.rocks.property_int_value_cf(&family, property).ok().flatten().unwrap_or_default()
         };
 
-        let noted = || (number("rocksdb.num-blob-files"), number("rocksdb.live-blob-file-size"));
-        let before = noted();
-        let found = numbered(self.path(), BLOB).map_err(|e| self.io_failed(e))?;
-        let files = found.len() as u64;
-        let bytes = length_of(&found);
-        if (files < before.0 || bytes < before.1) && noted() == before {
+        let recorded = || (number("rocksdb.num-blob-files"), number("rocksdb.live-blob-file-size"));
+        let (expected_files, expected_bytes) = recorded();
+        let blob_files = numbered(self.path(), BLOB).map_err(|e| self.io_failed(e))?;
+        let files = blob_files.len() as u64;
+        let bytes = length_of(&blob_files);
+
+        // The recorded values are read again, because a compaction may have deleted a file.
+        if (files < expected_files || bytes < expected_bytes)
+            && recorded() == (expected_files, expected_bytes)
+        {
             return Err(self.damaged(format!(
                 "its .blob files have {bytes} bytes in {files} files, and were {} bytes in {}",
-                before.1, before.0
+                expected_bytes, expected_files
             )));
         }
         Ok(())
     }
 
-    /// Creates the family in a store that lacks it and has no genesis. Such a store may hold the
-    /// beginning of a restore.
+    /// Creates the column family `recent` in a store that lacks it and has no genesis. Such a store
+    /// may hold the beginning of a restore.
     pub(crate) fn create_recent(&self, cache: &Cache) -> Result<(), StorageError> {
         if self.get::<SignedGenesis>(CONSENSUS, GENESIS)?.is_none()
             && self.rocks.cf_handle(RECENT).is_none()

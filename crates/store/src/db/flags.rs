@@ -9,8 +9,8 @@ use rocksdb::WriteBatch;
 pub enum Flag {
     /// The node joined a running chain, and has not caught up yet.
     InitialSync,
-    /// No backup program has read from the node. Stores of earlier releases cannot tell, and lack
-    /// it.
+    /// No backup program has read from the node. A store from before this flag lacks it, whether or
+    /// not it was backed up.
     NeverBackedUp,
 }
 

@@ -1,4 +1,4 @@
-//! RocksDB itself: its options, reads, ordered writes, background threads and disk space.
+//! Wraps RocksDB: its options, reads, ordered writes, background threads and disk space.
 //!
 //! This layer knows the column families, but nothing of records.
 
@@ -47,30 +47,30 @@ impl Database {
         }
     }
 
-    /// Blocks all other writes. The guard says whether the memtables may have rows that the WAL
-    /// lacks.
+    /// Takes the write lock, which blocks all other writes. The guarded flag is true if the
+    /// memtables may have rows that the WAL lacks.
     pub(crate) fn lock_writes(&self) -> MutexGuard<'_, bool> {
         lock(&self.unlogged)
     }
 
-    /// Whether the last write bypassed the WAL.
+    /// Returns true if the last write bypassed the WAL.
     pub(crate) fn is_unlogged(&self) -> bool {
         *lock(&self.unlogged)
     }
 
-    /// The first damage that any reader or compaction found since the start.
+    /// Returns the first damage that any reader or compaction has found since the store was opened.
     #[must_use]
     pub fn damage(&self) -> Option<String> {
         self.check_background_errors();
         lock(&self.damage).clone()
     }
 
-    /// Notes damage because of which a compaction failed. RocksDB takes no write from then on, and
-    /// an idle node would not notice it.
+    /// Records the damage that made a flush or compaction fail. RocksDB rejects all writes from
+    /// then on, which an idle node would not notice.
     fn check_background_errors(&self) {
-        let failed = self.rocks.property_int_value("rocksdb.background-errors").ok().flatten();
-        // An empty batch changes nothing.
-        if failed.is_some_and(|failed| failed > 0)
+        let error_count = self.rocks.property_int_value("rocksdb.background-errors").ok().flatten();
+        // Writing an empty batch returns the error, and changes nothing.
+        if error_count.is_some_and(|count| count > 0)
             && let Err(source) = self.rocks.write(WriteBatch::default())
         {
             let error = self.failed(source);
@@ -78,12 +78,13 @@ impl Database {
         }
     }
 
-    /// The directory of the database.
+    /// Returns the directory of the database.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
+    /// Returns the handle of a column family.
     pub(crate) fn family(
         &self,
         name: &'static str,
@@ -93,29 +94,34 @@ impl Database {
             .ok_or_else(|| self.damaged(format!("column family {name} is missing")))
     }
 
+    /// Returns an error for damaged data, and records it for [`Self::damage`].
     pub(crate) fn damaged(&self, what: impl Into<String>) -> StorageError {
-        self.noted(StorageError::Damaged { path: self.path.clone(), what: what.into() })
+        self.record_damage(StorageError::Damaged { path: self.path.clone(), what: what.into() })
     }
 
+    /// Converts an error of RocksDB, and records it if it shows damage.
     pub(crate) fn failed(&self, source: rocksdb::Error) -> StorageError {
-        self.noted(StorageError::of(&self.path, source))
+        self.record_damage(StorageError::of(&self.path, source))
     }
 
+    /// Converts an error of the file system, which does not count as damage.
     pub(crate) fn io_failed(&self, source: std::io::Error) -> StorageError {
         StorageError::Folder { path: self.path.clone(), source }
     }
 
-    fn noted(&self, error: StorageError) -> StorageError {
+    fn record_damage(&self, error: StorageError) -> StorageError {
         if error.is_damage() {
             lock(&self.damage).get_or_insert_with(|| error.to_string());
         }
         error
     }
 
+    /// Returns an error for a row that cannot be decoded, and records it as damage.
     pub(crate) fn unreadable(&self, error: &DecodeError) -> StorageError {
         self.damaged(error.to_string())
     }
 
+    /// Reads and decodes one row.
     pub(crate) fn get<T: BorshDeserialize>(
         &self,
         family: &'static str,

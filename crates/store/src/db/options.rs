@@ -17,29 +17,30 @@ use std::path::Path;
 /// The sizes that node.toml sets.
 #[derive(Clone, Copy, Debug)]
 pub struct StorageOptions {
-    /// Block cache, bytes.
+    /// The size of the block cache, in bytes.
     pub cache_bytes: usize,
-    /// Memory tables of all column families together, bytes.
+    /// The total size of the memtables of all column families, in bytes.
     pub write_buffer_bytes: usize,
 }
 
-/// The memory tables that a node fills before it writes them to the disk: 5 to 8 eighths of what it
-/// may have. All members store the same data. If their tables had the same size, all would write
-/// them at the same time, and the disks of no quorum would have time for the fsyncs of votes.
+/// Returns the write buffer size for the node with this name: between 5/8 and all of `bytes`.
+///
+/// All members store the same data. With equal buffers they would all flush at the same time, and
+/// no quorum would have idle disks for the fsyncs of votes.
 #[must_use]
 pub fn own_write_buffer(node: &str, bytes: usize) -> usize {
     // Neighbouring names give neighbouring numbers, and their multiples of the golden ratio lie far
     // apart.
     let number = node.bytes().fold(0_u32, |n, byte| n.wrapping_mul(31).wrapping_add(byte.into()));
-    let part = (f64::from(number) * 0.618_034).fract();
-    bytes - (bytes as f64 * part * 0.375) as usize
+    let fraction = (f64::from(number) * 0.618_034).fract();
+    bytes - (bytes as f64 * fraction * 0.375) as usize
 }
 
 pub(crate) fn db_options(options: StorageOptions) -> Options {
     let mut db_options = Options::default();
     db_options.set_paranoid_checks(true);
-    // The MANIFEST names the closed logs with their synced lengths. Without these logs there is no
-    // start. The newest log is not among them.
+    // The MANIFEST lists the closed WALs with their synced lengths, and RocksDB does not open
+    // without them. The newest WAL is not listed.
     db_options.set_track_and_verify_wals_in_manifest(true);
 
     // `power_loss` has truncated any torn tail, so an invalid record stops the start. RocksDB's
@@ -56,8 +57,8 @@ pub(crate) fn db_options(options: StorageOptions) -> Options {
     db_options.set_keep_log_file_num(4);
     db_options.set_max_log_file_size(16 << 20);
 
-    // Write a table to the disk bit by bit while it is made. Written all at once at its end, it
-    // would delay the fsyncs of votes.
+    // Sync an SST file incrementally while it is written. One large sync at its end would delay the
+    // fsyncs of votes.
     db_options.set_bytes_per_sync(1 << 20);
 
     // All column families are flushed together, so that a prefix of the batches survives.
@@ -65,8 +66,8 @@ pub(crate) fn db_options(options: StorageOptions) -> Options {
     db_options
 }
 
-/// Options with which a memory table looks for the place of a row from the last one on that began
-/// with the same bytes: the last one of its lane, or the last place of a payload.
+/// Returns options with memtable insert hints. An insert then searches from the previous key with
+/// the same prefix: the last vertex of its lane, or the last row of `payloads`.
 fn with_hints(name: &str) -> Result<Options, rocksdb::Error> {
     let bytes = match name {
         VERTICES | METADATA | INDEX_HEIGHT => size_of::<NodeId>(),
@@ -89,7 +90,7 @@ pub(crate) fn family_options(cache: &Cache, name: &str) -> Options {
         table.set_pin_top_level_index_and_filter(true);
     }
 
-    // Without them the store is only slower.
+    // The hints are only an optimisation.
     let mut family = with_hints(name).unwrap_or_default();
     // With RocksDB's default of 2, all writes stop if a flush is still under way at the next one.
     family.set_max_write_buffer_number(3);
@@ -114,9 +115,9 @@ pub(crate) fn family_options(cache: &Cache, name: &str) -> Options {
     }
 
     if matches!(name, PAYLOADS | RECENT) {
-        // No client reads ranges of them, so they may have more young tables than the default of 4.
-        // Ids are random, so merging a few tables writes the whole family again. Writes slow down
-        // and stop as many tables later.
+        // No client scans these families, so they may have more level-0 files than the default of
+        // 4. Ids are random, so each compaction of level 0 rewrites the whole family. The slowdown
+        // and stop triggers are raised by as many files.
         family.set_level_zero_file_num_compaction_trigger(32);
         family.set_level_zero_slowdown_writes_trigger(48);
         family.set_level_zero_stop_writes_trigger(64);
@@ -124,19 +125,19 @@ pub(crate) fn family_options(cache: &Cache, name: &str) -> Options {
     family
 }
 
-/// A cache of so many bytes for a database. RocksDB itself would divide it into up to 64 parts. The
-/// filter of a large table has over a mebibyte. It would not stay in so small a part, and lookups
-/// would read it again and again.
+/// Creates a block cache of `bytes`, with eight shards.
+///
+/// RocksDB's default is up to 64 shards. The Bloom filter of a large SST file exceeds 1 MiB, so it
+/// would not stay in such a small shard, and lookups would read it again and again.
 pub(crate) fn cache(bytes: usize) -> Cache {
     let mut options = LruCacheOptions::default();
     options.set_capacity(bytes);
-    // Eight parts.
     options.set_num_shard_bits(3);
     Cache::new_lru_cache_opts(&options)
 }
 
-/// The vertices that RocksDB holds lie in files beside its tables, so a compaction does not write
-/// them again (`storage-layout.md` in the decisions).
+/// Returns the options of `vertices`. Its values go into blob files, so that compactions do not
+/// rewrite them (`storage-layout.md` in the decisions).
 fn vertices_options(cache: &Cache) -> Options {
     let mut family = family_options(cache, VERTICES);
     family.set_enable_blob_files(true);
@@ -146,15 +147,15 @@ fn vertices_options(cache: &Cache) -> Options {
     family
 }
 
-/// The column families, with one cache for all of them. `recent` is left out if an earlier release
-/// made this database without it.
+/// Returns the descriptors of the column families, which share one cache. `recent` is left out if
+/// the database exists without it.
 pub(crate) fn families(cache: &Cache, path: &Path) -> Vec<ColumnFamilyDescriptor> {
-    // A list that cannot be read stops the opening as well, with its reason.
-    let held = DB::list_cf(&Options::default(), path).unwrap_or_default();
-    families_with(cache, held.is_empty() || held.iter().any(|held| held == RECENT))
+    // If the list is unreadable, opening the database fails too, and reports the reason.
+    let existing = DB::list_cf(&Options::default(), path).unwrap_or_default();
+    families_with(cache, existing.is_empty() || existing.iter().any(|name| name == RECENT))
 }
 
-/// The same for a caller that knows whether the database has `recent`.
+/// Returns the descriptors of the column families, with `recent` only if `has_recent` is set.
 pub(crate) fn families_with(cache: &Cache, has_recent: bool) -> Vec<ColumnFamilyDescriptor> {
     let options = |name| match name {
         VERTICES => vertices_options(cache),
@@ -179,15 +180,15 @@ pub(crate) fn with_id_filter(
 }
 
 impl Database {
-    /// Has LZ4 look at every eighth byte of a vertex only. It then passes over random payloads in
-    /// less than half the time, and texts take 3 % more space.
+    /// Sets LZ4's acceleration to 8 for blob files. It then passes over random payloads in less
+    /// than half the time, and texts take 3 % more space.
     pub(crate) fn compress_quickly(&self) -> Result<(), StorageError> {
         let options = [("blob_compression_opts", "{level=-8}")];
         self.rocks.set_options_cf(&self.family(VERTICES)?, &options).map_err(|e| self.failed(e))
     }
 
-    /// Keeps the memory table of `payloads` small. Ids are random, so a new row misses the
-    /// processor's cache at each level of a large one.
+    /// Keeps the memtable of `payloads` small. Ids are random, so an insert into a large one misses
+    /// the CPU cache at each level of its skip list.
     pub(crate) fn flush_places_early(&self, options: StorageOptions) -> Result<(), StorageError> {
         let bytes = (options.write_buffer_bytes / 6).clamp(4 << 20, 64 << 20).to_string();
         let options = [("write_buffer_size", bytes.as_str())];

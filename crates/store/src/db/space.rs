@@ -8,11 +8,11 @@ use rustix::fs::{StatVfsMountFlags, statvfs};
 /// The size of a column family.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FamilySize {
-    /// Its name.
+    /// The name of the column family.
     pub name: &'static str,
-    /// Its rows, by RocksDB's estimate.
+    /// The number of rows, by RocksDB's estimate.
     pub rows: u64,
-    /// Bytes of its tables.
+    /// The size of the family's files, in bytes.
     pub bytes: u64,
 }
 
@@ -26,15 +26,15 @@ impl Database {
         self.rocks.wait_for_compact(&WaitForCompactOptions::default()).map_err(|e| self.failed(e))
     }
 
-    /// The bytes in the current tables of a column family.
+    /// Returns the size of the live SST files of a column family.
     pub(crate) fn family_bytes(&self, name: &'static str) -> Result<u64, StorageError> {
         let bytes =
             self.rocks.property_int_value_cf(&self.family(name)?, "rocksdb.live-sst-files-size");
         Ok(bytes.map_err(|e| self.failed(e))?.unwrap_or_default())
     }
 
-    /// Rewrites the tables of a column family without their deleted rows, unless the disk lacks
-    /// room for a copy beside half of the `reserve`. Returns whether it did.
+    /// Compacts a whole column family, which drops its deleted rows. Returns false without
+    /// compacting if the disk lacks space for a copy plus half of the `reserve`.
     pub(crate) fn compact_family(
         &self,
         name: &'static str,
@@ -56,7 +56,7 @@ impl Database {
         Ok(true)
     }
 
-    /// The free space of the database's file system for this process.
+    /// Returns the space that is available to this process on the database's file system.
     ///
     /// # Errors
     /// The system's error.
@@ -64,16 +64,17 @@ impl Database {
         Self::free_bytes_at(&self.path)
     }
 
-    /// As [`Self::free_bytes`], for a database that is not open.
+    /// Returns the space that is available to this process in `directory`, for a database that is
+    /// not open.
     #[doc(hidden)]
     pub fn free_bytes_at(directory: &std::path::Path) -> std::io::Result<u64> {
         let volume = statvfs(directory)?;
         Ok(volume.f_bavail.saturating_mul(volume.f_frsize))
     }
 
-    /// Whether that file system takes no write. Linux makes one read-only when it finds an error
-    /// there.
+    /// Returns true if the database's file system is read-only. Linux remounts a file system that
+    /// way when it finds an error there.
     pub fn is_read_only(&self) -> bool {
-        statvfs(&self.path).is_ok_and(|of| of.f_flag.contains(StatVfsMountFlags::RDONLY))
+        statvfs(&self.path).is_ok_and(|volume| volume.f_flag.contains(StatVfsMountFlags::RDONLY))
     }
 }

@@ -20,13 +20,13 @@ impl Database {
     /// Raises the format row to at least `format`. Call it before committing the batch that needs
     /// the format: a crash keeps a prefix of the batches.
     pub(crate) fn raise_format(&self, format: u32) -> Result<(), StorageError> {
-        let mut known = lock(&self.format);
-        if *known < format && self.get::<u32>(CONSENSUS, FORMAT_KEY)? < Some(format) {
+        let mut cached = lock(&self.format);
+        if *cached < format && self.get::<u32>(CONSENSUS, FORMAT_KEY)? < Some(format) {
             let mut batch = WriteBatch::default();
             self.put(&mut batch, CONSENSUS, FORMAT_KEY, &encode(&format))?;
             self.commit_unsynced(batch)?;
         }
-        *known = format.max(*known);
+        *cached = format.max(*cached);
         Ok(())
     }
 
@@ -50,20 +50,23 @@ impl Database {
         Ok(())
     }
 
+    /// Writes a batch through the WAL, and syncs the WAL if `sync` is set.
     pub(crate) fn commit(&self, batch: WriteBatch, sync: bool) -> Result<(), StorageError> {
         self.commit_after(Duration::ZERO, batch, sync)
     }
 
-    /// Writes a batch whose vertices took so long to become durable. The metrics count both.
+    /// Commits a batch whose vertex file was synced just before. The write latency metric includes
+    /// `file_sync_duration`.
     pub(crate) fn commit_after(
         &self,
-        synced: Duration,
+        file_sync_duration: Duration,
         mut batch: WriteBatch,
         sync: bool,
     ) -> Result<(), StorageError> {
         let mut unlogged = self.lock_writes();
         if *unlogged {
-            // After a crash the log would otherwise bring this batch back without those before it.
+            // Without this flush, a crash could recover this batch from the WAL but lose earlier
+            // ones.
             self.flush()?;
             *unlogged = false;
         }
@@ -71,21 +74,23 @@ impl Database {
         let mut options = WriteOptions::default();
         options.set_sync(sync);
         self.sync_marker.append_to(&mut batch);
+
         let began = Instant::now();
         self.rocks.write_opt(batch, &options).map_err(|e| self.failed(e))?;
         if sync {
             self.sync_marker.advance(self.rocks.latest_sequence_number());
-            self.metrics.rocksdb_write.observe((synced + began.elapsed()).as_secs_f64());
+            let duration = file_sync_duration + began.elapsed();
+            self.metrics.rocksdb_write.observe(duration.as_secs_f64());
         }
         Ok(())
     }
 
-    /// Writes a batch that needs no fsync, with the log or without it, as those before it.
+    /// Writes a batch that needs no fsync. It bypasses the WAL if the previous write did.
     pub(crate) fn commit_unsynced(&self, batch: WriteBatch) -> Result<(), StorageError> {
         self.write_unsynced(batch, &self.lock_writes())
     }
 
-    /// The same for a caller that keeps other writes from beginning.
+    /// Writes a batch like [`Self::commit_unsynced`], for a caller that holds the write lock.
     pub(crate) fn write_unsynced(
         &self,
         mut batch: WriteBatch,
@@ -97,7 +102,7 @@ impl Database {
         self.rocks.write_opt(batch, &options).map_err(|e| self.failed(e))
     }
 
-    /// Writes everything that is in memory alone to the tables.
+    /// Flushes the memtables of all column families to SST files.
     pub(crate) fn flush(&self) -> Result<(), StorageError> {
         let families = FAMILIES.into_iter().map(|name| self.family(name));
         let families = families.collect::<Result<Vec<_>, _>>()?;

@@ -40,13 +40,13 @@ struct Scanned {
     has_old_block: bool,
 }
 
+/// Computes the entries of the records from `first` on, up to `last` or [`STEP_ENTRIES`].
 fn scan(segment: &OpenSegment, first: Sequence, last: Sequence) -> Result<Scanned, SegmentError> {
     let mut scanned = Scanned { entries: Vec::new(), last, has_old_block: false };
     let mut index = 0;
     for block in segment.blocks(first, last) {
         let block = block?;
         let decoded = block.decode()?;
-
         for stored in &decoded.vertices {
             if stored.position == 0 {
                 index = 0;
@@ -125,7 +125,8 @@ impl IdFileBuilder {
         }
     }
 
-    /// The next retained records of one intact segment that lie in one gap, or else in no file.
+    /// Returns the next range to index: retained records of one intact segment that lie in one gap,
+    /// or else in no id file.
     pub(crate) fn unindexed(&self) -> Result<Option<(Sequence, Sequence)>, StorageError> {
         let files = self.ids.catalog.files();
         let retained = self.chain.first()?;
@@ -133,6 +134,7 @@ impl IdFileBuilder {
         let gaps = gaps.map(|gap| (gap.info.first, gap.info.last));
         let starts = [retained].into_iter().chain(files.iter().map(|file| file.info.last.next()));
         let ends = files.iter().map(|file| file.info.first.0 - 1).chain([u64::MAX]).map(Sequence);
+
         let catalog = self.segments.catalog();
         Ok(gaps.chain(starts.zip(ends)).find_map(|(first, last)| {
             let first = first.max(retained);
@@ -144,6 +146,8 @@ impl IdFileBuilder {
         }))
     }
 
+    /// Writes the id file of the next unindexed range. Returns false if there is none, or the disk
+    /// lacks space.
     fn index_next(&self, sealing: &Sealing) -> Result<bool, StorageError> {
         let Some((first, last)) = self.unindexed()? else { return Ok(false) };
         // Retention may have pruned it meanwhile.
@@ -182,8 +186,8 @@ impl IdFileBuilder {
         Ok(true)
     }
 
-    /// The files to merge, or the oldest alone once a quarter of it is pruned. With `is_eager`, any
-    /// pruned record suffices.
+    /// Returns the files to merge, or the oldest alone once a quarter of it is pruned. With
+    /// `is_eager`, any pruned record suffices.
     fn mergeable(&self, retained: Sequence, is_eager: bool) -> Vec<Arc<IdFile>> {
         let files = self.ids.catalog.files();
         let mut run = Vec::new();
@@ -204,6 +208,8 @@ impl IdFileBuilder {
         run.drain(chosen).flatten().cloned().collect()
     }
 
+    /// Does one k-way merge of id files, which drops the entries of pruned records. Returns false
+    /// if none is due, or the disk lacks space.
     fn merge_id_files(&self, sealing: &Sealing, is_eager: bool) -> Result<bool, StorageError> {
         let retained = self.chain.first()?;
         let sources = self.mergeable(retained, is_eager);
@@ -241,7 +247,7 @@ impl IdFileBuilder {
         self.install_id_file(info, path, &sources).map(|()| true)
     }
 
-    /// Writes sorted entries under a temporary name, syncs them, and compares what the disk has.
+    /// Writes sorted entries to a temporary file, syncs it, and verifies it by reading it back.
     fn stage_id_file(
         &self,
         first: Sequence,
@@ -285,7 +291,7 @@ impl IdFileBuilder {
         let pruning = self.chain.lock_pruning();
         let retained = self.chain.first()?;
         if info.last < retained || !old.iter().all(|file| self.ids.catalog.has(file)) {
-            // Retention or a snapshot was faster.
+            // Retention or a snapshot deleted these records or files meanwhile.
             return Ok(());
         }
 
@@ -293,7 +299,6 @@ impl IdFileBuilder {
         if let Some(oldest) = old.first().filter(|old| old.info.first.max(retained) < info.first) {
             new.push(IdFile::gap(oldest.info.first, Sequence(info.first.0 - 1)));
         }
-
         if let Some(newest) = old.last().filter(|old| old.info.last > info.last) {
             new.push(IdFile::gap(info.last.next(), newest.info.last));
         }

@@ -25,7 +25,7 @@ pub(crate) const ID_CATALOG: u8 = 253;
 /// A registered range of records.
 pub(crate) struct IdFile {
     pub(crate) info: IdFileInfo,
-    /// Read by the first lookup.
+    /// The last hash of each page. The first lookup reads them.
     pub(crate) fences: OnceLock<Vec<u64>>,
     /// Why the range is a gap.
     pub(crate) damage: OnceLock<String>,
@@ -36,7 +36,7 @@ impl IdFile {
         Arc::new(Self { info, fences: OnceLock::new(), damage: OnceLock::new() })
     }
 
-    /// A range without a file. After a restart, the missing file makes it a gap again.
+    /// Creates a range without a file. After a restart, the missing file makes it a gap again.
     pub(crate) fn gap(first: Sequence, last: Sequence) -> Arc<Self> {
         let damage = "the file is missing".to_owned().into();
         Arc::new(Self { info: IdFileInfo::new(first, last), fences: OnceLock::new(), damage })
@@ -68,7 +68,8 @@ impl IdCatalog {
         containing(&self.files(), file.info.last).is_some_and(|now| now.info == file.info)
     }
 
-    /// Whether the payloads that executed in a record need no rows.
+    /// Returns true if a registered range contains the record, so that its executed payloads need
+    /// no rows.
     pub(crate) fn covers(&self, sequence: Sequence) -> bool {
         containing(&self.files(), sequence).is_some()
     }
@@ -181,7 +182,7 @@ impl IdIndex {
         Ok(())
     }
 
-    /// Replaces files durably, and deletes the old ones.
+    /// Replaces `old` by `new` in the catalog durably, and deletes the old files.
     pub(super) fn replace_id_files(
         &self,
         old: &[Arc<IdFile>],

@@ -1,4 +1,5 @@
-//! An id file: sorted entries in pages of 4 KiB, then the last hash of each page (u64).
+//! Reads and writes id files. A file has sorted entries in pages of 4 KiB, followed by the
+//! *fences*: the last hash of each page, as a u64.
 //!
 //! A page is a u16 count and its entries, padded with zeros. An entry is three varints: its hash
 //! minus the one before it in the page, its sequence minus the file's first, and its index. Each
@@ -19,7 +20,8 @@ const CHECKSUM: usize = 4;
 const COUNT: usize = 2;
 const MAX_ENTRY: usize = 6 + 10 + 5;
 
-/// The first 40 bits of an id. Among a billion payloads, one lookup in a thousand has a false hit.
+/// Returns the first 40 bits of an id. Among a billion payloads, one lookup in a thousand has a
+/// false hit.
 pub(crate) const fn short_hash(id: &Hash) -> u64 {
     let [a, b, c, d, e, ..] = id.0;
     u64::from_be_bytes([0, 0, 0, a, b, c, d, e])
@@ -30,7 +32,7 @@ pub(crate) const fn short_hash(id: &Hash) -> u64 {
 pub(crate) struct Entry {
     pub(crate) hash: u64,
     pub(crate) sequence: Sequence,
-    /// Its position among all payloads of the record.
+    /// The payload's position among all payloads of the record.
     pub(crate) index: u32,
 }
 
@@ -63,7 +65,7 @@ impl IdFileInfo {
         self.pages * (PAGE as u64 + 8) + CHECKSUM as u64
     }
 
-    /// An estimate of the bytes that the records before `sequence` take.
+    /// Estimates the bytes that the records before `sequence` take.
     pub(crate) fn bytes_before(&self, sequence: Sequence) -> u64 {
         let records = self.last.next().0 - self.first.0;
         self.bytes().saturating_mul(sequence.0.saturating_sub(self.first.0).min(records)) / records
@@ -76,6 +78,7 @@ impl IdFileInfo {
         hasher.finalize().to_le_bytes()
     }
 
+    /// Reads `length` bytes from the start of `page`, and verifies the checksum that follows them.
     fn read(&self, file: &File, page: u64, length: usize) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; length + CHECKSUM];
         file.read_exact_at(&mut bytes, page * PAGE as u64)?;
@@ -186,7 +189,8 @@ impl<W: Write> Writer<W> {
             self.end_page()?;
         }
 
-        varint::put(&mut self.page, entry.hash - if self.count == 0 { 0 } else { self.hash });
+        let previous_hash = if self.count == 0 { 0 } else { self.hash };
+        varint::put(&mut self.page, entry.hash - previous_hash);
         varint::put(&mut self.page, entry.sequence.0 - self.info.first.0);
         varint::put(&mut self.page, entry.index.into());
         self.hash = entry.hash;

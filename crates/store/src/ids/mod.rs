@@ -61,19 +61,19 @@ impl IdIndex {
         }
     }
 
-    /// The row of a payload in a retained record. Reads no id file and no segment.
+    /// Returns the index row of a payload in a retained record. Reads no id file and no segment.
     pub(crate) fn location_row(&self, id: &Hash) -> Result<Option<Location>, StorageError> {
         let Some(location) = self.db.get::<Location>(PAYLOADS, &id.0)? else { return Ok(None) };
         let base = self.chain.base()?.map_or(Sequence(0), |base| base.sequence);
         Ok(Some(location).filter(|location| location.sequence > base))
     }
 
-    /// The column family of the rows.
+    /// Returns the column family of the index rows.
     pub(crate) fn rows(&self) -> Result<Arc<rocksdb::BoundColumnFamily<'_>>, StorageError> {
         self.db.family(PAYLOADS)
     }
 
-    /// Whether a payload may have executed in a record that is not retained.
+    /// Returns true if a payload may have executed in a record that is not retained.
     pub(crate) fn may_have_executed_before_base(
         &self,
         payload: &Payload,
@@ -81,12 +81,14 @@ impl IdIndex {
         Ok(self.chain.base()?.is_some_and(|base| base.may_have_executed(payload)))
     }
 
-    /// The number of files that a lookup of an unknown id reads.
+    /// Returns the number of files that a lookup of an unknown id reads.
     #[must_use]
     pub fn id_file_count(&self) -> usize {
         self.catalog.files().len()
     }
 
+    /// Returns the entries of an id file that match the short hash of `id`. They may belong to
+    /// other payloads.
     pub(crate) fn hits(&self, file: &IdFile, id: &Hash) -> Result<Vec<Entry>, StorageError> {
         self.read_id_file(file, |opened| {
             let fences = match file.fences.get() {
@@ -100,7 +102,7 @@ impl IdIndex {
         })
     }
 
-    /// Whether the index lists an executed payload at its position. A gap passes, because
+    /// Returns true if the index lists an executed payload at its position. A gap passes, because
     /// [`Self::check_id_files`] reports it once for all its payloads.
     pub(crate) fn is_indexed(
         &self,

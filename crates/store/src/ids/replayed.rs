@@ -1,4 +1,4 @@
-//! The ids of new segments, between their replay and their id file.
+//! Caches the payload ids of new segments until their id file is written.
 //!
 //! The replay that verifies a new segment computes every id. Keeping them saves the id file a
 //! second pass, which would hash every event again. They are only a cache: after a restart, or if
@@ -26,8 +26,8 @@ impl ReplayedIds {
     }
 
     /// Adds the payloads of the next frame.
-    pub(crate) fn add(&mut self, taken: &Taken) {
-        let (sequence, first, ids, outcomes) = match (&taken.vertex, &taken.unsigned) {
+    pub(crate) fn add(&mut self, frame: &Taken) {
+        let (sequence, first, ids, outcomes) = match (&frame.vertex, &frame.unsigned) {
             (Some(signed), _) => {
                 (signed.sequence, signed.first, signed.vertex.payload_ids(), &signed.outcomes)
             }
@@ -53,9 +53,11 @@ impl ReplayCache {
     /// Keeps the ids of a segment that was just registered, if they continue those that wait.
     pub(crate) fn keep(&self, mut new: ReplayedIds) {
         match &mut *lock(&self.0) {
-            Some(kept) if kept.last.next() == new.first && kept.entries.len() < MAX_ENTRIES => {
-                kept.last = new.last;
-                kept.entries.append(&mut new.entries);
+            Some(cached)
+                if cached.last.next() == new.first && cached.entries.len() < MAX_ENTRIES =>
+            {
+                cached.last = new.last;
+                cached.entries.append(&mut new.entries);
             }
             Some(_) => {}
             none => *none = Some(new),
@@ -63,23 +65,24 @@ impl ReplayCache {
     }
 
     pub(crate) fn is_full(&self) -> bool {
-        lock(&self.0).as_ref().is_some_and(|kept| kept.entries.len() >= MAX_ENTRIES)
+        lock(&self.0).as_ref().is_some_and(|cached| cached.entries.len() >= MAX_ENTRIES)
     }
 
-    /// Removes the ids of the records from `first` on, at most up to `last`, if they are here.
-    /// Returns them with the last record that they cover. The ids of earlier records are dropped.
+    /// Removes the cached ids of the records from `first` on, at most up to `last`. Returns them
+    /// with the last record that they cover. The ids of earlier records are dropped.
     pub(super) fn take(&self, first: Sequence, last: Sequence) -> Option<(Vec<Entry>, Sequence)> {
         let mut slot = lock(&self.0);
-        let mut kept =
-            slot.take_if(|kept| kept.first <= first).filter(|kept| first <= kept.last)?;
-        let last = last.min(kept.last);
-        let later =
-            kept.entries.split_off(kept.entries.partition_point(|entry| entry.sequence <= last));
-        if last < kept.last {
-            *slot = Some(ReplayedIds { first: last.next(), last: kept.last, entries: later });
+        let mut cached =
+            slot.take_if(|cached| cached.first <= first).filter(|cached| first <= cached.last)?;
+
+        let last = last.min(cached.last);
+        let end = cached.entries.partition_point(|entry| entry.sequence <= last);
+        let later = cached.entries.split_off(end);
+        if last < cached.last {
+            *slot = Some(ReplayedIds { first: last.next(), last: cached.last, entries: later });
         }
 
-        kept.entries.retain(|entry| entry.sequence >= first);
-        Some((kept.entries, last))
+        cached.entries.retain(|entry| entry.sequence >= first);
+        Some((cached.entries, last))
     }
 }

@@ -22,9 +22,10 @@ use std::{
 };
 
 const NAME: &CStr = c"creto.SealedIds";
-/// A sweep flushes all memtables, and under load ordinary compactions drop most rows.
+/// The minimum time between sweeps. A sweep flushes all memtables, and under load ordinary
+/// compactions drop most rows.
 const INTERVAL: Duration = Duration::from_secs(600);
-/// The rows in one step of a sweep, for which sealing waits.
+/// The number of rows in one step of a sweep. Sealing waits for each step.
 const STEP_ROWS: u64 = 1 << 20;
 /// The size of a row in a table, rounded up.
 const ROW_BYTES: u64 = 64;
@@ -58,22 +59,23 @@ impl CompactionFilter for RedundantRows {
     }
 }
 
-/// The state of the compactions that return the rows' space where no write would cause one.
+/// The state of the *sweep*: manual compactions that drop redundant rows when no write would
+/// trigger a compaction.
 #[derive(Default)]
 pub(crate) struct IdSweep {
     /// An upper bound of the redundant rows.
     pub(super) redundant_rows: u64,
-    /// The first two bytes of the next id of a running sweep, and the rows that it began for.
+    /// While a sweep runs: the two-byte id prefix at which it continues, and `redundant_rows` at
+    /// its start.
     running: Option<(u16, u64)>,
     finished: Option<Instant>,
 }
 
 impl IdIndex {
+    /// Returns RocksDB's estimate of the number of rows in `payloads`.
     fn id_rows(&self) -> Result<u64, StorageError> {
-        let rows = self
-            .db
-            .rocks
-            .property_int_value_cf(&self.db.family(PAYLOADS)?, "rocksdb.estimate-num-keys");
+        let family = self.db.family(PAYLOADS)?;
+        let rows = self.db.rocks.property_int_value_cf(&family, "rocksdb.estimate-num-keys");
         Ok(rows.map_err(|e| self.db.failed(e))?.unwrap_or_default())
     }
 
@@ -97,6 +99,7 @@ impl IdIndex {
 
         let surviving = rows.saturating_sub(sweep.redundant_rows);
         drop(sweep);
+
         // A step may rewrite all tables, and a full disk would stop the engine.
         let needed = surviving.saturating_mul(ROW_BYTES).saturating_add(reserve / 2);
         if self.db.free_bytes().map_err(|e| self.db.io_failed(e))? < needed {
@@ -109,6 +112,7 @@ impl IdIndex {
         options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
         let [start, end] = [Some(from), to].map(|prefix| prefix.map(u16::to_be_bytes));
         self.db.rocks.compact_range_cf_opt(&self.db.family(PAYLOADS)?, start, end, &options);
+
         let mut sweep = lock(&self.id_sweep);
         sweep.running = to.map(|next| (next, swept_rows));
         if to.is_none() {
@@ -118,23 +122,23 @@ impl IdIndex {
         Ok(to.is_some())
     }
 
-    /// An upper bound of the bytes that a compaction frees: those of redundant rows, of deleted
-    /// rows and their tombstones, and a third of the tables above the last level, which are not
-    /// compressed yet.
+    /// Returns an upper bound of the bytes that a compaction frees: those of redundant rows, of
+    /// deleted rows and their tombstones, and a third of the SST files above the last level, which
+    /// are not compressed yet.
     fn id_row_garbage(&self) -> Result<u64, StorageError> {
         let mut tables = self.db.rocks.live_files().map_err(|e| self.db.failed(e))?;
         tables.retain(|table| table.column_family_name == PAYLOADS);
         let rows = tables.iter().map(|table| 2 * table.num_deletions).sum::<u64>();
         let rows = rows.saturating_add(lock(&self.id_sweep).redundant_rows);
+
         let last_level = tables.iter().map(|table| table.level).max().unwrap_or(0).max(1);
         let uncompressed = tables
             .iter()
             .filter(|table| table.level < last_level && !planted!(LimitSkipsCompression));
         let padding = uncompressed.map(|table| table.size as u64 / 3).sum::<u64>();
-        Ok(rows
-            .saturating_mul(ROW_BYTES)
-            .saturating_add(padding)
-            .min(self.db.family_bytes(PAYLOADS)?))
+
+        let garbage = rows.saturating_mul(ROW_BYTES).saturating_add(padding);
+        Ok(garbage.min(self.db.family_bytes(PAYLOADS)?))
     }
 
     /// Compacts all rows of ids, if an eighth of them may be garbage. Ids are random, so that

@@ -33,11 +33,11 @@ pub(super) const STEP_RECORDS: u64 = 4_096;
 /// peer that catches up could not verify it otherwise.
 const MAX_UNSIGNED_DISTANCE: u64 = 512;
 
-/// Sealing is paced while the tail is smaller than this many segments, and the disk has room for
+/// Sealing is paced while the tail is smaller than this many segments, and the disk has space for
 /// them.
 pub(super) const PACED_SEGMENTS: u64 = 3;
 
-/// The epoch in which a run of tail records begins.
+/// A run of tail records that can be sealed: those of one epoch from `first` on.
 pub(super) struct Source {
     pub(super) first: Sequence,
     pub(super) domain: Domain,
@@ -51,9 +51,11 @@ pub(super) struct Source {
 /// A verified segment, and the rows that it replaces.
 pub(super) struct Sealed {
     pub(super) staged: Staged,
+    /// The keys of the vertices in the segment.
     pub(super) places: Vec<Place>,
+    /// The size of those vertices in the tail.
     pub(super) bytes: u64,
-    /// Its ids, if it gets an id file.
+    /// The ids of the segment's payloads, if it gets an id file.
     pub(super) ids: Option<ReplayedIds>,
 }
 
@@ -86,6 +88,7 @@ impl SegmentBuilder {
         }
     }
 
+    /// Returns the run that starts at the record `first`, which may belong to an ancestor chain.
     pub(super) fn source_at(
         &self,
         genesis: &Genesis,
@@ -113,8 +116,10 @@ impl SegmentBuilder {
         Ok(Source { first, domain, validators, limit, has_ended })
     }
 
-    /// Writes and verifies the next segment. Retention may run meanwhile. `backlog` returns the
-    /// number of certified records in the tail.
+    /// Writes and verifies the next segment of `source`. Returns `None` if no certificate can end
+    /// one.
+    ///
+    /// Retention may run meanwhile. `backlog` returns the number of certified records in the tail.
     pub(super) fn stage_from(
         &self,
         source: &Source,
@@ -124,18 +129,18 @@ impl SegmentBuilder {
     ) -> Result<Option<Sealed>, StorageError> {
         let limit = source.limit.state.sequence;
         // A checkpoint between two intervals would cost a segment one more certificate.
-        let takes_limit = source.has_ended || is_forced;
-        if !takes_limit && self.proofs.next_checkpoint_row(source.first, limit)?.is_none() {
+        let may_end_at_limit = source.has_ended || is_forced;
+        if !may_end_at_limit && self.proofs.next_checkpoint_row(source.first, limit)?.is_none() {
             return Ok(None);
         }
 
         let free = self.db.free_bytes().map_err(|e| self.db.io_failed(e))?;
-        let room = free.saturating_sub(sealing.reserve / 2);
+        let available = free.saturating_sub(sealing.reserve / 2);
         let write = || {
-            let budget = sealing.segment_bytes.min(room / 2);
-            let (certified, bytes) = self.plan(source, takes_limit, budget)?;
-            if bytes > room {
-                let what = format!("{bytes} bytes may be needed, and {room} are available");
+            let budget = sealing.segment_bytes.min(available / 2);
+            let (certified, bytes) = self.plan(source, may_end_at_limit, budget)?;
+            if bytes > available {
+                let what = format!("{bytes} bytes may be needed, and {available} are available");
                 return Err(StorageError::Seal { path: self.db.path.clone(), what });
             }
 
@@ -147,6 +152,7 @@ impl SegmentBuilder {
             let tail = || self.tail.vertex_files.bytes();
             let mut pacer = Pacer::new(tail(), if is_urgent { 0 } else { max_tail });
             let mut pace = |share: f64| pacer.wait((bytes as f64 * share) as u64, tail);
+
             let mut write =
                 |is_checked| self.write_segment(source, &certified, *last, is_checked, &mut pace);
             let sealed = match write(false) {
@@ -160,15 +166,12 @@ impl SegmentBuilder {
         background::run(write).map_err(|e| self.db.io_failed(e))?
     }
 
-    /// The certified sequences of the next segment, of which the last one ends it, and the size of
-    /// its vertices in the tail.
-    ///
-    /// A node that follows the chain may have a certificate for every record. Those between two
-    /// checkpoint intervals are left out, as far as each range still fits one response.
+    /// Plans the next segment. Returns the sequences whose certificates it contains, the last of
+    /// which ends it, and the size of its vertices in the tail.
     fn plan(
         &self,
         source: &Source,
-        takes_limit: bool,
+        may_end_at_limit: bool,
         budget: u64,
     ) -> Result<(Vec<Sequence>, u64), StorageError> {
         let limit = source.limit.state.sequence;
@@ -183,44 +186,46 @@ impl SegmentBuilder {
 
         while next <= limit && next.0 - source.first.0 < STEP_RECORDS {
             let row = self.proofs.next_checkpoint_row(next, limit)?;
-            let Some(end) = row.or(takes_limit.then_some(limit)) else { break };
+            let Some(end) = row.or(may_end_at_limit.then_some(limit)) else { break };
 
-            let mut interval = 0;
+            let mut vertex_bytes = 0;
             let mut record_bytes = 0;
             for sequence in (next.0..=end.0).map(Sequence) {
                 let row = self.tail.tail_decision(sequence)?;
                 let Some(row) = row else { return Ok((certified, bytes)) };
                 record_bytes += encode(&row.record).len();
                 for (author, tip) in row.places() {
-                    interval += self.tail.stored_size(&place(author, tip))?;
+                    vertex_bytes += self.tail.stored_size(&place(author, tip))?;
                 }
             }
 
-            if bytes + interval > budget && !certified.is_empty() {
+            if bytes + vertex_bytes > budget && !certified.is_empty() {
                 break;
             }
 
             let records = end.next().0 - next.0;
             range_records += records;
             range_bytes += record_bytes;
-            let fits = range_records <= MAX_RECORDS as u64 && range_bytes <= MAX_FRAME / 2;
-            let is_spare =
-                |sequence: &mut Sequence| fits && !sequence.0.is_multiple_of(checkpoint_interval);
-            if certified.pop_if(is_spare).is_none() {
+            let fits_response = range_records <= MAX_RECORDS as u64 && range_bytes <= MAX_FRAME / 2;
+            let is_redundant = |sequence: &mut Sequence| {
+                fits_response && !sequence.0.is_multiple_of(checkpoint_interval)
+            };
+            if certified.pop_if(is_redundant).is_none() {
                 range_records = records;
                 range_bytes = record_bytes;
             }
 
             certified.push(end);
-            bytes += interval;
+            bytes += vertex_bytes;
             next = end.next();
         }
         Ok((certified, bytes))
     }
 
-    /// Writes a segment, reads it back, and verifies it against its certificates. That replay
-    /// proves every byte, so it is the only decoding unless `is_checked`. `progress` gets the share
-    /// of the work that is done.
+    /// Writes a segment, reads it back, and verifies it against its certificates.
+    ///
+    /// That replay proves every byte, so the encoder skips its own checks unless `is_checked` is
+    /// set. `progress` receives the fraction of the work that is done.
     fn write_segment(
         &self,
         source: &Source,
@@ -230,19 +235,20 @@ impl SegmentBuilder {
         mut progress: impl FnMut(f64),
     ) -> Result<Sealed, StorageError> {
         let records = (last.next().0 - source.first.0) as f64;
-        let share = |at: Sequence| at.0.saturating_sub(source.first.0) as f64 / records;
+        let share = |sequence: Sequence| sequence.0.saturating_sub(source.first.0) as f64 / records;
         let failed = |error| self.segment_writer.segment_write_failed(error);
         let tips = self.history.required_record(last)?.record.proposal.cut;
         let previous = self.history.required_record(source.first)?.record.proposal.prev;
-        let mut new = self.segment_writer.create_segment()?;
+
+        let mut segment = self.segment_writer.create_segment()?;
         let mut places = Vec::new();
         if !is_checked {
-            new.writer.leave_checks_to_replay();
+            segment.writer.leave_checks_to_replay();
         }
 
         let mut ids =
-            (new.version == BlockVersion::V2).then(|| ReplayedIds::new(source.first, last));
-        let mut push = |frame| new.writer.push(source.domain, frame).map_err(failed);
+            (segment.version == BlockVersion::V2).then(|| ReplayedIds::new(source.first, last));
+        let mut push = |frame| segment.writer.push(source.domain, frame).map_err(failed);
         let mut next = source.first;
         for end in certified.iter().copied() {
             for sequence in (next.0..=end.0).map(Sequence) {
@@ -270,11 +276,11 @@ impl SegmentBuilder {
         let opening = Sequence(source.first.0 - 1);
         let era = Era::open(source.domain, source.validators.clone(), opening, previous);
         let mut replay = Replay::of_eras(vec![era], Arc::new(MlDsa87));
-        let staged = self.segment_writer.stage_segment(new, |block| {
+        let staged = self.segment_writer.stage_segment(segment, |block| {
             progress(0.5 + share(block.info().first) / 2.0);
-            let taken = replay.take_block(block)?;
+            let frames = replay.take_block(block)?;
             if let Some(ids) = &mut ids {
-                taken.iter().for_each(|frame| ids.add(frame));
+                frames.iter().for_each(|frame| ids.add(frame));
             }
             Ok(())
         })?;

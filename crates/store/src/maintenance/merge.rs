@@ -15,8 +15,8 @@ use cretoai_types::{NodeId, Sequence};
 use rocksdb::WriteBatch;
 use std::{collections::BTreeSet, sync::Arc};
 
-/// Whether a block has the last vertex of one of these lanes in its segment, and can be rewritten
-/// on its own. Its certificate makes the signatures redundant.
+/// Returns true if `block` has the segment's last vertex in the lane of one of `authors`, and can
+/// be rewritten on its own. Its certificate makes the signatures redundant.
 fn ends_lane(block: &Block, segment: &OpenSegment, authors: &BTreeSet<NodeId>) -> bool {
     let info = block.info();
     let ends = |author, last| {
@@ -26,13 +26,12 @@ fn ends_lane(block: &Block, segment: &OpenSegment, authors: &BTreeSet<NodeId>) -
     info.certified && info.starts_record() && lanes.any(|lane| ends(lane.author, lane.last))
 }
 
+/// Removes the signature from a vertex frame in the lane of one of `authors`.
 fn unsigned(frame: Frame, authors: &BTreeSet<NodeId>) -> Frame {
     match frame {
         Frame::Vertex(signed) if authors.contains(&signed.vertex.header.author) => {
-            Frame::of_vertex(
-                cretoai_types::CompactVertex::from(signed.vertex).unsigned(),
-                signed.outcomes,
-            )
+            let vertex = cretoai_types::CompactVertex::from(signed.vertex).unsigned();
+            Frame::of_vertex(vertex, signed.outcomes)
         }
         frame => frame,
     }
@@ -64,24 +63,26 @@ impl SegmentMerger {
         }
     }
 
-    /// Does one merge, if one is due. Returns whether it did.
+    /// Merges one run of segments, if one is due and the disk has space for it. Returns true if
+    /// there may be more to do.
     pub(super) fn merge_next(
         &self,
         sealing: &Sealing,
         is_eager: bool,
     ) -> Result<bool, StorageError> {
+        // `None` ends a run: at a gap, and at a segment that is damaged or partly pruned.
         let mut run: Vec<Option<Arc<SegmentInfo>>> = Vec::new();
         {
             let catalog = self.segments.catalog();
             let mut next = Sequence(0);
             let first_kept = self.chain.pruned().unwrap_or_default();
-
             for info in catalog.since(Sequence(0)) {
                 if std::mem::replace(&mut next, info.last.next()) != info.first {
                     run.push(None);
                 }
-                let is_whole = info.first >= first_kept && !catalog.damaged.contains(&info.last);
-                run.push(is_whole.then(|| Arc::clone(info)));
+                let is_mergeable =
+                    info.first >= first_kept && !catalog.damaged.contains(&info.last);
+                run.push(is_mergeable.then(|| Arc::clone(info)));
             }
         }
 
@@ -104,25 +105,24 @@ impl SegmentMerger {
         }
 
         let merge = || {
-            let mut new = self.segment_writer.create_segment()?;
+            let mut merged = self.segment_writer.create_segment()?;
             let failed = |error| self.segment_writer.segment_write_failed(error);
             for (position, source) in sources.iter().enumerate() {
                 let damaged = |error| self.segments.segment_failed(&source.entry, error);
                 let continued = self.continued_lanes(source, &sources[position + 1..])?;
                 let domain = source.block_info(source.info().blocks - 1).map_err(damaged)?.domain;
-
                 for block in source.blocks(source.entry.first, source.entry.last) {
                     let block = block.map_err(damaged)?;
                     if block.info().domain != domain || !ends_lane(&block, source, &continued) {
-                        new.writer.append(&block).map_err(failed)?;
+                        merged.writer.append(&block).map_err(failed)?;
                         continue;
                     }
                     for frame in block.frames().map_err(damaged)? {
-                        new.writer.push(domain, unsigned(frame, &continued)).map_err(failed)?;
+                        merged.writer.push(domain, unsigned(frame, &continued)).map_err(failed)?;
                     }
                 }
             }
-            self.segment_writer.stage_segment(new, |_| Ok(()))
+            self.segment_writer.stage_segment(merged, |_| Ok(()))
         };
 
         let staged = background::run(merge).map_err(|e| self.db.io_failed(e))??;
@@ -136,8 +136,8 @@ impl SegmentMerger {
         self.reclaimer.free_segments(&pruning).map(|()| true)
     }
 
-    /// The lanes that `later` segments continue within the epoch in which `source` ends. Their
-    /// last vertices in `source` no longer need a signature.
+    /// Returns the lanes that `later` segments continue within the epoch in which `source` ends.
+    /// Their last vertices in `source` no longer need a signature.
     fn continued_lanes(
         &self,
         source: &OpenSegment,

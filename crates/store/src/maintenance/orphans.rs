@@ -1,5 +1,7 @@
-//! Segment files without a catalog row. A crash leaves harmless ones. After the loss of a WAL they
-//! may be the only copy of certified records, so one is deleted only once it is proven redundant.
+//! Handles *orphans*: segment files without a catalog row.
+//!
+//! A crash leaves harmless ones. After the loss of a WAL they may be the only copy of certified
+//! records, so an orphan is deleted only once it is proven redundant.
 
 use crate::{
     chain::{Chain, signer::Signer},
@@ -38,7 +40,7 @@ pub struct Orphans {
     segment_writer: Arc<SegmentWriter>,
     history: Arc<History>,
     reclaimer: Arc<Reclaimer>,
-    /// Whether the start kept an unregistered file.
+    /// Whether an orphan was set aside when the store was opened, and may still be there.
     has_orphans: AtomicBool,
 }
 
@@ -102,7 +104,7 @@ impl Orphans {
         Ok(())
     }
 
-    /// Registers an orphan, if it is intact and takes the place of whole segments of this chain.
+    /// Registers an orphan, if it is intact and replaces whole segments of this chain.
     fn adopt(
         &self,
         orphan: &Segment<File>,
@@ -127,7 +129,7 @@ impl Orphans {
         )
     }
 
-    /// The newest record that the database has, or that a running restore will bring.
+    /// Returns the newest record that the database has, or that a running restore will import.
     fn newest_expected(&self) -> Result<Sequence, StorageError> {
         if let Some(state) = self.db.get::<ChainState>(CONSENSUS, STATE)? {
             return Ok(state.sequence);
@@ -136,24 +138,21 @@ impl Orphans {
         Ok(self.chain.opening()?.max(end.map_or(Sequence(0), |end| end.state.sequence)))
     }
 
-    /// The newest record that is in a segment file but not in the database. A validator must not
-    /// sign before it has executed that record again, or it could help to decide another one.
+    /// Returns the newest record that is in a segment file but not in the database. A validator
+    /// must not sign before it has executed that record again, or it could help to decide a
+    /// conflicting one.
     ///
     /// # Errors
     /// When the store cannot be read.
     pub fn lost_records(&self) -> Result<Option<Sequence>, StorageError> {
         let newest = self.newest_expected()?;
-        Ok(self
-            .segments
-            .segment_names()?
-            .iter()
-            .filter_map(|name| Some(range_of(name)?.1))
-            .max()
-            .filter(|last| *last > newest))
+        let names = self.segments.segment_names()?;
+        let last_in_files = names.iter().filter_map(|name| Some(range_of(name)?.1)).max();
+        Ok(last_in_files.filter(|last| *last > newest))
     }
 
-    /// Fails if segments show that synced writes are lost. A learner copies history without a WAL,
-    /// so there a crash explains them.
+    /// Fails if the segment files show that synced writes are lost. A learner is exempt: it copies
+    /// history without a WAL, so a crash explains the difference.
     pub(crate) fn check_lost_wal(&self) -> Result<(), StorageError> {
         let names = self.segments.segment_names()?;
         if let Some(name) = names.iter().find(|name| name.ends_with(KEPT) && self.contradicts(name))
@@ -163,9 +162,8 @@ impl Orphans {
 
         let Some(last) = self.lost_records()? else { return Ok(()) };
         if let Some(signed) = self.chain.genesis()? {
-            let validators = self
-                .chain
-                .validators_of(&signed.genesis, self.chain.state(&signed.genesis)?.epoch)?;
+            let epoch = self.chain.state(&signed.genesis)?.epoch;
+            let validators = self.chain.validators_of(&signed.genesis, epoch)?;
             let mut owners = validators
                 .members
                 .iter()
@@ -182,7 +180,7 @@ impl Orphans {
         )))
     }
 
-    /// Whether a file ends with another chain hash than the database has there.
+    /// Returns true if a file ends with another chain hash than the store has for that record.
     fn contradicts(&self, name: &str) -> bool {
         let orphan = File::open(self.segments.segment_path(name))
             .ok()
@@ -193,7 +191,7 @@ impl Orphans {
         })
     }
 
-    /// Whether the store has an intact copy of every retained record of an unregistered file.
+    /// Returns true if the store has an intact copy of every retained record of an orphan.
     fn is_redundant(
         &self,
         name: &str,
@@ -206,7 +204,8 @@ impl Orphans {
         let Some(chain_id) = self.chain.chain_id()? else { return Ok(!name.ends_with(KEPT)) };
         let retained = first.max(self.chain.first()?).0..=last.0;
         if retained.is_empty() {
-            // Retention was deleting it. A file that was kept can no longer be compared.
+            // Retention was deleting this file. One that was set aside stays, because it can no
+            // longer be compared with the store.
             return Ok(!name.ends_with(KEPT));
         }
 
@@ -216,7 +215,8 @@ impl Orphans {
                 .all(|sequence| self.history.sound_decision(chain_id, sequence, None).is_ok()))
     }
 
-    /// Looks at the kept files once more when the node has caught up with them.
+    /// Checks the orphans that were set aside again, once the node has caught up with them, and
+    /// deletes the redundant ones.
     pub(super) fn release_orphans(&self) -> Result<(), StorageError> {
         if !self.has_orphans.load(Relaxed) || self.lost_records()?.is_some() {
             return Ok(());

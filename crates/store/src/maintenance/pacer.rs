@@ -14,9 +14,10 @@ const POLL: Duration = Duration::from_millis(10);
 const IDLE_POLLS: u64 = 20;
 /// At most one poll is spent for this many sealed bytes, so a light load delays little.
 const BYTES_PER_POLL: u64 = 48 << 10;
-/// Sealing is at least this much faster than the tail grows, in percent. The jitter keeps
-/// validators from deleting their sealed files at the same time.
+/// The minimum speed of sealing, in percent of the tail's growth.
 const SPEED: u64 = 115;
+/// The range of a random addition to that speed. It keeps validators from deleting their sealed
+/// files at the same time.
 const JITTER: u64 = 40;
 
 /// Paces one step of sealing.
@@ -36,7 +37,8 @@ impl Pacer {
         Self { speed, max_tail, initial_tail: tail, tail, polls: 0, idle_polls: IDLE_POLLS }
     }
 
-    /// Sleeps while the bytes that are `sealed` so far are ahead of the tail's growth.
+    /// Sleeps while the `sealed` bytes so far are ahead of the tail's growth. `tail` returns the
+    /// current size of the tail.
     pub(super) fn wait(&mut self, sealed: u64, tail: impl Fn() -> u64) {
         while self.should_sleep(sealed, tail()) {
             thread::sleep(POLL);

@@ -18,12 +18,14 @@ use std::{collections::BTreeSet, fs::File, io, sync::Arc};
 
 const SCRUB: &[u8] = b"scrub";
 
+/// The stored progress of the scrub.
 #[derive(Clone, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 struct Cursor {
     /// The first record that the running pass has not read. `None` between passes.
     next: Option<Sequence>,
-    /// When the newest pass started and when the last one completed, in Unix milliseconds.
+    /// When the newest pass started, in Unix milliseconds.
     started_ms: Option<u64>,
+    /// When a pass last completed, in Unix milliseconds.
     completed_ms: Option<u64>,
     /// The last records of the segments that were damaged, to be checked again after a restart.
     damaged: BTreeSet<Sequence>,
@@ -60,14 +62,16 @@ impl Scrubber {
         interval_ms: u64,
         mut pace: impl FnMut(usize) -> bool,
     ) -> Result<bool, StorageError> {
-        let before: Cursor = self.db.get(CONSENSUS, SCRUB)?.unwrap_or_default();
-        let mut cursor = before.clone();
+        let stored: Cursor = self.db.get(CONSENSUS, SCRUB)?.unwrap_or_default();
+        let mut cursor = stored.clone();
         let reported = || self.segments.damaged_segments().into_iter().map(|segment| segment.last);
         let suspect = cursor.damaged.difference(&reported().collect()).next().copied();
         let is_due =
             cursor.started_ms.is_none_or(|started_ms| now_ms.abs_diff(started_ms) >= interval_ms);
-        let wanted = suspect.or(cursor.next).or(is_due.then_some(Sequence(0)));
-        let segment = wanted.and_then(|from| self.segments.catalog().since(from).next().cloned());
+
+        // A segment that was damaged before a restart is checked first.
+        let start = suspect.or(cursor.next).or(is_due.then_some(Sequence(0)));
+        let segment = start.and_then(|from| self.segments.catalog().since(from).next().cloned());
         if segment.as_ref().is_some_and(|segment| !self.scrub_segment(segment, &mut pace)) {
             return Ok(true);
         }
@@ -84,7 +88,7 @@ impl Scrubber {
         }
 
         cursor.damaged.extend(reported());
-        if cursor != before {
+        if cursor != stored {
             let mut batch = WriteBatch::default();
             self.db.put(&mut batch, CONSENSUS, SCRUB, &encode(&cursor))?;
             self.db.commit_unsynced(batch)?;
@@ -98,14 +102,14 @@ impl Scrubber {
     fn scrub_segment(&self, info: &SegmentInfo, mut pace: impl FnMut(usize) -> bool) -> bool {
         let mut is_interrupted = false;
         let was_damaged = self.segments.catalog().damaged.contains(&info.last);
-        let mut count = |bytes| {
+        let mut on_read = |bytes| {
             self.db.metrics.scrub_bytes.inc_by(bytes as u64);
             is_interrupted = !pace(bytes);
             !is_interrupted
         };
 
-        let Err(error) = self.check_segment(info, was_damaged, &mut count) else {
-            for error in self.ids.check_id_files(info.first, info.last, count) {
+        let Err(error) = self.check_segment(info, was_damaged, &mut on_read) else {
+            for error in self.ids.check_id_files(info.first, info.last, on_read) {
                 tracing::debug!(%error, "the scrub cannot read an id file");
             }
             // A read failed only once, or an intact copy has taken the file's place.
@@ -136,7 +140,7 @@ impl Scrubber {
         mut pace: impl FnMut(usize) -> bool,
     ) -> Result<(), SegmentError> {
         let damaged = |reason: &str| SegmentError::Damaged { offset: 0, reason: reason.to_owned() };
-        // By path, because an open descriptor would hide a deleted file.
+        // Open the file by its path, because a cached descriptor would hide that it was deleted.
         let segment = match File::open(self.segments.segment_path(&name(info))) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return Err(damaged("the file is missing"));

@@ -31,9 +31,9 @@ use std::sync::{
 /// An ended epoch with this many records is sealed at once.
 const ENDED_RECORDS: u64 = 64;
 
-/// Upper bounds of the rows that sealing makes redundant: the small ones of a vertex, and that of
-/// a payload.
+/// An upper bound of the bytes in the small rows of a vertex, which sealing makes redundant.
 const VERTEX_ROW_BYTES: u64 = 1_024;
+/// An upper bound of the bytes in the index row of a payload.
 const PAYLOAD_ROW_BYTES: u64 = 80;
 
 /// Decides when records are sealed, replaces their rows, and drives the steps that follow.
@@ -54,7 +54,7 @@ pub struct Sealer {
     thinner: Arc<CertificateThinner>,
     merger: Arc<SegmentMerger>,
     segment_builder: Arc<SegmentBuilder>,
-    /// The lock is held through each step of sealing.
+    /// The sealing lock. It is held through each step of sealing.
     sealing: Mutex<()>,
     /// The certified records that were in the tail at the last step.
     backlog: AtomicU64,
@@ -115,17 +115,20 @@ impl Sealer {
         self.segment_writer.set_settings(*sealing);
         self.reclaimer.drop_unused_indexes()?;
         self.orphans.release_orphans()?;
+
         let thinned = self.thinner.thin_certificates();
         let Some((genesis, stable)) = self.chain.sealable()? else { return thinned };
 
         let sealed = self.seal_next(&genesis, &stable, sealing, false);
         let is_converted =
             matches!(sealed, Ok(false)) && self.is_converting.swap(false, Ordering::Relaxed);
-        let is_low = self.db.free_bytes().is_ok_and(|free| free / 2 < sealing.reserve);
+        let is_space_low = self.db.free_bytes().is_ok_and(|free| free / 2 < sealing.reserve);
 
         // A seal that failed may need the space that these steps free.
-        let reclaimed = self.reclaimer.reclaim_sealed(is_converted || is_low || sealed.is_err());
+        let reclaimed =
+            self.reclaimer.reclaim_sealed(is_converted || is_space_low || sealed.is_err());
         let merged = reclaimed.and_then(|()| self.merger.merge_next(sealing, false));
+
         let is_deferred =
             matches!(sealed, Ok(true)) && self.is_behind(sealing) && !self.ids.catalog.has_gap();
         let indexed =
@@ -139,8 +142,8 @@ impl Sealer {
         Ok(sealed? | merged? | indexed? | swept? | thinned?)
     }
 
-    /// Whether indexing should yield to sealing, which frees more space, or to catch-up: without a
-    /// WAL, registering an id file flushes the memtables.
+    /// Returns true if indexing should yield to sealing, which frees more space, or to catch-up:
+    /// without a WAL, registering an id file flushes the memtables.
     fn is_behind(&self, sealing: &Sealing) -> bool {
         let max_tail = sealing.segment_bytes.saturating_mul(PACED_SEGMENTS);
         let is_unlogged = self.db.is_unlogged();
@@ -155,7 +158,7 @@ impl Sealer {
     /// `None` without any change if the chain does not run protocol 2.
     ///
     /// # Errors
-    /// As [`Self::seal`].
+    /// When the store cannot be read or written. No record is lost.
     pub fn compact(
         &self,
         sealing: &Sealing,
@@ -169,9 +172,9 @@ impl Sealer {
             |error: StorageError| self.reclaimer.reclaim_sealed(true).and(Err::<bool, _>(error));
 
         while self.seal_next(&genesis, &stable, sealing, true).or_else(reclaim_and_fail)? {
-            self.reclaimer.reclaim_sealed(
-                self.db.free_bytes().is_ok_and(|free| free / 2 < sealing.reserve),
-            )?;
+            let is_space_low = self.db.free_bytes().is_ok_and(|free| free / 2 < sealing.reserve);
+            self.reclaimer.reclaim_sealed(is_space_low)?;
+
             while self.merger.merge_next(sealing, false)? {}
             while self.id_builder.replayed_ids.is_full()
                 && self.id_builder.index_sealed(sealing, false)?
@@ -200,7 +203,8 @@ impl Sealer {
         }
 
         self.segment_writer.trim_oldest_segment()?;
-        // The limit ends this on a busy chain, which has new segments all the time.
+        // Without the bound `until`, this would never end on a busy chain, which has new segments
+        // all the time.
         let is_unindexed = self.id_builder.unindexed()?.is_some_and(|(first, _)| first <= until);
         if self.id_builder.index_sealed(&sealing, true)? && is_unindexed {
             return Ok(true);
@@ -214,7 +218,7 @@ impl Sealer {
     /// commits it. Returns whether a segment was staged.
     ///
     /// # Errors
-    /// As [`Self::seal`].
+    /// When the store cannot be read or written. No record is lost.
     #[doc(hidden)]
     pub fn seal_with_pause(
         &self,
@@ -236,18 +240,21 @@ impl Sealer {
         self.replace_rows(sealed).map(|()| true)
     }
 
-    /// The number of certified records that were still in the tail at the last step of sealing.
+    /// Returns the number of certified records that were still in the tail at the last step of
+    /// sealing.
     #[must_use]
     pub fn seal_backlog(&self) -> u64 {
         self.backlog.load(Ordering::Relaxed)
     }
 
+    /// Counts the retained records up to `stable` that are in no segment, and publishes that
+    /// number.
     fn update_backlog(&self, stable: Sequence) -> Result<u64, StorageError> {
         let first = self.chain.first()?;
         let catalog = self.segments.catalog();
-        let hidden = catalog.containing(first).map_or(0, |info| first.0 - info.first.0);
+        let pruned_in_segment = catalog.containing(first).map_or(0, |info| first.0 - info.first.0);
         let certified = stable.next().0.saturating_sub(first.0);
-        let backlog = certified.saturating_sub(catalog.records - hidden);
+        let backlog = certified.saturating_sub(catalog.records - pruned_in_segment);
         self.backlog.store(backlog, Ordering::Relaxed);
         Ok(backlog)
     }
@@ -261,6 +268,7 @@ impl Sealer {
         is_forced: bool,
     ) -> Result<bool, StorageError> {
         let backlog = self.update_backlog(stable.state.sequence)?;
+
         // A backfill still writes the records of older chains.
         let is_backfilling = self.backfill.backfill_base()?.is_some();
         let mut from = if is_backfilling { genesis.opening().next() } else { Sequence(0) };
@@ -271,12 +279,14 @@ impl Sealer {
                 self.segment_builder.source_at(genesis, stable, first).and_then(|source| {
                     let end = source.limit.state.sequence;
                     from = first.max(end).next();
+
+                    // Not all bytes in the vertex files are certified, but a segment that turns
+                    // out small is merged later.
                     let is_due = is_forced
-                    || backlog >= sealing.records
-                    || (source.has_ended && from.0 - first.0 >= ENDED_RECORDS)
-                    // Not all of these bytes are certified, and a small segment is merged later.
-                    || self.tail.vertex_files.bytes() / 3 >= sealing.segment_bytes / 2
-                    || self.time_of(first)?.saturating_add(sealing.age_ms) < unix_ms();
+                        || backlog >= sealing.records
+                        || (source.has_ended && from.0 - first.0 >= ENDED_RECORDS)
+                        || self.tail.vertex_files.bytes() / 3 >= sealing.segment_bytes / 2
+                        || self.time_of(first)?.saturating_add(sealing.age_ms) < unix_ms();
                     if !is_due {
                         from = stable.state.sequence.next();
                         return Ok(false);
@@ -288,9 +298,10 @@ impl Sealer {
                     self.is_converting.fetch_or(has_sealed && is_old, Ordering::Relaxed);
                     Ok(has_sealed)
                 });
+
             match sealed {
                 Ok(false) => {}
-                // Retention was faster.
+                // `Deleted` means that retention pruned the records meanwhile.
                 Ok(true) | Err(StorageError::Deleted(_)) => {
                     return self.update_backlog(stable.state.sequence).map(|_| true);
                 }
@@ -304,7 +315,7 @@ impl Sealer {
         Ok(self.history.required_record(sequence)?.record.proposal.time_ms)
     }
 
-    /// Seals records of one epoch. Returns false if no certificate or no space allows that.
+    /// Seals records of one epoch. Returns false if no certificate can end a segment.
     fn seal_from(
         &self,
         source: &Source,
@@ -358,10 +369,11 @@ impl Sealer {
             self.db.commit(WriteBatch::default(), true)?;
         }
 
-        // The segment's own size stands for the certificates.
+        // The size of the segment serves as the estimate for the deleted certificates.
         let rows =
             VERTEX_ROW_BYTES * places.len() as u64 + PAYLOAD_ROW_BYTES * staged.info.payloads;
         lock(&self.reclaimer.space).note_sealed(first, bytes + rows + staged.info.bytes);
+
         self.segment_writer.register(staged, batch, false, &pruning)?;
         if let Some(ids) = ids {
             self.id_builder.replayed_ids.keep(ids);
@@ -376,7 +388,7 @@ impl Sealer {
         self.reclaimer.free_vertex_files(&pruning)
     }
 
-    /// Waits for the running step of sealing, and keeps the next one from beginning.
+    /// Takes the sealing lock, which waits for the running step of sealing and blocks the next one.
     pub(crate) fn lock_sealing(&self) -> MutexGuard<'_, ()> {
         lock(&self.sealing)
     }

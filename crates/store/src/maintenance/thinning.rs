@@ -37,7 +37,7 @@ use std::sync::{Arc, Mutex};
 /// The longest interval between checkpoints that is thinned. The certificates that remain may all
 /// be fast ones, which a peer accepts only up to 5/8 of [`MAX_FOLLOWING`] after a checkpoint.
 const MAX_INTERVAL: u64 = MAX_FOLLOWING as u64 / 2;
-/// The intervals in one step, for which sealing waits.
+/// The number of checkpoint intervals in one step. Sealing waits for each step.
 const STEP_INTERVALS: usize = 32;
 
 /// The keys and key prefixes of the rows in `consensus` that later decisions replace or delete.
@@ -119,7 +119,7 @@ impl CertificateThinner {
             progress.needs_compaction |= has_more;
         }
 
-        // Old rows lie in tables that no ordinary compaction may ever meet.
+        // The deleted rows are in old SST files, which automatic compaction may never reach.
         let should_compact = !has_more && std::mem::take(&mut progress.needs_compaction);
         *lock(&self.thinning) = progress;
         if should_compact {
@@ -128,8 +128,9 @@ impl CertificateThinner {
         Ok(has_more)
     }
 
-    /// Thins the interval of the first kept certificate after `done`. Returns the sequence up to
-    /// which that is done, or `None` if there is no such certificate or its interval is still open.
+    /// Thins the checkpoint interval of the first kept certificate after `done`. Returns the
+    /// sequence up to which certificates are now examined, or `None` if there is no such
+    /// certificate or its interval is still open.
     fn thin_next(
         &self,
         batch: &mut WriteBatch,
@@ -145,8 +146,11 @@ impl CertificateThinner {
         let mut from = lowest.max(Sequence(1));
         let end = loop {
             match undamaged(self.next_retained_checkpoint(from, highest))? {
-                Some(found) if found < first => (start, from) = (Some(found), found.next()),
-                Some(found) => break found,
+                Some(checkpoint) if checkpoint < first => {
+                    start = Some(checkpoint);
+                    from = checkpoint.next();
+                }
+                Some(checkpoint) => break checkpoint,
                 None => return Ok((highest < stable).then_some(first)),
             }
         };
@@ -174,36 +178,42 @@ impl CertificateThinner {
             records.push((stored.epoch, bytes));
         }
 
-        let at = |sequence: Sequence| records[(sequence.0 - start.next().0) as usize];
+        let entry = |sequence: Sequence| records[(sequence.0 - start.next().0) as usize];
+        let epoch_of = |sequence: Sequence| entry(sequence).0;
+        let bytes_up_to = |sequence: Sequence| entry(sequence).1;
+
         let certificates = self.kept_sequences(start, end, usize::MAX)?;
         let following = certificates.iter().skip(1).chain([&end]);
         let mut previous = start;
         let mut previous_bytes = 0;
         for (&sequence, &next) in certificates.iter().zip(following) {
-            let fits = next.0 - previous.0 <= MAX_RECORDS as u64
-                && at(next).1 - previous_bytes <= MAX_RANGE;
-            if sequence == end || (fits && at(sequence).0 == at(end).0) {
+            let fits_response = next.0 - previous.0 <= MAX_RECORDS as u64
+                && bytes_up_to(next) - previous_bytes <= MAX_RANGE;
+            if sequence == end || (fits_response && epoch_of(sequence) == epoch_of(end)) {
                 batch.delete_cf(&self.db.family(CONSENSUS)?, kept_certificate_key(sequence));
             } else {
                 previous = sequence;
-                previous_bytes = at(sequence).1;
+                previous_bytes = bytes_up_to(sequence);
             }
         }
         Ok(())
     }
 
-    /// The first checkpoint in `first..=last` that stays with its record. The stable one may not.
+    /// Returns the first checkpoint in `first..=last` that stays as long as its record. The stable
+    /// checkpoint need not be one of those.
     fn next_retained_checkpoint(
         &self,
         first: Sequence,
         last: Sequence,
     ) -> Result<Option<Sequence>, StorageError> {
-        let sealed =
-            self.segments.sealed_checkpoint(first, last)?.map(|found| found.state.sequence);
+        let sealed = self
+            .segments
+            .sealed_checkpoint(first, last)?
+            .map(|checkpoint| checkpoint.state.sequence);
         Ok(self.proofs.next_checkpoint_row(first, last)?.into_iter().chain(sealed).min())
     }
 
-    /// The sequences of the first `limit` kept certificates after `after` and up to `last`.
+    /// Returns the sequences of the first `limit` kept certificates after `after` and up to `last`.
     fn kept_sequences(
         &self,
         after: Sequence,
@@ -214,9 +224,9 @@ impl CertificateThinner {
         options.set_iterate_upper_bound(kept_certificate_key(last.next()));
         options.fill_cache(false);
         let mut rows = self.db.rocks.raw_iterator_cf_opt(&self.db.family(CONSENSUS)?, options);
+
         let mut sequences = Vec::new();
         rows.seek(kept_certificate_key(after.next()));
-
         while sequences.len() < limit
             && let Some(key) = rows.key().and_then(<[u8]>::last_chunk)
         {
@@ -228,20 +238,20 @@ impl CertificateThinner {
         Ok(sequences)
     }
 
-    /// The size of the [`TRANSIENT`] rows. They consist mostly of signatures, which do not
-    /// compress.
+    /// Returns the size of the [`TRANSIENT`] rows and of the certificates that are not thinned yet.
+    /// They consist mostly of signatures, which do not compress.
     pub(crate) fn transient_bytes(&self) -> Result<u64, StorageError> {
         let mut rows = self.db.rocks.raw_iterator_cf(&self.db.family(CONSENSUS)?);
         let mut bytes = 0;
+
         // The next checkpoint may make the kept certificates that are not thinned yet redundant.
         let unthinned = kept_certificate_key(lock(&self.thinning).done.next());
-        let whole = TRANSIENT.into_iter().map(|start| (start, start));
-
-        for (start, from) in whole.chain([(KEPT_PREFIX, unthinned.as_slice())]) {
-            let is_own =
+        let transient = TRANSIENT.into_iter().map(|start| (start, start));
+        for (start, from) in transient.chain([(KEPT_PREFIX, unthinned.as_slice())]) {
+            let is_match =
                 |key: &[u8]| key == start || (start.ends_with(b"/") && key.starts_with(start));
             rows.seek(from);
-            while let Some((key, value)) = rows.item().filter(|(key, _)| is_own(key)) {
+            while let Some((key, value)) = rows.item().filter(|(key, _)| is_match(key)) {
                 bytes += (key.len() + value.len()) as u64;
                 rows.next();
             }

@@ -8,14 +8,15 @@ use cretoai_types::{
 };
 use std::collections::BTreeMap;
 
-/// Whether a vertex is the one with this id, and its payloads are those that its header names.
+/// Returns true if `vertex` has this id, and its payloads match the root in its header.
 fn is_sound(vertex: &CheckedVertex, id: &Hash) -> bool {
     let payloads: Vec<Hash> = vertex.payloads().map(|(id, _)| id).collect();
     vertex.id() == *id && merkle_root(&payloads) == vertex.header().payload_root
 }
 
 impl History {
-    /// A decision with its vertices, if all hashes match.
+    /// Returns a decision with its vertices, and reports damage unless all hashes match. If
+    /// `previous` is given, the record must follow that chain hash.
     pub(crate) fn sound_decision(
         &self,
         chain_id: Hash,
@@ -26,6 +27,7 @@ impl History {
         let finalized = finalized.ok_or_else(|| self.db.damaged("its record is missing"))?;
         let Finalized { epoch, record, chain_hash, outcomes, .. } = &finalized;
         let domain = self.chain.domain_of(chain_id, sequence, *epoch)?;
+
         let follows = record.proposal.sequence == sequence
             && previous.is_none_or(|previous| previous == record.proposal.prev)
             && record.chain_hash(&domain) == *chain_hash;
@@ -35,13 +37,9 @@ impl History {
 
         let mut vertices = Vec::with_capacity(record.vertices.len());
         for (author, tip) in finalized.places() {
-            vertices.push(self.sound_vertex(
-                &domain,
-                self.compact_of(sequence, author, tip)?,
-                tip,
-            )?);
+            let vertex = self.compact_of(sequence, author, tip)?;
+            vertices.push(self.sound_vertex(&domain, vertex, tip)?);
         }
-
         if vertices.len() != record.vertices.len() {
             return Err(self.db.damaged("the positions of its vertices are missing"));
         }
@@ -53,7 +51,7 @@ impl History {
         Ok((finalized, vertices))
     }
 
-    /// A vertex whose content matches its id.
+    /// Returns `vertex` as a checked one, and reports damage unless its content matches `tip`.
     pub(crate) fn sound_vertex(
         &self,
         domain: &Domain,
@@ -69,38 +67,39 @@ impl History {
         }
     }
 
-    /// The outcomes of a record's payloads. They were kept, or follow from the chain before the
-    /// record, which is in this store. The record's root decides which is right.
+    /// Returns the outcomes of a record's payloads, verified against the record's outcome root.
+    ///
+    /// The `stored` outcomes are used if they match. Otherwise they are recomputed, which assumes
+    /// that this store has the chain before the record.
     pub(crate) fn outcomes_of(
         &self,
         record: &Record,
         vertices: &[CheckedVertex],
-        kept: Vec<Vec<Outcome>>,
+        stored: Vec<Vec<Outcome>>,
     ) -> Result<Vec<Vec<Outcome>>, StorageError> {
-        let holds = |outcomes: &[Vec<Outcome>]| {
+        let matches_root = |outcomes: &[Vec<Outcome>]| {
             let leaves = outcome_leaves(vertices.iter().zip(outcomes.iter().map(Vec::as_slice)));
             outcomes.len() == vertices.len() && outcomes_root(&leaves) == record.outcomes
         };
-
-        if holds(&kept) {
-            return Ok(kept);
+        if matches_root(&stored) {
+            return Ok(stored);
         }
 
-        let mut here = BTreeMap::new();
+        let mut executed_in_record = BTreeMap::new();
         let mut outcomes = Vec::with_capacity(vertices.len());
         for vertex in vertices {
             let mut of_vertex = vec![];
             for (id, payload) in vertex.payloads() {
-                let outcome = self.derive_outcome(record, id, payload, &here)?;
+                let outcome = self.derive_outcome(record, id, payload, &executed_in_record)?;
                 if outcome == Outcome::Executed {
-                    here.insert(id, record.proposal.sequence);
+                    executed_in_record.insert(id, record.proposal.sequence);
                 }
                 of_vertex.push(outcome);
             }
             outcomes.push(of_vertex);
         }
 
-        if holds(&outcomes) {
+        if matches_root(&outcomes) {
             return Ok(outcomes);
         }
 
@@ -110,21 +109,24 @@ impl History {
         )))
     }
 
-    /// The outcome of a payload, unless its lane had used up its share.
+    /// Recomputes the outcome of a payload. The result is wrong if its lane had used up its share.
     fn derive_outcome(
         &self,
         record: &Record,
         id: Hash,
         payload: &Payload,
-        here: &BTreeMap<Hash, Sequence>,
+        executed_in_record: &BTreeMap<Hash, Sequence>,
     ) -> Result<Outcome, StorageError> {
         let time_ms = record.proposal.time_ms;
         if time_ms > payload.valid_until_ms {
             return Ok(Outcome::Expired);
         }
 
-        let before = self.location(&id)?.filter(|place| place.outcome == Outcome::Executed);
-        let executed_at = here.get(&id).copied().or_else(|| before.map(|place| place.sequence));
+        let earlier = self.location(&id)?.filter(|location| location.outcome == Outcome::Executed);
+        let executed_at = executed_in_record
+            .get(&id)
+            .copied()
+            .or_else(|| earlier.map(|location| location.sequence));
         Ok(match executed_at {
             Some(executed_at) => Outcome::Duplicate { executed_at },
             None if payload.valid_until_ms > time_ms.saturating_add(VALIDITY_WINDOW_MS) => {

@@ -1,4 +1,4 @@
-//! The chain as it was decided, read in order.
+//! Reads decisions, and finds the decision that ordered a vertex.
 
 use super::History;
 use crate::{
@@ -10,8 +10,8 @@ use cretoai_ledger::{Decided, OrderedVertex, RecordSource};
 use cretoai_types::{Hash, Height, NodeId, Sequence, Topic, decode};
 
 impl History {
-    /// Chain hashes of the newest `count` decisions, oldest first. They begin after a damaged
-    /// segment.
+    /// Returns the chain hashes of the `count` decisions up to `executed`, oldest first. If one of
+    /// them is in a damaged segment, only those after it are returned.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -31,7 +31,7 @@ impl History {
         Ok(hashes)
     }
 
-    /// The vertex that a decision ordered at a height of a lane.
+    /// Returns the vertex that a decision ordered at a height of a lane.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -48,8 +48,8 @@ impl History {
         cretoai_ledger::ordered_vertex(&record, author, height)
     }
 
-    /// The decision of one sequence, or nothing if this node does not have it. With a topic, the
-    /// outcomes of other payloads are left out. Reads its vertices.
+    /// Returns the decision of `sequence`, or `None` if this node does not have it. With a topic,
+    /// the outcomes of other payloads are left out. Reads the decision's vertices.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -63,8 +63,8 @@ impl History {
         record.map(|record| cretoai_ledger::decided(&record, topic)).transpose()
     }
 
-    /// The sequence that ordered the vertex at a height of a lane. If its record was deleted, the
-    /// last sequence whose record was.
+    /// Returns the sequence that ordered the vertex at a height of a lane. If that record is
+    /// pruned, returns the last pruned sequence instead.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -77,31 +77,31 @@ impl History {
         for row in self.tail.lane_rows(METADATA, author, height, height)? {
             let (key, value) = row.map_err(|e| self.db.failed(e))?;
 
-            // A client may name any lane, also one among the keys of the files' rows.
+            // A client may name any lane, even one whose prefix matches the catalog rows of files.
             if key.len() != size_of::<Place>() {
                 continue;
             }
 
-            let found: VertexMetadata = decode(&value).map_err(|e| self.db.unreadable(&e))?;
-            // Skip the records of an older chain that this one continues. Its lanes are others.
-            if found.finalized > opening {
-                return Ok(Some(found.finalized));
+            let metadata: VertexMetadata = decode(&value).map_err(|e| self.db.unreadable(&e))?;
+            // Skip the vertices of an ancestor chain, whose lanes are unrelated to this chain's.
+            if metadata.finalized > opening {
+                return Ok(Some(metadata.finalized));
             }
         }
 
         // A record counts as pruned shortly before the base moves.
-        if let Some(sequence) =
-            self.segments.sealed_slot_with_pruned(author, height, |stored| stored.sequence)?
-        {
+        let sealed =
+            self.segments.sealed_slot_with_pruned(author, height, |stored| stored.sequence)?;
+        if let Some(sequence) = sealed {
             let last_pruned = self.chain.pruned().map_or(0, |first| first.0 - 1);
             return Ok(Some(sequence.max(Sequence(last_pruned))));
         }
 
         // The base is read last: it moves in the batch that deletes the rows below it.
         let Some(base) = self.chain.base()? else { return Ok(None) };
-        let is_gone = base.tips.iter().any(|(id, tip)| *id == author && height <= tip.height);
+        let is_pruned = base.tips.iter().any(|(id, tip)| *id == author && height <= tip.height);
         let was_ordered =
-            is_gone || self.chain.end_of_lane(author)?.is_some_and(|end| height <= end);
+            is_pruned || self.chain.end_of_lane(author)?.is_some_and(|end| height <= end);
         Ok(was_ordered.then_some(base.sequence))
     }
 }

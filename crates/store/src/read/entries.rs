@@ -1,4 +1,4 @@
-//! The executed payloads of a record that have a topic, with their data.
+//! Reads the *entries* of a record: its executed payloads that have a topic.
 
 use super::History;
 use crate::error::StorageError;
@@ -8,9 +8,11 @@ use cretoai_search::ScanPayload;
 use cretoai_types::{Hash, Sequence};
 
 impl History {
-    /// Calls `each` with the entries of a record, in order. With `wanted`, which is
-    /// sorted, only with those at these positions, and other vertices are not read. Returns the
-    /// record's chain hash, or nothing if this node does not have the record.
+    /// Calls `visit` with the entries of a record, in order. Returns the record's chain hash, or
+    /// `None` if this node does not have the record.
+    ///
+    /// If `positions` is given, which must be sorted, only those entries are visited, and other
+    /// vertices are not read.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -18,15 +20,15 @@ impl History {
         &self,
         chain_id: Hash,
         sequence: Sequence,
-        wanted: Option<&[u32]>,
-        each: &mut dyn FnMut(EntryView),
+        positions: Option<&[u32]>,
+        visit: &mut dyn FnMut(EntryView),
     ) -> Result<Option<Hash>, StorageError> {
-        self.executed(chain_id, sequence, wanted, &mut |payload| {
-            payload.view().into_iter().for_each(&mut *each)
+        self.executed(chain_id, sequence, positions, &mut |payload| {
+            payload.view().into_iter().for_each(&mut *visit)
         })
     }
 
-    /// As [`Self::entries`], with whole payloads.
+    /// Visits the same entries as [`Self::entries`], but passes each as a whole payload.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -34,13 +36,14 @@ impl History {
         &self,
         chain_id: Hash,
         sequence: Sequence,
-        wanted: Option<&[u32]>,
-        each: &mut dyn FnMut(ExecutedPayload<'_>),
+        positions: Option<&[u32]>,
+        visit: &mut dyn FnMut(ExecutedPayload<'_>),
     ) -> Result<Option<Hash>, StorageError> {
-        self.executed_as_stored(chain_id, sequence, wanted, &mut rebuilding(each))
+        self.executed_as_stored(chain_id, sequence, positions, &mut rebuilding(visit))
     }
 
-    /// As [`Self::executed`], but rebuilds no envelope that a block has packed.
+    /// Visits the same payloads as [`Self::executed`], but does not rebuild the envelopes that a
+    /// block has packed.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -48,13 +51,13 @@ impl History {
         &self,
         chain_id: Hash,
         sequence: Sequence,
-        wanted: Option<&[u32]>,
-        each: &mut dyn FnMut(ScanPayload<'_>),
+        positions: Option<&[u32]>,
+        visit: &mut dyn FnMut(ScanPayload<'_>),
     ) -> Result<Option<Hash>, StorageError> {
         let Some(record) = self.source(chain_id).record(sequence)? else { return Ok(None) };
         // The bound is read after the record, whose write raised it first.
         if sequence <= self.topics.last_with_topic() {
-            cretoai_ledger::executed_as_stored(&record, wanted, each)?;
+            cretoai_ledger::executed_as_stored(&record, positions, visit)?;
         }
         Ok(Some(record.head().chain_hash))
     }

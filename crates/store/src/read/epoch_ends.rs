@@ -1,4 +1,4 @@
-//! The last record of each epoch, without its payloads.
+//! Reads the header of the last record of each epoch, which outlives the record.
 //!
 //! | key in `consensus` | value | how long |
 //! |---|---|---|

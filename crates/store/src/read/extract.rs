@@ -1,4 +1,5 @@
-//! The pages of an extract. A page depends only on its records, so all nodes cut it alike.
+//! Reads the pages of an extract. A page depends only on its records, so all nodes return the same
+//! pages.
 
 use super::History;
 use crate::error::StorageError;
@@ -7,7 +8,8 @@ use cretoai_types::Hash;
 use cretoai_verify::extract::{Cursor, Page, Scope};
 
 impl History {
-    /// The frames of an extract from a cursor on, or nothing if a record is not here.
+    /// Returns the page of an extract that starts at the cursor `at`, or `None` if the store lacks
+    /// one of its records.
     ///
     /// # Errors
     /// When the store cannot be read.

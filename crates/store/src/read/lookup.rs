@@ -7,7 +7,7 @@ use cretoai_types::{Hash, Outcome, VALIDITY_WINDOW_MS};
 use std::{ops::Range, sync::Arc};
 
 impl History {
-    /// The place of a payload, if it was ordered and its record is still here.
+    /// Returns the location of a payload, if it was ordered and its record is retained.
     ///
     /// # Errors
     /// When the store cannot be read. [`StorageError::IdGap`] if the payload may have executed in
@@ -16,11 +16,11 @@ impl History {
         self.location_valid_until(id, None)
     }
 
-    /// As [`Self::location`]. If the payload's `valid_until_ms` is known, damage fails the lookup
-    /// only if it lies in records in which the payload can have executed.
+    /// Returns the location of a payload whose expiry may be known. With `valid_until_ms`, damage
+    /// fails the lookup only if it lies in records in which the payload can have executed.
     ///
     /// # Errors
-    /// As [`Self::location`].
+    /// The errors of [`Self::location`].
     pub fn location_valid_until(
         &self,
         id: &Hash,
@@ -31,7 +31,8 @@ impl History {
             return Ok(row);
         }
 
-        // Once an execution has lost its row, a late retry gets one. The execution still counts.
+        // The row of an execution is deleted once an id file lists it, and a late retry then gets a
+        // new row. The execution takes precedence.
         if let Some(executed) = self.sealed_location(id, valid_until_ms)? {
             return Ok(Some(executed));
         }
@@ -42,8 +43,8 @@ impl History {
         }
     }
 
-    /// Whether a row may be that of a late retry whose execution is pruned. `Expired` would then
-    /// tell the client that the payload never executed.
+    /// Returns true if `row` may belong to a late retry whose execution is pruned. Reporting
+    /// `Expired` would then wrongly tell the client that the payload never executed.
     fn may_follow_pruned_execution(&self, row: &Location) -> Result<bool, StorageError> {
         if row.outcome != Outcome::Expired || self.chain.block_version()? == BlockVersion::V1 {
             return Ok(false);
@@ -58,12 +59,14 @@ impl History {
         Ok(self.payload(row)?.valid_until_ms <= pruned_ms.saturating_add(VALIDITY_WINDOW_MS))
     }
 
+    /// Searches the id files for the execution of a payload, newest file first. A read error counts
+    /// only if the payload may have executed in the affected records.
     fn sealed_location(
         &self,
         id: &Hash,
         valid_until_ms: Option<u64>,
     ) -> Result<Option<Location>, StorageError> {
-        let matters = |first, last| {
+        let may_contain = |first, last| {
             valid_until_ms
                 .is_none_or(|until_ms| self.segments.may_execute_in(until_ms, first, last))
         };
@@ -75,17 +78,18 @@ impl History {
             // A payload executes once, so a hit is the answer whatever else cannot be read.
             for file in files.iter().rev() {
                 let hits = self.ids.hits(file, id).unwrap_or_else(|error| {
-                    if matters(file.info.first, file.info.last) {
+                    if may_contain(file.info.first, file.info.last) {
                         failure = Some(error);
                     }
                     Vec::new()
                 });
-
                 for hit in hits {
                     match self.confirm(id, hit) {
                         Ok(None) => {}
                         Ok(found) => return Ok(found),
-                        Err(error) if matters(hit.sequence, hit.sequence) => failure = Some(error),
+                        Err(error) if may_contain(hit.sequence, hit.sequence) => {
+                            failure = Some(error)
+                        }
                         Err(_) => {}
                     }
                 }
@@ -100,26 +104,26 @@ impl History {
         }
     }
 
-    /// The location of a hit, if it is retained and the payload there has the full id.
+    /// Returns the location of a hit in an id file, if its record is retained and the payload there
+    /// has the full id.
     fn confirm(&self, id: &Hash, hit: Entry) -> Result<Option<Location>, StorageError> {
         let Entry { sequence, index, .. } = hit;
         let mut found = None;
-        let is_wanted = |indexes: Range<u32>| indexes.contains(&index);
-        self.segments.visit_sealed(sequence, is_wanted, |first_index, stored| {
+        let has_index = |indexes: Range<u32>| indexes.contains(&index);
+        self.segments.visit_sealed(sequence, has_index, |first_index, stored| {
             let vertex = stored.position;
             let position = index - first_index;
             let location =
                 Location { sequence, index, vertex, position, outcome: Outcome::Executed };
-            found = stored.payloads.get(position as usize).map(|at| (at.to_payload(), location));
+            let payload = stored.payloads.get(position as usize);
+            found = payload.map(|payload| (payload.to_payload(), location));
         })?;
 
         let chain_id =
             self.chain.past_of(sequence)?.map(|(id, _)| *id).or(self.chain.chain_id()?);
         let Some(((payload, location), chain_id)) = found.zip(chain_id) else {
-            return match self
-                .chain
-                .missing(sequence, format!("payload {index} of record {sequence}"))
-            {
+            let what = format!("payload {index} of record {sequence}");
+            return match self.chain.missing(sequence, what) {
                 StorageError::Deleted(_) => Ok(None),
                 error => Err(error),
             };

@@ -1,4 +1,4 @@
-//! Reads of the decided chain, for clients and peers.
+//! Reads the decided chain for clients and peers.
 
 mod checked;
 mod decisions;

@@ -1,4 +1,4 @@
-//! Receipts, made from the records and proofs in the store.
+//! Builds receipts from the stored records and proofs.
 
 use super::History;
 use crate::error::StorageError;
@@ -6,7 +6,7 @@ use cretoai_ledger::Receipted;
 use cretoai_types::{Genesis, Hash};
 
 impl History {
-    /// The long receipt for the newest outcome of a payload. Reads all earlier epochs.
+    /// Returns the long receipt for the newest outcome of a payload. Reads all earlier epochs.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -20,8 +20,8 @@ impl History {
         Ok(receipted)
     }
 
-    /// The receipt for the newest outcome of a payload, without its epochs unless it is from an
-    /// older chain. Reads the vertices of one record, and the records up to the next proof.
+    /// Returns the receipt for the newest outcome of a payload, without its epochs unless it is
+    /// from an older chain. Reads the vertices of one record, and the records up to the next proof.
     ///
     /// # Errors
     /// When the store cannot be read.

@@ -1,4 +1,4 @@
-//! Records, vertices and payloads, wherever they are stored.
+//! Reads records, vertices and payloads from the tail or from a segment.
 //!
 //! Every read tries the tail first and the segments second. A concurrent seal registers its
 //! segment before it deletes the rows, so this order finds the data in one of them.
@@ -22,7 +22,7 @@ use cretoai_types::{
 use rocksdb::IteratorMode;
 
 impl History {
-    /// The newest decision, if there is one.
+    /// Returns the newest decision, if there is one.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -30,6 +30,7 @@ impl History {
         let row = self.db.rocks.iterator_cf(&self.db.family(FINALIZED)?, IteratorMode::End).next();
         let row = row.transpose().map_err(|e| self.db.failed(e))?;
         let row = row.map(|(_, bytes)| decode::<Finalized>(&bytes));
+
         let sealed = self.segments.sealed();
         match row.transpose().map_err(|e| self.db.unreadable(&e))? {
             Some(row) if row.record.proposal.sequence >= sealed => Ok(Some(row)),
@@ -37,7 +38,7 @@ impl History {
         }
     }
 
-    /// The decision of a sequence.
+    /// Returns the decision of `sequence`, with the outcomes of its payloads.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -48,7 +49,7 @@ impl History {
         }
     }
 
-    /// The decision of a sequence, without the outcomes of its payloads.
+    /// Returns the decision of `sequence`, without the outcomes of its payloads.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -67,7 +68,7 @@ impl History {
         }))
     }
 
-    /// The record of a sequence. This reads at most one block, however large the decision is.
+    /// Returns the record of `sequence`. Reads at most one block, however large the decision is.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -80,12 +81,12 @@ impl History {
         }
     }
 
-    /// The decision of a sequence whose record must be here.
+    /// Returns the decision of `sequence`, and fails if it is pruned or missing.
     pub(crate) fn record(&self, sequence: Sequence) -> Result<Finalized, StorageError> {
         self.finalized(sequence)?.ok_or_else(|| self.lacks_record(sequence))
     }
 
-    /// A record that must be here.
+    /// Returns the record of `sequence`, and fails if it is pruned or missing.
     pub(crate) fn required_record(&self, sequence: Sequence) -> Result<StoredRecord, StorageError> {
         self.record_at(sequence)?.ok_or_else(|| self.lacks_record(sequence))
     }
@@ -94,7 +95,7 @@ impl History {
         self.chain.missing(sequence, format!("the record of sequence {sequence}"))
     }
 
-    /// The payload at a location.
+    /// Returns the payload at `location`.
     ///
     /// # Errors
     /// When the store cannot be read, or the vertex is not there.
@@ -108,11 +109,8 @@ impl History {
         let Some(decision) = self.tail.tail_decision(sequence)? else {
             let read =
                 |stored: &StoredVertex| Some(stored.payloads.get(position as usize)?.to_payload());
-            return self
-                .segments
-                .sealed_vertex_at(sequence, vertex, read)?
-                .flatten()
-                .ok_or_else(missing);
+            let payload = self.segments.sealed_vertex_at(sequence, vertex, read)?;
+            return payload.flatten().ok_or_else(missing);
         };
 
         let (author, tip) = decision.place(vertex as usize).ok_or_else(missing)?;
@@ -122,7 +120,7 @@ impl History {
         payload.decode().map_err(|e| self.db.unreadable(&e))
     }
 
-    /// A vertex of this chain by its place, if it is stored with its signature.
+    /// Returns a vertex of this chain, if it is stored with its signature.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -130,7 +128,7 @@ impl History {
         Ok(self.compact_vertex(author, tip)?.and_then(CompactVertex::into_signed))
     }
 
-    /// A vertex of this chain by its place, with or without its signature.
+    /// Returns a vertex of this chain, with or without its signature.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -146,7 +144,7 @@ impl History {
         Ok(self.segments.sealed_slot(author, tip.height, read)?.flatten())
     }
 
-    /// A vertex that a record names, also of an older chain.
+    /// Returns a vertex that the record `sequence` orders, which may belong to an ancestor chain.
     ///
     /// # Errors
     /// When the store cannot be read, or the vertex is not there.
@@ -175,7 +173,8 @@ impl History {
         vertex.ok_or_else(|| self.chain.missing(sequence, what()))
     }
 
-    /// The encoding of such a vertex, for [`EncodedVertex::parse`].
+    /// Returns the encoding of a vertex that the record `sequence` orders, for
+    /// [`EncodedVertex::parse`].
     pub(super) fn encoded_vertex(
         &self,
         sequence: Sequence,
@@ -190,7 +189,7 @@ impl History {
         Ok(Encoded::Owned(encode(&vertex.into_vertex())))
     }
 
-    /// The place of a vertex in the chain, if a sequence decided it.
+    /// Returns the position of a vertex in the chain, if a decision has ordered it.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -209,7 +208,7 @@ impl History {
         Ok(self.segments.sealed_slot(author, tip.height, read)?.flatten())
     }
 
-    /// The vertices of a lane from one height up to another, by height.
+    /// Returns the stored vertices of a lane with heights in `first..=last`, by height.
     pub(crate) fn slots(
         &self,
         author: NodeId,
@@ -229,8 +228,8 @@ impl History {
         Ok(tips)
     }
 
-    /// The next sequence to try after an unreadable record. A segment that cannot be opened is
-    /// skipped as a whole.
+    /// Returns the next sequence to try after an unreadable record. A segment that cannot be opened
+    /// is skipped as a whole.
     pub(crate) fn skip_damage(&self, sequence: Sequence) -> Sequence {
         if !self.segments.segment(sequence).is_err_and(|error| error.is_damage()) {
             return sequence.next();

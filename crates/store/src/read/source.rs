@@ -1,4 +1,4 @@
-//! The store as a [`RecordSource`], over its tail and its segments.
+//! Implements [`RecordSource`] over the tail and the segments.
 
 use super::History;
 use crate::{
@@ -23,7 +23,8 @@ impl History {
         self.source_for_lookup(chain_id, None)
     }
 
-    /// The same for the lookup of a payload, as [`Self::location_valid_until`] does it.
+    /// Returns a record source for the lookup of one payload. It passes `valid_until_ms` to
+    /// [`Self::location_valid_until`].
     #[must_use]
     pub fn source_for_lookup(
         &self,
@@ -37,7 +38,7 @@ impl History {
 struct Source<'a> {
     history: &'a History,
     chain_id: Hash,
-    /// The validity of the payload that is looked up, if it is known.
+    /// The expiry of the payload that is looked up, if it is known.
     valid_until_ms: Option<u64>,
 }
 
@@ -70,26 +71,26 @@ impl<'a> RecordSource for Source<'a> {
 
     fn locate(&self, id: &Hash) -> Result<Option<Cursor>, StorageError> {
         let location = self.history.location_valid_until(id, self.valid_until_ms)?;
-        Ok(location.map(|found| Cursor { sequence: found.sequence.0, index: found.index }))
+        Ok(location.map(|location| Cursor { sequence: location.sequence.0, index: location.index }))
     }
 
     fn proof(&self, sequence: Sequence, epoch: Epoch) -> Result<Option<Proof>, StorageError> {
         let proof = self.history.proofs.nearest_proof(sequence)?;
-        let far = Sequence(sequence.0.saturating_add(MAX_FOLLOWING as u64)).next();
-        if proof.is_none() && self.history.record_at(far)?.is_some_and(|far| far.epoch == epoch) {
+
+        // Every record has a proof within `MAX_FOLLOWING` records. If the epoch goes on beyond
+        // that, the proof is missing and not merely pending.
+        let beyond_reach = Sequence(sequence.0.saturating_add(MAX_FOLLOWING as u64)).next();
+        if proof.is_none()
+            && self.history.record_at(beyond_reach)?.is_some_and(|record| record.epoch == epoch)
+        {
             return Err(self.missing(sequence, format!("the proof of sequence {sequence}")));
         }
         Ok(proof)
     }
 
     fn ancestor(&self, chain_id: Hash) -> Result<Option<&ChainProof>, StorageError> {
-        Ok(self
-            .history
-            .chain
-            .past()?
-            .iter()
-            .find(|(id, _)| *id == chain_id)
-            .map(|(_, chain)| chain))
+        let ancestors = self.history.chain.past()?;
+        Ok(ancestors.iter().find(|(id, _)| *id == chain_id).map(|(_, chain)| chain))
     }
 
     fn missing(&self, sequence: Sequence, what: String) -> StorageError {
@@ -135,10 +136,10 @@ impl OpenRecord<'_> {
     ) -> Result<(), StorageError> {
         let continues = Cell::new(true);
         let mut result = Ok(());
-        let is_wanted = |indexes| continues.get() && selection.overlaps(&indexes);
-        let is_held = self.history.segments.visit_sealed(
+        let is_selected = |indexes| continues.get() && selection.overlaps(&indexes);
+        let is_retained = self.history.segments.visit_sealed(
             self.sequence(),
-            is_wanted,
+            is_selected,
             |first_index, stored| {
                 let header = &stored.header;
                 let outcomes = &stored.outcomes[..];
@@ -151,7 +152,7 @@ impl OpenRecord<'_> {
                 }
             },
         )?;
-        if is_held { result } else { Err(StorageError::Deleted(self.sequence())) }
+        if is_retained { result } else { Err(StorageError::Deleted(self.sequence())) }
     }
 }
 

@@ -1,5 +1,5 @@
-//! Returns the disk space of deleted rows. RocksDB frees it only when a compaction meets them, and
-//! old key ranges may never see one.
+//! Frees the disk space of deleted rows. RocksDB frees it only when a compaction reaches them,
+//! which may never happen in old key ranges.
 
 pub(crate) mod sizes;
 pub(crate) mod space;
@@ -29,9 +29,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The part of the size limit that deleted vertices may still take, and for how long. RocksDB
-/// rewrites the keys of most other vertices to free their space.
+/// Deleted vertices may take the size limit divided by this. Their space is not freed sooner,
+/// because RocksDB rewrites the keys of most other vertices to do so.
 pub(crate) const UNFREED: u64 = 32;
+/// The time after which the space of deleted vertices is freed, however little it is.
 pub(crate) const FREE_WITHIN: Duration = Duration::from_secs(600);
 /// Sealed vertices are compacted away once their blob files have this many bytes and a sixteenth
 /// of all. Under steady load, most die in the memtable and the rest in ordinary compactions.
@@ -93,7 +94,7 @@ impl Reclaimer {
         }
     }
 
-    /// Frees the space of pruned records under a size limit, once that is due.
+    /// Frees the space of pruned records under a size limit, once they are numerous or old enough.
     pub(crate) fn free_tables(&self, limit: u64) -> Result<(), StorageError> {
         let is_due = |unfreed: &Unfreed| unfreed.bytes >= limit / UNFREED || unfreed.is_old();
         if is_due(&lock(&self.unfreed)) {
@@ -114,7 +115,7 @@ impl Reclaimer {
         let is_due = unfreed.bytes.min(blobs) >= SEALED_BYTES.max(blobs / 16) || unfreed.is_old();
         let has_unfreed = unfreed.since.is_some();
         drop(unfreed);
-        // Urgency alone trims nothing: on a full disk, each step would copy a segment.
+        // Urgency alone trims no segment: on a full disk, each step would copy one.
         if is_due || (is_urgent && has_unfreed) { self.reclaim(is_due) } else { Ok(()) }
     }
 
@@ -130,18 +131,18 @@ impl Reclaimer {
         Ok(())
     }
 
-    /// Compacts the rows of sealed and pruned vertices away.
+    /// Compacts the key ranges of sealed and pruned records. With `should_trim`, also rewrites the
+    /// oldest segment without its pruned records.
     pub(crate) fn reclaim(&self, should_trim: bool) -> Result<(), StorageError> {
         let unfreed = std::mem::take(&mut *lock(&self.unfreed));
         let sealed = self.segments.sealed();
         let has_segments = sealed > Sequence(0);
-        let lanes = [VERTICES, METADATA, INDEX_HEIGHT];
-
-        for name in lanes.into_iter().filter(|name| has_segments || *name == VERTICES) {
+        let lane_families = [VERTICES, METADATA, INDEX_HEIGHT];
+        for name in lane_families.into_iter().filter(|name| has_segments || *name == VERTICES) {
             let family = self.db.family(name)?;
-            for (id, highest) in &unfreed.heights {
-                let from = slot_of(*id, Height(0));
-                let to = slot_of(*id, highest.next());
+            for (author, highest) in &unfreed.heights {
+                let from = slot_of(*author, Height(0));
+                let to = slot_of(*author, highest.next());
                 self.db.rocks.compact_range_cf(&family, Some(from), Some(to));
             }
         }
@@ -150,12 +151,10 @@ impl Reclaimer {
             return Ok(());
         }
 
-        let records = [0, sealed.0].map(u64::to_be_bytes);
-        self.db.rocks.compact_range_cf(
-            &self.db.family(FINALIZED)?,
-            Some(records[0]),
-            Some(records[1]),
-        );
+        let from = 0_u64.to_be_bytes();
+        let to = sealed.0.to_be_bytes();
+        self.db.rocks.compact_range_cf(&self.db.family(FINALIZED)?, Some(from), Some(to));
+
         let from = checkpoint_key(Sequence(0));
         let to = checkpoint_key(sealed);
         self.db.rocks.compact_range_cf(&self.db.family(CONSENSUS)?, Some(from), Some(to));
@@ -187,7 +186,7 @@ impl Reclaimer {
         Ok(())
     }
 
-    /// Rewrites all tables and blob files without their deleted rows, and empties the WAL.
+    /// Rewrites all SST and blob files without their deleted rows, and empties the WAL.
     pub(crate) fn compact_tables(&self) -> Result<(), StorageError> {
         self.db.flush()?;
         let vertices = self.db.family(VERTICES)?;
@@ -220,8 +219,8 @@ impl Reclaimer {
         self.segment_writer.delete_segments_up_to(base.sequence, pruning)
     }
 
-    /// Deletes the files that are older than all records in the tail. Damage is noted, and keeps
-    /// its file.
+    /// Deletes the vertex files that are older than all records in the tail. A damaged file is
+    /// reported and kept.
     pub(crate) fn free_vertex_files(
         &self,
         _pruning: &MutexGuard<'_, ()>,

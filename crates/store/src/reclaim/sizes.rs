@@ -1,4 +1,4 @@
-//! The size of the database, and the space that is left for it.
+//! Reports the size of the store and of its column families.
 
 use super::Reclaimer;
 use crate::{
@@ -15,28 +15,28 @@ pub struct Sizes {
     pub live: u64,
     /// The number of segments.
     pub segments: u64,
-    /// Their part of `tables`.
+    /// The part of `tables` that is in segments.
     pub segment_bytes: u64,
     /// Bytes that compactions still have to rewrite, by RocksDB's estimate.
     pub pending_compaction: u64,
-    /// Compactions that run.
+    /// The number of running compactions.
     pub running_compactions: u64,
 }
 
 impl Reclaimer {
-    /// The size of the database, for the metrics. Figures that RocksDB does not give are zero.
+    /// Returns the size of the store. A property that RocksDB does not report counts as zero.
     pub fn sizes(&self) -> Sizes {
-        let of = |name: &str| -> u64 {
+        let total = |name: &str| -> u64 {
             let families = FAMILIES.iter().filter_map(|family| self.db.family(family).ok());
             let values = families
                 .map(|family| self.db.rocks.property_int_value_cf(&family, name).ok().flatten());
             values.flatten().sum()
         };
 
-        // RocksDB deletes a file of vertices only once all of its vertices are deleted, so leave
-        // the deleted ones out.
-        let vertices = of("rocksdb.live-blob-file-size")
-            .saturating_sub(of("rocksdb.live-blob-file-garbage-size"));
+        // RocksDB deletes a blob file only once all of its vertices are deleted, so the garbage in
+        // live files is subtracted.
+        let vertices = total("rocksdb.live-blob-file-size")
+            .saturating_sub(total("rocksdb.live-blob-file-garbage-size"));
         let (segments, segment_bytes) = {
             let catalog = self.segments.catalog();
             (catalog.count() as u64, catalog.bytes)
@@ -44,11 +44,11 @@ impl Reclaimer {
 
         let files = self.tail.vertex_files.bytes() + segment_bytes + self.ids.catalog.bytes();
         Sizes {
-            tables: of("rocksdb.total-sst-files-size") + vertices + files,
-            live: of("rocksdb.live-sst-files-size") + vertices + files,
+            tables: total("rocksdb.total-sst-files-size") + vertices + files,
+            live: total("rocksdb.live-sst-files-size") + vertices + files,
             segments,
             segment_bytes,
-            pending_compaction: of("rocksdb.estimate-pending-compaction-bytes"),
+            pending_compaction: total("rocksdb.estimate-pending-compaction-bytes"),
             running_compactions: self
                 .db
                 .rocks
@@ -59,14 +59,15 @@ impl Reclaimer {
         }
     }
 
-    /// The sizes of the column families.
+    /// Returns the size of each column family, including the store's own files that belong to it.
     #[must_use]
     pub fn family_sizes(&self) -> Vec<FamilySize> {
-        let of = |name| {
+        let family_size = |name| {
             let family = self.db.family(name).ok();
             let number = |property: &str| {
-                let value =
-                    family.as_ref().map(|f| self.db.rocks.property_int_value_cf(f, property));
+                let value = family
+                    .as_ref()
+                    .map(|handle| self.db.rocks.property_int_value_cf(handle, property));
                 value.and_then(Result::ok).flatten().unwrap_or_default()
             };
 
@@ -80,6 +81,6 @@ impl Reclaimer {
             };
             FamilySize { name, rows, bytes: bytes + files }
         };
-        FAMILIES.into_iter().map(of).collect()
+        FAMILIES.into_iter().map(family_size).collect()
     }
 }

@@ -15,6 +15,7 @@ pub(crate) struct Position {
     pub(crate) stable: Sequence,
 }
 
+/// The size of the store after its space was reclaimed.
 pub(crate) struct Measurement {
     /// The lasting bytes outside the segments, less an upper bound of those that have left since.
     pub(crate) bytes: u64,
@@ -24,7 +25,7 @@ pub(crate) struct Measurement {
     pub(crate) position: Position,
     /// The bytes that neither last nor could be reclaimed, such as the ids of the last minute.
     pub(crate) residue: u64,
-    /// The records that `bytes` stands for.
+    /// The first and the newest record that `bytes` covers.
     pub(crate) first: Sequence,
     pub(crate) newest: Sequence,
     /// The end of the segments, which were merged as far as possible.
@@ -54,7 +55,8 @@ impl Space {
         }
     }
 
-    /// The same for the records from `first` up to `last`, which were pruned.
+    /// Notes that at most `bytes` outside the segments became garbage, because the records
+    /// `first..=last` were pruned.
     pub(crate) fn note_pruned(&mut self, first: Sequence, last: Sequence, bytes: u64) {
         if let Some(measured) = self.measurement.as_mut().filter(|measured| first <= measured.first)
         {

@@ -27,32 +27,32 @@ pub(crate) enum Found {
 }
 
 impl Found {
-    /// Whether column families may be made. A first start that was cut off has made some of them,
-    /// and no table yet.
+    /// Returns true if column families may be created. An interrupted first start has created some
+    /// of them, but no SST file yet.
     pub(crate) const fn is_new(&self) -> bool {
         matches!(self, Self::Nothing | Self::Database { tables: false, .. })
     }
 }
 
-/// The ending of RocksDB's files of vertices.
+/// The extension of RocksDB's blob files, which hold vertices.
 pub(crate) const BLOB: &str = ".blob";
-/// The ending of the store's own files of large vertices.
+/// The extension of the store's own files of large vertices.
 pub(crate) const VERTEX_FILE: &str = ".vertices";
 /// The subdirectory of the segments.
 pub(crate) const SEGMENTS: &str = "segments";
 
-/// The files with this ending in a directory, by their numbers.
-pub fn numbered(directory: &Path, ending: &str) -> io::Result<BTreeMap<u64, PathBuf>> {
+/// Returns the files in `directory` that are named by a number and `extension`, by number.
+pub fn numbered(directory: &Path, extension: &str) -> io::Result<BTreeMap<u64, PathBuf>> {
     let mut files = BTreeMap::new();
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();
-        let name = path.file_name().and_then(|name| name.to_str()?.strip_suffix(ending));
+        let name = path.file_name().and_then(|name| name.to_str()?.strip_suffix(extension));
         files.extend(name.and_then(|name| name.parse().ok()).map(|number| (number, path)));
     }
     Ok(files)
 }
 
-/// The length of these files together.
+/// Returns the total length of these files.
 pub fn length_of(files: &BTreeMap<u64, PathBuf>) -> u64 {
     files.values().filter_map(|path| Some(fs::metadata(path).ok()?.len())).sum()
 }
@@ -73,13 +73,13 @@ pub(crate) fn link(from: &Path, to: &Path) -> io::Result<()> {
     }
 }
 
-/// Whether an error says that a file is cut off, or that the disk cannot read it.
+/// Returns true if an error says that a file is truncated, or that the disk cannot read it.
 pub(crate) fn is_lost(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::UnexpectedEof
         || rustix::io::Errno::from_io_error(error) == Some(rustix::io::Errno::IO)
 }
 
-/// The sorted names of the files in a directory.
+/// Returns the sorted names of the files in a directory.
 pub(crate) fn names(path: &Path) -> io::Result<Vec<String>> {
     let name = |entry: io::Result<fs::DirEntry>| Ok(entry?.file_name().to_string_lossy().into());
     let mut names: Vec<String> = fs::read_dir(path)?.map(name).collect::<io::Result<_>>()?;
@@ -96,20 +96,21 @@ pub(crate) fn look(path: &Path) -> Result<Found, StorageError> {
         files => files.map_err(io_failed)?,
     };
 
-    let endings = [".sst", ".log", VERTEX_FILE, SEGMENTS];
-    let data = files.iter().find(|file| endings.iter().any(|ending| file.ends_with(ending)));
+    let extensions = [".sst", ".log", VERTEX_FILE, SEGMENTS];
+    let data_file =
+        files.iter().find(|file| extensions.iter().any(|extension| file.ends_with(extension)));
     // An interrupted first start leaves CURRENT or its first MANIFEST, and has stored nothing yet.
     if !files.iter().any(|file| file == "CURRENT") {
-        return match data {
+        return match data_file {
             None => Ok(Found::Nothing),
             Some(file) => Err(damaged(format!("{file} exists, but CURRENT is missing"))),
         };
     }
 
-    let named = fs::read(path.join("CURRENT")).map_err(io_failed)?;
-    let named = named.strip_suffix(b"\n").unwrap_or_default();
-    let manifest = String::from_utf8_lossy(named).into_owned();
-    if manifest == "MANIFEST-000001" && data.is_none() && !files.contains(&manifest) {
+    let current = fs::read(path.join("CURRENT")).map_err(io_failed)?;
+    let current = current.strip_suffix(b"\n").unwrap_or_default();
+    let manifest = String::from_utf8_lossy(current).into_owned();
+    if manifest == "MANIFEST-000001" && data_file.is_none() && !files.contains(&manifest) {
         return Ok(Found::Nothing);
     }
 
@@ -119,7 +120,8 @@ pub(crate) fn look(path: &Path) -> Result<Found, StorageError> {
     Ok(Found::Database { tables: files.iter().any(|file| file.ends_with(".sst")), manifest })
 }
 
-/// Holds RocksDB's lock of a database, so that no node begins to work on it. `lock` is its file.
+/// Takes RocksDB's lock on a database, so that no node can open it. `lock` is the result of opening
+/// its LOCK file. Returns `None` if that file is missing or the file system is read-only.
 pub(crate) fn hold(path: &Path, lock: io::Result<File>) -> Result<Option<File>, StorageError> {
     let io_failed = |source| StorageError::Folder { path: path.to_owned(), source };
     match lock {

@@ -25,27 +25,29 @@ pub(crate) struct Record {
     pub(crate) in_prefix: bool,
 }
 
-/// The intact records of a log, in order.
+/// Iterates over the intact records of a log, in order.
 pub(crate) fn records(log: &[u8]) -> impl Iterator<Item = Record> {
-    let mut at = 0;
+    let mut offset = 0;
     let mut in_prefix = true;
     std::iter::from_fn(move || {
         let mut partial: Option<Vec<u8>> = None;
-        while at < log.len() {
-            let room = BLOCK - at % BLOCK;
-            if room < HEADER {
-                at += room;
+        while offset < log.len() {
+            let block_remaining = BLOCK - offset % BLOCK;
+            if block_remaining < HEADER {
+                offset += block_remaining;
                 continue;
             }
 
-            let Some((kind, data)) = fragment(log.get(at..log.len().min(at + room))?) else {
-                at += 1;
+            let Some((kind, data)) =
+                fragment(log.get(offset..log.len().min(offset + block_remaining))?)
+            else {
+                offset += 1;
                 in_prefix = false;
                 partial = None;
                 continue;
             };
 
-            at += HEADER + data.len();
+            offset += HEADER + data.len();
             let begins = matches!(kind, FULL | FIRST);
             in_prefix &= begins == partial.is_none();
             if begins {
@@ -57,14 +59,14 @@ pub(crate) fn records(log: &[u8]) -> impl Iterator<Item = Record> {
             }
 
             if let Some(data) = partial.take_if(|_| matches!(kind, FULL | LAST)) {
-                return Some(Record { data, end: at, in_prefix });
+                return Some(Record { data, end: offset, in_prefix });
             }
         }
         None
     })
 }
 
-/// The type and data of the fragment at the start of `bytes`, if it is valid.
+/// Returns the type and the data of the fragment at the start of `bytes`, if it is valid.
 fn fragment(bytes: &[u8]) -> Option<(u8, &[u8])> {
     let &[a, b, c, d, low, high, kind @ (FULL | FIRST | MIDDLE | LAST)] = bytes.first_chunk()?
     else {

@@ -1,4 +1,4 @@
-//! What the valid prefix of RocksDB's MANIFEST says about the files of a database.
+//! Reads the valid prefix of RocksDB's MANIFEST, to learn which files a database needs.
 //!
 //! The tags are those of `db/version_edit.h` in RocksDB.
 
@@ -44,7 +44,8 @@ struct Edit {
 }
 
 impl Manifest {
-    /// Returns `None` if an intact edit has an unknown encoding.
+    /// Replays the edits in the valid prefix. Returns `None` if an intact edit has an unknown
+    /// encoding.
     pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
         let mut manifest = Self::default();
         let mut group = Vec::<Edit>::new();
@@ -64,13 +65,16 @@ impl Manifest {
         Some(manifest)
     }
 
-    /// Whether the database has every column family of this release, beside the default one.
+    /// Returns true if the database has every column family of this release, beside the default
+    /// one.
     pub(crate) fn has_all_families(&self) -> bool {
         self.families.len() > FAMILIES.len()
     }
 
-    /// Whether an edit adds a column family or table that exists, or lowers the last sequence
-    /// number. RocksDB never writes one, so it is a misplaced copy of an earlier page, whose
+    /// Returns true if an edit adds a column family or table that exists, or lowers the last
+    /// sequence number.
+    ///
+    /// RocksDB never writes such an edit, so it is a misplaced copy of an earlier page whose
     /// checksum is still valid. RocksDB would accept the lower number, and hide all newer rows.
     fn is_repeated(&self, edit: &Edit) -> bool {
         let is_live = |table: &u64| self.tables.contains(table) && !edit.deleted.contains(table);
@@ -103,7 +107,7 @@ impl Manifest {
         }
     }
 
-    /// The oldest WAL that RocksDB replays.
+    /// Returns the oldest WAL that RocksDB replays.
     pub(crate) fn first_wal(&self) -> u64 {
         self.min_wal.max(self.families.values().copied().min().unwrap_or_default())
     }

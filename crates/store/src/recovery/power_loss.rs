@@ -55,7 +55,7 @@ impl fmt::Display for TornTail {
 /// What a database needs before RocksDB can open it.
 #[derive(Debug, Default)]
 pub(crate) struct Recovery {
-    /// In the order of truncation, which keeps an interrupted recovery repeatable.
+    /// The torn tails, in an order of truncation that keeps an interrupted recovery repeatable.
     pub(crate) tails: Vec<TornTail>,
     /// The previous MANIFEST, if the directory entry of the current one never became durable.
     fallback: Option<String>,
@@ -122,12 +122,14 @@ impl Recovery {
         let is_cut = tail.is_some() || plan.fallback.is_some() || bytes.is_empty();
         if is_cut {
             let tables = numbered(path, ".sst").map_err(failed)?.into_keys().collect();
-            manifest.check_complete(&tables, &lengths).map_err(|why| {
+            manifest.check_complete(&tables, &lengths).map_err(|reason| {
                 damaged(if plan.fallback.is_some() {
                     missing
                 } else {
                     let at = manifest.valid;
-                    format!("{name} is corrupt or ends within a record at offset {at}, and {why}")
+                    format!(
+                        "{name} is corrupt or ends within a record at offset {at}, and {reason}"
+                    )
                 })
             })?;
         }
@@ -149,7 +151,6 @@ impl Recovery {
             }
             _ => None,
         };
-
         if corrupt_wal.is_some() {
             return Ok(Self { corrupt_wal, ..Self::default() });
         }
@@ -158,10 +159,13 @@ impl Recovery {
         Ok(plan)
     }
 
+    /// Returns true if no file has to change.
     pub(crate) fn is_empty(&self) -> bool {
         self.tails.is_empty() && self.fallback.is_none() && !self.orphaned_current
     }
 
+    /// Carries out the plan. The discarded bytes of each tail are saved durably before it is
+    /// truncated.
     fn apply(&self, path: &Path) -> io::Result<()> {
         let sync_directory = || File::open(path)?.sync_all();
         for TornTail { file, offset, bytes } in &self.tails {
@@ -172,6 +176,7 @@ impl Recovery {
             io::copy(&mut log, &mut copy)?;
             copy.sync_all()?;
             sync_directory()?;
+
             log.set_len(*offset)?;
             log.sync_all()?;
             tracing::warn!(
@@ -227,7 +232,7 @@ impl TornTail {
     }
 }
 
-/// The newest MANIFEST that is older than `current`.
+/// Returns the newest MANIFEST that is older than `current`.
 fn previous_manifest(path: &Path, current: &str) -> io::Result<Option<String>> {
     let number = |name: &str| name.strip_prefix("MANIFEST-")?.parse::<u64>().ok();
     let names = files::names(path)?.into_iter();

@@ -54,7 +54,7 @@ impl SyncMarker {
     }
 }
 
-/// The sequence numbers in the valid markers among these bytes, also within damaged records.
+/// Returns the sequence numbers of the valid markers in `bytes`, also within damaged records.
 fn markers(bytes: &[u8], tag: Tag) -> impl Iterator<Item = u64> {
     bytes.windows(size_of::<Tag>() + 12).filter_map(move |window| {
         let (synced, checksum) = window.strip_prefix(&tag)?.split_first_chunk()?;
@@ -78,7 +78,7 @@ impl Batch {
     }
 }
 
-/// Whether a batch writes the row `mark`, which accompanies every signature of the node.
+/// Returns true if a batch writes the row `mark`, which accompanies every signature of the node.
 fn has_signature(batch: &[u8]) -> bool {
     const PUT: u8 = 5;
     batch.windows(3 + MARK.len()).any(|row| {
@@ -110,11 +110,11 @@ pub(crate) fn scan(
     // The sequence number that continues the prefix. Any may begin it, unless something is lost.
     let mut expected = manifest_is_cut.then_some(flushed);
     let mut has_prefix = false;
-    let mut broken = false;
+    let mut is_broken = false;
 
     // The newest marker behind the prefix; the first signature there; whether a batch follows that.
-    let mut synced = None;
-    let mut signed = None;
+    let mut newest_marker = None;
+    let mut first_signed = None;
     let mut signed_is_synced = false;
 
     // Whether the prefix has a batch of a deleted WAL, from a reused block. Replaying it would put
@@ -125,7 +125,7 @@ pub(crate) fn scan(
         let mut length = 0;
         for record in log_format::records(&log) {
             let Some(batch) = Batch::decode(&record.data) else {
-                broken = true;
+                is_broken = true;
                 continue;
             };
 
@@ -135,27 +135,29 @@ pub(crate) fn scan(
                     || (batch.sequence <= flushed && (!has_prefix || batch.sequence > expected))
             });
 
-            broken |= !(record.in_prefix && follows);
-            if !broken {
+            is_broken |= !(record.in_prefix && follows);
+            if !is_broken {
                 expected = Some(batch.next);
                 has_prefix = true;
                 length = record.end;
                 has_stale |= batch.next < flushed && !manifest.synced_wals.contains_key(number);
             } else if batch.sequence >= expected.unwrap_or(flushed) {
-                signed_is_synced |= signed.is_some_and(|signed| batch.sequence > signed);
-                signed = signed.or_else(|| has_signature(&record.data).then_some(batch.sequence));
+                signed_is_synced |= first_signed.is_some_and(|signed| batch.sequence > signed);
+                first_signed =
+                    first_signed.or_else(|| has_signature(&record.data).then_some(batch.sequence));
             }
         }
 
-        broken |= length < log.len();
-        synced = synced.max(markers(log.get(length..).unwrap_or_default(), tag).max());
+        is_broken |= length < log.len();
+        newest_marker =
+            newest_marker.max(markers(log.get(length..).unwrap_or_default(), tag).max());
         // RocksDB never switches away from an empty WAL, so a later one must continue the tables.
         expected.get_or_insert(flushed);
         valid.insert(*number, length as u64);
     }
 
     let first_lost = expected.unwrap_or(flushed);
-    let lost_synced =
-        broken && (has_stale || synced.map_or(signed_is_synced, |synced| synced >= first_lost));
+    let lost_synced = is_broken
+        && (has_stale || newest_marker.map_or(signed_is_synced, |synced| synced >= first_lost));
     Ok(Scan { valid, lost_synced })
 }

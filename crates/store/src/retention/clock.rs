@@ -1,4 +1,4 @@
-//! Keeps pruning by age from following a wall clock that has leapt.
+//! Protects pruning by age from a wall clock that jumps forwards.
 //!
 //! A clock that is set ahead makes every record look old, and after a restart a node cannot tell
 //! that from downtime. Time that the monotonic clock did not see pass therefore counts only after a
@@ -17,16 +17,19 @@ use rocksdb::WriteBatch;
 use std::time::Duration;
 
 const KEY: &[u8] = b"retention/clock";
-/// The interval between writes of the row, and the unobserved time that starts a pause.
+/// The interval between writes of the row.
 const SAVE_MS: u64 = 60_000;
+/// A pause starts if the wall clock gains more than this on the monotonic clock.
 const GAP_MS: u64 = 10 * SAVE_MS;
-/// Enough for somebody to respond to an alert.
+/// The longest pause: enough for an operator to respond to an alert.
 const MAX_PAUSE_MS: u64 = 86_400_000;
 
+/// The stored state of the clock.
 #[derive(Clone, Copy, BorshSerialize, BorshDeserialize)]
 struct Reading {
     /// The wall clock, without the gaps since the pause began.
     wall_ms: u64,
+    /// The running time until the pause ends.
     pause_ms: u64,
 }
 
@@ -58,8 +61,8 @@ impl RetentionClock {
         self.trusted_ms
     }
 
-    /// Notes the wall clock, `elapsed` monotonic time after the last call. Returns the rest of the
-    /// pause.
+    /// Records the wall clock `wall_ms`, read `elapsed` monotonic time after the previous call.
+    /// Returns the remaining pause.
     ///
     /// # Errors
     /// When the store cannot be written.
@@ -73,10 +76,12 @@ impl RetentionClock {
         let advanced = |time_ms: u64| time_ms.saturating_add(elapsed_ms).min(wall_ms);
         let gap_ms = wall_ms - advanced(self.last.wall_ms);
         let observed_ms = if gap_ms > GAP_MS { wall_ms - gap_ms } else { wall_ms };
+
         let pause_ms = self.last.pause_ms.saturating_sub(elapsed_ms);
         self.last = Reading { wall_ms: observed_ms, pause_ms };
         self.trusted_ms =
             if pause_ms == 0 { Some(observed_ms) } else { self.trusted_ms.map(advanced) };
+
         if gap_ms > GAP_MS && pause_ms == 0 {
             let pause_ms = gap_ms.min(MAX_PAUSE_MS);
             self.last = Reading { wall_ms, pause_ms };

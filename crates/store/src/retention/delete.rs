@@ -19,13 +19,15 @@ use cretoai_types::{Epoch, Genesis, Hash, Outcome, Sequence, encode};
 use rocksdb::WriteBatch;
 use std::{collections::BTreeSet, sync::Arc};
 
-const PAYLOADS_AT_ONCE: usize = 1 << 16;
-/// The places that are looked at while a turn waits.
-const PLACES: usize = 64;
-/// Upper bounds of the bytes that a deletion frees: in the small rows of a vertex, in an id file
-/// for a payload, and in a row for each byte of its tombstone.
+/// A batch ends after the record with which it reaches this many payloads.
+const MAX_BATCH_PAYLOADS: usize = 1 << 16;
+/// The number of index rows that are checked while the write lock blocks the engine's turns.
+const ROWS_PER_WRITE_LOCK: usize = 64;
+/// An upper bound of the bytes in the small rows of one vertex.
 const VERTEX_ROW_BYTES: u64 = 512;
+/// An upper bound of the bytes for one payload in an id file.
 const ID_ENTRY_BYTES: u64 = 12;
+/// An upper bound of the bytes that a row frees for each byte of its tombstone.
 const ROW_PER_TOMBSTONE: u64 = 3;
 
 /// Deletes one batch of the oldest records with their index rows, and moves the base.
@@ -84,8 +86,8 @@ impl RecordDeleter {
                 None => undamaged(self.chain.epoch_certificate(epoch))?,
             };
 
-            if let Some(end) =
-                certificate.map(|certificate| certificate.state).filter(|end| end.sequence <= last)
+            let end = certificate.map(|certificate| certificate.state);
+            if let Some(end) = end.filter(|end| end.sequence <= last)
                 && let Some(header) = undamaged(self.history.epoch_end_record(chain_id, &end))?
             {
                 self.db.put(batch, CONSENSUS, &epoch_end_key(&end), &encode(&header))?;
@@ -94,7 +96,8 @@ impl RecordDeleter {
         Ok(())
     }
 
-    /// Deletes records from `first` on, at most up to `last`, with what leads to their payloads.
+    /// Deletes the records from `first` on, at most up to `last`, with the index rows of their
+    /// payloads. The last deleted record becomes the base.
     pub(super) fn delete_oldest(
         &self,
         genesis: &Genesis,
@@ -105,11 +108,12 @@ impl RecordDeleter {
         let mut unfreed = lock(&self.reclaimer.unfreed);
         let mut authors = BTreeSet::new();
         let mut payloads = 0;
-        let mut open = Vec::new();
-        let mut freed = 0;
+        let mut non_final_ids = Vec::new();
+        let mut freed_bytes = 0;
         let chain_id = genesis.chain_id();
         let mut newest = None;
         let mut epochs = BTreeSet::new();
+
         let mut next = first;
         while next <= last {
             let sequence = next;
@@ -123,7 +127,7 @@ impl RecordDeleter {
             epochs.insert((decided_by, finalized.epoch));
             if !self.segments.is_sealed(sequence) {
                 let certificate = undamaged(self.proofs.checkpoint_at(sequence))?;
-                freed += (encode(&finalized).len() + encode(&certificate).len()) as u64
+                freed_bytes += (encode(&finalized).len() + encode(&certificate).len()) as u64
                     + VERTEX_ROW_BYTES * finalized.places.len() as u64;
             }
 
@@ -137,7 +141,7 @@ impl RecordDeleter {
                 let Some(vertex) = undamaged(vertex)? else { continue };
                 let bytes = self.tail.stored_size(&place(author, tip))?;
                 unfreed.bytes += bytes;
-                freed += bytes + ID_ENTRY_BYTES * outcomes.len() as u64;
+                freed_bytes += bytes + ID_ENTRY_BYTES * outcomes.len() as u64;
                 payloads += outcomes.len();
                 self.topics.delete_topics(&mut batch, sequence, &vertex.payloads)?;
 
@@ -146,7 +150,7 @@ impl RecordDeleter {
                     if outcome.is_final() {
                         self.delete_location(&mut batch, id, *outcome, sequence)?;
                     } else {
-                        open.push(id);
+                        non_final_ids.push(id);
                     }
                 }
 
@@ -158,7 +162,7 @@ impl RecordDeleter {
             }
 
             newest = Some(finalized);
-            if payloads >= PAYLOADS_AT_ONCE {
+            if payloads >= MAX_BATCH_PAYLOADS {
                 break;
             }
         }
@@ -184,23 +188,28 @@ impl RecordDeleter {
 
         self.keep_epoch_ends(&mut batch, &epochs, sequence)?;
         self.records.delete_below(&mut batch, &base, authors)?;
-        self.delete_open(&open, sequence)?;
-        let tombstones = batch.size_in_bytes() + size_of_val(open.as_slice());
-        freed += ROW_PER_TOMBSTONE * tombstones as u64;
-        lock(&self.reclaimer.space).note_pruned(first, sequence, freed);
+        self.delete_open(&non_final_ids, sequence)?;
+
+        let tombstones = batch.size_in_bytes() + size_of_val(non_final_ids.as_slice());
+        freed_bytes += ROW_PER_TOMBSTONE * tombstones as u64;
+        lock(&self.reclaimer.space).note_pruned(first, sequence, freed_bytes);
         self.db.commit_unsynced(batch)
     }
 
-    /// Deletes the places up to `last` at which payloads may still be ordered again. A turn may do
-    /// that at any moment, so none is written between the look at a place and its deletion.
+    /// Deletes the index rows up to `last` of payloads whose outcome is not final.
+    ///
+    /// A turn may order such a payload again at any moment, so the write lock is held from the read
+    /// of a row to its deletion.
     fn delete_open(&self, ids: &[Hash], last: Sequence) -> Result<(), StorageError> {
         let family = self.db.family(PAYLOADS)?;
-        for ids in ids.chunks(PLACES) {
+        for ids in ids.chunks(ROWS_PER_WRITE_LOCK) {
             let mut batch = WriteBatch::default();
             let unlogged = self.db.lock_writes();
             for id in ids {
-                let place: Option<Location> = undamaged(self.db.get(PAYLOADS, &id.0))?;
-                if place.is_some_and(|place| place.sequence <= last && !place.outcome.is_final()) {
+                let location: Option<Location> = undamaged(self.db.get(PAYLOADS, &id.0))?;
+                if location.is_some_and(|location| {
+                    location.sequence <= last && !location.outcome.is_final()
+                }) {
                     batch.delete_cf(&family, id.0);
                 }
             }
@@ -209,7 +218,9 @@ impl RecordDeleter {
         Ok(())
     }
 
-    /// A payload that had expired here may have executed before.
+    /// Deletes the index row of a payload with a final outcome, if the row points to `sequence`. It
+    /// may point elsewhere: a payload that expired in this record may have executed in an earlier
+    /// one.
     fn delete_location(
         &self,
         batch: &mut WriteBatch,
@@ -217,7 +228,7 @@ impl RecordDeleter {
         outcome: Outcome,
         sequence: Sequence,
     ) -> Result<(), StorageError> {
-        let is_here = match outcome {
+        let has_row = match outcome {
             // The row of a payload in an id file is usually gone, and a tombstone takes space.
             Outcome::Executed if self.ids.catalog.covers(sequence) => {
                 !matches!(self.db.get::<Location>(PAYLOADS, &id.0), Ok(None))
@@ -225,10 +236,9 @@ impl RecordDeleter {
             Outcome::Executed => true,
             Outcome::Duplicate { .. } => false,
             _ => undamaged(self.ids.location_row(&id))?
-                .is_some_and(|place| place.sequence == sequence),
+                .is_some_and(|location| location.sequence == sequence),
         };
-
-        if is_here {
+        if has_row {
             batch.delete_cf(&self.db.family(PAYLOADS)?, id.0);
         }
         Ok(())

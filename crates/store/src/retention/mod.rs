@@ -1,9 +1,11 @@
-//! Retention: the oldest records go, a bounded number at a time.
+//! Deletes the oldest records when they exceed the age or size limit, one bounded batch at a time.
 //!
-//! The rule: nothing goes that a node needs which begins at the newest snapshot that is served.
-//! The certificate and the last header of each epoch stay for ever, and so does evidence. A backup
-//! reads a frozen copy, which keeps its own files. Damaged records go like all others. They would
-//! otherwise keep all later ones here, and no other node may have them any more for a repair.
+//! Invariant: the records after the newest snapshot that may be served are never deleted, because a
+//! joining node needs them. The certificate and the last header of each epoch are kept for ever,
+//! and so is evidence. A backup reads a frozen copy, which keeps its own files.
+//!
+//! Damaged records are deleted like all others. They would otherwise block the deletion of all
+//! later ones, and no peer may still have them for a repair.
 
 pub(crate) mod clock;
 pub(crate) mod delete;
@@ -27,7 +29,7 @@ use std::sync::{Arc, Mutex};
 use wait::{PruningWait, RECORDS};
 use watermark::ArchiveGuard;
 
-/// What a look at the oldest records did.
+/// The result of one attempt to delete the oldest records.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Step {
     Deleted,
@@ -35,18 +37,18 @@ enum Step {
     Kept(Option<PruningWait>),
 }
 
-/// The part of the records that node.toml asks to keep. At the least, all that a joining node needs
-/// stays.
+/// The retention limits from node.toml. Whatever they are, the records that a joining node needs
+/// are kept.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Retention {
-    /// Records are kept for so many milliseconds of the chain's time.
+    /// The age at which records are deleted, in milliseconds of chain time.
     pub age_ms: Option<u64>,
-    /// The store has at most so many bytes, not counting those that it can reclaim.
+    /// The maximum size of the store, not counting the bytes that it can reclaim.
     pub bytes: Option<u64>,
 }
 
 impl Retention {
-    /// Whether anything ever goes.
+    /// Returns true if any limit is set.
     #[must_use]
     pub const fn is_on(self) -> bool {
         self.age_ms.is_some() || self.bytes.is_some()
@@ -95,8 +97,7 @@ impl Pruner {
         }
     }
 
-    /// Why the last call of [`Self::prune`] kept records that exceed a limit. This never waits for
-    /// the disk.
+    /// Returns why the last call of [`Self::prune`] kept records that exceed a limit. Does no I/O.
     #[must_use]
     pub fn pruning_wait(&self) -> Option<PruningWait> {
         lock(&self.pruning_wait).filter(|_| !planted!(WaitUnreported))
@@ -106,8 +107,8 @@ impl Pruner {
         *lock(&self.pruning_wait) = wait;
     }
 
-    /// Deletes the oldest records, as many as fit one batch, if retention does not ask for them.
-    /// Returns whether there may be more to delete.
+    /// Deletes one batch of the oldest records, if they exceed a limit. Returns true if there may
+    /// be more to delete.
     ///
     /// # Errors
     /// When the store cannot be read or written.
@@ -115,7 +116,8 @@ impl Pruner {
         self.prune_at(retention, u64::MAX)
     }
 
-    /// As [`Self::prune`], but a record must also have reached its age at the local time `wall_ms`.
+    /// Deletes one batch like [`Self::prune`], but a record must also have reached its age at the
+    /// local time `wall_ms`.
     ///
     /// # Errors
     /// When the store cannot be read or written.
@@ -133,17 +135,19 @@ impl Pruner {
         }
 
         self.set_pruning_wait(if let Step::Kept(wait) = step { wait } else { None });
+
         self.reclaimer.free_segments(&self.chain.lock_pruning())?;
         if let Some(limit) = retention.bytes {
             self.reclaimer.free_tables(limit)?;
         }
-
         self.reclaimer.free_vertex_files(&self.chain.lock_pruning())?;
         Ok(matches!(step, Step::Deleted | Step::Kept(Some(PruningWait::Reclaiming))))
     }
 
+    /// Deletes the next batch if it exceeds a limit, no joining node needs it, and the archive
+    /// guard allows it. Otherwise returns the reason to wait.
     fn delete_due(&self, retention: Retention, wall_ms: u64) -> Result<Step, StorageError> {
-        // A node that begins at a snapshot waits for this, and not for tables to be written anew.
+        // Installing a snapshot waits for this lock, so it is not held during compactions.
         let _pruning = self.chain.lock_pruning();
         let Some((genesis, newest)) =
             self.chain.genesis()?.zip(self.db.get::<ChainState>(CONSENSUS, STATE)?)
@@ -156,35 +160,33 @@ impl Pruner {
             retention.age_ms.is_some_and(|age_ms| time_ms.saturating_add(age_ms) < now_ms)
         };
 
-        let is_large = match retention.bytes {
+        let is_over_size = match retention.bytes {
             Some(limit) => self.size_limit.lasting_bytes()?.is_some_and(|lasting| lasting > limit),
             None => false,
         };
 
         let first = self.chain.first()?;
         let wait = |reason| {
-            let is_due = is_large
+            let is_due = is_over_size
                 || (retention.age_ms.is_some()
                     && undamaged(self.history.record_at(first))?
                         .is_some_and(|oldest| is_old(&oldest, wall_ms)));
             Ok(Step::Kept(is_due.then_some(reason)))
         };
-
         if self.is_retention_held() {
             return wait(PruningWait::BackupRunning);
         }
 
-        let needed =
-            self.chain.served_snapshot(newest.time_ms)?.map(|needed| needed.state.sequence);
+        let snapshot = self.chain.served_snapshot(newest.time_ms)?;
+        let snapshot_sequence = snapshot.map(|snapshot| snapshot.state.sequence);
         let mut last = Sequence(first.0.saturating_add(RECORDS - 1));
 
-        // The last record that goes tells where the others begin.
-        let newest_to_go = loop {
+        // The last record of the batch becomes the base, so it must be readable.
+        let last_record = loop {
             if last > newest.sequence {
                 return wait(PruningWait::PartialBatch(last));
             }
-
-            if Some(last) > needed {
+            if Some(last) > snapshot_sequence {
                 return wait(PruningWait::NoSnapshot(last));
             }
 
@@ -195,11 +197,10 @@ impl Pruner {
         };
 
         // Either clock alone may be ahead.
-        if !is_large && !is_old(&newest_to_go, wall_ms) {
+        if !is_over_size && !is_old(&last_record, wall_ms) {
             return wait(PruningWait::PartialBatch(last));
         }
-
-        if !is_large && !is_old(&newest_to_go, newest.time_ms) {
+        if !is_over_size && !is_old(&last_record, newest.time_ms) {
             return wait(PruningWait::ChainTime(last));
         }
 
@@ -211,7 +212,8 @@ impl Pruner {
         Ok(Step::Deleted)
     }
 
-    /// Keeps all records from [`crate::Chain::first`] on, for a reader of the live store.
+    /// Pauses retention, so that a reader of the live store finds all records from
+    /// [`crate::Chain::first`] on.
     #[must_use]
     pub fn hold_retention(&self) -> RetentionHold {
         // Waits for a deletion in progress.
@@ -223,8 +225,8 @@ impl Pruner {
         Arc::strong_count(&self.retention_holds) > 1
     }
 
-    /// Like [`Self::prune_at`]. With `require_archived` it stops at
-    /// [`crate::ArchiveGuard::archived`].
+    /// Deletes one batch like [`Self::prune_at`]. With `require_archived`, records after
+    /// [`crate::ArchiveGuard::archived`] are kept.
     ///
     /// # Errors
     /// When the store cannot be read or written.
@@ -235,11 +237,13 @@ impl Pruner {
         require_archived: bool,
     ) -> Result<bool, StorageError> {
         self.archive_guard.set_require_archived(require_archived);
-        // A held retention does not find out what is due.
+
+        // While retention is paused, pruning does not determine which records are due.
         let is_held = self.is_retention_held();
         if !retention.is_on() {
             self.set_pruning_wait(None);
         }
+
         let more = retention.is_on() && self.prune_at(retention, wall_ms)?;
         self.archive_guard.finish_pruning(is_held);
         Ok(more)

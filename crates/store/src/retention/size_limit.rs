@@ -1,4 +1,4 @@
-//! The size of a store as its size limit counts it.
+//! Computes the size that is compared with the store's size limit.
 //!
 //! A deletion cannot be undone, so it is decided by a lower bound of the *lasting* bytes: those
 //! that would remain after sealing and compacting everything. Garbage has many sources, such as
@@ -33,11 +33,14 @@ const BACKOFF_FACTOR: u32 = 9;
 /// An upper bound of the bytes that a segment has beside its blocks and their index.
 const SEGMENT_OVERHEAD: u64 = 1_024;
 
-/// The result of a step of `SizeLimit::reclaim_for_limit`.
+/// The result of one step of [`SizeLimit::reclaim_for_limit`].
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reclaim {
+    /// No measurement is needed now.
     NotDue,
+    /// More steps are needed.
     Continues,
+    /// The space is reclaimed, and there is a new measurement.
     Measured,
 }
 
@@ -91,8 +94,8 @@ impl SizeLimit {
         Ok(Position { newest, stable })
     }
 
-    /// A lower bound of the lasting bytes, unless the store has to be measured first. That is so
-    /// after a start, a snapshot, or a new protocol that converts the records.
+    /// Returns a lower bound of the lasting bytes, or `None` if the store must be measured first.
+    /// That is the case after a start, a snapshot, or a new protocol that converts the records.
     pub(super) fn lasting_bytes(&self) -> Result<Option<u64>, StorageError> {
         let sizes = self.reclaimer.sizes();
         let first = self.chain.first()?;
@@ -102,32 +105,37 @@ impl SizeLimit {
         }
 
         let segments = sizes.segment_bytes.saturating_sub(self.segments.untrimmed_bytes()?);
-        let outside =
+        let outside_segments =
             (sizes.live - sizes.segment_bytes).saturating_sub(self.db.family_bytes(RECENT)?);
         let position = self.position()?;
-        let (kept, sealed) = {
+        let (measured_bytes, sealed) = {
             let space = lock(&self.reclaimer.space);
             let is_valid =
                 |measured: &&Measurement| first <= measured.first && layout == measured.layout;
             let Some(measured) = space.measurement.as_ref().filter(is_valid) else {
                 return Ok(None);
             };
+
             let has_advanced = position != measured.position && !planted!(LimitCountsOldVotes);
-            let gone = if has_advanced { measured.transient } else { 0 };
-            (measured.bytes.saturating_sub(gone), measured.sealed)
+            let superseded = if has_advanced { measured.transient } else { 0 };
+            (measured.bytes.saturating_sub(superseded), measured.sealed)
         };
-        Ok(Some(segments.saturating_sub(self.merge_savings(sealed)) + kept.min(outside)))
+
+        let merged_segments = segments.saturating_sub(self.merge_savings(sealed));
+        Ok(Some(merged_segments + measured_bytes.min(outside_segments)))
     }
 
-    /// An upper bound of what merging the segments after `sealed` frees: for each, its header
-    /// and the signature that ends each lane.
+    /// Returns an upper bound of the bytes that merging the segments after `sealed` frees: the
+    /// header of each, and the signature that ends each of its lanes.
     fn merge_savings(&self, sealed: Sequence) -> u64 {
         let catalog = self.segments.catalog();
         let new = catalog.since(sealed.next());
         new.map(|info| SEGMENT_OVERHEAD + (info.lanes.len() * Signature::SIZE) as u64).sum()
     }
 
-    /// Whether the store exceeds the limit by bytes that may be garbage, and enough of them.
+    /// Returns true if the store exceeds `limit` only by bytes that may be garbage, and these are
+    /// numerous or old enough to justify a measurement. Without a valid measurement, any excess
+    /// does.
     fn is_reclaim_due(&self, limit: u64) -> Result<bool, StorageError> {
         let live = self.reclaimer.sizes().live;
         let lasting = self.lasting_bytes()?;
@@ -158,11 +166,8 @@ impl SizeLimit {
             None => (self.position()?.stable, Instant::now()),
         };
 
-        match self
-            .sealer
-            .shrink_history(until)
-            .and_then(|more| Ok(more || self.thinner.thin_certificates()?))
-        {
+        let shrunk = self.sealer.shrink_history(until);
+        match shrunk.and_then(|more| Ok(more || self.thinner.thin_certificates()?)) {
             Ok(true) => {
                 lock(&self.reclaimer.space).reclaiming = Some((until, began));
                 return Ok(Reclaim::Continues);
@@ -171,19 +176,21 @@ impl SizeLimit {
             // A full disk or a damaged record must not stop the deletions that would end it.
             Err(error) => tracing::warn!(%error, "cannot seal records before pruning by size"),
         }
+
         self.measure(until, began).map(|()| Reclaim::Measured)
     }
 
-    /// Compacts the tables, and notes what remains. Reclaiming began at the checkpoint `stable`.
+    /// Compacts the SST files, and records the size that remains. Reclaiming started at the time
+    /// `began`, when the stable checkpoint was `stable`.
     fn measure(&self, stable: Sequence, began: Instant) -> Result<(), StorageError> {
         let first = self.chain.first()?;
         let layout = self.layout()?;
         let position = self.position()?;
+
         self.db.flush()?;
         let transient = self.thinner.transient_bytes()?;
         self.reclaimer.free_vertex_files(&self.chain.lock_pruning())?;
         self.reclaimer.reclaim(false)?;
-
         for family in [FINALIZED, METADATA, INDEX_HEIGHT, CONSENSUS, RECENT] {
             self.db.compact_family(family, self.segment_writer.settings().reserve)?;
         }
@@ -196,6 +203,7 @@ impl SizeLimit {
         let outside = sizes.live - sizes.segment_bytes;
         let end = self.position()?;
         let is_busy = end.stable > stable;
+
         let measurement = Measurement {
             bytes: outside.saturating_sub(garbage),
             transient: transient.max(self.thinner.transient_bytes()?),

@@ -3,7 +3,7 @@
 use cretoai_control::report::PruningWaitStatus;
 use cretoai_types::Sequence;
 
-/// The most records and payloads that go in one batch, where one record may exceed the second.
+/// The maximum number of records that retention deletes in one batch.
 pub(crate) const RECORDS: u64 = 256;
 
 /// Why the oldest records are still here, although they exceed a limit. A sequence is that of the

@@ -19,18 +19,18 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A source that has stopped can no longer withdraw its watermark.
+/// How long a watermark is valid. It expires because a source that has stopped cannot withdraw it.
 const LEASE: Duration = Duration::from_hours(2);
 const ARCHIVE_IDS: &[u8] = b"retention/archive";
 
-/// The records of a verified backup.
+/// The range of records that a verified backup contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Watermark {
     /// The first sequence.
     pub first: Sequence,
     /// The last sequence.
     pub last: Sequence,
-    /// The chain hash after it.
+    /// The chain hash after the last record.
     pub chain_hash: Hash,
 }
 
@@ -39,9 +39,9 @@ pub(crate) struct Watermarks {
     required: bool,
     is_backfill_stalled: bool,
     by_source: BTreeMap<u8, (Watermark, Instant)>,
-    /// The end of the batch that the running call of `prune` was refused.
+    /// The last record of the batch that the running call of `prune` was not allowed to delete.
     refused: Option<Sequence>,
-    /// The same for the last call that finished.
+    /// The last record of the batch that the previous call was not allowed to delete.
     awaited: Option<Sequence>,
 }
 
@@ -70,8 +70,8 @@ impl ArchiveGuard {
         }
     }
 
-    /// Notes the batch that the finished pruning was refused. A held retention has not looked, so
-    /// the earlier batch still waits.
+    /// Records which batch, if any, waits for a backup after a call of `prune`. While retention is
+    /// paused (`is_held`) that call checks no batch, so the earlier one still waits.
     pub(super) fn finish_pruning(&self, is_held: bool) {
         let mut watermarks = lock(&self.watermarks);
         watermarks.awaited = watermarks.refused.take().or(watermarks.awaited.filter(|_| is_held));
@@ -86,8 +86,8 @@ impl ArchiveGuard {
         };
     }
 
-    /// The IDs of the archive that this store prunes against. Empty until a watermark has named
-    /// one.
+    /// Returns the IDs of the archive that this store prunes against. The set is empty until a
+    /// watermark has named one.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -95,8 +95,8 @@ impl ArchiveGuard {
         Ok(self.db.get(CONSENSUS, ARCHIVE_IDS)?.unwrap_or_default())
     }
 
-    /// Changes that archive durably, and withdraws all watermarks, which may be of the previous
-    /// one.
+    /// Stores the IDs of that archive durably. Withdraws all watermarks, because they may belong to
+    /// the previous archive.
     ///
     /// # Errors
     /// When the store cannot be written.
@@ -113,7 +113,10 @@ impl ArchiveGuard {
         lock(&self.watermarks).is_backfill_stalled = is_stalled;
     }
 
-    /// The sequence up to which a backup of this history has all records of this store.
+    /// Returns the sequence up to which a backup has all records of this store.
+    ///
+    /// A watermark counts only if its lease is valid, it leaves out no older record, and its chain
+    /// hash matches this store's.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -121,7 +124,7 @@ impl ArchiveGuard {
         let watermarks = lock(&self.watermarks).by_source.clone();
         let first = self.chain.first()?;
         let mut archived = None;
-        let current = watermarks
+        let unexpired = watermarks
             .values()
             .filter(|(_, set_at)| set_at.elapsed() < LEASE)
             .map(|(mark, _)| *mark);
@@ -131,12 +134,12 @@ impl ArchiveGuard {
             self.backfill.backfill_base()?.is_some() && !lock(&self.watermarks).is_backfill_stalled;
         let oldest = if is_copying { Sequence(1) } else { first };
 
-        for watermark in current.filter(|mark| mark.first <= oldest && first <= mark.last) {
-            let own = match self.history.decision(watermark.last) {
+        for watermark in unexpired.filter(|mark| mark.first <= oldest && first <= mark.last) {
+            let decision = match self.history.decision(watermark.last) {
                 Err(error) if error.is_damage() => None,
-                own => own?,
+                decision => decision?,
             };
-            if own.is_some_and(|own| own.chain_hash == watermark.chain_hash) {
+            if decision.is_some_and(|decision| decision.chain_hash == watermark.chain_hash) {
                 archived = archived.max(Some(watermark.last));
             }
         }
@@ -148,20 +151,21 @@ impl ArchiveGuard {
         lock(&self.watermarks).required = require_archived;
     }
 
-    /// Whether pruning stops at the watermark.
+    /// Returns true if pruning stops at the watermark.
     #[must_use]
     pub fn requires_archived(&self) -> bool {
         lock(&self.watermarks).required
     }
 
-    /// Whether records are due for deletion, and wait for a backup.
+    /// Returns true if records are due for deletion but wait for a backup.
     #[must_use]
     pub fn is_pruning_blocked(&self) -> bool {
         let awaited = lock(&self.watermarks).awaited;
         awaited.is_some() && awaited > self.archived().unwrap_or_default()
     }
 
-    /// Whether the records up to `last`, which are due, may be deleted.
+    /// Returns true if the records up to `last`, which are due, may be deleted. Remembers a denial
+    /// for [`Self::is_pruning_blocked`].
     pub(super) fn may_prune(&self, last: Sequence) -> Result<bool, StorageError> {
         let is_allowed = !self.requires_archived() || self.archived()? >= Some(last);
         lock(&self.watermarks).refused = (!is_allowed).then_some(last);

@@ -8,7 +8,7 @@
 //! | `owner` | fingerprint of the key whose votes these are, written with the genesis |
 //! | `state` | [`cretoai_types::ChainState`] after the newest decision, or with which the epoch began |
 //! | `validators/` epoch | [`cretoai_types::Validators`] of every epoch after the first; kept for ever |
-//! | `successor` | those of the next epoch, between its order and its beginning |
+//! | `successor` | the validators of the next epoch, between its order and its beginning |
 //! | `view-change`, `new-view` | the messages that made this node enter its view, and that began the view |
 //! | `prepared` | the prepared certificate of the highest view, with its proposal |
 //! | `proposed` | the last proposal voted for, with the leader's vote; VIEW-CHANGE reports it |
@@ -16,7 +16,7 @@
 //! | `checkpoint`, `stable` | the node's newest checkpoint; the stable one |
 //! | `swept` | up to which height of each lane leftovers were deleted; see `tail::lanes` |
 //! | `snapshot/` sequence, `base` | see `consensus::snapshot` |
-//! | `mark` | the newest thing of each kind that the node signed |
+//! | `mark` | the newest object of each kind that the node signed |
 //! | `stale` | present if the node's key must never sign again |
 //!
 //! Votes, views and prepared certificates belong to the current epoch only: the beginning of the

@@ -2,20 +2,22 @@
 //!
 //! | column family | key | value |
 //! |---|---|---|
-//! | `vertices`, `metadata`, `index_height` | see `lanes` | the vertices of each lane |
+//! | `vertices`, `metadata`, `index_height` | see `tail::lanes` | the vertices of each lane |
 //! | `edges`, `index_timestamp` | | empty; stores of release 0.1 may have rows |
 //! | `metadata`, too | see `sealed`, `ids` | the catalogs of segments and id files |
 //! | `index_height`, too | see `topics` | the records of each topic |
 //! | `finalized` | sequence | [`rows::Finalized`] |
 //! | `payloads` | payload id | [`rows::Location`], unless an id file has it |
-//! | `recent` | see `recent` | the executed payloads that are still valid |
+//! | `recent` | see `tail::recent` | the executed payloads that are still valid |
 //! | `consensus` | see `keys` | genesis, state, votes, certificates, evidence |
 //!
-//! The first six are the specification's. Numbers in keys are big-endian, values are canonical
-//! borsh. One turn of the engine is one write batch, and batches are written in the order of turns,
-//! so a prefix of them survives a crash. Large vertices lie in files of their own, and their rows
-//! may come with a later turn: see `vertex_files`. From protocol 2 on, certified records move from
-//! this tail into segment files: see `sealed`.
+//! The first six families come from the specification. Numbers in keys are big-endian, and values
+//! are canonical borsh.
+//!
+//! One turn of the engine is one write batch, and batches are written in the order of turns, so a
+//! prefix of them survives a crash. Large vertices are stored in files of their own, and their rows
+//! may be written by a later turn: see `tail::vertex_files`. From protocol 2 on, certified records
+//! move from this tail into segment files: see `sealed`.
 
 pub(crate) mod keys;
 pub(crate) mod rows;

@@ -6,8 +6,8 @@ use cretoai_types::{
     outcome_leaves,
 };
 
-/// A decision as it is kept. Most of it are the outcomes, so readers that need none read it with
-/// nothing in their place.
+/// A stored decision. The outcomes take most of its size, so readers that need none decode it as
+/// `Finalized<()>`.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Finalized<O = Vec<Vec<Outcome>>> {
     /// The epoch that decided it.
@@ -18,7 +18,7 @@ pub struct Finalized<O = Vec<Vec<Outcome>>> {
     pub chain_hash: Hash,
     /// The author and height of each vertex of the record.
     pub places: Vec<(NodeId, Height)>,
-    /// For each vertex of the record the outcomes of its payloads.
+    /// The outcomes of the payloads, for each vertex of the record.
     pub outcomes: O,
 }
 
@@ -33,7 +33,7 @@ pub struct StoredRecord {
     pub chain_hash: Hash,
 }
 
-/// The authors and heights of vertices.
+/// Returns the author and the height of each vertex.
 pub(crate) fn places_of<'v>(
     vertices: impl IntoIterator<Item = &'v CheckedVertex>,
 ) -> Vec<(NodeId, Height)> {
@@ -41,36 +41,37 @@ pub(crate) fn places_of<'v>(
 }
 
 impl<O> Finalized<O> {
-    /// The place of a vertex of the record, by its position.
+    /// Returns the author, height and id of the record's vertex at `index`.
     #[must_use]
     pub fn place(&self, index: usize) -> Option<(NodeId, Tip)> {
         let ((author, height), id) = self.places.get(index).zip(self.record.vertices.get(index))?;
         Some((*author, Tip { height: *height, id: *id }))
     }
 
-    /// The places of all its vertices, in their order.
+    /// Returns the author, height and id of each of the record's vertices, in order.
     pub fn places(&self) -> impl Iterator<Item = (NodeId, Tip)> + '_ {
         (0..self.places.len()).filter_map(|index| self.place(index))
     }
 }
 
 impl Finalized {
-    /// The outcomes of its payloads, in order. `vertices` are those of the record.
+    /// Returns the leaves of the record's outcome tree, in order. `vertices` are those of the
+    /// record.
     pub(crate) fn leaves(&self, vertices: &[CheckedVertex]) -> Vec<OutcomeLeaf> {
         outcome_leaves(vertices.iter().zip(self.outcomes.iter().map(Vec::as_slice)))
     }
 }
 
-/// The place of a payload in the chain.
+/// The position of a payload in the chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Location {
-    /// The sequence that ordered it.
+    /// The sequence that ordered the payload.
     pub sequence: Sequence,
-    /// Its position among all payloads of that sequence.
+    /// The payload's position among all payloads of that sequence.
     pub index: u32,
     /// The position of its vertex among those of the sequence.
     pub vertex: u32,
-    /// Its position in that vertex.
+    /// The payload's position in that vertex.
     pub position: u32,
     /// The payload's outcome there.
     pub outcome: Outcome,

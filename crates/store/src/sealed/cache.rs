@@ -18,7 +18,8 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
         self.entries.get(key).map(|(value, _)| value.clone())
     }
 
-    /// The newest entry stays even if it alone exceeds the capacity.
+    /// Inserts an entry, and evicts others until it fits. It stays even if it alone exceeds the
+    /// capacity.
     pub(super) fn insert(&mut self, key: K, value: V, weight: usize) {
         self.remove(&key);
         while self.weight + weight > self.capacity

@@ -1,4 +1,4 @@
-//! The in-memory list of segments, and the caches of their open files and decoded blocks.
+//! The in-memory catalog of segments, and the handle of an open segment.
 
 use cretoai_archive::{Segment, SegmentInfo};
 use cretoai_types::{Hash, Height, NodeId, Sequence};
@@ -58,7 +58,7 @@ impl Catalog {
         self.by_last.values().next_back()
     }
 
-    /// The segments that end at or after a sequence, in order.
+    /// Iterates over the segments that end at or after `sequence`, in order.
     pub(crate) fn since(&self, sequence: Sequence) -> impl Iterator<Item = &Arc<SegmentInfo>> {
         self.by_last.range(sequence..).map(|(_, info)| info)
     }
@@ -67,7 +67,7 @@ impl Catalog {
         self.since(sequence).next().filter(|info| info.first <= sequence)
     }
 
-    /// The segment with the vertex that was ordered at a height of a lane.
+    /// Returns the segment with the vertex that was ordered at a height of a lane.
     pub(super) fn with_height(
         &self,
         chain_id: Hash,
@@ -84,7 +84,7 @@ impl Catalog {
 pub struct OpenSegment {
     pub(super) segment: Segment<File>,
     pub(crate) entry: Arc<SegmentInfo>,
-    /// Identifies its blocks in the cache.
+    /// Identifies this segment's blocks in the cache.
     pub(super) id: u64,
     /// The records that begin in the block that was used last, and its number. Sequential reads
     /// then skip the index.

@@ -85,7 +85,7 @@ impl SegmentWriter {
         }
     }
 
-    /// The settings at the last step of sealing.
+    /// Returns the settings of the last step of sealing.
     pub(crate) fn settings(&self) -> Sealing {
         *lock(&self.settings)
     }
@@ -94,11 +94,13 @@ impl SegmentWriter {
         *lock(&self.settings) = settings;
     }
 
-    /// Whether a restore is writing the segments. The store has no genesis until it has finished.
+    /// Returns true if a restore is writing the segments. The store has no genesis until it has
+    /// finished.
     pub(crate) fn is_restoring(&self) -> Result<bool, StorageError> {
         Ok(self.chain.chain_id()?.is_none())
     }
 
+    /// Starts a segment in a temporary file, in the newest allowed block version.
     pub(crate) fn create_segment(&self) -> Result<NewSegment, StorageError> {
         let version = self.chain.block_version()?;
         let (output, path) = self.create_temporary().map_err(|e| self.db.io_failed(e))?;
@@ -111,6 +113,7 @@ impl SegmentWriter {
             Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
             created => created?,
         }
+
         let id = self.segments.next_id.fetch_add(1, Ordering::Relaxed);
         let path = self.segments.segment_path(&format!("{id}{TEMPORARY}"));
         let file = File::options().read(true).write(true).create_new(true).open(&path)?;
@@ -129,7 +132,7 @@ impl SegmentWriter {
         Ok(())
     }
 
-    /// The error for a segment that could not be written, or was not read back as it must be.
+    /// Returns the error for a segment that could not be written, or failed its read-back.
     pub(crate) fn segment_write_failed(&self, error: SegmentError) -> StorageError {
         StorageError::Seal { path: self.db.path.clone(), what: error.to_string() }
     }
@@ -161,7 +164,11 @@ impl SegmentWriter {
         self.register(staged, batch, true, pruning)
     }
 
-    /// Without `sync`, a crash may undo the batch, and leaves the file as an orphan.
+    /// Renames a staged segment, enters it in the catalog, and commits `batch` with its catalog
+    /// row.
+    ///
+    /// The batch is synced if `sync` is set or other segments are replaced. Otherwise a crash may
+    /// undo it, and leave the file as an orphan.
     pub(crate) fn register(
         &self,
         Staged { info, format, path }: Staged,
@@ -176,6 +183,7 @@ impl SegmentWriter {
         let family = self.db.family(METADATA)?;
         replaced.iter().for_each(|old| batch.delete_cf(&family, key(old.last)));
         batch.put_cf(&family, key(info.last), encode(&info));
+
         let new = [Arc::new(info)];
         self.segments.catalog().replace(&replaced, &new);
         let committed = if sync || !replaced.is_empty() {
@@ -196,7 +204,8 @@ impl SegmentWriter {
         Ok(())
     }
 
-    /// The segments that overlap a new one. It must contain all their retained records.
+    /// Returns the segments that overlap a new one. Fails unless the new one contains all their
+    /// retained records.
     pub(crate) fn replaced_by(
         &self,
         info: &SegmentInfo,
@@ -226,7 +235,6 @@ impl SegmentWriter {
             let catalog = self.segments.catalog();
             catalog.since(Sequence(0)).take_while(|info| info.last <= last).cloned().collect()
         };
-
         if pruned.is_empty() {
             return Ok(());
         }
@@ -244,8 +252,9 @@ impl SegmentWriter {
         Ok(())
     }
 
-    /// Rewrites the oldest segment without its pruned records, if the disk has room for a copy. A
-    /// damaged one goes as a whole, or is trimmed once it is replaced.
+    /// Rewrites the oldest segment without its pruned records, if the disk has space for a copy. A
+    /// damaged segment is skipped: it is either deleted as a whole later, or trimmed once it is
+    /// healed.
     pub(crate) fn trim_oldest_segment(&self) -> Result<(), StorageError> {
         let Some(first) = self.chain.pruned() else { return Ok(()) };
         if self.segments.damaged_segments().first().is_some_and(|damaged| damaged.first < first) {

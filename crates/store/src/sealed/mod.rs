@@ -44,7 +44,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, atomic::AtomicU64},
 };
 
-/// The most segment files that stay open.
+/// The maximum number of segment files that stay open.
 const OPEN_FILES: usize = 128;
 /// The bounds of the cache of decoded blocks, in bytes.
 const MIN_CACHE: usize = 4 << 20;
@@ -83,6 +83,7 @@ impl Segments {
         lock(&self.blocks).capacity = (block_cache / 4).clamp(MIN_CACHE, MAX_CACHE);
     }
 
+    /// Returns the sorted names of all files in the segment directory.
     pub(crate) fn segment_names(&self) -> Result<Vec<String>, StorageError> {
         match names(&self.db.path.join(SEGMENTS)) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
@@ -99,9 +100,8 @@ impl Segments {
         let mut options = ReadOptions::default();
         options.set_iterate_range(vec![CATALOG]..vec![CATALOG + 1]);
         let mut catalog = lock(&self.catalog);
-        for row in
-            self.db.rocks.iterator_cf_opt(&self.db.family(METADATA)?, options, IteratorMode::Start)
-        {
+        let family = self.db.family(METADATA)?;
+        for row in self.db.rocks.iterator_cf_opt(&family, options, IteratorMode::Start) {
             let (_, value) = row.map_err(|e| self.db.failed(e))?;
             catalog.insert(Arc::new(decode(&value).map_err(|e| self.db.unreadable(&e))?));
         }

@@ -29,7 +29,7 @@ impl Output {
     }
 
     fn evict(&self) {
-        // Without the advice, a check reads the page cache, which is only less thorough.
+        // If eviction fails, the read-back comes from the page cache, which is only less thorough.
         page_cache::evict(&self.file).unwrap_or_default();
     }
 }

@@ -1,4 +1,4 @@
-//! Reads of sealed records. Each returns `None` for what is in the tail or pruned.
+//! Reads sealed records. Each read returns `None` for data that is in the tail or pruned.
 
 use super::{
     Segments,
@@ -27,14 +27,15 @@ struct Start {
     block: Arc<Decoded>,
 }
 
-/// Two files of the same records may differ in their blocks, signatures and certificates.
+/// Returns true if two segments have the same records. They may still differ in their blocks,
+/// signatures and certificates.
 pub(crate) fn has_same_records(one: &SegmentInfo, other: &SegmentInfo) -> bool {
     (one.first, one.last, one.chain_hash) == (other.first, other.last, other.chain_hash)
 }
 
 impl Segments {
-    /// Whether a payload with this validity can have executed in some sealed records. The catalog
-    /// has the times of their segments, so no file is read.
+    /// Returns true if a payload that expires at `valid_until_ms` can have executed in the sealed
+    /// records `first..=last`. The catalog has the times of their segments, so no file is read.
     pub(crate) fn may_execute_in(
         &self,
         valid_until_ms: u64,
@@ -49,7 +50,7 @@ impl Segments {
             && !planted!(GapHidesPayloads)
     }
 
-    /// An upper bound of the bytes that pruned records still take in segments.
+    /// Returns an upper bound of the bytes that pruned records still take in segments.
     pub(crate) fn untrimmed_bytes(&self) -> Result<u64, StorageError> {
         let Some(first) = self.chain.pruned() else { return Ok(0) };
         let (whole, partial) = {
@@ -67,13 +68,13 @@ impl Segments {
         Ok(whole + undamaged(read())?.unwrap_or(info.bytes))
     }
 
-    /// All segments, in order. The first may begin with pruned records.
+    /// Returns all segments, in order. The first may begin with pruned records.
     #[must_use]
     pub fn list(&self) -> Vec<SegmentInfo> {
         lock(&self.catalog).since(Sequence(0)).map(|info| SegmentInfo::clone(info)).collect()
     }
 
-    /// The segments that were found damaged or missing, and not replaced since.
+    /// Returns the segments that were found damaged or missing, and have not been replaced since.
     #[must_use]
     pub fn damaged_segments(&self) -> Vec<SegmentInfo> {
         let catalog = lock(&self.catalog);
@@ -81,7 +82,7 @@ impl Segments {
         damaged.map(|info| SegmentInfo::clone(info)).collect()
     }
 
-    /// The newest sealed record, or 0.
+    /// Returns the newest sealed record, or 0.
     #[must_use]
     pub fn sealed(&self) -> Sequence {
         lock(&self.catalog).newest().map_or(Sequence(0), |info| info.last)
@@ -91,12 +92,13 @@ impl Segments {
         lock(&self.catalog).containing(sequence).is_some()
     }
 
-    /// Whether no merge, trim, healing or retention has replaced or deleted a segment.
+    /// Returns true if a segment is still in the catalog. A merge, a trim, healing or retention may
+    /// have replaced or deleted it.
     pub(crate) fn is_registered(&self, info: &SegmentInfo) -> bool {
         lock(&self.catalog).containing(info.last).is_some_and(|current| **current == *info)
     }
 
-    /// The segment that contains a record.
+    /// Opens the segment that contains a retained record.
     ///
     /// # Errors
     /// When its file is missing or cannot be opened.
@@ -107,6 +109,8 @@ impl Segments {
         self.open_segment(|catalog| catalog.containing(sequence))
     }
 
+    /// Opens the segment that `find` selects in the catalog, or takes it from the cache. Retries if
+    /// the segment is replaced meanwhile.
     fn open_segment(
         &self,
         find: impl Fn(&Catalog) -> Option<&Arc<SegmentInfo>>,
@@ -149,6 +153,7 @@ impl Segments {
         }
     }
 
+    /// Marks a segment as damaged if it is still in the catalog, and returns the error for it.
     pub(crate) fn segment_damaged(&self, info: &SegmentInfo, what: String) -> StorageError {
         let is_new = {
             let mut catalog = lock(&self.catalog);
@@ -167,6 +172,7 @@ impl Segments {
         error
     }
 
+    /// Returns a decoded block, from the cache if possible.
     fn decoded(&self, segment: &OpenSegment, number: u32) -> Result<Arc<Decoded>, StorageError> {
         self.cached_or(segment, number, || segment.decode(number))
     }
@@ -187,7 +193,7 @@ impl Segments {
     }
 
     /// Decodes the block that a search of the index must have found.
-    fn found(
+    fn decode_located(
         &self,
         segment: &OpenSegment,
         number: Result<Option<u32>, SegmentError>,
@@ -201,11 +207,13 @@ impl Segments {
         self.segment_damaged(&segment.entry, "a record or vertex is missing in it".to_owned())
     }
 
+    /// Finds and decodes the block in which a record begins.
     fn start_of(&self, sequence: Sequence) -> Result<Option<Start>, StorageError> {
         let Some(segment) = self.segment(sequence)? else { return Ok(None) };
         let hint = lock(&segment.hint).clone().filter(|(records, _)| records.contains(&sequence));
         let number = hint.map_or_else(|| segment.find(sequence), |(_, number)| Ok(Some(number)));
-        let (number, block) = self.found(&segment, number)?;
+
+        let (number, block) = self.decode_located(&segment, number)?;
         let first = block.records.first().map(|(record, _)| record.proposal.sequence);
         *lock(&segment.hint) = first.map(|first| (first..=block.info.last, number));
         Ok(Some(Start { segment, number, block }))
@@ -224,12 +232,14 @@ impl Segments {
         self.start_of(sequence)?.map(|start| self.record_in(&start, sequence)).transpose()
     }
 
+    /// Reads a decision with its outcomes, which may span several blocks.
     pub(crate) fn sealed_finalized(
         &self,
         sequence: Sequence,
     ) -> Result<Option<Finalized>, StorageError> {
         let Some(start) = self.start_of(sequence)? else { return Ok(None) };
         let StoredRecord { epoch, record, chain_hash } = self.record_in(&start, sequence)?;
+
         let Start { segment, mut number, mut block } = start;
         let mut places = Vec::new();
         let mut outcomes = Vec::new();
@@ -268,13 +278,14 @@ impl Segments {
         Ok(Some(count))
     }
 
-    /// Visits the vertices of a record whose range of payload indexes is wanted, each with its
-    /// first index. Of a record's later blocks, only those with such a vertex are decompressed.
-    /// Returns whether the record is sealed.
+    /// Visits the vertices of a record whose range of payload indexes `is_selected` accepts, each
+    /// with its first index. Returns false if the record is in no segment.
+    ///
+    /// Of a record's later blocks, only those with such a vertex are decompressed.
     pub(crate) fn visit_sealed(
         &self,
         sequence: Sequence,
-        is_wanted: impl Fn(Range<u32>) -> bool,
+        is_selected: impl Fn(Range<u32>) -> bool,
         mut visit: impl FnMut(u32, &StoredVertex),
     ) -> Result<bool, StorageError> {
         let Some(Start { segment, mut number, block }) = self.start_of(sequence)? else {
@@ -284,7 +295,7 @@ impl Segments {
         let mut visit_block = |mut index: u32, block: &Decoded| {
             for stored in block.vertices_of(sequence) {
                 let end = index + stored.outcomes.len() as u32;
-                if is_wanted(index..end) {
+                if is_selected(index..end) {
                     self.db.metrics.vertices_read.inc();
                     visit(index, stored);
                 }
@@ -295,12 +306,12 @@ impl Segments {
 
         let mut index = visit_block(0, &block);
         let mut is_last = block.info.ends_record();
-        while !is_last && is_wanted(index..u32::MAX) {
+        while !is_last && is_selected(index..u32::MAX) {
             number += 1;
             let info =
                 segment.block_info(number).map_err(|e| self.segment_failed(&segment.entry, e))?;
             let end = index.saturating_add(info.payloads as u32);
-            if is_wanted(index..end) {
+            if is_selected(index..end) {
                 visit_block(index, &*self.decoded(&segment, number)?);
             }
             index = end;
@@ -317,14 +328,14 @@ impl Segments {
         read: impl FnOnce(&StoredVertex) -> T,
     ) -> Result<Option<T>, StorageError> {
         let Some(segment) = self.segment(sequence)? else { return Ok(None) };
-        let (_, block) = self.found(&segment, segment.find_vertex(sequence, position))?;
+        let (_, block) = self.decode_located(&segment, segment.find_vertex(sequence, position))?;
         let found = block.vertices_of(sequence).iter().find(|stored| stored.position == position);
         self.db.metrics.vertices_read.inc();
         found.map(read).ok_or_else(|| self.incomplete(&segment)).map(Some)
     }
 
-    /// The block with the vertex at a position of a record, as stored and decoded. Returns `None`
-    /// if it also holds pruned records.
+    /// Returns the block with the vertex at a position of a record, both as stored and decoded.
+    /// Returns `None` if it also holds pruned records.
     pub(crate) fn sealed_block(
         &self,
         sequence: Sequence,
@@ -351,13 +362,13 @@ impl Segments {
             return Ok(None);
         };
 
-        let is_wanted = |stored: &&StoredVertex| stored.id == tip.id;
-        if !block.vertices_of(sequence).iter().any(|stored| is_wanted(&stored)) {
+        let has_id = |stored: &&StoredVertex| stored.id == tip.id;
+        if !block.vertices_of(sequence).iter().any(|stored| has_id(&stored)) {
             let number = segment.find_lane(block.info.domain.chain_id, author, tip.height);
-            (_, block) = self.found(&segment, number)?;
+            (_, block) = self.decode_located(&segment, number)?;
         }
 
-        let found = block.vertices_of(sequence).iter().find(is_wanted);
+        let found = block.vertices_of(sequence).iter().find(has_id);
         found.map(read).ok_or_else(|| self.incomplete(&segment)).map(Some)
     }
 
@@ -373,7 +384,7 @@ impl Segments {
         Ok(self.sealed_slot_with_pruned(author, height, retained)?.flatten())
     }
 
-    /// The same, but also reads a pruned vertex that is still in its segment.
+    /// Reads the vertex at a height of a lane, even if it is pruned but still in its segment.
     pub(crate) fn sealed_slot_with_pruned<T>(
         &self,
         author: NodeId,
@@ -383,15 +394,17 @@ impl Segments {
         let Some(chain_id) = self.chain.chain_id()? else { return Ok(None) };
         let segment = self.open_segment(|catalog| catalog.with_height(chain_id, author, height))?;
         let Some(segment) = segment else { return Ok(None) };
-        let (_, block) = self.found(&segment, segment.find_lane(chain_id, author, height))?;
+        let (_, block) =
+            self.decode_located(&segment, segment.find_lane(chain_id, author, height))?;
+
         let slot = |stored: &StoredVertex| (stored.header.author, stored.header.height);
         let found = block.vertices.iter().find(|stored| slot(stored) == (author, height));
         let found = found.ok_or_else(|| self.incomplete(&segment))?;
         Ok(Some(read(found)))
     }
 
-    /// Bounds of the first retained record at or after a time, from the catalog and one index. A
-    /// search within them decodes one block, and no damage elsewhere affects it.
+    /// Returns bounds for the first retained record at or after `time_ms`, from the catalog and one
+    /// segment index. A search within them decodes one block, and no damage elsewhere affects it.
     ///
     /// # Errors
     /// When the segment that covers the time cannot be read.
@@ -420,7 +433,7 @@ impl Segments {
         Ok(block.first.max(low)..=block.last.max(low))
     }
 
-    /// The first sealed checkpoint certificate of a sequence in `first..=last`.
+    /// Returns the first sealed checkpoint certificate in `first..=last`.
     pub(crate) fn sealed_checkpoint(
         &self,
         mut first: Sequence,
@@ -438,7 +451,7 @@ impl Segments {
         Ok(None)
     }
 
-    /// The sealed checkpoint certificate of exactly this sequence.
+    /// Returns the sealed checkpoint certificate of exactly this sequence.
     pub(crate) fn sealed_checkpoint_at(
         &self,
         sequence: Sequence,

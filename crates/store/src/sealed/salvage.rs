@@ -24,7 +24,7 @@ pub(crate) const fn start_of(block: &BlockInfo) -> Position {
     (block.first, block.skipped)
 }
 
-/// The position after a block.
+/// Returns the position after a block.
 pub(crate) fn end_of(block: &BlockInfo) -> Position {
     if block.ends_record() {
         return (block.last.next(), 0);
@@ -37,7 +37,8 @@ fn read(mut file: &File, offset: u64) -> Option<Block> {
     Blocks::new(file).next()?.ok()
 }
 
-/// The first offset in the page of `from` at which a block may start, or the next page.
+/// Returns the first offset from `from` on within its page at which a block may start, or else the
+/// start of the next page.
 fn next_magic(file: &File, from: u64) -> u64 {
     let rest = PAGE - from % PAGE;
     let mut bytes = vec![0; rest as usize + MAGIC - 1];
@@ -46,9 +47,9 @@ fn next_magic(file: &File, from: u64) -> u64 {
     from + bytes.windows(MAGIC).position(Block::has_magic).map_or(rest, |at| at as u64)
 }
 
-/// The blocks whose checksums match. Their content is not verified.
+/// The blocks of a damaged segment whose checksums match. Their content is not verified.
 pub(crate) struct Salvage {
-    /// Their headers, with file and offset.
+    /// The header of each block, with its file and offset.
     blocks: Vec<(BlockInfo, (Arc<File>, u64))>,
 }
 
@@ -59,12 +60,10 @@ impl Salvage {
         let mut names = segments.segment_names().ok()?;
         names.retain(|file_name| range_of(file_name).is_some_and(overlaps));
         names.sort_by_key(|file_name| *file_name != name(segment));
+
         let mut blocks = Vec::new();
-        for file in names
-            .iter()
-            .flat_map(|file_name| File::open(segments.segment_path(file_name)))
-            .map(Arc::new)
-        {
+        let files = names.iter().flat_map(|file_name| File::open(segments.segment_path(file_name)));
+        for file in files.map(Arc::new) {
             let size = file.metadata().ok()?.len();
             let mut offset = 0;
             while offset < size {
@@ -81,14 +80,15 @@ impl Salvage {
         Some(Self { blocks })
     }
 
-    /// The block that contains a position.
+    /// Reads the block that contains `position`.
     pub(crate) fn block_at(&self, position: Position) -> Option<Block> {
         let contains = |info: &BlockInfo| (start_of(info)..end_of(info)).contains(&position);
         let (_, (file, offset)) = self.blocks.iter().find(|(info, _)| contains(info))?;
         read(file, *offset)
     }
 
-    /// The last record of the hole that starts at a position, unless no intact block follows it.
+    /// Returns the last record of the hole that starts at `position`, or `None` if no intact block
+    /// follows it.
     pub(crate) fn hole_end(&self, position: Position) -> Option<Sequence> {
         let starts = self.blocks.iter().map(|(info, _)| start_of(info));
         let (record, vertex) = starts.filter(|start| *start > position).min()?;

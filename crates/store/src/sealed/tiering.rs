@@ -4,11 +4,14 @@ use std::ops::Range;
 
 /// The number of segments of a similar size that are merged.
 const FAN_IN: usize = 8;
-/// The most segments in one merge, which has them all open.
+/// The maximum number of segments in one merge, which has them all open.
 const MAX_SOURCES: usize = 64;
 
-/// Chooses the positions to merge. `None` stands for a gap or a damaged segment. With `is_eager`,
-/// any two small neighbours qualify.
+/// Returns the first run of adjacent small files that is worth merging, as positions in `sizes`.
+///
+/// A run is due if it has [`FAN_IN`] files of which none dominates, if it reaches half of `target`,
+/// or if it has [`MAX_SOURCES`] files. With `is_eager`, any two small neighbours are due. A `None`
+/// in `sizes` stands for a gap or a damaged segment, and ends a run.
 pub(crate) fn choose(sizes: &[Option<u64>], target: u64, is_eager: bool) -> Option<Range<usize>> {
     (0..sizes.len()).find_map(|start| {
         let small = sizes[start..].iter().map_while(|size| size.filter(|size| *size < target / 2));

@@ -1,7 +1,7 @@
 //! Reads records as frames, or as blocks that are copied from segments or encoded from the tail.
 //!
-//! The rule: only chain data leaves the node. Its identity, votes, marks and views stay here,
-//! because a backup must not hold anything that a node could go on signing with.
+//! Invariant: only chain data leaves the node. Its identity, votes, marks and views are never
+//! exported, because a backup must not hold anything that a node could go on signing with.
 
 use crate::{
     chain::Chain, db::Database, error::StorageError, proofs::Proofs, read::History,
@@ -14,11 +14,12 @@ use std::sync::Arc;
 /// The vertex signatures to keep when records of the tail are encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Signatures {
-    /// For a store of protocol 1, which holds only signed vertices.
+    /// Keeps all, for a store of protocol 1, which holds only signed vertices.
     All,
-    /// Those of each lane's last vertex in the range and in each epoch, as a sealed segment has.
+    /// Keeps those of each lane's last vertex in the range and in each epoch, like a sealed
+    /// segment.
     Last,
-    /// For a backup: no lane continues after a restore.
+    /// Keeps none, for a backup: no lane continues after a restore.
     None,
 }
 
@@ -48,22 +49,22 @@ impl Exporter {
         }
     }
 
-    /// Gives the frames of one record to `take`, until `take` returns false. Returns whether there
-    /// is such a record.
+    /// Passes the frames of one record to `sink`, until it returns false. Returns false if there is
+    /// no such record.
     ///
     /// # Errors
     /// When the store cannot be read.
     pub fn frames(
         &self,
         sequence: Sequence,
-        mut take: impl FnMut(Frame) -> bool,
+        mut sink: impl FnMut(Frame) -> bool,
     ) -> Result<bool, StorageError> {
         let Some(finalized) = self.history.finalized(sequence)? else { return Ok(false) };
-        self.visit_frames(finalized, |_| true, |frame| Ok(take(frame)))?;
+        self.visit_frames(finalized, |_| true, |frame| Ok(sink(frame)))?;
         Ok(true)
     }
 
-    /// Passes blocks with exactly the records `first..=last` to `take`, until it returns false.
+    /// Passes blocks with exactly the records `first..=last` to `sink`, until it returns false.
     ///
     /// # Errors
     /// When the store cannot be read, or lacks one of the records.
@@ -72,7 +73,7 @@ impl Exporter {
         first: Sequence,
         last: Sequence,
         signatures: Signatures,
-        mut take: impl FnMut(Block) -> bool,
+        mut sink: impl FnMut(Block) -> bool,
     ) -> Result<(), StorageError> {
         let genesis =
             self.chain.genesis()?.ok_or_else(|| self.db.damaged("there is no genesis"))?;
@@ -86,17 +87,17 @@ impl Exporter {
         let mut kept = None;
         while sequence <= last {
             if let Some(segment) = self.segments.segment(sequence)? {
-                if !encoder.finish().map_err(failed)?.is_none_or(&mut take) {
+                if !encoder.finish().map_err(failed)?.is_none_or(&mut sink) {
                     return Ok(());
                 }
 
                 for block in segment.blocks(sequence, last) {
-                    // A restored chain has the blocks of its backup before it is raised itself.
+                    // A restored chain may have blocks from its backup that are newer than its own
+                    // protocol allows.
                     let block = block.and_then(|block| block.downgrade(version));
-                    if !take(
-                        block
-                            .map_err(|error| self.segments.segment_failed(segment.info(), error))?,
-                    ) {
+                    let block = block
+                        .map_err(|error| self.segments.segment_failed(segment.info(), error))?;
+                    if !sink(block) {
                         return Ok(());
                     }
                 }
@@ -107,7 +108,9 @@ impl Exporter {
 
             let finalized = self.history.record(sequence)?;
             let domain = self.chain.domain_of(chain_id, sequence, finalized.epoch)?;
-            if signatures == Signatures::Last && kept.as_ref().is_none_or(|(of, _)| *of != domain) {
+            if signatures == Signatures::Last
+                && kept.as_ref().is_none_or(|(previous, _)| *previous != domain)
+            {
                 let mut tips = self.history.record(last)?.record.proposal.cut;
                 let end = self.chain.epoch_certificate(domain.epoch)?;
                 tips.extend(end.into_iter().flat_map(|end| end.state.tips));
@@ -120,20 +123,19 @@ impl Exporter {
 
             let push = |frame| {
                 let blocks = encoder.push(domain, frame).map_err(failed)?;
-                Ok(blocks.into_iter().all(&mut take))
+                Ok(blocks.into_iter().all(&mut sink))
             };
-
             if !self.visit_frames(finalized, keep, push)? {
                 return Ok(());
             }
             sequence = sequence.next();
         }
 
-        encoder.flush().map_err(failed)?.map(take);
+        encoder.flush().map_err(failed)?.map(sink);
         Ok(())
     }
 
-    /// The error for stored records that do not form a block.
+    /// Returns the error for stored records that do not form a block.
     pub fn encoding_failed(&self, error: SegmentError) -> StorageError {
         self.db.damaged(format!("the stored records are inconsistent: {error}"))
     }

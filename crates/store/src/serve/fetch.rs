@@ -1,4 +1,4 @@
-//! Responses to peers' fetches, straight from the store.
+//! Responds to the fetch requests of peers that catch up, directly from the store.
 
 use super::PeerServer;
 use crate::{
@@ -15,27 +15,30 @@ use cretoai_types::{
 };
 use std::sync::Arc;
 
-/// The most bytes of epochs' ends in one response.
-const MAX_WAY: usize = 4 << 20;
-/// The bytes that a response with outcomes has beside them.
-const OUTCOMES_HEAD: usize = 64;
+/// The maximum size of the epoch ends in one response.
+const MAX_EPOCH_ENDS_BYTES: usize = 4 << 20;
+/// The size of a response with outcomes, without the outcomes.
+const OUTCOMES_OVERHEAD: usize = 64;
 
-/// The bytes of a response beside its records and their proof: its kind, the epoch, and the number
-/// of records. What came in a full frame fits one again.
-const HEAD: usize = 1 + 8 + 4;
+/// The size of a response without its records and their proof: its kind, the epoch, and the number
+/// of records. It is exact, so that a range that arrived in a full frame fits a frame again.
+const RECORDS_OVERHEAD: usize = 1 + 8 + 4;
 
-/// The most decompressed bytes of the blocks in one response.
+/// The maximum decompressed size of the blocks in one response.
 pub const MAX_BLOCK_BYTES: usize = 2 * MAX_FETCHED_BYTES;
 
-/// Whether a block fits a frame, both compressed and decompressed.
+/// Returns true if a block fits a frame, both compressed and decompressed.
 #[must_use]
 pub fn fits_frame(block: &Block) -> bool {
     block.as_bytes().len().max(block.decompressed_len()) <= MAX_FRAME
 }
 
 impl PeerServer {
-    /// The way from the validators of an epoch to the newest snapshot above a sequence, if there is
-    /// one that may be served. Otherwise the first record that is here.
+    /// Returns the epoch ends that lead from `epoch` to the newest snapshot that may be served, and
+    /// that snapshot if they all fit the response.
+    ///
+    /// If there is no such snapshot after the sequence `above`, the response names the first
+    /// retained record instead.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -57,29 +60,29 @@ impl PeerServer {
         };
 
         let mut reached = epoch;
-        let mut way = Vec::new();
+        let mut messages = Vec::new();
         if epoch < snapshot.state.epoch {
-            for step in self.chain.epoch_ends(&genesis.genesis, epoch, MAX_WAY)? {
+            for step in self.chain.epoch_ends(&genesis.genesis, epoch, MAX_EPOCH_ENDS_BYTES)? {
                 if reached < snapshot.state.epoch {
                     reached = step.validators.epoch;
-                    way.push(Message::EpochEnd(Box::new(step)));
+                    messages.push(Message::EpochEnd(Box::new(step)));
                 }
             }
         }
 
         if reached == snapshot.state.epoch {
-            way.push(Message::Snapshot(Box::new(snapshot)));
+            messages.push(Message::Snapshot(Box::new(snapshot)));
         }
-        Ok(way)
+        Ok(messages)
     }
 
-    /// The outcomes of records in a row from one on, as many as fit one frame.
+    /// Returns the outcomes of consecutive records from `from` on, as many as fit one frame.
     ///
     /// # Errors
     /// When the store cannot be read.
     pub fn packed_outcomes(&self, from: Sequence) -> Result<Option<Message>, StorageError> {
         let mut records = Vec::new();
-        let mut bytes = OUTCOMES_HEAD;
+        let mut bytes = OUTCOMES_OVERHEAD;
         let last = from.0.saturating_add(MAX_RECORDS as u64);
         for sequence in (from.0..last).map(Sequence) {
             let Some(finalized) = self.history.finalized(sequence)? else { break };
@@ -93,9 +96,11 @@ impl PeerServer {
         Ok((!records.is_empty()).then_some(Message::Outcomes { from, records }))
     }
 
-    /// Records of an epoch from `from` on, up to one whose proof is kept. The response has as many
-    /// records as fit one frame, and none of another epoch. If the epoch ended before `from`, the
-    /// response is its end. Without either there is no response.
+    /// Returns the records of `epoch` from `from` on, as many as fit one frame, ending at one whose
+    /// proof is stored.
+    ///
+    /// Without such records, the response is the end of the epoch if it ended before `from`, or the
+    /// first retained record if `from` is pruned. Otherwise there is no response.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -103,7 +108,7 @@ impl PeerServer {
         self.range(epoch, from, false)
     }
 
-    /// The response to [`Message::FetchRanges`].
+    /// Returns the response to [`Message::FetchRanges`].
     ///
     /// # Errors
     /// When the first range cannot be read.
@@ -114,8 +119,8 @@ impl PeerServer {
         })
     }
 
-    /// The range up to the next sealed checkpoint, without a lookup of other proofs for each
-    /// record. Returns `None` if it is not a complete response or cannot be read.
+    /// Returns the range up to the next sealed checkpoint, which saves the lookup of a proof for
+    /// each record. Returns `None` if that is not a complete response or cannot be read.
     fn sealed_range(&self, epoch: Epoch, from: Sequence) -> Option<Message> {
         let last = Sequence(from.0.saturating_add(MAX_RECORDS as u64 - 1));
         let certificate = self.segments.sealed_checkpoint(from, last).ok()??;
@@ -123,14 +128,15 @@ impl PeerServer {
             let stored = self.segments.sealed_record(Sequence(sequence)).ok()??;
             (stored.epoch == epoch).then_some(stored.record)
         };
+
         let records = (from.0..=certificate.state.sequence.0).map(record).collect::<Option<_>>()?;
         let range = Message::Records { epoch, records, proof: Proof::Checkpoint(certificate) };
         (borsh::object_length(&range).ok()? <= MAX_FRAME).then_some(range)
     }
 
-    /// The response to [`Message::FetchVertices`]: sealed blocks as they are stored, and then
-    /// [`Self::certified_vertices`] for the rest. The requester ignores the vertices of a block
-    /// that it did not ask for.
+    /// Returns the response to [`Message::FetchVertices`]: sealed blocks as they are stored, and
+    /// then [`Self::certified_vertices`] for the rest. The requester ignores the vertices of a
+    /// block that it did not request.
     #[must_use]
     pub fn blocks_and_vertices(
         &self,
@@ -139,7 +145,7 @@ impl PeerServer {
         to: Sequence,
         bytes: u32,
     ) -> (Vec<Block>, Vec<Message>) {
-        let mut left = MAX_FETCHED_BYTES.min(bytes as usize);
+        let mut budget = MAX_FETCHED_BYTES.min(bytes as usize);
         let mut blocks = Vec::new();
         let mut decompressed = 0;
         while from <= to
@@ -153,15 +159,16 @@ impl PeerServer {
             }
 
             blocks.push(block);
-            // The requester waits until it has this size, which a block's header does not give.
+            // The requester waits for its budget in vertex bytes, which a block's header does not
+            // give.
             for stored in &decoded.vertices {
                 if (stored.sequence, stored.position) >= (from, skip) {
                     let body_bytes = stored.header.payload_bytes as usize;
-                    left = left.saturating_sub(response::size_of(body_bytes));
+                    budget = budget.saturating_sub(response::size_of(body_bytes));
                 }
             }
 
-            if left == 0 {
+            if budget == 0 {
                 return (blocks, Vec::new());
             }
 
@@ -172,11 +179,11 @@ impl PeerServer {
                 (info.last, info.skipped + info.vertices)
             };
         }
-        (blocks, self.certified_vertices(from, skip, to, left as u32))
+        (blocks, self.certified_vertices(from, skip, to, budget as u32))
     }
 
-    /// The response to [`Message::FetchVertices`] without blocks. It ends before the first vertex
-    /// that is missing or damaged, and the peer asks another node for the rest.
+    /// Returns the response to [`Message::FetchVertices`] without blocks. It ends before the first
+    /// vertex that is missing or damaged, and the peer requests the rest from another node.
     #[must_use]
     pub fn certified_vertices(
         &self,
@@ -185,8 +192,8 @@ impl PeerServer {
         to: Sequence,
         bytes: u32,
     ) -> Vec<Message> {
-        let decisions =
-            (from.0..=to.0).map_while(|at| self.history.decision(Sequence(at)).ok().flatten());
+        let decisions = (from.0..=to.0)
+            .map_while(|sequence| self.history.decision(Sequence(sequence)).ok().flatten());
         let places = decisions.flat_map(|decision| {
             let sequence = decision.record.proposal.sequence;
             // `skip` applies to one record, so that no request reads more than it is charged for.
@@ -194,13 +201,14 @@ impl PeerServer {
             decision.places().skip(skip).map(|place| (sequence, place)).collect::<Vec<_>>()
         });
 
-        let stored =
-            places.map_while(|(at, (author, tip))| self.history.compact_of(at, author, tip).ok());
+        let stored = places.map_while(|(sequence, (author, tip))| {
+            self.history.compact_of(sequence, author, tip).ok()
+        });
         response::vertices(stored, bytes)
     }
 
-    /// The certificates that prove protocol 2 to a peer in an epoch of protocol 1. None unless the
-    /// chain is raised.
+    /// Returns the certificates that prove the upgrade to protocol 2 to a peer whose `epoch` runs
+    /// protocol 1. Returns none if the chain has not been upgraded.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -210,20 +218,18 @@ impl PeerServer {
         };
 
         let is_raised = |epoch| -> Result<bool, StorageError> {
-            Ok(self
-                .chain
-                .validators(&genesis, epoch)?
-                .is_some_and(|validators| validators.protocol >= PROTOCOL_2))
+            let validators = self.chain.validators(&genesis, epoch)?;
+            Ok(validators.is_some_and(|validators| validators.protocol >= PROTOCOL_2))
         };
-
         if is_raised(epoch)? || !is_raised(self.chain.state(&genesis)?.epoch)? {
             return Ok(Vec::new());
         }
         Ok(response::raise(epoch, |ended| self.chain.epoch_ends(&genesis, ended, 0).ok()?.pop()))
     }
 
-    /// One range. With `to_checkpoint` it ends at the first retained checkpoint, under which the
-    /// peer needs no signatures.
+    /// Returns one range of records with its proof, as [`Self::records`] describes. With
+    /// `to_checkpoint` it ends at the first retained checkpoint, under which the peer needs no
+    /// vertex signatures.
     fn range(
         &self,
         epoch: Epoch,
@@ -231,24 +237,23 @@ impl PeerServer {
         to_checkpoint: bool,
     ) -> Result<Option<Message>, StorageError> {
         let mut records = Vec::new();
-        let mut bytes = HEAD;
+        let mut bytes = RECORDS_OVERHEAD;
         let mut response = None;
         let stable = self.chain.stable()?;
         let last = from.0.saturating_add(MAX_RECORDS as u64);
 
         for sequence in (from.0..last).map(Sequence) {
-            let finalized = match self.history.record_at(sequence) {
+            let stored = match self.history.record_at(sequence) {
                 // The records before a damaged one can still be served.
                 Err(error) if response.is_some() && error.is_damage() => break,
-                finalized => finalized?,
+                stored => stored?,
             };
-
-            let Some(finalized) = finalized.filter(|finalized| finalized.epoch == epoch) else {
+            let Some(stored) = stored.filter(|stored| stored.epoch == epoch) else {
                 break;
             };
 
-            bytes += encode(&finalized.record).len();
-            records.push(finalized.record);
+            bytes += encode(&stored.record).len();
+            records.push(stored.record);
             if bytes > MAX_FRAME {
                 break;
             }
@@ -289,9 +294,9 @@ impl PeerServer {
         Ok(first.filter(|first| from < *first).map(|first| Message::Begins { first }))
     }
 
-    /// Vertices of a lane with heights `above` < h <= `up_to`, ascending: all vertices of a slot,
-    /// of any epoch. Each is read when the caller takes it. [`Message::COMPACTED`] replaces the
-    /// first one without a signature, and ends the response.
+    /// Returns the vertices of a lane with heights `above` < h <= `up_to`, ascending, including
+    /// forks and all epochs. Each is read when the iterator reaches it. [`Message::COMPACTED`]
+    /// replaces the first one without a signature, and ends the response.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -307,6 +312,7 @@ impl PeerServer {
         let mut bytes = 0;
         let mut reached = above;
         let mut has_ended = false;
+
         Ok(std::iter::from_fn(move || {
             loop {
                 let tip = tips.next().filter(|_| !has_ended)?;
@@ -318,11 +324,8 @@ impl PeerServer {
                     reached = tip.height;
                 }
 
-                match self
-                    .history
-                    .compact_vertex(author, tip)
-                    .map(|vertex| vertex.map(CompactVertex::into_signed))
-                {
+                let stored = self.history.compact_vertex(author, tip);
+                match stored.map(|vertex| vertex.map(CompactVertex::into_signed)) {
                     Ok(None) => {}
                     Ok(Some(None)) => {
                         has_ended = true;
@@ -338,9 +341,8 @@ impl PeerServer {
         }))
     }
 
-    /// The vertex `tip` of a lane and its ancestors above `above`, from the top down. Each is the
-    /// parent that the one before it names. The list ends at the first vertex that is not stored,
-    /// or with [`Message::COMPACTED`].
+    /// Returns the vertex `tip` of a lane and its ancestors above `above`, from the top down. The
+    /// list ends at the first vertex that is not stored, or with [`Message::COMPACTED`].
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -351,22 +353,22 @@ impl PeerServer {
         above: Height,
     ) -> Result<Vec<Message>, StorageError> {
         let mut response = Vec::new();
-        let mut wanted = tip;
+        let mut next = tip;
         let mut bytes = 0;
         while response.len() < MAX_FETCHED_VERTICES as usize && bytes <= MAX_FETCHED_BYTES {
-            if wanted.height <= above {
+            if next.height <= above {
                 break;
             }
 
-            let Some(vertex) = self.history.compact_vertex(author, wanted)? else { break };
+            let Some(vertex) = self.history.compact_vertex(author, next)? else { break };
             let Some(vertex) = vertex.into_signed() else {
                 response.push(Message::COMPACTED);
                 break;
             };
 
             bytes += vertex.body_bytes() + VERTEX_BYTES;
-            let below = Height(wanted.height.0.saturating_sub(1));
-            wanted = Tip { height: below, id: vertex.header.parent };
+            let below = Height(next.height.0.saturating_sub(1));
+            next = Tip { height: below, id: vertex.header.parent };
             response.push(Message::Fetched(Arc::new(vertex)));
         }
         Ok(response)

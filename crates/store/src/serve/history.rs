@@ -11,9 +11,10 @@ use cretoai_types::{Sequence, decode, encode};
 
 /// The size at which a response ends. Its last block may exceed it.
 pub(crate) const PAGE: usize = 1 << 20;
-/// The most blocks in a response, which bounds the work for highly compressible payloads.
+/// The maximum number of blocks in a response. It bounds the work for highly compressible payloads.
 const PAGE_BLOCKS: usize = 64;
 
+/// A peer's request for one page of history.
 #[derive(Clone, Copy, Debug, BorshSerialize, BorshDeserialize)]
 pub(crate) enum Request {
     /// A page of the encoded [`Lineage`] of the chains that this one continues. The last page is
@@ -28,6 +29,7 @@ pub(crate) enum Request {
     EpochEnds { offset: u64 },
 }
 
+/// Returns the page of the encoding of `value` that starts at `offset`.
 fn page_at(value: &impl BorshSerialize, offset: u64) -> Vec<u8> {
     let offset = usize::try_from(offset).unwrap_or(usize::MAX);
     encode(value).into_iter().skip(offset).take(PAGE).collect()
@@ -46,8 +48,8 @@ impl PeerServer {
                 self.evidence.export_evidence(last)?.map(|list| page_at(&list, offset))
             }
             Ok(Request::EpochEnds { offset }) => {
-                let headers =
-                    Vec::from_iter(self.history.epoch_end_records()?.into_iter().flatten());
+                let records = self.history.epoch_end_records()?;
+                let headers = Vec::from_iter(records.into_iter().flatten());
                 Some(page_at(&headers, offset))
             }
             Err(_) => return Ok(Vec::new()),
@@ -60,6 +62,7 @@ impl PeerServer {
         Ok((!chains.is_empty()).then(|| page_at(&Lineage(chains), offset)))
     }
 
+    /// Returns one page of certified blocks, or `None` if the store has none of the records.
     fn block_page(
         &self,
         first: Sequence,
@@ -86,15 +89,17 @@ impl PeerServer {
             page.len() < PAGE && blocks < PAGE_BLOCKS
         };
 
-        let error =
-            match self.exporter.blocks(first, last, signatures, |block| push(&mut page, &block)) {
-                Err(error) if page.is_empty() => error,
-                // The blocks before any damage are still of use.
-                _ => return Ok(Some(page)),
-            };
+        let exported =
+            self.exporter.blocks(first, last, signatures, |block| push(&mut page, &block));
+        let error = match exported {
+            Err(error) if page.is_empty() => error,
+            // The blocks before any damage are still of use.
+            _ => return Ok(Some(page)),
+        };
+
+        // Not even the first block was readable, but a damaged segment may have intact ones.
         let segment = self.segments.catalog().containing(first).cloned();
         let salvage = segment.and_then(|segment| Salvage::scan(&self.segments, &segment));
-
         while let Some(block) = salvage.as_ref().and_then(|salvage| salvage.block_at(next))
             && let Ok(block) = block.clip(first, last)
             && let Ok(block) = block.downgrade(self.chain.block_version()?)

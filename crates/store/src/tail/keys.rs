@@ -5,6 +5,7 @@ use cretoai_types::{Hash, Height, NodeId, Tip};
 /// The key of a vertex: its author, height and id.
 pub(crate) type Place = [u8; 44];
 
+/// Returns the key of a vertex.
 pub(crate) fn place(author: NodeId, tip: Tip) -> Place {
     let mut key = [0; 44];
     let (slot, id) = key.split_at_mut(12);
@@ -13,7 +14,7 @@ pub(crate) fn place(author: NodeId, tip: Tip) -> Place {
     key
 }
 
-/// The beginning of the keys of all vertices with one author and height.
+/// Returns the key prefix of a *slot*: all vertices with one author and height.
 pub(crate) fn slot_of(author: NodeId, height: Height) -> [u8; 12] {
     let mut key = [0; 12];
     let (lane, rest) = key.split_at_mut(4);
@@ -22,7 +23,8 @@ pub(crate) fn slot_of(author: NodeId, height: Height) -> [u8; 12] {
     key
 }
 
-/// The vertex that a key names, if it is of this author.
+/// Decodes the height and id in a vertex key. Returns `None` for any key that is not of `author`'s
+/// lane.
 pub(crate) fn read_place(author: NodeId, key: &[u8]) -> Option<Tip> {
     let rest = key.strip_prefix(author.0.to_be_bytes().as_slice())?;
     let (height, id) = rest.split_first_chunk()?;

@@ -1,4 +1,5 @@
-//! Vertices and their metadata. Each lane is one range of keys.
+//! Reads and writes vertices and their metadata. A *lane* holds the vertices of one author, and is
+//! one range of keys.
 //!
 //! | family | key | value |
 //! |---|---|---|
@@ -10,10 +11,10 @@
 //! is written once, and a decision only adds a row in `metadata`. The old part of a lane is
 //! therefore one range of each family, which sealing or retention deletes.
 //!
-//! The rule for leftovers, which are losing branches and vertices that were undecided when their
-//! epoch ended: a vertex is deleted once a stable checkpoint decided its height without it. The
-//! checkpoint before the newest one counts, because everything that it covers is in the database
-//! already, and not in the batch that is being written.
+//! Some vertices are never decided: losing branches of a fork, and vertices that were undecided
+//! when their epoch ended. Such a *leftover* is deleted once a stable checkpoint has decided its
+//! height without it. The checkpoint before the newest one is used, because everything that it
+//! covers is in the database already, and not in the batch that is being written.
 
 use super::{
     Tail,
@@ -41,23 +42,23 @@ const PER_VERTEX: [&str; 3] = [VERTICES, METADATA, INDEX_HEIGHT];
 /// epoch, which is never this large.
 const UNSIGNED: [u8; 8] = [u8::MAX; 8];
 
-/// The place of a vertex in the chain.
+/// The position of a decided vertex in the chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct VertexMetadata {
-    /// The sequence that made it final.
+    /// The sequence that finalized the vertex.
     pub finalized: Sequence,
-    /// Its position among the vertices of that sequence.
+    /// The vertex's position among the vertices of that sequence.
     pub index: u32,
 }
 
-/// The encoding of a vertex, where it was read to.
+/// An encoded vertex, either pinned in RocksDB or in a buffer of its own.
 pub(crate) enum Encoded<'db> {
     Row(DBPinnableSlice<'db>),
     Owned(Vec<u8>),
 }
 
 impl Encoded<'_> {
-    /// Whether these bytes encode a [`Vertex`].
+    /// Returns true if these bytes encode a signed [`Vertex`].
     pub(crate) fn is_signed(&self) -> bool {
         !self.starts_with(&UNSIGNED)
     }
@@ -82,7 +83,7 @@ impl Deref for Encoded<'_> {
 }
 
 impl Tail {
-    /// A vertex that is in the tail.
+    /// Returns a vertex of the tail, including one whose rows still wait for an fsync.
     pub(crate) fn tail_vertex(
         &self,
         author: NodeId,
@@ -95,24 +96,26 @@ impl Tail {
         bytes.map(|bytes| bytes.decode().map_err(|e| self.db.unreadable(&e))).transpose()
     }
 
-    /// The encoding of a vertex that has its rows.
+    /// Returns the encoding of a vertex whose rows are written, from its row or from its vertex
+    /// file.
     pub(crate) fn encoded(&self, place: &[u8]) -> Result<Option<Encoded<'_>>, StorageError> {
         self.db.metrics.vertices_read.inc();
         let family = self.db.family(VERTICES)?;
-        let row = || self.db.rocks.get_pinned_cf(&family, place).map_err(|e| self.db.failed(e));
-        let Some(found) = row()? else { return Ok(None) };
-        let Some(extent) = Extent::of(&found) else { return Ok(Some(Encoded::Row(found))) };
+        let read_row =
+            || self.db.rocks.get_pinned_cf(&family, place).map_err(|e| self.db.failed(e));
+        let Some(row) = read_row()? else { return Ok(None) };
+        let Some(extent) = Extent::of(&row) else { return Ok(Some(Encoded::Row(row))) };
 
         match self.read_extent(extent)? {
             Some(bytes) => Ok(Some(Encoded::Owned(bytes))),
-            None if row()?.as_deref() == Some(&found) => Err(self.lacks_file(extent)),
+            None if read_row()?.as_deref() == Some(&row) => Err(self.lacks_file(extent)),
             // The vertex was sealed, pruned or moved out of its file meanwhile.
             None => self.encoded(place),
         }
     }
 
-    /// The rows of a family for some heights of a lane. The bound keeps an iterator out of the
-    /// deleted rows of the next lane.
+    /// Iterates over a family's rows for the heights `first..=last` of a lane. The upper bound
+    /// keeps the iterator from skipping through the tombstones of the next lane.
     pub(crate) fn lane_rows(
         &self,
         family: &'static str,
@@ -126,7 +129,7 @@ impl Tail {
         Ok(self.db.rocks.iterator_cf_opt(&self.db.family(family)?, options, IteratorMode::Start))
     }
 
-    /// The tail's vertices of a lane from one height up to another, by height.
+    /// Returns the tail's vertices of a lane with heights in `first..=last`, by height.
     pub(crate) fn tail_slots(
         &self,
         author: NodeId,
@@ -166,7 +169,8 @@ impl Tail {
         Ok(encode(&(UNSIGNED, header, None::<()>, payloads, items)))
     }
 
-    /// Writes the rows of a vertex. `row` is its own: the vertex, or its extent.
+    /// Writes the rows of a vertex. `row` is its value in `vertices`: the vertex itself, or its
+    /// extent.
     pub(super) fn put_rows(
         &self,
         batch: &mut WriteBatch,
@@ -174,22 +178,22 @@ impl Tail {
         row: &[u8],
     ) -> Result<(), StorageError> {
         self.db.metrics.vertices_stored.inc();
-        let own = place(vertex.header().author, vertex.tip());
-        self.db.put(batch, VERTICES, &own, row)?;
+        let key = place(vertex.header().author, vertex.tip());
+        self.db.put(batch, VERTICES, &key, row)?;
         self.db.metrics.edges_stored.inc_by(vertex.header().links.len() as u64);
-        self.db.put(batch, INDEX_HEIGHT, &own, &[])
+        self.db.put(batch, INDEX_HEIGHT, &key, &[])
     }
 
-    /// Writes a vertex of a chain that this one continues. The height index is left out: it serves
-    /// the lanes of this chain, which begin anew.
+    /// Writes a vertex of an ancestor chain. The height index is left out, because it serves the
+    /// lanes of this chain, which start anew.
     pub(crate) fn put_past(
         &self,
         batch: &mut WriteBatch,
         vertex: &CheckedVertex,
         metadata: VertexMetadata,
     ) -> Result<(), StorageError> {
-        let own = place(vertex.header().author, vertex.tip());
-        self.db.put(batch, VERTICES, &own, &self.row_of(vertex)?)?;
+        let key = place(vertex.header().author, vertex.tip());
+        self.db.put(batch, VERTICES, &key, &self.row_of(vertex)?)?;
         self.put_decided(batch, vertex, metadata)
     }
 
@@ -200,11 +204,11 @@ impl Tail {
         vertex: &CheckedVertex,
         metadata: VertexMetadata,
     ) -> Result<(), StorageError> {
-        let own = place(vertex.header().author, vertex.tip());
-        self.db.put(batch, METADATA, &own, &encode(&metadata))
+        let key = place(vertex.header().author, vertex.tip());
+        self.db.put(batch, METADATA, &key, &encode(&metadata))
     }
 
-    /// The bytes that a vertex takes in the tail.
+    /// Returns the number of bytes that a vertex takes in the tail.
     pub(crate) fn stored_size(&self, place: &Place) -> Result<u64, StorageError> {
         let row = self.db.rocks.get_pinned_cf(&self.db.family(VERTICES)?, place);
         let row = row.map_err(|e| self.db.failed(e))?;

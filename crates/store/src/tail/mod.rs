@@ -1,4 +1,5 @@
-//! The vertices and payloads of the newest records, as a turn writes them.
+//! The *tail* holds the newest records and vertices as turns write them, until they are sealed into
+//! segments or pruned.
 
 pub(crate) mod keys;
 pub(crate) mod lanes;
@@ -26,18 +27,18 @@ impl Tail {
         Self { db: Arc::clone(db), vertex_files }
     }
 
-    /// The same for a record in the tail.
+    /// Returns the decision of `sequence` without its outcomes, if it is in the tail.
     pub(crate) fn tail_decision(
         &self,
         sequence: Sequence,
     ) -> Result<Option<Finalized<()>>, StorageError> {
-        let found =
+        let row =
             self.db.rocks.get_pinned_cf(&self.db.family(FINALIZED)?, sequence.0.to_be_bytes());
-        let found = found.map_err(|e| self.db.failed(e))?;
-        found.map(|row| decode_first(&mut &*row).map_err(|e| self.db.unreadable(&e))).transpose()
+        let row = row.map_err(|e| self.db.failed(e))?;
+        row.map(|row| decode_first(&mut &*row).map_err(|e| self.db.unreadable(&e))).transpose()
     }
 
-    /// The first record at or after `from` that is a row.
+    /// Returns the first record in the tail at or after `from`.
     pub(crate) fn next_row(&self, from: Sequence) -> Result<Option<Sequence>, StorageError> {
         let mut rows = self.db.rocks.raw_iterator_cf(&self.db.family(FINALIZED)?);
         rows.seek(from.0.to_be_bytes());

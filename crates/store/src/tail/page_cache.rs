@@ -1,10 +1,10 @@
-//! The files of vertices in the system's page cache.
+//! Evicts old blob files and vertex files from the operating system's page cache.
 //!
 //! A busy node writes many megabytes of vertices a second, and few of them are read again. They
-//! would fill all free memory, and push out the tables that every lookup needs.
+//! would fill all free memory, and evict the SST files that every lookup needs.
 //!
-//! The rule: each file leaves the cache once, when it is no longer among the newest. What a reader
-//! brings back stays for as long as the system likes.
+//! Each file is evicted once, when it is no longer among the newest. Pages that a reader loads
+//! later are left to the operating system.
 
 use super::Tail;
 use crate::{
@@ -14,25 +14,26 @@ use crate::{
 };
 use std::{collections::BTreeMap, fs::File, io, path::PathBuf};
 
-/// The number of files of each kind that stay, for readers and peers that are a little behind.
-const NEWEST: usize = 3;
-/// So many bytes of large vertices stay as well. Sealing soon reads them and deletes their files.
+/// The number of files of each kind that stay cached, for readers and peers that are a little
+/// behind.
+const CACHED_FILES: usize = 3;
+/// This many bytes of vertex files stay cached as well. Sealing soon reads and deletes them.
 const UNSEALED_BYTES: u64 = 192 << 20;
 
-/// The files that have left the cache: RocksDB's, and those of large vertices.
+/// Tracks which of RocksDB's blob files and of the store's vertex files have been evicted.
 #[derive(Debug, Default)]
-pub struct Released([Kind; 2]);
+pub struct Released([EvictionState; 2]);
 
 #[derive(Debug, Default)]
-struct Kind {
-    /// A number that changes with each new file, at the last look.
+struct EvictionState {
+    /// The last observed value of a number that changes with each new file.
     seen: u64,
-    /// The highest number of a file that has left.
+    /// The highest number of an evicted file.
     up_to: u64,
 }
 
 impl Tail {
-    /// Takes older files of vertices out of the page cache, if a new one was written.
+    /// Evicts older blob files and vertex files from the page cache, if a new one was written.
     ///
     /// # Errors
     /// The system's error. It costs memory, and no data.
@@ -41,16 +42,16 @@ impl Tail {
         let blobs = self.db.rocks.property_int_value_cf(&family, "rocksdb.live-blob-file-size");
         let blobs = blobs.ok().flatten().unwrap_or_default();
         let unsealed = (UNSEALED_BYTES / self.vertex_files.full.max(1)) as usize;
-        let now = [
-            (BLOB, blobs, NEWEST),
-            (VERTEX_FILE, self.vertex_files.number(), NEWEST.max(unsealed)),
+        let current = [
+            (BLOB, blobs, CACHED_FILES),
+            (VERTEX_FILE, self.vertex_files.number(), CACHED_FILES.max(unsealed)),
         ];
-
-        for (kind, (ending, now, keep)) in released.0.iter_mut().zip(now) {
-            if std::mem::replace(&mut kind.seen, now) == now {
+        for (kind, (extension, version, keep)) in released.0.iter_mut().zip(current) {
+            if std::mem::replace(&mut kind.seen, version) == version {
                 continue;
             }
-            let paths = kind.next(numbered(self.db.path(), ending)?, keep);
+
+            let paths = kind.next(numbered(self.db.path(), extension)?, keep);
             // Retention may have deleted a file meanwhile.
             for file in paths.iter().filter_map(|path| File::open(path).ok()) {
                 evict(&file)?;
@@ -60,8 +61,8 @@ impl Tail {
     }
 }
 
-impl Kind {
-    /// Chooses the files that leave the cache now, among all files of this kind.
+impl EvictionState {
+    /// Returns the files to evict now: all that were not evicted yet, except the newest `keep`.
     fn next(&mut self, files: BTreeMap<u64, PathBuf>, keep: usize) -> Vec<PathBuf> {
         let mut files: Vec<_> =
             files.into_iter().filter(|(number, _)| *number > self.up_to).collect();
@@ -77,9 +78,10 @@ mod tests {
 
     #[test]
     fn each_file_of_vertices_leaves_once_and_the_newest_stay() {
-        let mut kind = Kind::default();
+        let mut kind = EvictionState::default();
         let file = |number: &u64| (*number, PathBuf::from(number.to_string()));
-        let mut next = |numbers: &[u64]| kind.next(numbers.iter().map(file).collect(), NEWEST);
+        let mut next =
+            |numbers: &[u64]| kind.next(numbers.iter().map(file).collect(), CACHED_FILES);
         assert!(next(&[7, 9, 11]).is_empty());
         let five = [1_000_000, 9, 999_999, 7, 11];
         assert_eq!(next(&five), ["7", "9"].map(PathBuf::from));

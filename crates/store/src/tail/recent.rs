@@ -1,11 +1,12 @@
-//! The payloads that executed and are still valid, so that a start need not read their bytes.
+//! Stores the ids of the executed payloads that are still valid, so that a start need not read
+//! their vertices.
 //!
 //! | key in `recent` | value |
 //! |---|---|
 //! | the second of `valid_until`, sequence | author, id and `valid_until` of the payloads that the sequence executed |
 //!
-//! The rule: the rows of a second go once the chain's time has passed it. What is left is exactly
-//! what the engine remembers.
+//! Invariant: the rows of a second are deleted once the chain's time has passed it. What is left is
+//! exactly what the engine remembers.
 
 use crate::{
     db::Database,
@@ -38,14 +39,16 @@ impl RecentPayloads {
         Self { db: Arc::clone(db), forgotten: AtomicU64::default() }
     }
 
-    /// Forgets all of them: a node that begins at a snapshot learns what executed since.
+    /// Deletes all rows. A node that joins at a snapshot learns what has executed since from the
+    /// records.
     pub(crate) fn forget_recent(&self, batch: &mut WriteBatch) -> Result<(), StorageError> {
-        let all = (0_u64.to_be_bytes(), u64::MAX.to_be_bytes());
-        batch.delete_range_cf(&self.db.family(RECENT)?, all.0, all.1);
+        let from = 0_u64.to_be_bytes();
+        let to = u64::MAX.to_be_bytes();
+        batch.delete_range_cf(&self.db.family(RECENT)?, from, to);
         Ok(())
     }
 
-    /// The executed payloads that are valid at `time_ms` or later.
+    /// Returns the executed payloads that are valid in the second of `time_ms` or later.
     pub(crate) fn recent(&self, time_ms: u64) -> Result<Vec<Remembered>, StorageError> {
         let mut recent = Vec::new();
         let first = (time_ms / 1_000).to_be_bytes();
@@ -66,7 +69,8 @@ impl RecentPayloads {
         Ok(recent)
     }
 
-    /// Notes the payloads that a decision executed, and forgets those that its time makes invalid.
+    /// Stores the payloads that a decision executed, and deletes those that have expired by its
+    /// time.
     pub(crate) fn put_recent<'v>(
         &self,
         batch: &mut WriteBatch,
@@ -85,15 +89,16 @@ impl RecentPayloads {
             }
         }
 
-        for (second, executed) in seconds.split_off(&self.forget_expired(batch, proposal.time_ms)?)
-        {
+        let first_second = self.forget_expired(batch, proposal.time_ms)?;
+        for (second, executed) in seconds.split_off(&first_second) {
             let key = [second.to_be_bytes(), proposal.sequence.0.to_be_bytes()].concat();
             self.db.put(batch, RECENT, &key, &encode(&executed))?;
         }
         Ok(())
     }
 
-    /// Forgets the payloads that are invalid at `time_ms`. Returns the first second that has rows.
+    /// Deletes the payloads that have expired at `time_ms`. Returns the first second that may have
+    /// rows.
     pub(crate) fn forget_expired(
         &self,
         batch: &mut WriteBatch,

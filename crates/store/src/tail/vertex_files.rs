@@ -1,5 +1,5 @@
-//! Large vertices, in files of the node's own. RocksDB would write each of them twice: to its log,
-//! and later to a file beside the tables.
+//! Stores large vertices in append-only files outside RocksDB, which would write each of them
+//! twice: to its WAL, and later to a blob file.
 //!
 //! | where | what |
 //! |---|---|
@@ -7,11 +7,13 @@
 //! | row of such a vertex in `vertices` | its [`Extent`] |
 //! | `metadata`, [`FILE_KEY`] and the number of a file | its [`Contents`] |
 //!
-//! The rule: a row names only bytes that are durable. A vertex is appended in its turn, and its
-//! rows wait in memory for the next turn that needs them. That turn syncs the file, and writes the
-//! rows in its own batch. So a crash leaves nothing to repair. It takes back the vertices that
-//! waited, as a power loss may, and no vote of this node names them. Readers see a vertex
-//! only after its turn, because this node's own must be durable before anybody gets it.
+//! Invariant: a row points only to bytes that are durable. A vertex is appended in its turn, and
+//! its rows *wait* in memory for the next turn that needs them. That turn syncs the file, and
+//! writes the rows in its own batch.
+//!
+//! A crash therefore leaves nothing to repair. It loses the vertices that waited, as a power loss
+//! may, and no vote of this node names them. Readers see a vertex only after its turn, because this
+//! node's own vertices must be durable before any peer gets them.
 
 use super::{
     Tail,
@@ -41,16 +43,16 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The beginning of the keys of their contents. These lie behind all lanes, and are too short to be
-/// taken for a slot that a client names.
+/// The key prefix of the files' [`Contents`]. These keys sort after all lanes, and are too short to
+/// be mistaken for a slot that a client names.
 const FILE_KEY: &[u8] = &[u8::MAX];
 
-/// The bytes of a vertex that tell whether it can be compressed.
+/// The size of the sample that shows whether a vertex is compressible.
 const SAMPLE: usize = 2 << 10;
 /// LZ4 trades size for speed here, because it runs on the engine's thread.
 const ACCELERATION: i32 = 8;
 
-/// The place of a vertex in the files.
+/// The location of a vertex in the vertex files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(crate) struct Extent {
     number: u64,
@@ -58,7 +60,7 @@ pub(crate) struct Extent {
     length: u32,
     /// The CRC-32 of these bytes.
     checksum: u32,
-    /// Whether they are the length of the vertex and a block of LZ4.
+    /// Whether the bytes are an LZ4 block that is prefixed with the length of the vertex.
     is_compressed: bool,
 }
 
@@ -67,7 +69,7 @@ impl Extent {
         self.length
     }
 
-    /// The extent in a row of `vertices`, unless the row is the vertex itself.
+    /// Decodes the extent in a row of `vertices`. Returns `None` if the row is the vertex itself.
     pub(crate) fn of(row: &[u8]) -> Option<Self> {
         (row.len() == EXTENT_SIZE).then(|| decode(row).ok()).flatten()
     }
@@ -77,7 +79,7 @@ impl Extent {
 #[derive(Clone, Debug, Default, BorshSerialize, BorshDeserialize)]
 pub(crate) struct Contents {
     pub(crate) bytes: u64,
-    /// The newest record when its last vertex came.
+    /// The newest record when the file's last vertex was appended.
     sequence: Sequence,
     /// The lowest and the highest height of each lane.
     lanes: BTreeMap<NodeId, (Height, Height)>,
@@ -88,35 +90,35 @@ pub(crate) type Waiting = BTreeMap<Place, (Arc<CheckedVertex>, Extent)>;
 
 /// The files of one store.
 pub(crate) struct VertexFiles {
-    /// Held through each turn.
+    /// The file that is being appended to. The lock is held through each turn.
     pub(crate) newest: Mutex<Newest>,
-    /// The number of that file. All files below it have their last rows.
+    /// The number of that file. All files with a lower number have all their rows.
     number: AtomicU64,
-    /// Those of earlier turns, and so none of this node's own.
+    /// The vertices of earlier turns whose rows wait. None of them is this node's own.
     pub(crate) waiting: Mutex<Waiting>,
-    /// The length of all files together.
+    /// The total length of all files.
     bytes: AtomicU64,
     /// The length at which a file is full.
     pub(crate) full: u64,
 }
 
-/// The file that takes the next vertex. Each start begins a new one, so nothing is ever written
-/// over what a crash left.
+/// The file to which the next vertex is appended. Each start begins a new one, so that what a crash
+/// left is never overwritten.
 #[derive(Default)]
 pub(crate) struct Newest {
-    /// Nothing before its first vertex.
+    /// `None` until the first vertex is appended.
     file: Option<File>,
     pub(crate) contents: Contents,
-    /// The newest record when its first vertex came.
+    /// The newest record when the first vertex was appended.
     first: Sequence,
     /// The bytes of the vertices that wait, before compression.
     pub(crate) waiting: usize,
-    /// Whether a row names it.
+    /// Whether any row points into the file.
     is_named: bool,
 }
 
 impl VertexFiles {
-    /// The files in a directory. If it cannot be listed, RocksDB has not opened it either.
+    /// Lists the files in `directory`, which must be readable because RocksDB has opened it.
     pub(crate) fn of(directory: &Path, full: u64) -> Self {
         let files = numbered(directory, VERTEX_FILE).unwrap_or_default();
         let number = files.last_key_value().map_or(1, |(last, _)| last.saturating_add(1));
@@ -137,19 +139,19 @@ impl VertexFiles {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// Ends the newest file, all of whose rows are written.
+    /// Closes the newest file. All of its rows must be written.
     pub(crate) fn close(&self, newest: &mut Newest) {
         *newest = Newest::default();
         self.number.fetch_add(1, Ordering::Release);
     }
 
-    /// A vertex that has no rows yet. Ask this before the database, because rows are written before
-    /// their vertex leaves here.
+    /// Returns a vertex whose rows still wait. Call this before reading the database: the rows are
+    /// written before the vertex leaves this map.
     pub(crate) fn waiting(&self, author: NodeId, tip: Tip) -> Option<Arc<CheckedVertex>> {
         lock(&self.waiting).get(&place(author, tip)).map(|(vertex, _)| Arc::clone(vertex))
     }
 
-    /// All such vertices of a lane at these heights.
+    /// Returns the waiting vertices of a lane at these heights.
     pub(crate) fn waiting_at(&self, author: NodeId, heights: RangeInclusive<Height>) -> Vec<Tip> {
         let waiting = lock(&self.waiting);
         let of_lane = waiting.values().filter(|(vertex, _)| vertex.header().author == author);
@@ -168,8 +170,8 @@ fn key(number: u64) -> Vec<u8> {
     [FILE_KEY, &number.to_be_bytes()].concat()
 }
 
-/// A vertex compressed, if a sample from its middle gets smaller by an eighth. Payloads that are
-/// encrypted or compressed already then cost hardly any time.
+/// Compresses a vertex, if a sample from its middle shrinks by an eighth. Payloads that are
+/// encrypted or already compressed thus cost hardly any time.
 fn compressed(vertex: &[u8]) -> Option<Vec<u8>> {
     let sample = vertex.get(vertex.len() / 2..)?.get(..SAMPLE)?;
     if block::compress(sample, None, false).ok()?.len() >= SAMPLE - SAMPLE / 8 {
@@ -180,10 +182,11 @@ fn compressed(vertex: &[u8]) -> Option<Vec<u8>> {
 }
 
 impl Tail {
-    /// The encoding of the vertex in an extent. Nothing if its file is gone.
+    /// Reads the encoded vertex in `extent`. Returns `None` if its file does not exist.
     pub(super) fn read_extent(&self, extent: Extent) -> Result<Option<Vec<u8>>, StorageError> {
         let Extent { number, offset, .. } = extent;
         let damaged = |what| self.db.damaged(format!("{} at byte {offset}: {what}", name(number)));
+
         let mut bytes = vec![0; extent.length as usize];
         let read = File::open(self.db.path.join(name(number)))
             .and_then(|file| file.read_exact_at(&mut bytes, offset));
@@ -201,13 +204,13 @@ impl Tail {
         }
     }
 
-    /// The error for an extent without its file.
+    /// Returns the error for an extent whose file is missing.
     pub(super) fn lacks_file(&self, extent: Extent) -> StorageError {
         self.db.damaged(format!("{} is missing", name(extent.number)))
     }
 
-    /// Syncs the newest file, and writes the rows that waited for it. Returns the time of the
-    /// fsync.
+    /// Syncs the newest file, and adds the rows that waited for that to `batch`. Returns the
+    /// duration of the fsync.
     pub(crate) fn put_waiting(
         &self,
         batch: &mut WriteBatch,
@@ -216,17 +219,14 @@ impl Tail {
     ) -> Result<Duration, StorageError> {
         let began = Instant::now();
         newest.file.as_ref().map_or(Ok(()), File::sync_data).map_err(|e| self.db.io_failed(e))?;
-        let synced = began.elapsed();
+        let sync_duration = began.elapsed();
+
         for (vertex, extent) in waiting.values() {
             self.put_rows(batch, vertex, &encode(extent))?;
         }
 
-        self.db.put(
-            batch,
-            METADATA,
-            &key(self.vertex_files.number()),
-            &encode(&newest.contents),
-        )?;
+        let contents_key = key(self.vertex_files.number());
+        self.db.put(batch, METADATA, &contents_key, &encode(&newest.contents))?;
         if !newest.is_named {
             // In an older format, an extent would be a damaged vertex.
             self.db.raise_format(WITH_VERTEX_FILES)?;
@@ -234,7 +234,7 @@ impl Tail {
 
         newest.waiting = 0;
         newest.is_named = true;
-        Ok(synced)
+        Ok(sync_duration)
     }
 
     /// Appends a vertex to the newest file, without an fsync.
@@ -277,7 +277,7 @@ impl Tail {
         Ok(extent)
     }
 
-    /// The files that rows may name, the oldest first.
+    /// Iterates over the files that rows may point into, oldest first.
     fn contents(
         &self,
     ) -> Result<impl Iterator<Item = Result<(u64, Contents), StorageError>>, StorageError> {
@@ -295,26 +295,26 @@ impl Tail {
             let (number, Contents { bytes, .. }) = row?;
             let name = name(number);
             if !fs::metadata(self.db.path.join(&name)).is_ok_and(|file| file.len() >= bytes) {
-                return Err(self
-                    .db
-                    .damaged(format!("{name} is missing or not {bytes} bytes long")));
+                let what = format!("{name} is missing or not {bytes} bytes long");
+                return Err(self.db.damaged(what));
             }
         }
         Ok(())
     }
 
-    /// Makes a checked store ready for vertices. Deletes the files that a crash left before their
-    /// first row or after their last record.
+    /// Deletes the files without a [`Contents`] row. A crash leaves them before their first row is
+    /// written, or after their last is deleted. Call it after [`Self::check_vertex_files`].
     pub(crate) fn open_vertex_files(&self) -> Result<(), StorageError> {
-        let mut unnamed = numbered(&self.db.path, VERTEX_FILE).map_err(|e| self.db.io_failed(e))?;
+        let mut unreferenced =
+            numbered(&self.db.path, VERTEX_FILE).map_err(|e| self.db.io_failed(e))?;
         for row in self.contents()? {
-            unnamed.remove(&row?.0);
+            unreferenced.remove(&row?.0);
         }
-        unnamed.into_keys().try_for_each(|number| self.remove_vertex_file(number))
+        unreferenced.into_keys().try_for_each(|number| self.remove_vertex_file(number))
     }
 
-    /// Deletes the files whose last vertex came at or before the record `base`. The caller holds
-    /// the pruning lock.
+    /// Deletes the files whose last vertex was appended at or before the record `base`. The caller
+    /// holds the pruning lock.
     pub(crate) fn free_vertex_files_up_to(&self, base: Sequence) -> Result<(), StorageError> {
         let mut newest = lock(&self.vertex_files.newest);
         // Deleted payloads would stay on the disk for as long as their file takes new ones.
@@ -324,6 +324,7 @@ impl Tail {
 
         let open = self.vertex_files.number();
         drop(newest);
+
         let mut batch = WriteBatch::default();
         let mut empty = Vec::new();
         for row in self.contents()? {
@@ -338,13 +339,13 @@ impl Tail {
         }
 
         if !empty.is_empty() {
-            // No row that names them comes back after this.
+            // After this sync, no crash can bring back a row that points into these files.
             self.db.commit(batch, true)?;
         }
         empty.into_iter().try_for_each(|number| self.remove_vertex_file(number))
     }
 
-    /// Visits the places and extents of the vertices in a file that still have their rows.
+    /// Visits the keys and extents of the vertices in a file that still have their rows.
     fn visit_extents(
         &self,
         number: u64,
@@ -365,7 +366,7 @@ impl Tail {
         Ok(())
     }
 
-    /// The bytes of sealed and pruned vertices in the oldest file. After
+    /// Returns the size of the sealed and pruned vertices in the oldest file. After
     /// `Reclaimer::free_vertex_files`, no other file has any.
     pub(crate) fn dead_vertex_bytes(&self) -> Result<u64, StorageError> {
         let Some((number, contents)) = self.contents()?.next().transpose()? else { return Ok(0) };
@@ -377,13 +378,14 @@ impl Tail {
         Ok(dead)
     }
 
-    /// Moves the vertices that are left in an old file into their rows. They were undecided when
-    /// its last vertex came, so they are few. An author could otherwise keep each file here with a
-    /// vertex that is decided late or never.
+    /// Moves the vertices that are left in an old file into their rows.
+    ///
+    /// They were undecided when its last vertex was appended, so they are few. An author could
+    /// otherwise pin each file with a vertex that is decided late or never.
     fn empty_vertex_file(&self, number: u64, contents: &Contents) -> Result<(), StorageError> {
         let family = self.db.family(VERTICES)?;
         self.visit_extents(number, contents, |place, _| {
-            // A turn may delete it at any moment.
+            // The lock keeps a turn from deleting the vertex between this read and this write.
             let unlogged = self.db.lock_writes();
             if let Some(vertex) = self.encoded(place)? {
                 let mut batch = WriteBatch::default();
@@ -394,7 +396,7 @@ impl Tail {
         })
     }
 
-    /// Gives all files a second name in another directory, or a copy on another file system.
+    /// Hard-links all vertex files into `directory`, or copies them to another file system.
     pub(crate) fn link_vertex_files(&self, directory: &Path) -> io::Result<()> {
         for (number, path) in numbered(&self.db.path, VERTEX_FILE)? {
             link(&path, &directory.join(name(number)))?;
@@ -406,8 +408,9 @@ impl Tail {
         let path = self.db.path.join(name(number));
         let removed = fs::metadata(&path).and_then(|file| fs::remove_file(path).map(|()| file));
         let bytes = removed.map_err(|e| self.db.io_failed(e))?.len();
-        let less = |all: u64| Some(all.saturating_sub(bytes));
-        self.vertex_files.bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, less).unwrap_or(0);
+        let subtract = |total: u64| Some(total.saturating_sub(bytes));
+        let total_bytes = &self.vertex_files.bytes;
+        total_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, subtract).unwrap_or(0);
         Ok(())
     }
 }

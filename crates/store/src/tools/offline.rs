@@ -1,6 +1,6 @@
-//! The store of a stopped node, read without any change.
+//! Opens the store of a stopped node without changing it.
 //!
-//! The rule: nothing in its directory is written. RocksDB replays the log in memory, and a node
+//! Invariant: nothing in its directory is written. RocksDB replays the WAL in memory, and a node
 //! that starts meanwhile waits for the lock that this process holds. If a power loss tore the
 //! store, RocksDB reads a temporary view of it as the next start will recover it.
 
@@ -31,14 +31,14 @@ use tempfile::TempDir;
 /// The store of a stopped node, for reading.
 pub struct Stopped {
     storage: Storage,
-    /// The options of an opening that skips nothing.
+    /// Options with which RocksDB fails on damage instead of skipping it.
     strict: Options,
     /// The directory that RocksDB reads: the database, or its recovered view.
     opened: PathBuf,
     recovery: Recovery,
     /// RocksDB's own lock, if there is one.
     _lock: Option<File>,
-    /// The directory for RocksDB's own log and for the view.
+    /// The directory for RocksDB's info log and for the view.
     _log: TempDir,
 }
 
@@ -51,17 +51,16 @@ impl Deref for Stopped {
 }
 
 impl Stopped {
-    /// The torn writes that the next start truncates. They are not damage.
+    /// Returns the torn writes that the next start truncates. They are not damage.
     #[must_use]
     pub fn torn_tails(&self) -> &[TornTail] {
         &self.recovery.tails
     }
 
-    /// Does what [`crate::Verifier::verify`] does, and checks the log and the lengths of files as
-    /// well.
+    /// Runs [`crate::Verifier::verify`], and also checks the WAL and the lengths of files.
     ///
     /// # Errors
-    /// As [`crate::Verifier::verify`].
+    /// The errors of [`crate::Verifier::verify`].
     pub fn verify(
         &self,
         genesis: &Genesis,
@@ -78,15 +77,16 @@ impl Stopped {
         Ok(verified)
     }
 
-    /// Checks that no record of the log was skipped, because the newest votes may be in it. Damaged
-    /// tables of other column families do not matter here.
+    /// Checks that no WAL record was skipped, because it may hold the newest votes. Damaged SST
+    /// files of other column families do not matter here.
     pub(crate) fn check_signed(&self) -> Result<(), StorageError> {
-        let lost = |why: &str| {
-            self.db.damaged(format!("the newest signatures of this node may be lost ({why})"))
+        let lost = |reason: &str| {
+            self.db.damaged(format!("the newest signatures of this node may be lost ({reason})"))
         };
         if let Some(corruption) = &self.recovery.corrupt_wal {
             return Err(lost(corruption));
         }
+
         let opened = DB::open_cf_for_read_only(&self.strict, &self.opened, [CONSENSUS], false);
         opened.map_err(|source| lost(source.as_ref()))?;
         self.orphans.check_lost_wal()
@@ -117,13 +117,14 @@ impl Storage {
 
         let mut db_options = db_options(options);
         db_options.set_db_log_dir(log.path());
-        // A damaged table is noticed when it is read, and does not hide the others. RocksDB then
-        // also skips damaged records of the log, which `check_signed` notices.
+        // A damaged SST file is then noticed when it is read, and does not hide the others. RocksDB
+        // also skips damaged WAL records, which `check_signed` detects.
         db_options.set_paranoid_checks(false);
         let cache = Cache::new_lru_cache(options.cache_bytes);
         let families = families(&cache, &opened);
         let db = DB::open_cf_descriptors_read_only(&db_options, &opened, families, false)
             .map_err(|source| StorageError::of(path, source))?;
+
         let metrics =
             StoreMetrics::unregistered().map_err(|error| io_failed(io::Error::other(error)))?;
         let storage = Self::assemble(db, path, Arc::new(metrics), IdCatalog::default(), u64::MAX);

@@ -3,39 +3,40 @@
 
 use cretoai_consensus::Message;
 
-/// The other validators. They are asked one after the other.
+/// The other validators, which a repair queries one after the other.
 pub trait Others {
-    /// How many there are.
+    /// Returns the number of other validators.
     fn count(&self) -> usize;
 
-    /// The answer of one of them to a fetch: nothing if it cannot be reached.
-    fn ask(&mut self, which: usize, request: Message) -> Vec<Message>;
+    /// Sends a fetch request to one validator, and returns its response. The response is empty if
+    /// it cannot be reached.
+    fn ask(&mut self, peer: usize, request: Message) -> Vec<Message>;
 
-    /// The response of one of them to a request for [`crate::PeerServer::serve_history`]. It is
-    /// empty if that peer cannot be reached.
-    fn fetch_history(&mut self, _which: usize, _request: &[u8]) -> Vec<u8> {
+    /// Sends one validator a request for [`crate::PeerServer::serve_history`], and returns its
+    /// response. The response is empty if it cannot be reached.
+    fn fetch_history(&mut self, _peer: usize, _request: &[u8]) -> Vec<u8> {
         Vec::new()
     }
 
-    /// As [`Self::ask`], but skips the frames that `is_response` rejects: those of an earlier
-    /// response may still arrive.
+    /// Sends a request like [`Self::ask`], but skips the frames that `is_response` rejects: those
+    /// of an earlier response may still arrive.
     fn ask_matching(
         &mut self,
-        which: usize,
+        peer: usize,
         request: Message,
         is_response: &dyn Fn(&Message) -> bool,
     ) -> Vec<Message> {
-        self.ask(which, request).into_iter().filter(is_response).collect()
+        self.ask(peer, request).into_iter().filter(is_response).collect()
     }
 }
 
-/// The parts of a new store.
+/// The counts that a repair reports.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Rebuilt {
-    /// All decisions.
+    /// The number of decisions in the new store.
     pub decisions: u64,
-    /// Records that came from others.
+    /// The number of records that were fetched from peers.
     pub records: u64,
-    /// Vertices that came from others.
+    /// The number of vertices that were fetched from peers.
     pub vertices: u64,
 }

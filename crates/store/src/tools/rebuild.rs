@@ -1,10 +1,10 @@
-//! A new store made from a damaged one. The node's signatures are copied as they are, and the chain
-//! as far as it can be read. The other validators send the rest.
+//! Rebuilds a damaged store as a new one. The node's signatures are copied unchanged, and the chain
+//! as far as it can be read. The rest is fetched from the other validators.
 //!
-//! The rule: a record enters the new store only if its hashes lead to the state that this node
-//! kept, and a vertex only if such a record names it and any signature it has is valid. So no
-//! response has to be trusted. If the node's signatures cannot be read, there is no new store,
-//! because the key must never sign again.
+//! Invariant: a record enters the new store only if its hashes lead to this node's stored state,
+//! and a vertex only if such a record names it and any signature it has is valid. No response
+//! therefore has to be trusted. If the node's signatures cannot be read, the repair fails, because
+//! the key must never sign again.
 
 use super::{
     offline::Stopped,
@@ -38,23 +38,23 @@ use std::{
     sync::Arc,
 };
 
-/// Bytes of rows that are written at a time.
-const BATCH: usize = 4 << 20;
+/// The size at which a batch of copied rows is committed.
+const BATCH_BYTES: usize = 4 << 20;
 
 /// The bytes of vertices that one request asks for. The response may have several frames.
 const FETCH_BYTES: u32 = 64 << 10;
 
-/// What the requests for earlier records have left.
+/// The state that carries over from the requests for earlier records.
 struct Fetching {
-    /// The validator that helped last.
-    helper: usize,
+    /// The validator that last supplied a vertex.
+    last_peer: usize,
     /// Whether peers may have dropped signatures, and support [`Message::FetchVertices`].
     is_protocol_2: bool,
     /// Verified vertices of the next records.
-    ahead: BTreeMap<Hash, CheckedVertex>,
+    prefetched: BTreeMap<Hash, CheckedVertex>,
 }
 
-/// A decision whose vertices are missing here.
+/// A decision some of whose vertices are missing in the damaged store.
 struct Missing<'r> {
     record: &'r Record,
     /// The authors and heights of its vertices, if they can be read.
@@ -88,7 +88,7 @@ impl Stopped {
         let mut rescue = Rescue::default();
         let mut writer = RebuildWriter::new(self, into, state.time_ms);
 
-        // A record from this store, or else through the importer.
+        // Reads a record from the damaged store, or else imports its range from peers.
         let mut read = |sequence, previous, others: &mut _, rebuilt: &mut Rebuilt| {
             rescue
                 .take(sequence)
@@ -105,6 +105,7 @@ impl Stopped {
                 })
         };
 
+        // First the records of ancestor chains.
         for sequence in (self.chain.first()?.0..=before.0).map(Sequence) {
             let record = read(sequence, None, others, &mut rebuilt).map_err(|error| {
                 let error = error.brief();
@@ -116,10 +117,11 @@ impl Stopped {
             on_progress(sequence.0, state.sequence.0);
         }
 
+        // Then the records of this chain.
         let mut fetched = BTreeMap::new();
         let mut epoch = Epoch(0);
         let is_protocol_2 = self.chain.validators_of(genesis, state.epoch)?.protocol >= PROTOCOL_2;
-        let mut fetching = Fetching { helper: 0, is_protocol_2, ahead: BTreeMap::new() };
+        let mut fetching = Fetching { last_peer: 0, is_protocol_2, prefetched: BTreeMap::new() };
         for sequence in (before.next().0..=state.sequence.0).map(Sequence) {
             epoch = self.epoch_of(epoch, sequence)?;
             let domain = Domain { chain_id, epoch };
@@ -134,23 +136,22 @@ impl Stopped {
                 None => {
                     // The outcomes may have to be derived from the records before this one.
                     writer.finish_segment()?;
-                    let held = self.history.finalized(sequence).ok().flatten();
-                    let held = held.filter(|held| follows(held, sequence, previous, &domain));
-                    if held.is_none() && !fetched.contains_key(&sequence) {
+                    let stored = self.history.finalized(sequence).ok().flatten();
+                    let stored =
+                        stored.filter(|stored| follows(stored, sequence, previous, &domain));
+                    if stored.is_none() && !fetched.contains_key(&sequence) {
                         let to = self.next_known(sequence, &state);
                         fetched = self.fetch_records(others, &domain, (sequence, previous), to)?;
                     }
 
-                    let (record, places, outcomes) = match held {
-                        Some(held) => (held.record, held.places, held.outcomes),
+                    let (record, places, outcomes) = match stored {
+                        Some(stored) => (stored.record, stored.places, stored.outcomes),
                         None => {
                             rebuilt.records += 1;
                             let record = fetched.remove(&sequence);
-                            (
-                                record.ok_or_else(|| self.nobody_has("record", sequence))?,
-                                vec![],
-                                vec![],
-                            )
+                            let record =
+                                record.ok_or_else(|| self.nobody_has("record", sequence))?;
+                            (record, vec![], vec![])
                         }
                     };
 
@@ -185,23 +186,24 @@ impl Stopped {
         }
 
         writer.finish_segment()?;
-        // Its temporary file takes space.
+        // This deletes its temporary file, which takes space.
         drop(rescue);
         if previous != state.chain_hash {
             return Err(self.db.damaged("the chain that can be read does not lead to its state"));
         }
 
         self.copy_undecided(genesis, &state, into)?;
-        // One sync for everything before it.
-        let mut last = WriteBatch::default();
-        into.db.put_consensus_row(&mut last, STATE, &state)?;
-        into.db.commit(last, true)?;
+        // This one sync makes all earlier writes durable.
+        let mut final_batch = WriteBatch::default();
+        into.db.put_consensus_row(&mut final_batch, STATE, &state)?;
+        into.db.commit(final_batch, true)?;
         if self.segments.sealed() > Sequence(0) {
             into.sealer.compact(&Sealing::default(), |_, _| {})?;
         }
         Ok(rebuilt)
     }
 
+    /// Reads and verifies a record of the damaged store, with its sealed certificate.
     fn full_record(
         &self,
         chain_id: Hash,
@@ -231,8 +233,8 @@ impl Stopped {
             return Ok(());
         }
 
-        for which in 0..others.count() {
-            let responses = others.ask(which, Message::FetchRanges { epoch, from: sequence });
+        for peer in 0..others.count() {
+            let responses = others.ask(peer, Message::FetchRanges { epoch, from: sequence });
             let proofs = responses.into_iter().filter_map(|response| match response {
                 Message::Records { proof, .. } => Some(proof),
                 Message::Ranges { ranges, .. } => {
@@ -240,7 +242,6 @@ impl Stopped {
                 }
                 _ => None,
             });
-
             for proof in proofs.filter(|proof| proof.sequence() == sequence) {
                 if let Proof::Checkpoint(certificate) = &proof
                     && certificate.verify(chain_id, validators, &MlDsa87).is_ok()
@@ -254,7 +255,8 @@ impl Stopped {
         Ok(())
     }
 
-    /// Copies, row by row, the node's identity and the state that says what it may still sign.
+    /// Copies the `consensus` column family, which has the node's identity and the state that says
+    /// what it may still sign.
     fn copy_signed(&self, into: &Storage) -> Result<(), StorageError> {
         self.check_signed()?;
         let mut batch = WriteBatch::default();
@@ -263,7 +265,7 @@ impl Stopped {
                 self.db.damaged(format!("the signatures of this node cannot be read ({source})"))
             })?;
             into.db.put(&mut batch, CONSENSUS, &key, &value)?;
-            if batch.size_in_bytes() > BATCH {
+            if batch.size_in_bytes() > BATCH_BYTES {
                 into.db.commit(std::mem::take(&mut batch), false)?;
             }
         }
@@ -278,8 +280,8 @@ impl Stopped {
         ))
     }
 
-    /// The epoch that decided a sequence: `epoch` or a later one. A chain may have thousands, and
-    /// this is asked for each record.
+    /// Returns the epoch that decided `sequence`. The search starts at `epoch`, because it runs for
+    /// each record and a chain may have thousands of epochs.
     fn epoch_of(&self, mut epoch: Epoch, sequence: Sequence) -> Result<Epoch, StorageError> {
         while self.chain.epoch_certificate(epoch)?.is_some_and(|end| end.state.sequence < sequence)
         {
@@ -288,15 +290,11 @@ impl Stopped {
         Ok(epoch)
     }
 
-    /// The first sequence after `from` with a known chain hash, and that hash.
+    /// Returns the first sequence at or after `from` whose chain hash is known, and that hash.
     fn next_known(&self, from: Sequence, state: &ChainState) -> (Sequence, Hash) {
         // The first record of a restored chain does not name the hash before it.
-        let past = self
-            .chain
-            .past_of(from)
-            .ok()
-            .flatten()
-            .and_then(|(_, chain)| chain.checkpoint.as_ref());
+        let ancestor = self.chain.past_of(from).ok().flatten();
+        let past = ancestor.and_then(|(_, chain)| chain.checkpoint.as_ref());
         let end = past.map_or((state.sequence, state.chain_hash), |end| {
             (end.state.sequence, end.state.chain_hash)
         });
@@ -309,9 +307,11 @@ impl Stopped {
         end
     }
 
-    /// Fetches the records between two known chain hashes. Each of the other validators is asked
-    /// for all of them, because one honest validator is enough. If none has all, they are asked in
-    /// turn: their databases may be damaged, too, in other places.
+    /// Fetches the records between two known chain hashes.
+    ///
+    /// Each validator is first asked for all of them, because one honest validator is enough. If
+    /// none has all, their responses are combined: their stores may be damaged too, at other
+    /// records.
     fn fetch_records(
         &self,
         others: &mut impl Others,
@@ -320,23 +320,23 @@ impl Stopped {
         (to, last): (Sequence, Hash),
     ) -> Result<BTreeMap<Sequence, Record>, StorageError> {
         let all = 0..others.count();
-        for asked in all.clone().map(|which| which..which + 1).chain([all]) {
+        for peers in all.clone().map(|peer| peer..peer + 1).chain([all]) {
             let mut records = BTreeMap::new();
             let mut next = from;
             let mut hash = previous;
-            let mut which = asked.start;
-            let mut in_vain = 0;
-            while next <= to && in_vain < asked.len() {
+            let mut peer = peers.start;
+            let mut failures = 0;
+            while next <= to && failures < peers.len() {
                 let epoch = self.epoch_of(domain.epoch, next)?;
                 let domain = Domain { epoch, ..*domain };
-                let response = others.ask(which, Message::FetchRecords { epoch, from: next });
-                let found = response.into_iter().find_map(|response| match response {
+                let response = others.ask(peer, Message::FetchRecords { epoch, from: next });
+                let received = response.into_iter().find_map(|response| match response {
                     Message::Records { records, .. } => Some(records),
                     _ => None,
                 });
 
                 let before = next;
-                for record in found.unwrap_or_default() {
+                for record in received.unwrap_or_default() {
                     let proposal = &record.proposal;
                     if (proposal.sequence, proposal.prev) != (next, hash) || next > to {
                         break;
@@ -347,10 +347,10 @@ impl Stopped {
                 }
 
                 if next == before {
-                    in_vain += 1;
-                    which = if which + 1 < asked.end { which + 1 } else { asked.start };
+                    failures += 1;
+                    peer = if peer + 1 < peers.end { peer + 1 } else { peers.start };
                 } else {
-                    in_vain = 0;
+                    failures = 0;
                 }
             }
 
@@ -361,8 +361,8 @@ impl Stopped {
         Err(self.nobody_has("record", from))
     }
 
-    /// The vertices of a decision, in their order. The validator that helped last is asked first,
-    /// because one that does not answer costs time.
+    /// Collects the vertices of a decision from the damaged store and from peers, in their order.
+    /// The peer that last supplied one is asked first, because an unresponsive one costs time.
     fn vertices_of(
         &self,
         missing: &Missing<'_>,
@@ -383,16 +383,16 @@ impl Stopped {
             }
         }
 
-        // Without its places, a record's vertices may still be found in their lanes.
+        // If the authors and heights of the vertices are lost, they may still be found in their
+        // lanes.
         let lanes = missing.validators.ids().zip(&record.proposal.cut);
-        let wanted: HashSet<Hash> = record.vertices.iter().copied().collect();
+        let ids: HashSet<Hash> = record.vertices.iter().copied().collect();
         for (author, tip) in lanes.filter(|_| missing.places.is_empty()) {
-            // A decision takes a lane no further.
+            // A decision advances a lane by at most `MAX_ADVANCE`.
             let below = tip.height.0.saturating_sub(MAX_ADVANCE);
-
             for height in (below + 1..=tip.height.0).map(Height) {
                 let slot = self.tail.tail_slots(author, height, height).unwrap_or_default();
-                for tip in slot.into_iter().filter(|tip| wanted.contains(&tip.id)) {
+                for tip in slot.into_iter().filter(|tip| ids.contains(&tip.id)) {
                     if let Ok(Some(vertex)) = self.tail.tail_vertex(author, tip)
                         && let Ok(vertex) = self.history.sound_vertex(domain, vertex, tip)
                     {
@@ -403,16 +403,16 @@ impl Stopped {
         }
 
         let stored = found.len();
-        missing.take(&mut fetching.ahead, &mut found);
-        for which in (fetching.helper..others.count()).chain(0..fetching.helper) {
+        missing.take(&mut fetching.prefetched, &mut found);
+        for peer in (fetching.last_peer..others.count()).chain(0..fetching.last_peer) {
             let before = found.len();
             if fetching.is_protocol_2 {
-                missing.fetch_compact(others, which, &mut fetching.ahead, &mut found);
+                missing.fetch_compact(others, peer, &mut fetching.prefetched, &mut found);
             } else {
-                missing.fetch(others, which, &mut found);
+                missing.fetch(others, peer, &mut found);
             }
             if found.len() > before {
-                fetching.helper = which;
+                fetching.last_peer = peer;
             }
         }
 
@@ -422,8 +422,8 @@ impl Stopped {
         vertices.ok_or_else(|| self.nobody_has("vertices", record.proposal.sequence))
     }
 
-    /// Copies undecided vertices, and those that an epoch's end left behind, as far as they can be
-    /// read. The engine asks the others for missing ones.
+    /// Copies the readable undecided vertices, including those of an epoch that has ended. The
+    /// engine fetches missing ones from its peers.
     fn copy_undecided(
         &self,
         genesis: &Genesis,
@@ -434,7 +434,6 @@ impl Stopped {
         let reach = Limits::default().lane as u64;
         for (author, tip) in validators.ids().zip(&state.tips) {
             let heights = tip.height.0.saturating_sub(reach)..=tip.height.0 + reach;
-
             for height in heights.map(Height) {
                 for tip in self.tail.tail_slots(author, height, height).unwrap_or_default() {
                     let Ok(Some(vertex)) = self.history.vertex(author, tip) else { continue };
@@ -453,10 +452,12 @@ impl Stopped {
     }
 }
 
-fn follows(held: &Finalized, sequence: Sequence, previous: Hash, domain: &Domain) -> bool {
-    let proposal = &held.record.proposal;
+/// Returns true if `stored` is the record `sequence`, follows the chain hash `previous`, and
+/// matches its own chain hash.
+fn follows(stored: &Finalized, sequence: Sequence, previous: Hash, domain: &Domain) -> bool {
+    let proposal = &stored.record.proposal;
     (proposal.sequence, proposal.prev) == (sequence, previous)
-        && held.chain_hash == held.record.chain_hash(domain)
+        && stored.chain_hash == stored.record.chain_hash(domain)
 }
 
 impl Missing<'_> {
@@ -465,31 +466,31 @@ impl Missing<'_> {
     fn fetch(
         &self,
         others: &mut impl Others,
-        which: usize,
+        peer: usize,
         found: &mut BTreeMap<Hash, CheckedVertex>,
     ) {
-        for (position, (author, tip)) in
-            self.validators.ids().zip(&self.record.proposal.cut).enumerate()
-        {
+        let lanes = self.validators.ids().zip(&self.record.proposal.cut);
+        for (position, (author, tip)) in lanes.enumerate() {
             let same_epoch = self.before.len() == self.validators.members.len();
             let before = self.before.get(position).filter(|_| same_epoch).copied();
             let above = before.unwrap_or_default().height;
-            let mut wanted = *tip;
-            while wanted.height > above && self.lacks(found) {
-                let request = Message::FetchBranch { author, tip: wanted, above };
-                let mut went = false;
-                for response in others.ask(which, request) {
+
+            let mut next = *tip;
+            while next.height > above && self.lacks(found) {
+                let request = Message::FetchBranch { author, tip: next, above };
+                let mut has_progressed = false;
+                for response in others.ask(peer, request) {
                     let Message::Fetched(vertex) = response else { continue };
-                    let Some(vertex) = self.check(vertex, wanted) else { break };
-                    let below = Height(wanted.height.0 - 1);
-                    wanted = Tip { height: below, id: vertex.header().parent };
-                    went = true;
+                    let Some(vertex) = self.check(vertex, next) else { break };
+                    let below = Height(next.height.0 - 1);
+                    next = Tip { height: below, id: vertex.header().parent };
+                    has_progressed = true;
                     if self.record.vertices.contains(&vertex.id()) {
                         found.entry(vertex.id()).or_insert(vertex);
                     }
                 }
 
-                if !went {
+                if !has_progressed {
                     break;
                 }
             }
@@ -497,26 +498,26 @@ impl Missing<'_> {
     }
 
     /// Asks one of the other validators for the missing vertices, with or without signatures. The
-    /// response continues into the next records, whose vertices replace those in `ahead`.
+    /// response continues into the next records, whose vertices replace those in `prefetched`.
     fn fetch_compact(
         &self,
         others: &mut impl Others,
-        which: usize,
-        ahead: &mut BTreeMap<Hash, CheckedVertex>,
+        peer: usize,
+        prefetched: &mut BTreeMap<Hash, CheckedVertex>,
         found: &mut BTreeMap<Hash, CheckedVertex>,
     ) {
         let from = self.record.proposal.sequence;
         let to = Sequence(from.0.saturating_add(MAX_RECORDS as u64));
         let ids = || self.record.vertices.iter().enumerate();
-        while let Some((skip, wanted)) = ids().find(|(_, id)| !found.contains_key(id)) {
+        while let Some((skip, missing_id)) = ids().find(|(_, id)| !found.contains_key(id)) {
             let request =
                 Message::FetchVertices { from, skip: skip as u32, to, bytes: FETCH_BYTES };
-            let has_wanted = |frame: &Message| {
+            let has_missing = |frame: &Message| {
                 matches!(frame, Message::Vertices(vertices)
-                    if vertices.iter().any(|vertex| vertex.header.id(&self.domain) == *wanted))
+                    if vertices.iter().any(|vertex| vertex.header.id(&self.domain) == *missing_id))
             };
 
-            let frames = others.ask_matching(which, request, &has_wanted).into_iter();
+            let frames = others.ask_matching(peer, request, &has_missing).into_iter();
             let vertices = frames.flat_map(|frame| match frame {
                 Message::Vertices(vertices) => vertices,
                 _ => Vec::new(),
@@ -533,32 +534,34 @@ impl Missing<'_> {
                 }
             });
 
-            *ahead = checked.map(|vertex| (vertex.id(), vertex)).collect();
-            if !self.take(ahead, found) {
+            *prefetched = checked.map(|vertex| (vertex.id(), vertex)).collect();
+            if !self.take(prefetched, found) {
                 break;
             }
         }
     }
 
-    /// Moves the vertices that this record names and lacks. Returns whether there were any.
+    /// Moves this record's vertices from `prefetched` to `found`. Returns true if any was new.
     fn take(
         &self,
-        ahead: &mut BTreeMap<Hash, CheckedVertex>,
+        prefetched: &mut BTreeMap<Hash, CheckedVertex>,
         found: &mut BTreeMap<Hash, CheckedVertex>,
     ) -> bool {
         let before = found.len();
-        for (id, vertex) in self.record.vertices.iter().filter_map(|id| ahead.remove_entry(id)) {
+        for (id, vertex) in self.record.vertices.iter().filter_map(|id| prefetched.remove_entry(id))
+        {
             found.entry(id).or_insert(vertex);
         }
         found.len() > before
     }
 
-    /// The vertex, if it is the wanted one with its author's signature, which no id covers.
-    fn check(&self, vertex: Arc<Vertex>, wanted: Tip) -> Option<CheckedVertex> {
+    /// Returns `vertex` if it is the `expected` one and has its author's signature, which no id
+    /// covers.
+    fn check(&self, vertex: Arc<Vertex>, expected: Tip) -> Option<CheckedVertex> {
         let key = |id| self.validators.member(id).map(|member| &member.key);
         let vertex = Arc::unwrap_or_clone(vertex);
         let checked = CheckedVertex::check(vertex, &self.domain, &MlDsa87, key).ok();
-        checked.filter(|vertex| vertex.tip() == wanted)
+        checked.filter(|vertex| vertex.tip() == expected)
     }
 
     fn lacks(&self, found: &BTreeMap<Hash, CheckedVertex>) -> bool {

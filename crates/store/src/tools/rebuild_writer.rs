@@ -23,7 +23,7 @@ const MIN_ROW_BYTES: u64 = 1 << 20;
 /// Where a record came from.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Provenance {
-    /// A chain that this one continues.
+    /// It belongs to an ancestor chain.
     Restored,
     /// One source had all of it, with its certificate if there is one.
     Whole,
@@ -39,8 +39,9 @@ pub(super) struct RebuildWriter<'s> {
     segment: Option<NewSegment>,
     /// Whether the last record was written as rows.
     is_in_rows: bool,
-    /// The bytes of rows since the last sealing, and the most that may gather.
+    /// The size of the rows that were written since the last sealing.
     row_bytes: u64,
+    /// The size at which those rows are sealed.
     max_row_bytes: u64,
 }
 
@@ -75,6 +76,7 @@ impl<'s> RebuildWriter<'s> {
         }
     }
 
+    /// Writes a batch without the WAL.
     fn commit(&self, batch: WriteBatch) -> Result<(), StorageError> {
         let mut unlogged = self.new.db.lock_writes();
         *unlogged = true;
@@ -146,16 +148,15 @@ impl<'s> RebuildWriter<'s> {
                 new.recent.put_recent(&mut batch, &finalized, vertices.iter())?;
             }
         }
-
         self.commit(batch)?;
+
         let vertices = vertices.iter().zip(finalized.outcomes);
+        let vertex_frames =
+            vertices.map(|(vertex, outcomes)| Frame::of_vertex(vertex.to_compact(), outcomes));
         let frames = [Frame::Record(finalized.record)]
             .into_iter()
-            .chain(
-                vertices.map(|(vertex, outcomes)| Frame::of_vertex(vertex.to_compact(), outcomes)),
-            )
+            .chain(vertex_frames)
             .chain(certificate.map(|certificate| Frame::Checkpoint(Box::new(certificate))));
-
         for frame in frames {
             segment
                 .writer

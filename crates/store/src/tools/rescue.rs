@@ -14,9 +14,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The records that are decoded at a time.
+/// The number of records that are decoded at a time.
 const CHUNK: u64 = 32;
-/// Bounds what a Byzantine peer can waste in one attempt.
+/// The time limit of one attempt, which bounds the delay that a Byzantine peer can cause.
 const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The range that was imported last.
@@ -29,7 +29,7 @@ pub(crate) struct Rescue {
 }
 
 impl Rescue {
-    /// Whether the last attempt included this record.
+    /// Returns true if the last attempt included this record.
     pub(crate) fn has_tried(&self, sequence: Sequence) -> bool {
         sequence <= self.last
     }
@@ -55,30 +55,30 @@ impl Rescue {
 
             while !fetch.take_local(&new.segment_writer)? {
                 ensure!(began.elapsed() < TIMEOUT, "the peers are too slow");
-                let before = (fetch.position().0.0, fetch.importer.vertices);
-                let mut steps = (start..count).chain(0..start).map(|which| {
-                    let response = others.fetch_history(which, &fetch.request());
+                let record_before = fetch.position().0.0;
+                let vertices_before = fetch.importer.vertices;
+                let mut steps = (start..count).chain(0..start).map(|peer| {
+                    let response = others.fetch_history(peer, &fetch.request());
                     fetch.take_response(&new.segment_writer, &response)
                 });
 
                 let step = steps.find(|step| !step.as_ref().is_err_and(is_unavailable));
                 step.context("no peer has the records")??;
-                counts.records += fetch.position().0.0 - before.0;
-                counts.vertices += fetch.importer.vertices - before.1;
+                counts.records += fetch.position().0.0 - record_before;
+                counts.vertices += fetch.importer.vertices - vertices_before;
             }
 
             ensure!(
                 damaged.chain.is_compact()? || !fetch.importer.needs_protocol_2,
                 "it needs protocol 2"
             );
-            let staged = new
-                .segment_writer
-                .stage_segment(fetch.finish().context("it is incomplete")?, |_| Ok(()))?;
+            let imported = fetch.finish().context("it is incomplete")?;
+            let staged = new.segment_writer.stage_segment(imported, |_| Ok(()))?;
             *rebuilt = counts;
             Ok(staged)
         };
 
-        // A Byzantine peer spoils an attempt, so each peer is asked first once.
+        // A Byzantine peer can spoil an attempt, so each attempt starts with another peer.
         let staged = (0..count.max(1)).find_map(|start| {
             attempt(start).inspect_err(|error| tracing::debug!(%error, "the import failed")).ok()
         });

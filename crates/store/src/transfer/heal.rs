@@ -6,8 +6,8 @@ use cretoai_archive::SegmentInfo;
 use cretoai_types::Sequence;
 use rocksdb::WriteBatch;
 
-/// The healing of one segment. After an error it must be dropped, except as
-/// [`Self::can_continue`] says.
+/// The replacement of one damaged segment. After an error it must be dropped, unless
+/// [`Self::can_continue`] returns true.
 pub struct Healing {
     damaged: SegmentInfo,
     /// The first record of the segment that retention keeps.
@@ -26,8 +26,8 @@ impl Healing {
         Ok(Self { damaged: damaged.clone(), first, fetch })
     }
 
-    /// Takes what is intact in the damaged file, and lets each later response come from another
-    /// peer. Returns true if that already replaced the segment.
+    /// Reuses the intact blocks of the damaged file, and allows each later response to come from
+    /// another peer. Returns true if that already replaced the segment.
     ///
     /// # Errors
     /// When the file holds another history, or the store fails.
@@ -36,7 +36,7 @@ impl Healing {
         self.advance(storage)
     }
 
-    /// Whether another peer may be asked after this error of [`Self::step`], provided that
+    /// Returns true if another peer may be tried after this error of [`Self::step`], provided that
     /// [`Self::salvage`] was called.
     #[must_use]
     pub fn can_continue(error: &anyhow::Error) -> bool {
@@ -47,15 +47,14 @@ impl Healing {
     /// are still readable. This is the last resort, because a peer could withhold its own.
     pub fn allow_gaps(&mut self, storage: &Storage) {
         self.fetch.allows_gaps = true;
+
         let Ok(Some(segment)) = storage.segments.segment(self.damaged.last) else { return };
         let blocks = (0..segment.info().blocks).filter_map(|number| segment.block(number).ok());
-        self.fetch
-            .importer
-            .certificates
-            .extend(blocks.filter_map(|block| block.certificate().ok()?));
+        let certificates = blocks.filter_map(|block| block.certificate().ok()?);
+        self.fetch.importer.certificates.extend(certificates);
     }
 
-    /// The next request for the peer's [`crate::PeerServer::serve_history`].
+    /// Returns the next request for the peer's [`crate::PeerServer::serve_history`].
     #[must_use]
     pub fn request(&self) -> Vec<u8> {
         self.fetch.request()
@@ -74,9 +73,12 @@ impl Healing {
         self.advance(storage)
     }
 
+    /// Imports the local blocks that come next, and installs the segment if it is complete. Returns
+    /// true in that case.
     fn advance(&mut self, storage: &Storage) -> anyhow::Result<bool> {
         self.fetch.take_local(&storage.segment_writer)?;
         let Some(segment) = self.fetch.finish() else { return Ok(false) };
+
         let staged = storage.segment_writer.stage_segment(segment, |_| Ok(()))?;
         let pruning = storage.chain.lock_pruning();
         if storage.segments.is_registered(&self.damaged) {

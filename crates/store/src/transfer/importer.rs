@@ -1,4 +1,5 @@
-//! The one way in which history enters a store: a source, then [`Replay`], then a sink.
+//! Verifies imported history. Every import reads a source, passes it through [`Replay`], and writes
+//! it to a sink.
 //!
 //! | caller | source | sink |
 //! |---|---|---|
@@ -9,7 +10,7 @@
 //!
 //! A replayed record is only consistent with the one before it. [`Importer`] therefore collects
 //! records in a temporary segment, which callers use once a known chain hash or a certificate
-//! covers its end. `rows` is the other sink.
+//! covers its end. `write::import` is the sink for rows.
 //!
 //! Repair completes the unsealed tail with the engine's fetch messages instead. Blocks end at a
 //! peer's stable checkpoint, and cannot combine peers that each lack another vertex of a record.
@@ -42,8 +43,9 @@ pub(crate) struct Importer {
     pub(crate) segment: Option<NewSegment>,
     /// The newest record whose certificate was written.
     pub(crate) certified: Option<Sequence>,
-    /// The vertices taken of the incomplete record, and of all records.
+    /// The number of imported vertices of the incomplete record.
     pub(crate) open_vertices: u32,
+    /// The number of all imported vertices.
     pub(crate) vertices: u64,
     /// Whether a vertex lacks its signature, or has an item that protocol 1 cannot decode.
     pub(crate) needs_protocol_2: bool,
@@ -58,13 +60,12 @@ impl Importer {
         block: Block,
     ) -> Result<(), ImportError> {
         let block = block.certified_by(&self.certificates).map_err(ImportError::Refused)?;
-        replay
-            .take_block(&block)
-            .map_err(ImportError::Refused)?
-            .iter()
-            .for_each(|taken| self.note(taken));
+        for replayed in &replay.take_block(&block).map_err(ImportError::Refused)? {
+            self.note(replayed);
+        }
 
-        // A restore has no genesis yet, and has planned its space by the size of the backup.
+        // A restore copies blocks unchanged: it has no genesis yet, and has planned its space by
+        // the size of the backup.
         let is_restore = writer.is_restoring()?;
         self.write(writer, |segment| {
             let block = if is_restore { block } else { block.transcode(segment.version)? };
@@ -79,14 +80,15 @@ impl Importer {
         replay: &mut Replay,
         frame: Frame,
     ) -> Result<(), ImportError> {
-        let taken =
+        let replayed =
             replay.take(frame.clone()).map_err(|error| ImportError::Refused(error.into()))?;
+
         // A known certificate was written with its record, and may also come as a frame.
-        let is_written = taken.checkpoint.is_some()
+        let is_written = replayed.checkpoint.is_some()
             && (self.segment.is_none() || self.certified == Some(replay.sequence()));
         let Some(domain) = replay.domain().filter(|_| !is_written) else { return Ok(()) };
 
-        self.note(&taken);
+        self.note(&replayed);
         let frame = match frame {
             Frame::Vertex(signed) if self.strips_signatures => {
                 Frame::of_vertex(CompactVertex::from(signed.vertex).unsigned(), signed.outcomes)
@@ -95,32 +97,36 @@ impl Importer {
         };
 
         self.write(writer, |segment| segment.writer.push(domain, frame))?;
-        let known = taken.finished.and_then(|finished| {
+
+        let known = replayed.finished.and_then(|finished| {
             self.certificates
                 .iter()
                 .find(|known| known.state.chain_hash == finished.chain_hash)
                 .cloned()
         });
-
         known.map_or(Ok(()), |known| {
             self.add_frame(writer, replay, Frame::Checkpoint(Box::new(known)))
         })
     }
 
-    fn note(&mut self, taken: &Taken) {
-        let is_vertex = taken.vertex.is_some() || taken.unsigned.is_some();
+    /// Updates the counters and flags for a replayed frame.
+    fn note(&mut self, replayed: &Taken) {
+        let is_vertex = replayed.vertex.is_some() || replayed.unsigned.is_some();
         self.vertices += u64::from(is_vertex);
         self.open_vertices =
-            if taken.finished.is_some() { 0 } else { self.open_vertices + u32::from(is_vertex) };
-        self.certified = taken
+            if replayed.finished.is_some() { 0 } else { self.open_vertices + u32::from(is_vertex) };
+
+        self.certified = replayed
             .checkpoint
             .as_ref()
             .map(|certificate| certificate.state.sequence)
             .or(self.certified);
-        let mut items = taken.vertex.iter().flat_map(|signed| &signed.vertex.vertex().items);
-        self.needs_protocol_2 |= taken.unsigned.is_some() || items.any(Item::needs_protocol_2);
+
+        let mut items = replayed.vertex.iter().flat_map(|signed| &signed.vertex.vertex().items);
+        self.needs_protocol_2 |= replayed.unsigned.is_some() || items.any(Item::needs_protocol_2);
     }
 
+    /// Calls `write` with the temporary segment, which is created at the first call.
     fn write(
         &mut self,
         writer: &SegmentWriter,

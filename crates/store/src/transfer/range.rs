@@ -19,7 +19,7 @@ use cretoai_control::keys::MlDsa87;
 use cretoai_types::{CheckpointCertificate, Hash, MAX_FOLLOWING, Sequence, decode, encode};
 use std::sync::Arc;
 
-/// The most consecutive records without a certificate. A receipt needs one within
+/// The maximum number of consecutive records without a certificate. A receipt needs one within
 /// [`MAX_FOLLOWING`] records, also where two fetched ranges meet.
 pub(crate) const MAX_UNCERTIFIED: u64 = MAX_FOLLOWING as u64 / 2;
 
@@ -32,7 +32,7 @@ pub struct PeerLacksRecords;
 #[error("the peer cannot read these records")]
 struct PeerCannotRead;
 
-/// Whether a peer only failed to supply the next records, so that another one can continue.
+/// Returns true if a peer only failed to supply the next records, so that another one can continue.
 pub(crate) fn is_unavailable(error: &anyhow::Error) -> bool {
     error.is::<PeerLacksRecords>() || error.is::<PeerCannotRead>()
 }
@@ -42,16 +42,17 @@ pub(crate) fn is_unavailable(error: &anyhow::Error) -> bool {
 #[error("no certificate covers record {0}")]
 pub struct CertificateGap(pub(crate) Sequence);
 
-/// The page in a response, which is an encoded `Option`. A peer that fails to read sends nothing.
+/// Decodes the page in a response, which is an encoded `Option`. A peer that fails to read sends an
+/// empty response.
 pub(crate) fn page(response: &[u8]) -> anyhow::Result<Vec<u8>> {
     ensure!(!response.is_empty(), PeerCannotRead);
     Ok(decode::<Option<Vec<u8>>>(response)?.ok_or(PeerLacksRecords)?)
 }
 
-/// The import of one range. It does no I/O but that of the store. After an error it must be
-/// dropped, unless it [combines](Self::combine) sources and the error [`is_unavailable`].
+/// The import of one range. The caller does the network I/O. After an error it must be dropped,
+/// unless it [combines](Self::combine) sources and the error [`is_unavailable`].
 pub(crate) struct RangeFetch {
-    /// The lowest record that is wanted. A single peer may start later.
+    /// The first requested record. If a single peer serves the range, it may start later.
     pub(crate) first: Sequence,
     last: Sequence,
     eras: Vec<Era>,
@@ -61,7 +62,9 @@ pub(crate) struct RangeFetch {
     pub(crate) first_certified: Option<Sequence>,
     /// Whether more than [`MAX_UNCERTIFIED`] records may lack a certificate.
     pub(crate) allows_gaps: bool,
+    /// Whether each response may come from another peer.
     combines: bool,
+    /// The intact blocks of a damaged local segment.
     local: Option<Salvage>,
 }
 
@@ -122,19 +125,20 @@ impl RangeFetch {
         self.local = local;
     }
 
-    /// The next vertex that is needed.
+    /// Returns the position of the next vertex that is needed.
     pub(crate) fn position(&self) -> Position {
         let record = self.replay.as_ref().map_or(self.first, |replay| replay.sequence().next());
         (record, self.importer.open_vertices)
     }
 
+    /// Returns the request for the next blocks, up to where the local ones resume.
     pub(crate) fn request(&self) -> Vec<u8> {
         let (first, vertex) = self.position();
         let hole_end = self.local.as_ref().and_then(|local| local.hole_end((first, vertex)));
         encode(&Request::Blocks { first, vertex, last: hole_end.unwrap_or(self.last) })
     }
 
-    /// Takes local blocks up to the next hole. Returns whether the range is complete.
+    /// Imports local blocks up to the next hole. Returns true if the range is complete.
     pub(crate) fn take_local(&mut self, writer: &SegmentWriter) -> anyhow::Result<bool> {
         while let Some(block) =
             self.local.as_ref().and_then(|local| local.block_at(self.position()))
@@ -144,6 +148,7 @@ impl RangeFetch {
         Ok(self.is_complete())
     }
 
+    /// Verifies and imports the blocks of a peer's response.
     pub(crate) fn take_response(
         &mut self,
         writer: &SegmentWriter,
@@ -167,18 +172,17 @@ impl RangeFetch {
         self.replay.as_ref().is_some_and(|replay| replay.certified() == Some(self.last))
     }
 
-    /// The segment, once it has led to the known chain hash.
+    /// Returns the segment, once it has led to the known chain hash.
     pub(crate) fn finish(&mut self) -> Option<NewSegment> {
         self.is_complete().then(|| self.importer.segment.take())?
     }
 
+    /// Verifies and imports one block.
     fn take(&mut self, writer: &SegmentWriter, mut block: Block) -> anyhow::Result<()> {
         let next = self.position();
         if self.combines {
-            ensure!(
-                (start_of(block.info())..end_of(block.info())).contains(&next),
-                PeerLacksRecords
-            );
+            let covered = start_of(block.info())..end_of(block.info());
+            ensure!(covered.contains(&next), PeerLacksRecords);
             block = block.clip(next.0, self.last)?;
         }
 
@@ -188,13 +192,13 @@ impl RangeFetch {
 
         // Nodes split a large record into different blocks, so its parts are encoded again.
         if self.combines && (next.1 > 0 || !info.ends_record()) {
-            let known = if next.1 > 0 {
+            let imported_frames = if next.1 > 0 {
                 next.1 - info.skipped + u32::from(info.starts_record())
             } else {
                 0
             };
             let frames: Vec<Frame> = block.frames()?;
-            for frame in frames.into_iter().skip(known as usize) {
+            for frame in frames.into_iter().skip(imported_frames as usize) {
                 self.importer.add_frame(writer, &mut replay, frame)?;
             }
         } else {
@@ -211,11 +215,13 @@ impl RangeFetch {
         Ok(())
     }
 
+    /// Starts the replay at the first block, which may begin after the requested record.
     fn start(&mut self, block: &Block) -> anyhow::Result<Replay> {
         let info = block.info();
         ensure!(info.first >= self.first, "the response starts before record {}", self.first);
         let before = info.first.0.checked_sub(1).map(Sequence).context("there is no record 0")?;
         self.first = info.first;
+
         // The chain hash at the end of the range confirms this start.
         let replay = Replay::of_eras(std::mem::take(&mut self.eras), Arc::new(MlDsa87));
         Ok(replay.after(before, info.previous, 0))

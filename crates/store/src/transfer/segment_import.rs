@@ -15,15 +15,15 @@ use cretoai_archive::{Block, Frame, Lineage, Replay};
 use cretoai_types::encode;
 use rocksdb::WriteBatch;
 
-/// The size and the payloads after which a segment ends at the next certificate. The latter bounds
-/// the index rows that wait in memory.
+/// A segment ends at the next certificate once it has this size.
 const SEGMENT_BYTES: u64 = 64 << 20;
+/// It also ends there once it has this many payloads, which bounds the index rows in memory.
 const SEGMENT_PAYLOADS: u64 = 250_000;
 
 /// The segment that a restore is writing. After an error it must be dropped.
 pub struct SegmentImport {
     importer: Importer,
-    /// The payloads before the open segment.
+    /// The number of payloads before the open segment.
     payloads_before: Option<u64>,
 }
 

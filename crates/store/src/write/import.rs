@@ -1,4 +1,4 @@
-//! The sink that writes verified records of an older chain as rows.
+//! Writes the verified records of a restore or a backfill as rows in RocksDB, and not as segments.
 
 use super::{RecordWriter, indexer::Indexer};
 use crate::{
@@ -15,7 +15,7 @@ use cretoai_types::{CheckedVertex, CheckpointCertificate, Hash, Outcome, Sequenc
 use rocksdb::WriteBatch;
 use std::collections::BTreeMap;
 
-/// A record with everything that belongs to it.
+/// A record with its vertices, and the checkpoint certificate that ends at it, if any.
 pub(crate) struct FullRecord {
     pub(crate) finalized: Finalized,
     pub(crate) vertices: Vec<CheckedVertex>,
@@ -39,9 +39,8 @@ pub(crate) fn decode_into(
     for stored in vertices {
         let record = records.get_mut(&stored.sequence).ok_or_else(missing)?;
         record.finalized.places.push((stored.header.author, stored.header.height));
-        record
-            .vertices
-            .push(CheckedVertex::trusted(stored.to_vertex().into_vertex(), &info.domain));
+        let vertex = CheckedVertex::trusted(stored.to_vertex().into_vertex(), &info.domain);
+        record.vertices.push(vertex);
         record.finalized.outcomes.push(stored.outcomes);
     }
 
@@ -61,7 +60,7 @@ pub struct Import {
 }
 
 impl Import {
-    /// For records that precede those in the store.
+    /// Creates an import for records that precede those in the store.
     pub(crate) fn descending() -> Self {
         Self { indexer: Indexer::executed_only(), ..Self::default() }
     }
@@ -70,10 +69,11 @@ impl Import {
     pub(crate) fn add_frame(
         &mut self,
         writer: &RecordWriter,
-        taken: Taken,
+        frame: Taken,
     ) -> Result<(), StorageError> {
-        self.open.extend(taken.vertex.map(|taken| (taken.vertex, taken.outcomes)));
-        if let Some(Finished { domain, record, chain_hash }) = taken.finished {
+        self.open.extend(frame.vertex.map(|replayed| (replayed.vertex, replayed.outcomes)));
+
+        if let Some(Finished { domain, record, chain_hash }) = frame.finished {
             let (vertices, outcomes): (Vec<_>, _) = self.open.drain(..).unzip();
             writer.topics.put_filed(&mut self.batch, record.proposal.sequence)?;
             let epoch = domain.epoch;
@@ -81,9 +81,11 @@ impl Import {
             let finalized = Finalized { epoch, record, chain_hash, places, outcomes };
             self.add(writer, &FullRecord { finalized, vertices, certificate: None })?;
         }
-        taken.checkpoint.map_or(Ok(()), |certificate| self.add_certificate(writer, &certificate))
+
+        frame.checkpoint.map_or(Ok(()), |certificate| self.add_certificate(writer, &certificate))
     }
 
+    /// Adds a complete record with its index rows.
     pub(crate) fn add(
         &mut self,
         writer: &RecordWriter,

@@ -16,20 +16,24 @@ pub(crate) struct Indexer {
     skips_executed: bool,
     /// The outcomes in the batch, which the database does not have yet.
     decided: HashMap<Hash, Outcome>,
-    /// Newer outcomes. They enter the map only for a payload that did not execute, which is rare.
+    /// The outcomes that are not in `decided` yet. They move there only when a payload that did not
+    /// execute needs a lookup, which is rare.
     unmapped: Vec<(Hash, Outcome)>,
+    /// The rows that the next flush writes.
     locations: Vec<(Hash, Location)>,
     /// The position of the next payload in its record.
     index: u32,
 }
 
 impl Indexer {
-    /// For records that precede those in the store. The default is for records that follow them.
+    /// Creates an indexer for records that precede those in the store. The default indexer is for
+    /// records that follow them.
     pub(crate) fn executed_only() -> Self {
         Self { executed_only: true, ..Self::default() }
     }
 
-    /// For records that follow those in the store, and get their id file before anybody reads them.
+    /// Creates an indexer for records that follow those in the store, and that get their id file
+    /// before they are read.
     pub(crate) fn without_executed() -> Self {
         Self { skips_executed: true, ..Self::default() }
     }
@@ -57,7 +61,7 @@ impl Indexer {
         Ok(())
     }
 
-    /// Writes both indexes for a block.
+    /// Adds the rows of both indexes for a block to `batch`.
     pub(crate) fn add_block(
         &mut self,
         writer: &RecordWriter,
@@ -91,14 +95,16 @@ impl Indexer {
         batch: &mut WriteBatch,
     ) -> Result<(), StorageError> {
         self.locations.sort_by_key(|(id, _)| id.0.first_chunk().copied().map(u64::from_be_bytes));
+
         let family = ids.rows()?;
-        self.locations
-            .drain(..)
-            .for_each(|(id, location)| batch.put_cf(&family, id.0, encode(&location)));
+        for (id, location) in self.locations.drain(..) {
+            batch.put_cf(&family, id.0, encode(&location));
+        }
         Ok(())
     }
 
-    /// Only an execution may replace a final outcome.
+    /// Returns true if the index must store this outcome of a payload. Only an execution may
+    /// replace a final outcome.
     fn gets_row(
         &mut self,
         ids: &IdIndex,
@@ -111,13 +117,13 @@ impl Indexer {
         }
 
         self.decided.extend(self.unmapped.drain(..));
-        let known = match self.decided.get(&id) {
-            Some(known) => Some(*known),
-            None => ids.location_row(&id)?.map(|known| known.outcome),
+        let earlier = match self.decided.get(&id) {
+            Some(earlier) => Some(*earlier),
+            None => ids.location_row(&id)?.map(|location| location.outcome),
         };
 
-        Ok(match known {
-            Some(known) => !known.is_final(),
+        Ok(match earlier {
+            Some(earlier) => !earlier.is_final(),
             // An earlier copy may have executed in a record that is not here.
             None if outcome == Outcome::Expired => !ids.may_have_executed_before_base(payload)?,
             None => true,

@@ -1,4 +1,5 @@
-//! Keeps the rows of a record and of its indexes together, however the record reaches the store.
+//! Writes and deletes records. The rows of a record and of its indexes share one batch, whether the
+//! record comes from consensus or from an import.
 
 pub(crate) mod import;
 pub(crate) mod indexer;
@@ -58,9 +59,11 @@ impl RecordWriter {
         }
     }
 
-    /// Deletes all records up to a place in the chain, and the vertices that they made final. What
-    /// was deleted before is left out, because deletions of ranges are not to overlap. A validator
-    /// that joined since then and left again has no tip in either place: `authors` has to name it.
+    /// Deletes all records up to `base`, and the vertices that they finalized.
+    ///
+    /// Keys below the previous base are left out, so that range tombstones do not overlap. A
+    /// validator that joined after the previous base and left before this one has a tip in neither,
+    /// so `authors` must name it.
     pub(crate) fn delete_below(
         &self,
         batch: &mut WriteBatch,
@@ -72,29 +75,30 @@ impl RecordWriter {
         let records = first.0.to_be_bytes()..base.sequence.next().0.to_be_bytes();
         batch.delete_range_cf(&self.db.family(FINALIZED)?, records.start, records.end);
         self.proofs.delete_proofs(batch, base.sequence)?;
+
         let tips: BTreeMap<NodeId, Height> = heights(&base.tips).collect();
         let ids = tips.last_key_value().into_iter().flat_map(|(last, _)| 0..=last.0);
-        let gone: BTreeMap<NodeId, Height> = match &before {
+        let deleted_up_to: BTreeMap<NodeId, Height> = match &before {
             Some(before) if !before.tips.is_empty() => heights(&before.tips).collect(),
             _ => ids.map(|id| (NodeId(id), Height(0))).collect(),
         };
 
-        let named = gone.keys().chain(tips.keys()).copied();
+        let named = deleted_up_to.keys().chain(tips.keys()).copied();
         let authors: BTreeSet<NodeId> = named.chain(authors).collect();
         for author in authors {
-            let from = gone.get(&author).copied().unwrap_or_default().next();
+            let from = deleted_up_to.get(&author).copied().unwrap_or_default().next();
             // Nothing more is decided in the lane of a validator that left.
             let end = tips.get(&author).map_or(Height(u64::MAX), |tip| tip.next());
             self.tail.delete_heights(batch, author, from..end)?;
         }
 
-        // This is told before the batch is written. Otherwise a reader that finds nothing could
-        // take a deleted record for one that never was.
+        // The base is published before the batch is written. Otherwise a reader could mistake a
+        // deleted record for one that never existed.
         self.chain.publish_base(base.sequence);
         self.db.put(batch, CONSENSUS, BASE, &encode(base))
     }
 
-    /// Writes the record of a decision, and the new places of its vertices and payloads.
+    /// Adds the record of a decision to `batch`, with the index rows of its vertices and payloads.
     pub(crate) fn put_finalized<'v>(
         &self,
         batch: &mut WriteBatch,
@@ -103,6 +107,7 @@ impl RecordWriter {
         vertices: impl Iterator<Item = &'v CheckedVertex> + Clone,
     ) -> Result<(), StorageError> {
         self.recent.put_recent(batch, finalized, vertices.clone())?;
+
         let sequence = finalized.record.proposal.sequence;
         let payloads = vertices.clone().flat_map(|vertex| &vertex.vertex().payloads);
         self.topics.put_topics(batch, sequence, payloads)?;

@@ -5,8 +5,8 @@
 //! | `restored/lineage` | [`Lineage`]: the certificates of the archive |
 //! | `restored/progress` | [`Progress`]: the end of the imported records |
 //!
-//! The rule: all written records were replayed, and the progress is written with them, so that an
-//! interrupted restore continues where it stopped.
+//! Invariant: every written record was verified by a replay, and the progress is written in the
+//! same batch, so an interrupted restore continues where it stopped.
 
 use super::{RecordWriter, import::Import};
 use crate::{
@@ -39,8 +39,8 @@ impl Restore {
         Self { db: Arc::clone(db), chain: Arc::clone(chain), records: Arc::clone(records) }
     }
 
-    /// Begins a restore, or continues one for which there are newer certificates. Progress without
-    /// a record also undoes a late start.
+    /// Begins a restore, or continues one for which there are newer certificates. A `progress` of
+    /// sequence 0 also undoes [`Self::start_restore_at`].
     ///
     /// # Errors
     /// When the store cannot be written.
@@ -59,8 +59,9 @@ impl Restore {
         self.db.commit(batch, true)
     }
 
-    /// Lets an empty restore start at the record `first`, which names `previous` and has this
-    /// time. Earlier records count as pruned. Returns the progress before that record.
+    /// Makes an empty restore start at the record `first`, which names the chain hash `previous`
+    /// and has the time `time_ms`. Earlier records count as pruned. Returns the progress before
+    /// that record.
     ///
     /// # Errors
     /// When the store cannot be written.
@@ -88,11 +89,12 @@ impl Restore {
     ///
     /// # Errors
     /// When the store cannot be read.
-    pub fn import(&self, import: &mut Import, taken: Taken) -> Result<(), StorageError> {
-        import.add_frame(&self.records, taken)
+    pub fn import(&self, import: &mut Import, frame: Taken) -> Result<(), StorageError> {
+        import.add_frame(&self.records, frame)
     }
 
-    /// Writes the added records durably, with the progress. The last record must be whole.
+    /// Commits the added records and the progress in one synced batch. The last record must be
+    /// complete. Returns the progress, or `None` if no record was added.
     ///
     /// # Errors
     /// When the store cannot be written.
@@ -107,7 +109,6 @@ impl Restore {
             payloads,
             time_ms,
         });
-
         if let Some(progress) = &progress {
             self.db.put(&mut import.batch, CONSENSUS, PROGRESS, &encode(progress))?;
         }

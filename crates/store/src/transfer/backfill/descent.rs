@@ -20,44 +20,48 @@ use std::{collections::BTreeMap, time::Duration};
 
 /// Ranges start after a multiple of this, where the range below has a certificate.
 const ALIGNMENT: u64 = 64;
-/// The intended size of a range that becomes a segment, and of one that becomes rows.
+/// The target size of a range that becomes a segment.
 const SEGMENT_BYTES: u64 = 32 << 20;
+/// The target size of a range that becomes rows.
 const ROW_BYTES: u64 = 4 << 20;
-/// The intended payloads in a range. Their index rows wait in memory.
+/// The target number of payloads in a range. Their index rows are held in memory.
 const RANGE_PAYLOADS: u64 = 8_192;
 /// Votes wait while a batch is written, so index rows go in batches of about this size.
 const BATCH_ROWS: usize = 256;
-/// Lets a waiting vote take the write lock, which is not fair.
+/// The pause between batches. It lets a waiting vote take the write lock, which is not fair.
 const BATCH_PAUSE: Duration = Duration::from_micros(200);
 
+/// The backward copy of the records of this chain, or of those of its ancestors.
 pub(super) struct Descent {
     eras: Vec<Era>,
-    /// The checkpoints that end them, and that of the snapshot.
+    /// The checkpoints that end the eras, and that of the snapshot.
     ends: Vec<CheckpointCertificate>,
     /// The last sequence of the older chains.
     opening: Sequence,
     /// The newest missing record, and the chain hash that it must have.
     pub(super) base: Base,
-    /// The records to ask for, estimated from the last range.
+    /// The number of records to request, estimated from the last range.
     span: u64,
     pub(super) fetch: RangeFetch,
 }
 
 impl Descent {
-    /// Covers either the chain of `genesis` or the older ones, whichever has the base.
+    /// Starts the descent through the chain of `genesis` or through its ancestors, whichever
+    /// contains `base`.
     pub(super) fn new(storage: &Storage, genesis: &Genesis, base: Base) -> anyhow::Result<Self> {
         let lineage = storage.chain.lineage()?;
         let opening = genesis.opening();
         let mut eras = Vec::new();
         let (older, own) = lineage.0.split_at(lineage.0.len().saturating_sub(1));
-
-        for chain in if base.sequence > opening { own } else { older } {
+        let chains = if base.sequence > opening { own } else { older };
+        for chain in chains {
             eras.extend(chain.eras(&MlDsa87)?);
         }
 
         let mut ends = era_ends(&lineage);
         ends.extend(genesis.origin.as_ref().map(|origin| origin.checkpoint.clone()));
         ends.extend(storage.backfill.join()?.map(|join| join.certificate));
+
         let fetch = RangeFetch::new(&[], &[], base.sequence, (base.sequence, base.chain_hash));
         let mut descent = Self { eras, ends, opening, base, span: ALIGNMENT, fetch };
         descent.restart();
@@ -78,10 +82,10 @@ impl Descent {
     pub(super) fn store(&mut self, storage: &Storage, segment: NewSegment) -> anyhow::Result<bool> {
         let proven = match self.fetch.first_certified {
             Some(sequence) => Some(sequence),
-            None => storage
-                .proofs
-                .nearest_proof(self.base.sequence.next())?
-                .map(|proof| proof.sequence()),
+            None => {
+                let proof = storage.proofs.nearest_proof(self.base.sequence.next())?;
+                proof.map(|proof| proof.sequence())
+            }
         };
 
         let first = self.fetch.first;
@@ -89,13 +93,14 @@ impl Descent {
             proven.is_some_and(|proven| proven.0.saturating_sub(first.0) < MAX_UNCERTIFIED);
         ensure!(is_covered || self.fetch.allows_gaps, CertificateGap(first));
 
-        // Until the chain is raised, the store stays readable by releases of protocol 1.
+        // Until the chain runs protocol 2, the store must stay readable by releases of protocol 1.
         let is_compact = storage.chain.is_compact()?;
         ensure!(
             is_compact || !self.fetch.importer.needs_protocol_2,
             "the peer has these records without signatures or with newer evidence, which needs \
              protocol 2"
         );
+
         let mut import = Import::descending();
         let mut rows = BTreeMap::new();
         let mut oldest = OldestRecord::default();
@@ -125,12 +130,13 @@ impl Descent {
         let base = Base {
             sequence: missing,
             chain_hash: chain_hash_before(&self.ends, first, info.previous),
-            // No earlier record is younger.
+            // An upper bound: no earlier record has a later time.
             time_ms: if missing == Sequence(0) { 0 } else { info.first_time_ms },
             tips: self.tips_after(missing, &oldest)?,
             joined_ms: self.base.joined_ms,
         };
 
+        // Retention or a snapshot may have moved the base while the range was fetched.
         let pruning = storage.chain.lock_pruning();
         if storage.backfill.backfill_base()?.as_ref() != Some(&self.base) {
             return Ok(false);
@@ -157,7 +163,8 @@ impl Descent {
         Ok(missing != Sequence(0) && missing != self.opening)
     }
 
-    /// The decided tips after `sequence`, from its certificate or from the record that follows.
+    /// Returns the decided tips after `sequence`, from its certificate or from the record that
+    /// follows.
     fn tips_after(
         &self,
         sequence: Sequence,
@@ -203,12 +210,12 @@ impl OldestRecord {
     }
 }
 
-/// The start of a range of at least `span` records that ends at `last`.
+/// Returns the start of an aligned range of at least `span` records that ends at `last`.
 const fn range_start(last: Sequence, span: u64) -> Sequence {
     Sequence(last.0.saturating_sub(span) / ALIGNMENT * ALIGNMENT + 1)
 }
 
-/// The records that take about `bytes`, if they resemble those of `stored`.
+/// Estimates how many records take `bytes`, assuming that they resemble those of `stored`.
 fn next_span(stored: &SegmentInfo, bytes: u64) -> u64 {
     let records = stored.last.0 - stored.first.0 + 1;
     let by_bytes = records.saturating_mul(bytes) / stored.bytes.max(1);

@@ -1,18 +1,18 @@
-//! The final pass of a backfill. Whether a payload that did not execute gets a location depends on
-//! the records before it, so this pass goes forwards.
+//! The final pass of a backfill, which indexes the payloads that did not execute. Whether such a
+//! payload gets an index row depends on the records before it, so this pass goes forwards.
 
 use crate::{error::StorageError, storage::Storage, write::indexer::Indexer};
 use cretoai_types::{Genesis, Outcome, Sequence};
 use rocksdb::WriteBatch;
 use std::sync::MutexGuard;
 
-/// The records in one step.
+/// The number of records in one step.
 const STEP: u64 = 256;
 
 pub(super) struct Locations {
     next: Sequence,
     last: Sequence,
-    /// The payloads of older chains so far.
+    /// The number of payloads of ancestor chains that the pass has seen.
     pub(super) restored_payloads: u64,
 }
 
@@ -38,11 +38,11 @@ impl Locations {
 
                 let mut batch = WriteBatch::default();
                 let mut indexer = Indexer::default();
+
                 // A turn must not execute a payload between the read of its row and the write.
                 let unlogged = storage.db.lock_writes();
-
-                for ((at, vertex), outcomes) in (0..).zip(&vertices).zip(&finalized.outcomes) {
-                    indexer.add(&storage.ids, (sequence, at), vertex.payloads(), outcomes)?;
+                for ((index, vertex), outcomes) in (0..).zip(&vertices).zip(&finalized.outcomes) {
+                    indexer.add(&storage.ids, (sequence, index), vertex.payloads(), outcomes)?;
                 }
 
                 indexer.flush(&storage.ids, &mut batch)?;

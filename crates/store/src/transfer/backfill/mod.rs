@@ -32,11 +32,11 @@ use cretoai_control::keys::MlDsa87;
 use cretoai_types::{Genesis, Origin, Sequence, decode, encode};
 use rocksdb::WriteBatch;
 
-/// The largest lineage or list of evidence that a peer can make this node hold.
+/// The maximum size of a paged list, which bounds the memory that a peer can make this node use.
 const MAX_PAGED: usize = 64 << 20;
 const THREAD: &str = "creto-backfill";
 
-/// A backfill in progress. It does no I/O but that of the store.
+/// A backfill in progress. The caller does the network I/O.
 pub struct Backfill {
     genesis: Genesis,
     /// The newest record to copy. A later snapshot changes it.
@@ -44,23 +44,26 @@ pub struct Backfill {
     stage: Stage,
 }
 
+/// What a backfill does next. A stage that fetches a list holds the pages that it has received.
 enum Stage {
+    /// Copies records.
     Records(Box<Descent>),
-    /// The pages so far of the lineage, which the records of older chains need.
+    /// Fetches the lineage, which is needed to verify the records of ancestor chains.
     Lineage(Vec<u8>),
-    /// The pages so far of the headers that date the ends of epochs, which outlive their records.
+    /// Fetches the headers that date the ends of epochs, which outlive their records.
     EpochEnds(Vec<u8>),
-    /// The pages so far of the evidence before the snapshot, which outlives its records.
+    /// Fetches the evidence before the snapshot, which outlives its records.
     Evidence(Vec<u8>),
+    /// Indexes the payloads that did not execute.
     Locations(Locations),
     Done,
 }
 
 impl Backfill {
-    /// How much nicer than consensus the threads are that serve and verify old records.
+    /// The nice value of the threads that serve and verify old records, relative to consensus.
     pub const NICE: i32 = 10;
 
-    /// Returns `None` if the store needs no backfill.
+    /// Resumes the pending backfill. Returns `None` if the store needs none.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -85,20 +88,20 @@ impl Backfill {
         Ok(Some(backfill))
     }
 
-    /// Whether nothing is left to copy, or a later snapshot needs a backfill of its own.
+    /// Returns true if nothing is left to copy, or a later snapshot needs a backfill of its own.
     #[must_use]
     pub const fn is_done(&self) -> bool {
         matches!(self.stage, Stage::Done)
     }
 
-    /// Whether the next step stores records, and so needs disk space.
+    /// Returns true if the next step stores records, and so needs disk space.
     #[must_use]
     pub const fn is_copying(&self) -> bool {
         matches!(self.stage, Stage::Records(_))
     }
 
-    /// Whether the next request is not worth waiting for a silent peer. Other nodes and the bucket
-    /// serve the dates of epochs too, and some may be on no node any more.
+    /// Returns true if the next request does not justify waiting for an unresponsive peer. Other
+    /// nodes and the bucket serve the dates of epochs too, and some may be on no node any more.
     #[doc(hidden)]
     #[must_use]
     pub const fn is_optional(&self) -> bool {
@@ -124,7 +127,7 @@ impl Backfill {
         Ok(is_pruned)
     }
 
-    /// The next request for a peer, or `None` if the next step needs no response.
+    /// Returns the next request for a peer, or `None` if the next step needs no response.
     #[must_use]
     pub fn request(&self) -> Option<Vec<u8>> {
         match &self.stage {
@@ -188,9 +191,11 @@ impl Backfill {
         let is_superseded = || storage.backfill.end() != end;
         match &mut self.stage {
             Stage::Records(descent) => {
-                if let Some(segment) = run_nicer(THREAD, Self::NICE, || {
+                let fetched = run_nicer(THREAD, Self::NICE, || {
                     descent.fetch.step(&storage.segment_writer, response)
-                })?? && !descent.store(storage, segment)?
+                })??;
+                if let Some(segment) = fetched
+                    && !descent.store(storage, segment)?
                 {
                     self.stage = self.plan(storage)?;
                 }
@@ -206,9 +211,9 @@ impl Backfill {
                 // A peer that cannot serve the request sends nothing.
                 ensure!(!response.is_empty(), PeerLacksRecords);
                 if append_page(pages, response)? {
-                    storage
-                        .chain
-                        .import_epoch_ends(&storage.chain.lineage()?, &decode::<Vec<_>>(pages)?)?;
+                    let lineage = storage.chain.lineage()?;
+                    storage.chain.import_epoch_ends(&lineage, &decode::<Vec<_>>(pages)?)?;
+
                     // Another peer may have the rest.
                     ensure!(
                         !storage.history.epoch_end_records()?.contains(&None),
@@ -248,7 +253,7 @@ impl Backfill {
         Ok(())
     }
 
-    /// The stage that the store's base calls for.
+    /// Chooses the next stage from the store's base.
     fn plan(&self, storage: &Storage) -> anyhow::Result<Stage> {
         let lacks_lineage = self.genesis.origin.is_some() && storage.chain.past()?.is_empty();
         Ok(match storage.backfill.backfill_base()? {
@@ -277,7 +282,8 @@ impl Backfill {
         self.final_pass(storage)
     }
 
-    /// Payloads after a snapshot also lack their rows, if they might have executed before it.
+    /// Returns the stage that indexes the payloads that did not execute. After a snapshot it covers
+    /// the later records too: their payloads lack rows if they might have executed before it.
     fn final_pass(&self, storage: &Storage) -> Result<Stage, StorageError> {
         let has_joined = self.end > self.genesis.opening();
         let last = if has_joined { storage.chain.state(&self.genesis)?.sequence } else { self.end };
@@ -285,7 +291,7 @@ impl Backfill {
     }
 }
 
-/// Returns whether the response had the last page.
+/// Appends the page in `response` to `pages`. Returns true if it was the last one.
 fn append_page(pages: &mut Vec<u8>, response: &[u8]) -> anyhow::Result<bool> {
     let page = page(response)?;
     pages.extend_from_slice(&page);
@@ -306,14 +312,14 @@ fn progress(origin: &Origin, payloads: u64) -> Progress {
 /// Stores a lineage that ends where the genesis continues, with all of its records missing.
 fn put_lineage(storage: &Storage, lineage: &Lineage, origin: &Origin) -> anyhow::Result<()> {
     let end @ Progress { sequence, chain_hash, time_ms, .. } = progress(origin, 0);
-    let found =
+    let lineage_end =
         lineage.verify(origin.chain_id, &MlDsa87)?.pop().map(|era| (era.end, era.chain_hash));
     ensure!(
-        found == Some((sequence, chain_hash)),
+        lineage_end == Some((sequence, chain_hash)),
         "the lineage does not end at the origin of this chain"
     );
-    let _pruning = storage.chain.lock_pruning();
 
+    let _pruning = storage.chain.lock_pruning();
     let mut batch = WriteBatch::default();
     storage.db.put(&mut batch, CONSENSUS, LINEAGE, &encode(lineage))?;
     storage.db.put(&mut batch, CONSENSUS, PROGRESS, &encode(&end))?;
