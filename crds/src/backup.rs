@@ -566,7 +566,7 @@ impl CretoBackupStatus {
     /// Whether the backup is in `destination`. One that records no location is assumed to be.
     #[must_use]
     pub fn is_in(&self, destination: &Destination) -> bool {
-        let place = destination.place();
+        let place = destination.location();
         self.place
             .as_ref()
             .is_none_or(|own| own.trim_end_matches('/') == place.trim_end_matches('/'))

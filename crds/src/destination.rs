@@ -232,7 +232,7 @@ impl Destination {
     /// The location as a URL, such as `s3://chains/prod`. It identifies the destination, whatever
     /// its credentials are.
     #[must_use]
-    pub fn place(&self) -> String {
+    pub fn location(&self) -> String {
         let Store { bucket, prefix, endpoint, .. } = self.store();
         let (server, name) = match (&self.s3, &self.azure, &self.gcs) {
             (None, Some(azure), _) => (format!("az://{}", azure.account), &azure.container),

@@ -28,6 +28,7 @@ pub mod replacement;
 mod resources;
 mod rules;
 pub mod safeguards;
+mod safeguards_status;
 mod spec;
 mod status;
 pub mod stored_settings;

@@ -311,7 +311,8 @@ impl CretoClusterSpec {
     /// short restore leaves there.
     #[must_use]
     pub fn reads_history_from(&self, source: &Destination) -> bool {
-        let backup = self.backup.as_ref().filter(|it| it.destination.place() == source.place());
+        let backup =
+            self.backup.as_ref().filter(|it| it.destination.location() == source.location());
         let continuous = backup.and_then(|backup| backup.continuous.as_ref());
         self.api.is_some() && continuous.is_some_and(|continuous| continuous.history.is_some())
     }

@@ -133,7 +133,7 @@ pub struct CretoClusterStatus {
     pub api: Option<GatewayStatus>,
     /// The protections that are in force, which a later spec may not give up by leaving a field out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub safeguards: Option<crate::safeguards::Safeguards>,
+    pub safeguards: Option<crate::safeguards_status::Safeguards>,
     /// Human-readable summary: the columns of `kubectl get`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<Summary>,

@@ -41,7 +41,7 @@ pub struct Access {
 
 impl Access {
     /// The flags with which a command of kubectl asks the same API server.
-    fn way(&self) -> String {
+    fn connection_flags(&self) -> String {
         let mut flags = String::new();
         if let Some(context) = &self.context {
             flags += &format!(" --context {}", shell_word(context));
@@ -114,13 +114,13 @@ pub struct Scope {
 
 impl Scope {
     /// The flags with which a command of kubectl asks the same API server.
-    pub fn way(&self) -> String {
-        self.access.way()
+    pub fn connection_flags(&self) -> String {
+        self.access.connection_flags()
     }
 
     /// The flags with which a command of kubectl means the same place.
     pub fn flags(&self) -> String {
-        format!(" -n {}{}", self.namespace, self.way())
+        format!(" -n {}{}", self.namespace, self.connection_flags())
     }
 
     /// The same API server, and another namespace.
@@ -201,6 +201,6 @@ pub async fn limited<T>(
 ) -> Result<T, Error> {
     match tokio::time::timeout(LIMIT, request).await {
         Ok(answer) => answer.map_err(Error::api(what)),
-        Err(_) => Err(Error::Late { what: what.into(), seconds: LIMIT.as_secs() }),
+        Err(_) => Err(Error::Timeout { what: what.into(), seconds: LIMIT.as_secs() }),
     }
 }

@@ -5,7 +5,7 @@
 use crate::{
     access::{Access, Scope},
     error::Error,
-    seen::CLUSTER,
+    snapshot::CLUSTER,
 };
 use clap::{Arg, Command};
 use cretoai_crds::{CretoBackup, CretoCluster};
@@ -14,7 +14,7 @@ use kube::{Api, ResourceExt, api::ListParams, config::Kubeconfig};
 use std::{collections::BTreeMap, time::Duration};
 
 /// Nobody waits longer for a proposal.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 /// Cobra's word for "no names of files".
 const NO_FILES: &str = ":4";
 /// Cobra's word for "names of files".
@@ -22,7 +22,7 @@ const FILES: &str = ":0";
 
 /// The kind of the next word.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Wanted {
+enum Completion {
     /// One of these, each with its description.
     Words(Vec<(String, String)>),
     /// The value of the argument with this id.
@@ -33,7 +33,7 @@ enum Wanted {
 #[derive(Debug, Default)]
 struct Typed {
     options: BTreeMap<String, String>,
-    wanted: Option<Wanted>,
+    completion: Option<Completion>,
 }
 
 fn option<'a>(levels: &[&'a Command], word: &str) -> Option<&'a Arg> {
@@ -83,34 +83,34 @@ fn typed(root: &Command, words: &[String]) -> Typed {
             positions += 1;
         }
     }
-    typed.wanted = Some(if let Some(argument) = expects {
+    typed.completion = Some(if let Some(argument) = expects {
         let known = argument.get_possible_values();
         let known =
             known.iter().map(|word| (word.get_name().to_owned(), describe(word.get_help())));
         let known: Vec<(String, String)> = known.collect();
         if known.is_empty() {
-            Wanted::Value(argument.get_id().to_string())
+            Completion::Value(argument.get_id().to_string())
         } else {
-            Wanted::Words(known)
+            Completion::Words(known)
         }
     } else if last.starts_with('-') {
         let arguments = levels.last().into_iter().flat_map(|command| command.get_arguments());
         let offered = arguments.filter(|argument| !argument.is_hide_set()).filter_map(|argument| {
             Some((format!("--{}", argument.get_long()?), describe(argument.get_help())))
         });
-        Wanted::Words(offered.collect())
+        Completion::Words(offered.collect())
     } else if let [_, verb] = levels.as_slice() {
         let all: Vec<&Arg> = verb.get_positionals().collect();
         let many = |argument: &&&Arg| argument.get_num_args().is_some_and(|n| n.max_values() > 1);
         let argument = all.get(positions).or_else(|| all.last().filter(many));
         match argument {
-            Some(argument) => Wanted::Value(argument.get_id().to_string()),
-            None => Wanted::Words(Vec::new()),
+            Some(argument) => Completion::Value(argument.get_id().to_string()),
+            None => Completion::Words(Vec::new()),
         }
     } else {
         let verbs = root.get_subcommands().filter(|verb| !verb.is_hide_set());
         let verbs = verbs.map(|verb| (verb.get_name().to_owned(), describe(verb.get_about())));
-        Wanted::Words(verbs.collect())
+        Completion::Words(verbs.collect())
     });
     typed
 }
@@ -125,7 +125,7 @@ async fn names(access: &Access, argument: &str) -> Result<Option<Vec<String>>, E
         let file = file.map_err(|error| Error::Access(error.to_string()))?;
         return Ok(Some(file.contexts.into_iter().map(|context| context.name).collect()));
     }
-    if matches!(argument, "kubeconfig" | "file" | "folder" | "genesis") {
+    if matches!(argument, "kubeconfig" | "file" | "directory" | "genesis") {
         return Ok(None);
     }
     let scope = access.connect().await?;
@@ -159,14 +159,14 @@ where
 }
 
 /// Answers the shell. An error is no proposal.
-pub async fn answer(mut root: Command, words: &[String]) -> String {
+pub async fn respond(mut root: Command, words: &[String]) -> String {
     root.build();
     let typed = typed(&root, words);
     let begun = words.last().map(String::as_str).unwrap_or_default();
-    let offered = match typed.wanted {
+    let offered = match typed.completion {
         None => Vec::new(),
-        Some(Wanted::Words(words)) => words,
-        Some(Wanted::Value(argument)) => {
+        Some(Completion::Words(words)) => words,
+        Some(Completion::Value(argument)) => {
             let value = |name: &str| typed.options.get(name).cloned();
             let access = Access {
                 kubeconfig: value("kubeconfig").map(Into::into),
@@ -175,7 +175,7 @@ pub async fn answer(mut root: Command, words: &[String]) -> String {
                 as_user: value("as_user"),
                 as_group: value("as_group").into_iter().collect(),
             };
-            let names = tokio::time::timeout(PATIENCE, names(&access, &argument)).await;
+            let names = tokio::time::timeout(TIMEOUT, names(&access, &argument)).await;
             match names {
                 Ok(Ok(None)) => return format!("{FILES}\n"),
                 Ok(Ok(Some(names))) => {
@@ -199,29 +199,29 @@ mod tests {
     use super::*;
     use clap::CommandFactory;
 
-    fn wanted(line: &str) -> (Wanted, BTreeMap<String, String>) {
+    fn completion(line: &str) -> (Completion, BTreeMap<String, String>) {
         let words: Vec<String> = line.split(' ').map(Into::into).collect();
         let mut root = crate::Arguments::command();
         root.build();
         let typed = typed(&root, &words);
-        (typed.wanted.unwrap(), typed.options)
+        (typed.completion.unwrap(), typed.options)
     }
 
-    fn value(argument: &str) -> Wanted {
-        Wanted::Value(argument.into())
+    fn value(argument: &str) -> Completion {
+        Completion::Value(argument.into())
     }
 
     #[test]
     fn the_next_word_is_known_from_those_before() {
-        assert_eq!(wanted("status ").0, value("name"));
-        assert_eq!(wanted("logs prod ").0, value("pods"));
-        assert_eq!(wanted("logs prod prod-1 ").0, value("pods"));
-        assert_eq!(wanted("logs -f prod --since 5m prod-").0, value("pods"));
-        assert_eq!(wanted("report --file ").0, value("file"));
-        assert_eq!(wanted("--context ").0, value("context"));
+        assert_eq!(completion("status ").0, value("name"));
+        assert_eq!(completion("logs prod ").0, value("pods"));
+        assert_eq!(completion("logs prod prod-1 ").0, value("pods"));
+        assert_eq!(completion("logs -f prod --since 5m prod-").0, value("pods"));
+        assert_eq!(completion("report --file ").0, value("file"));
+        assert_eq!(completion("--context ").0, value("context"));
         let formats = ["human", "json"].map(|word| (word.to_owned(), String::new()));
-        assert_eq!(wanted("status -o ").0, Wanted::Words(formats.into()));
-        let (next, options) = wanted("-n team --context=far status pr");
+        assert_eq!(completion("status -o ").0, Completion::Words(formats.into()));
+        let (next, options) = completion("-n team --context=far status pr");
         assert_eq!(next, value("name"));
         assert_eq!(options.get("namespace").unwrap(), "team");
         assert_eq!(options.get("context").unwrap(), "far");
@@ -229,9 +229,9 @@ mod tests {
 
     #[test]
     fn verbs_and_flags_come_with_what_they_do() {
-        let Wanted::Words(verbs) = wanted("").0 else { unreachable!() };
+        let Completion::Words(verbs) = completion("").0 else { unreachable!() };
         assert!(verbs.iter().any(|(verb, about)| verb == "status" && !about.is_empty()));
-        let Wanted::Words(flags) = wanted("logs --").0 else { unreachable!() };
+        let Completion::Words(flags) = completion("logs --").0 else { unreachable!() };
         for flag in ["--follow", "--since", "--namespace"] {
             assert!(flags.iter().any(|(name, _)| name == flag), "{flag}: {flags:?}");
         }
@@ -240,7 +240,7 @@ mod tests {
     #[tokio::test]
     async fn the_answer_ends_with_cobras_word() {
         let words = ["sta".to_owned()];
-        let told = answer(crate::Arguments::command(), &words).await;
+        let told = respond(crate::Arguments::command(), &words).await;
         assert!(told.starts_with("status\t") && told.ends_with("\n:4\n"), "{told}");
     }
 }

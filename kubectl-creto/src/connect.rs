@@ -3,7 +3,7 @@
 use crate::{
     access::{Scope, limited},
     error::Error,
-    seen::CLUSTER,
+    snapshot::CLUSTER,
 };
 use cretoai_args::text::shell_word;
 use cretoai_crds::ApiClient;
@@ -37,19 +37,19 @@ pub struct Connect {
 }
 
 /// Waits for the Secret of a declared client, and for a ready gateway.
-pub async fn client_secret(scope: &Scope, wanted: &Connect) -> Result<Secret, Error> {
-    let declared = scope.effective_spec(&wanted.name).await?.api.and_then(|api| api.clients);
+pub async fn client_secret(scope: &Scope, args: &Connect) -> Result<Secret, Error> {
+    let declared = scope.effective_spec(&args.name).await?.api.and_then(|api| api.clients);
     let names: Vec<String> = declared.into_iter().flatten().map(|client| client.name).collect();
-    if !names.contains(&wanted.client) {
+    if !names.contains(&args.client) {
         return Err(Error::Connect(format!(
             "add {:?} to spec.api.clients, which has {names:?}",
-            wanted.client
+            args.client
         )));
     }
-    let name = ApiClient::secret_name(&wanted.name, &wanted.client);
+    let name = ApiClient::secret_name(&args.name, &args.client);
     for second in 0..WAIT_SECONDS {
         if let Some(secret) = limited("reading the token", scope.api().get_opt(&name)).await?
-            && ready_pod(scope, &wanted.name).await?.is_some()
+            && ready_pod(scope, &args.name).await?.is_some()
         {
             return Ok(secret);
         }
@@ -110,11 +110,11 @@ async fn serve(listener: TcpListener, scope: Scope, cluster: String) {
 }
 
 /// Serves until the command ends, or until Ctrl-C.
-pub async fn connect(scope: &Scope, wanted: &Connect) -> Result<(), Error> {
-    let data = client_secret(scope, wanted).await?.data.unwrap_or_default();
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, wanted.port)).await;
+pub async fn connect(scope: &Scope, args: &Connect) -> Result<(), Error> {
+    let data = client_secret(scope, args).await?.data.unwrap_or_default();
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, args.port)).await;
     let listener =
-        listener.map_err(|error| Error::Connect(format!("--port {}: {error}", wanted.port)))?;
+        listener.map_err(|error| Error::Connect(format!("--port {}: {error}", args.port)))?;
     let is_tls = data.get("url").is_some_and(|url| url.0.starts_with(b"https:"));
     let url = format!("{}://{}", if is_tls { "https" } else { "http" }, listener.local_addr()?);
     let (mut variables, mut files) = (vec![("CRETO_SERVER", url.clone())], Vec::new());
@@ -126,8 +126,8 @@ pub async fn connect(scope: &Scope, wanted: &Connect) -> Result<(), Error> {
         variables.push((variable, file.path().display().to_string()));
         files.push(file);
     }
-    tokio::spawn(serve(listener, scope.clone(), wanted.name.clone()));
-    let Some((program, arguments)) = wanted.command.split_first() else {
+    tokio::spawn(serve(listener, scope.clone(), args.name.clone()));
+    let Some((program, arguments)) = args.command.split_first() else {
         variables.iter().for_each(|(name, value)| println!("export {name}={}", shell_word(value)));
         eprintln!("The explorer is at {url}/ and takes the token in CRETO_TOKEN_FILE.");
         return Ok(tokio::signal::ctrl_c().await?);

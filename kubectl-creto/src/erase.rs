@@ -2,9 +2,9 @@
 
 use crate::{
     access::{Scope, limited},
+    commands::{Backup, WriteOptions, backup},
     connect::{API_PORT, Connect, client_secret, forward_to, ready_pod},
-    orders::{Backup, Trial, backup},
-    seen::CLUSTER,
+    snapshot::CLUSTER,
     verify::of_cluster,
 };
 use anyhow::{Context, Result, ensure};
@@ -39,12 +39,12 @@ pub enum Erase {
     /// Signs the undo of a plan, and serves those of its entries again that no other order hides.
     Show(WithClient<OrderArguments>),
     /// Says whether all validators, readers and the bucket have the orders.
-    Status(Named<StatusArguments>),
+    Status(ClusterArgs<StatusArguments>),
 }
 
 /// A cluster, and a command's own arguments.
 #[derive(Args)]
-pub struct Named<A: Args> {
+pub struct ClusterArgs<A: Args> {
     /// The CretoCluster.
     name: String,
     #[command(flatten)]
@@ -55,7 +55,7 @@ pub struct Named<A: Args> {
 #[derive(Args)]
 pub struct WithClient<A: Args> {
     #[command(flatten)]
-    named: Named<A>,
+    named: ClusterArgs<A>,
     /// A name from spec.api.clients, instead of --server. It needs the role read, and for a plan
     /// also extract.
     #[arg(long, value_name = "NAME")]
@@ -66,13 +66,13 @@ pub struct WithClient<A: Args> {
 pub async fn run(scope: &Scope, command: &Erase) -> Result<()> {
     let cluster = |name, client| Cluster { scope, name, client, forwarded: RefCell::default() };
     match command {
-        Erase::Plan(wanted) => {
-            let WithClient { named: Named { name, arguments }, client } = &**wanted;
+        Erase::Plan(args) => {
+            let WithClient { named: ClusterArgs { name, arguments }, client } = &**args;
             let server = cluster(name, client.as_deref()).server(&arguments.source).await?;
             plan(arguments, server).await
         }
         Erase::Hide(WithClient { named, client }) | Erase::Show(WithClient { named, client }) => {
-            let Named { name, arguments } = named;
+            let ClusterArgs { name, arguments } = named;
             // Pausing stops the operator, and must not keep a leaked secret from being hidden.
             if scope.cluster(name).await?.spec.paused {
                 eprintln!(
@@ -87,15 +87,16 @@ pub async fn run(scope: &Scope, command: &Erase) -> Result<()> {
                 show(&cluster, arguments).await
             }
         }
-        Erase::Status(Named { name, arguments }) => status(&cluster(name, None), arguments).await,
+        Erase::Status(ClusterArgs { name, arguments }) => {
+            status(&cluster(name, None), arguments).await
+        }
     }
 }
 
 /// Runs `resubmit`, which needs the same ports and keys.
-pub async fn resubmit(scope: &Scope, wanted: &Named<ResubmitArguments>) -> Result<()> {
-    let cluster =
-        Cluster { scope, name: &wanted.name, client: None, forwarded: RefCell::default() };
-    cretoai_import::command::resubmit(&cluster, &wanted.arguments).await
+pub async fn resubmit(scope: &Scope, args: &ClusterArgs<ResubmitArguments>) -> Result<()> {
+    let cluster = Cluster { scope, name: &args.name, client: None, forwarded: RefCell::default() };
+    cretoai_import::command::resubmit(&cluster, &args.arguments).await
 }
 
 /// Resubmits the pending tails of the cluster `name`, if it has any.
@@ -229,13 +230,13 @@ impl Deployment for Cluster<'_> {
             data.insert("ca.crt".to_owned(), ByteString(ca));
         }
         if let Some(client) = client {
-            let wanted = Connect {
+            let args = Connect {
                 name: self.name.into(),
                 client: client.into(),
                 port: 0,
                 command: Vec::new(),
             };
-            data.extend(client_secret(self.scope, &wanted).await?.data.into_iter().flatten());
+            data.extend(client_secret(self.scope, &args).await?.data.into_iter().flatten());
         }
         ensure!(
             client.is_some() || api.admits_anonymous(),
@@ -252,13 +253,13 @@ impl Deployment for Cluster<'_> {
     async fn back_up(&self) -> Result<()> {
         let spec = self.scope.effective_spec(self.name).await?;
         if spec.backup.is_some_and(|backup| backup.continuous.is_none()) {
-            let wanted = Backup {
+            let args = Backup {
                 name: self.name.into(),
                 wait: false,
                 timeout: SignedDuration::ZERO,
-                trial: Trial { dry_run: false },
+                write_options: WriteOptions { dry_run: false },
             };
-            backup(self.scope, &wanted).await?;
+            backup(self.scope, &args).await?;
         }
         Ok(())
     }

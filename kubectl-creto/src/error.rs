@@ -22,7 +22,7 @@ pub enum Error {
     #[error("{0:#}")]
     Erase(anyhow::Error),
     /// The API server refused a request.
-    #[error("{what}: {}", told(source))]
+    #[error("{what}: {}", api_message(source))]
     Api {
         /// The object of the request.
         what: String,
@@ -34,7 +34,7 @@ pub enum Error {
         "{what}: the API server did not respond within {seconds} s; the nodes do not need it, so \
          the chain is probably still running"
     )]
-    Late {
+    Timeout {
         /// The object of the request.
         what: String,
         /// How long the command waited.
@@ -231,7 +231,7 @@ pub enum Error {
     Migration(String),
     /// A question needs a person.
     #[error("there is no terminal to ask on; pass --yes to confirm this: {0}")]
-    NobodyToAsk(String),
+    NotInteractive(String),
     /// `status --check`, `check` or `repair` found something to do.
     #[error("{0}")]
     Check(String),
@@ -287,7 +287,7 @@ impl Error {
     /// Whether the API server may answer the same request a moment later.
     pub fn is_passing(&self) -> bool {
         match self {
-            Self::Late { .. } => true,
+            Self::Timeout { .. } => true,
             Self::Api { source, .. } => match &**source {
                 kube::Error::Api(status) => status.code == TOO_MANY_REQUESTS || status.code >= 500,
                 other => matches!(other, kube::Error::Service(_) | kube::Error::HyperError(_)),
@@ -315,7 +315,7 @@ impl Error {
 }
 
 /// The API server's own sentence, without the library's frame.
-pub fn told(error: &kube::Error) -> String {
+pub fn api_message(error: &kube::Error) -> String {
     match error {
         kube::Error::Api(status) if !status.message.is_empty() => status.message.clone(),
         kube::Error::Api(status) => format!("the response was {} {}", status.code, status.reason),

@@ -2,9 +2,9 @@
 
 use crate::{
     access::{Scope, limited},
-    error::{Error, told},
+    error::{Error, api_message},
     merge::{Line, Window, lines, merge},
-    seen::CLUSTER,
+    snapshot::CLUSTER,
     times::age,
 };
 use futures::{AsyncBufReadExt, TryStreamExt, future::join_all};
@@ -26,7 +26,7 @@ const WAITING: usize = 4096;
 /// How long a live line waits for those of other pods.
 const TURN: Duration = Duration::from_millis(250);
 /// How often new pods are looked for.
-const LOOK: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Which lines.
 #[derive(clap::Args, Clone, Debug)]
@@ -47,26 +47,26 @@ pub struct Logs {
 }
 
 /// Prints them.
-pub async fn print(scope: &Scope, wanted: &Logs) -> Result<(), Error> {
-    scope.cluster(&wanted.name).await?;
-    let pods = pods(scope, wanted).await?;
+pub async fn print(scope: &Scope, args: &Logs) -> Result<(), Error> {
+    scope.cluster(&args.name).await?;
+    let pods = pods(scope, args).await?;
     let is_there = |name: &str| pods.iter().any(|pod| pod.name_any() == name);
-    match wanted.pods.iter().find(|name| !is_there(name)) {
-        Some(pod) if !wanted.follow => {
+    match args.pods.iter().find(|name| !is_there(name)) {
+        Some(pod) if !args.follow => {
             let (pod, namespace) = (pod.clone(), scope.namespace.clone());
-            return Err(Error::NoPod { pod, cluster: wanted.name.clone(), namespace });
+            return Err(Error::NoPod { pod, cluster: args.name.clone(), namespace });
         }
         Some(pod) => eprintln!("waiting for pod {pod}, which does not exist yet"),
-        None if pods.is_empty() => eprintln!("{} has no pod yet", wanted.name),
+        None if pods.is_empty() => eprintln!("{} has no pod yet", args.name),
         None => {}
     }
     let width = pods.iter().map(|pod| pod.name_any().len()).max().unwrap_or_default();
     let width = if pods.len() == 1 { 0 } else { width };
-    if wanted.follow {
-        return follow(scope, wanted, width).await;
+    if args.follow {
+        return follow(scope, args, width).await;
     }
     let api = scope.api::<Pod>();
-    let read = pods.iter().map(|pod| of_pod(&api, pod, wanted.since, wanted.tail));
+    let read = pods.iter().map(|pod| of_pod(&api, pod, args.since, args.tail));
     let (logs, errors): (Vec<_>, Vec<_>) = join_all(read).await.into_iter().unzip();
     for error in errors.iter().flatten() {
         eprintln!("{error}");
@@ -86,10 +86,10 @@ fn container(pod: &Pod) -> Option<String> {
     named.or_else(|| Some(containers.first()?.name.clone()))
 }
 
-async fn pods(scope: &Scope, wanted: &Logs) -> Result<Vec<Pod>, Error> {
-    let of_cluster = ListParams::default().labels(&format!("{CLUSTER}={}", wanted.name));
+async fn pods(scope: &Scope, args: &Logs) -> Result<Vec<Pod>, Error> {
+    let of_cluster = ListParams::default().labels(&format!("{CLUSTER}={}", args.name));
     let mut pods = limited("listing pods", scope.api::<Pod>().list(&of_cluster)).await?.items;
-    pods.retain(|pod| wanted.pods.is_empty() || wanted.pods.contains(&pod.name_any()));
+    pods.retain(|pod| args.pods.is_empty() || args.pods.contains(&pod.name_any()));
     Ok(pods)
 }
 
@@ -136,12 +136,12 @@ fn show(lines: &[Line], width: usize) -> Result<(), Error> {
     Ok(out.flush()?)
 }
 
-async fn follow(scope: &Scope, wanted: &Logs, width: usize) -> Result<(), Error> {
+async fn follow(scope: &Scope, args: &Logs, width: usize) -> Result<(), Error> {
     let (to, mut arriving) = mpsc::channel(WAITING);
     let mut readers: BTreeMap<String, JoinHandle<()>> = BTreeMap::new();
     let mut window = Window::default();
     let mut turns = tokio::time::interval(TURN);
-    let mut looks = tokio::time::interval(LOOK);
+    let mut looks = tokio::time::interval(POLL_INTERVAL);
     loop {
         tokio::select! {
             line = arriving.recv() => {
@@ -152,7 +152,7 @@ async fn follow(scope: &Scope, wanted: &Logs, width: usize) -> Result<(), Error>
             _ = turns.tick() => show(&window.turn(), width)?,
             _ = looks.tick() => {
                 // Without an answer the present readers go on.
-                let Ok(pods) = pods(scope, wanted).await else { continue };
+                let Ok(pods) = pods(scope, args).await else { continue };
                 readers.retain(|_, reader| !reader.is_finished());
                 for found in &pods {
                     let pod = found.name_any();
@@ -167,8 +167,8 @@ async fn follow(scope: &Scope, wanted: &Logs, width: usize) -> Result<(), Error>
                         ..LogParams::default()
                     };
                     if parameters.since_time.is_none() {
-                        parameters.tail_lines = Some(wanted.tail);
-                        let since = wanted.since.map(|since| since.as_secs().max(1));
+                        parameters.tail_lines = Some(args.tail);
+                        let since = args.since.map(|since| since.as_secs().max(1));
                         parameters.since_seconds = since;
                     }
                     let reader = read(scope.api(), pod.clone(), parameters, to.clone());
@@ -186,7 +186,7 @@ async fn read(api: Api<Pod>, pod: String, parameters: LogParams, to: mpsc::Sende
         // A container that is being made has no log: the next look tries again.
         Err(kube::Error::Api(_)) => return,
         Err(error) => {
-            eprintln!("the log of {pod} cannot be read now: {}", told(&error));
+            eprintln!("the log of {pod} cannot be read now: {}", api_message(&error));
             return;
         }
     };

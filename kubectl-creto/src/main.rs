@@ -5,17 +5,17 @@
 //! budget and the API server's rules hold for it as for everybody.
 
 mod access;
+mod commands;
 mod complete;
 mod connect;
 mod erase;
 mod error;
 mod logs;
 mod merge;
-mod orders;
 mod proxy;
 mod recovery_file;
 mod report;
-mod seen;
+mod snapshot;
 mod status;
 mod survivors;
 mod times;
@@ -23,16 +23,16 @@ mod verify;
 
 use access::{Access, Scope};
 use clap::{CommandFactory, Parser, Subcommand, ValueEnum};
+use commands::{
+    Backup, Ceremony, Protocol, Rejoin, ReleaseFields, Replace, Restart, Restore, Rotate,
+};
 use cretoai_crds::CretoCluster;
 use cretoai_types::PROTOCOL;
 use error::Error;
 use kube::{Api, ResourceExt, api::ListParams, core::DeserializeGuard};
 use logs::Logs;
-use orders::{
-    Backup, Ceremony, Protocol, Rejoin, ReleaseFields, Replace, Restart, Restore, Rotate,
-};
 use report::Report;
-use seen::Seen;
+use snapshot::Snapshot;
 use std::{
     io::{ErrorKind, IsTerminal, Write},
     process::ExitCode,
@@ -83,7 +83,7 @@ enum Verb {
     /// Replaces a validator's volume and key. Its pod syncs the chain and comes back with new ones.
     Replace(Replace),
     /// Moves the validators to spec.storage.storageClassName, one at a time.
-    MigrateStorage(orders::MigrateStorage),
+    MigrateStorage(commands::MigrateStorage),
     /// Lets a node that cannot catch up give up its records for a snapshot.
     Rejoin(Rejoin),
     /// Makes a backup now.
@@ -93,12 +93,12 @@ enum Verb {
     /// Checks that the bucket holds the whole ledger, in a pod of the cluster.
     #[command(after_help = "Examples:
   kubectl creto check prod")]
-    Check(orders::Check),
+    Check(commands::Check),
     /// Repairs the bucket as far as that loses nothing, and names the decisions that are left.
     #[command(after_help = "Examples:
   kubectl creto repair prod
   kubectl creto repair prod --accept-loss 351-512")]
-    Repair(orders::Repair),
+    Repair(commands::Repair),
     /// Makes a new cluster that continues the chain of a backup.
     #[command(after_help = "Examples:
   kubectl creto restore --recovery-file prod.recovery.age --wait-ready
@@ -127,7 +127,7 @@ enum Verb {
     /// be repeated.
     #[command(after_help = "Examples:
   kubectl creto resubmit prod")]
-    Resubmit(erase::Named<cretoai_import::command::ResubmitArguments>),
+    Resubmit(erase::ClusterArgs<cretoai_import::command::ResubmitArguments>),
     /// Exchanges the files with which several owners found a chain and change its validators.
     Ceremony(Ceremony),
     /// Raises the protocol version permanently, once all validators support a higher one.
@@ -157,7 +157,7 @@ async fn main() -> ExitCode {
     if let Some((verb, words)) = words.split_first()
         && verb == "__complete"
     {
-        let told = complete::answer(Arguments::command(), words).await;
+        let told = complete::respond(Arguments::command(), words).await;
         return ended(print(&told));
     }
     let arguments = cretoai_args::parse(&cretoai_args::programs::PLUGIN, |_, _| false);
@@ -182,52 +182,52 @@ fn ended(result: Result<(), Error>) -> ExitCode {
 }
 
 async fn run(arguments: &Arguments) -> Result<(), Error> {
-    if let Verb::Verify(wanted) = &arguments.verb {
-        return print(&verify::verify(&arguments.access, wanted).await?);
+    if let Verb::Verify(args) = &arguments.verb {
+        return print(&verify::verify(&arguments.access, args).await?);
     }
     let scope = arguments.access.connect().await?;
     match &arguments.verb {
         Verb::Status { name: Some(name), output, check, .. } => {
-            let seen = seen::look(&scope, name).await?;
-            let account = status::account(&seen);
+            let snapshot = snapshot::observe(&scope, name).await?;
+            let status_report = status::status_report(&snapshot);
             let text = match output {
-                Output::Json => serde_json::to_string_pretty(&account)? + "\n",
-                Output::Human => status::page(&account, seen.now, colour()),
+                Output::Json => serde_json::to_string_pretty(&status_report)? + "\n",
+                Output::Human => status::page(&status_report, snapshot.now, colour()),
             };
-            verdict(*check, &[account], print(&text))
+            verdict(*check, &[status_report], print(&text))
         }
         Verb::Status { name: None, all_namespaces, output, check } => {
             several(&scope, *all_namespaces, *output, *check).await
         }
-        Verb::Logs(wanted) => logs::print(&scope, wanted).await,
-        Verb::Restart(wanted) => orders::restart(&scope, wanted).await,
-        Verb::Rotate(wanted) => orders::rotate(&scope, wanted).await,
-        Verb::Rejoin(wanted) => orders::rejoin(&scope, wanted).await,
-        Verb::Replace(wanted) => orders::replace(&scope, wanted).await,
-        Verb::MigrateStorage(wanted) => orders::migrate_storage(&scope, wanted).await,
-        Verb::Backup(wanted) => orders::backup(&scope, wanted).await,
-        Verb::Check(wanted) => orders::check(&scope, wanted).await,
-        Verb::Repair(wanted) => orders::repair(&scope, wanted).await,
-        Verb::Restore(wanted) if wanted.lost_quorum => {
+        Verb::Logs(args) => logs::print(&scope, args).await,
+        Verb::Restart(args) => commands::restart(&scope, args).await,
+        Verb::Rotate(args) => commands::rotate(&scope, args).await,
+        Verb::Rejoin(args) => commands::rejoin(&scope, args).await,
+        Verb::Replace(args) => commands::replace(&scope, args).await,
+        Verb::MigrateStorage(args) => commands::migrate_storage(&scope, args).await,
+        Verb::Backup(args) => commands::backup(&scope, args).await,
+        Verb::Check(args) => commands::check(&scope, args).await,
+        Verb::Repair(args) => commands::repair(&scope, args).await,
+        Verb::Restore(args) if args.lost_quorum => {
             let resubmit =
                 async |name: &str| erase::resubmit_tail(&scope, name).await.map_err(Error::Erase);
-            Box::pin(orders::replace_chain(&scope, wanted, resubmit)).await
+            Box::pin(commands::replace_chain(&scope, args, resubmit)).await
         }
-        Verb::Restore(wanted) => match &wanted.recovery_file {
-            Some(file) => orders::recover(&scope, wanted, file).await,
-            None => orders::restore(&scope, wanted).await,
+        Verb::Restore(args) => match &args.recovery_file {
+            Some(file) => commands::recover(&scope, args, file).await,
+            None => commands::restore(&scope, args).await,
         },
-        Verb::RecoveryFile(wanted) => print(&recovery_file::save(&scope, wanted).await?),
-        Verb::ReleaseFields(wanted) => orders::release_fields(&scope, wanted).await,
-        Verb::Connect(wanted) => connect::connect(&scope, wanted).await,
-        Verb::Resubmit(wanted) => erase::resubmit(&scope, wanted).await.map_err(Error::Erase),
+        Verb::RecoveryFile(args) => print(&recovery_file::save(&scope, args).await?),
+        Verb::ReleaseFields(args) => commands::release_fields(&scope, args).await,
+        Verb::Connect(args) => connect::connect(&scope, args).await,
+        Verb::Resubmit(args) => erase::resubmit(&scope, args).await.map_err(Error::Erase),
         Verb::Erase { command } => erase::run(&scope, command).await.map_err(Error::Erase),
-        Verb::Ceremony(wanted) => orders::ceremony(&scope, wanted).await,
-        Verb::Protocol(wanted) => orders::protocol(&scope, wanted).await,
+        Verb::Ceremony(args) => commands::ceremony(&scope, args).await,
+        Verb::Protocol(args) => commands::protocol(&scope, args).await,
         Verb::Verify(_) => Ok(()),
-        Verb::Report(wanted) => {
-            let seen = seen::look(&scope, &wanted.name).await?;
-            let path = report::write(&scope, wanted, &seen).await?;
+        Verb::Report(args) => {
+            let snapshot = snapshot::observe(&scope, &args.name).await?;
+            let path = report::write(&scope, args, &snapshot).await?;
             print(&format!(
                 "{} holds resources, Events, logs and metrics, and no values of Secrets; check it \
                  before you send it\n",
@@ -240,12 +240,12 @@ async fn run(arguments: &Arguments) -> Result<(), Error> {
 /// The result of `status`. A failed check counts even if the reader has closed the pipe.
 fn verdict(
     check: bool,
-    accounts: &[status::Account],
+    status_reports: &[status::StatusReport],
     printed: Result<(), Error>,
 ) -> Result<(), Error> {
-    let pending = accounts.iter().filter(|account| !account.has_nothing_to_do());
+    let pending = status_reports.iter().filter(|status_report| !status_report.has_nothing_to_do());
     let pending: Vec<_> = pending.map(|one| format!("{}/{}", one.namespace, one.name)).collect();
-    match (check, accounts, pending.as_slice()) {
+    match (check, status_reports, pending.as_slice()) {
         (true, [], _) => Err(Error::Check("there is no CretoCluster to check".into())),
         (true, _, [_, ..]) => {
             Err(Error::Check(format!("there is something to do for {}", pending.join(", "))))
@@ -266,7 +266,7 @@ async fn several(
     let now = scope.now().await?;
     let all = ListParams::default();
     let (listed, operators) =
-        tokio::join!(access::clusters(api.list(&all)), seen::operators(scope));
+        tokio::join!(access::clusters(api.list(&all)), snapshot::operators(scope));
     let (mut clusters, mut other) = (Vec::new(), "");
     for DeserializeGuard(found) in listed?.items {
         match found {
@@ -283,29 +283,29 @@ async fn several(
         }
     }
     let is_page = clusters.len() == 1 && output == Output::Human;
-    let mut accounts = Vec::new();
+    let mut status_reports = Vec::new();
     for cluster in clusters {
         let scope = scope.within(&cluster.namespace().unwrap_or_default());
-        accounts.push(status::account(&if is_page || check {
-            Seen::all(&scope, cluster, &operators, now).await
+        status_reports.push(status::status_report(&if is_page || check {
+            Snapshot::all(&scope, cluster, &operators, now).await
         } else {
-            Seen::alone(&scope, cluster, &operators, now)
+            Snapshot::from_resource(&scope, cluster, &operators, now)
         }));
     }
-    let text = match (output, accounts.as_slice()) {
-        (Output::Json, _) => serde_json::to_string_pretty(&accounts)? + "\n",
+    let text = match (output, status_reports.as_slice()) {
+        (Output::Json, _) => serde_json::to_string_pretty(&status_reports)? + "\n",
         (Output::Human, []) => {
             let place = if everywhere { "any namespace" } else { &scope.namespace };
             format!("There is no{other} CretoCluster in {place}.\n")
         }
-        (Output::Human, [account]) => status::page(account, now, colour()),
-        (Output::Human, _) => status::overview(&accounts),
+        (Output::Human, [status_report]) => status::page(status_report, now, colour()),
+        (Output::Human, _) => status::overview(&status_reports),
     };
     let printed = print(&text);
     if check && !other.is_empty() {
         return Err(Error::Check("a CretoCluster could not be checked".into()));
     }
-    verdict(check, &accounts, printed)
+    verdict(check, &status_reports, printed)
 }
 
 /// Whether colours help: only on a terminal, and not where NO_COLOR forbids them.

@@ -34,15 +34,15 @@ pub struct Verify {
 }
 
 /// Says what the backup proves.
-pub async fn verify(access: &Access, wanted: &Verify) -> Result<String, Error> {
-    let path = &wanted.file;
+pub async fn verify(access: &Access, args: &Verify) -> Result<String, Error> {
+    let path = &args.file;
     let unproven = |why: String| Error::Unproven { path: path.clone(), why };
     let name = path.to_string_lossy();
     if ![".tar.zst", ".tar.gz", ".tgz"].iter().any(|end| name.ends_with(end)) {
         return Err(Error::NotABackup(path.clone()));
     }
 
-    let chain = match (&wanted.genesis, &wanted.cluster) {
+    let chain = match (&args.genesis, &args.cluster) {
         (Some(file), _) => read_genesis(file)?.chain_id(),
         (None, Some(cluster)) => {
             let scope = access.connect().await?;
@@ -50,11 +50,11 @@ pub async fn verify(access: &Access, wanted: &Verify) -> Result<String, Error> {
             signed.map_err(|error| error.of(cluster))?.genesis.chain_id()
         }
         (None, None) => {
-            wanted.chain_id.ok_or(Error::NoChain("--chain-id, --genesis or --cluster"))?
+            args.chain_id.ok_or(Error::NoChain("--chain-id, --genesis or --cluster"))?
         }
     };
-    let verified = file::verify_pinned(path, chain, wanted.pin)
-        .map_err(|error| unproven(error.to_string()))?;
+    let verified =
+        file::verify_pinned(path, chain, args.pin).map_err(|error| unproven(error.to_string()))?;
     Ok(format!(
         "backup {}: all {} payloads up to sequence {} of chain {}\na quorum of the chain's \
          validators signed where it ends\n",

@@ -7,39 +7,41 @@
 use crate::quantity;
 use serde_json::Value;
 
-/// The first field of `live` that is not as `wanted`, as a sentence, or nothing if all is well.
+/// The first field of `live` that is not as `desired`, as a sentence, or nothing if all is well.
 #[must_use]
-pub fn difference(wanted: &Value, live: &Value) -> Option<String> {
-    compare("", wanted, live)
+pub fn difference(desired: &Value, live: &Value) -> Option<String> {
+    compare("", desired, live)
 }
 
-fn compare(path: &str, wanted: &Value, live: &Value) -> Option<String> {
-    match (wanted, live) {
+fn compare(path: &str, desired: &Value, live: &Value) -> Option<String> {
+    match (desired, live) {
         // The server leaves out what is empty.
         (Value::Null, _) => None,
         (Value::Object(map), Value::Null) if map.is_empty() => None,
         (Value::Array(list), Value::Null) if list.is_empty() => None,
-        (Value::Object(wanted), Value::Object(live)) => wanted.iter().find_map(|(key, wanted)| {
-            let path = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
-            compare(&path, wanted, live.get(key).unwrap_or(&Value::Null))
-        }),
-        (Value::Array(wanted), Value::Array(live)) => {
-            if wanted.len() != live.len() {
+        (Value::Object(desired), Value::Object(live)) => {
+            desired.iter().find_map(|(key, desired)| {
+                let path = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
+                compare(&path, desired, live.get(key).unwrap_or(&Value::Null))
+            })
+        }
+        (Value::Array(desired), Value::Array(live)) => {
+            if desired.len() != live.len() {
                 return Some(format!(
                     "{path} has {} entries instead of {}",
                     live.len(),
-                    wanted.len()
+                    desired.len()
                 ));
             }
-            wanted.iter().zip(live).enumerate().find_map(|(index, (wanted, live))| {
-                compare(&format!("{path}[{index}]"), wanted, live)
+            desired.iter().zip(live).enumerate().find_map(|(index, (desired, live))| {
+                compare(&format!("{path}[{index}]"), desired, live)
             })
         }
-        (Value::String(wanted), Value::String(live)) if quantity::same(wanted, live) => None,
-        (wanted, live) if wanted == live => None,
+        (Value::String(desired), Value::String(live)) if quantity::same(desired, live) => None,
+        (desired, live) if desired == live => None,
         (_, Value::Null) => Some(format!("{path} is missing")),
-        (wanted, live) => {
-            Some(format!("{path} is {} instead of {}", shorten(live), shorten(wanted)))
+        (desired, live) => {
+            Some(format!("{path} is {} instead of {}", shorten(live), shorten(desired)))
         }
     }
 }
@@ -87,18 +89,18 @@ mod tests {
 
     #[test]
     fn what_the_server_adds_or_rewrites_is_no_difference() {
-        let wanted =
+        let desired =
             json!({"spec": {"ports": [{"port": 80}], "size": "1024Mi", "empty": {}, "none": []}});
         let ports = json!([{"port": 80, "protocol": "TCP"}]);
         let live = json!({
             "spec": {"ports": ports, "size": "1Gi", "clusterIP": "10.0.0.1"}, "status": {},
         });
-        assert_eq!(difference(&wanted, &live), None);
+        assert_eq!(difference(&desired, &live), None);
     }
 
     #[test]
     fn an_edit_is_named() {
-        let wanted = json!({"spec": {"ports": [{"port": 80}], "replicas": 4}});
+        let desired = json!({"spec": {"ports": [{"port": 80}], "replicas": 4}});
         for (live, sentence) in [
             (
                 json!({"spec": {"ports": [{"port": 81}], "replicas": 4}}),
@@ -111,16 +113,16 @@ mod tests {
             (json!({"spec": {"ports": [{"port": 80}]}}), "spec.replicas is missing"),
             (json!({}), "spec is missing"),
         ] {
-            assert_eq!(difference(&wanted, &live).as_deref(), Some(sentence));
+            assert_eq!(difference(&desired, &live).as_deref(), Some(sentence));
         }
     }
 
     #[test]
     fn a_false_that_was_removed_is_a_difference() {
         // Kubernetes may take a missing field as true.
-        let wanted = json!({"allowPrivilegeEscalation": false});
+        let desired = json!({"allowPrivilegeEscalation": false});
         let sentence = "allowPrivilegeEscalation is missing";
-        assert_eq!(difference(&wanted, &json!({})).as_deref(), Some(sentence));
+        assert_eq!(difference(&desired, &json!({})).as_deref(), Some(sentence));
     }
 
     #[test]

@@ -5,7 +5,7 @@
 mod deletion;
 
 use crate::{
-    names::{ADMITTED, WANTED},
+    names::{ADMITTED, DESIRED_HASH},
     resources::backup::{jobs::Source, schedule},
     testing::{World, builder, cluster, objects, settings},
 };
@@ -85,7 +85,7 @@ fn of_backups(spec: Value) -> Vec<Value> {
         json!(builder.verify(0, "id", "cc", Some(&backup.retention))),
         json!(builder.restore(&["id".into()], &[source])),
     ];
-    scheduled.into_iter().filter_map(|wanted| wanted.object).chain(jobs).collect()
+    scheduled.into_iter().filter_map(|desired| desired.object).chain(jobs).collect()
 }
 
 /// An object without the chain ID, which differs in each run because signatures are
@@ -93,7 +93,7 @@ fn of_backups(spec: Value) -> Vec<Value> {
 fn stable(object: &Value, chain_id: &str) -> Value {
     let mut text = object.to_string();
     if text.contains(chain_id) {
-        for annotation in [ADMITTED, WANTED] {
+        for annotation in [ADMITTED, DESIRED_HASH] {
             if let Some(digest) = object["metadata"]["annotations"][annotation].as_str() {
                 text = text.replace(digest, "");
             }

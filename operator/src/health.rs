@@ -12,14 +12,14 @@ use std::{
 };
 
 /// A leader that has CretoClusters ends a pass at least this often: it looks at each of them
-/// every minute or more often, and no pass takes longer than [`crate::context::PASS_LIMIT`].
+/// every minute or more often, and no pass takes longer than [`crate::cluster::context::RECONCILE_TIMEOUT`].
 pub const LONGEST_SILENCE: Duration = Duration::from_secs(300);
 /// A watch that fails is tried again within half a minute, so that an older error is history.
 const WATCH_MEMORY: Duration = Duration::from_secs(60);
 
 /// Why the operator does not do its work.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Trouble {
+pub enum HealthError {
     /// The API server did not answer yet, or knows no CretoClusters.
     #[error("waiting for the API server and the CretoCluster definition")]
     NotStarted,
@@ -28,7 +28,7 @@ pub enum Trouble {
         "{clusters} CretoClusters exist, but no reconcile has finished for {seconds} s; {}",
         .watch.as_deref().unwrap_or("no watch failed")
     )]
-    NoPass {
+    NoReconcile {
         /// The number of CretoClusters.
         clusters: usize,
         /// The time since the last pass ended.
@@ -43,7 +43,7 @@ pub enum Trouble {
 
 /// How a pass ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PassEnd {
+pub enum ReconcileOutcome {
     /// All that was to do was done.
     Ok,
     /// Some steps failed.
@@ -52,7 +52,7 @@ pub enum PassEnd {
     Error,
 }
 
-impl PassEnd {
+impl ReconcileOutcome {
     const fn as_str(self) -> &'static str {
         match self {
             Self::Ok => "ok",
@@ -119,9 +119,9 @@ impl Health {
     }
 
     /// A pass ended at `now`.
-    pub fn pass_ended(&self, end: PassEnd, now: Timestamp) {
+    pub fn reconcile_ended(&self, end: ReconcileOutcome, now: Timestamp) {
         self.metrics.passes.with_label_values(&[end.as_str()]).inc();
-        if end == PassEnd::Ok {
+        if end == ReconcileOutcome::Ok {
             self.metrics.last_success.set(now.as_second());
         }
         self.change(|state| state.last_pass = Some(Instant::now()));
@@ -137,7 +137,7 @@ impl Health {
     ///
     /// # Errors
     /// The reason for a restart.
-    pub fn healthy(&self, now: Instant) -> Result<(), Trouble> {
+    pub fn healthy(&self, now: Instant) -> Result<(), HealthError> {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(leads_since) = state.leads_since.filter(|_| state.clusters > 0) else {
             return Ok(());
@@ -147,7 +147,7 @@ impl Health {
         if silence < LONGEST_SILENCE {
             return Ok(());
         }
-        Err(Trouble::NoPass {
+        Err(HealthError::NoReconcile {
             clusters: state.clusters,
             seconds: silence.as_secs(),
             watch: state.watch_error.as_ref().map(|(_, error)| error.clone()),
@@ -158,14 +158,14 @@ impl Health {
     ///
     /// # Errors
     /// The missing part.
-    pub fn ready(&self, now: Instant) -> Result<(), Trouble> {
+    pub fn ready(&self, now: Instant) -> Result<(), HealthError> {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         if !state.started {
-            return Err(Trouble::NotStarted);
+            return Err(HealthError::NotStarted);
         }
         match &state.watch_error {
             Some((when, error)) if now.saturating_duration_since(*when) < WATCH_MEMORY => {
-                Err(Trouble::Watch(error.clone()))
+                Err(HealthError::Watch(error.clone()))
             }
             _ => Ok(()),
         }
@@ -197,7 +197,7 @@ mod tests {
         let said = health.healthy(later()).unwrap_err().to_string();
         assert!(said.contains("3 CretoClusters") && said.contains("3000000000"), "{said}");
         // A pass that ends badly is an end: a restart repairs no API server.
-        health.pass_ended(PassEnd::Error, Timestamp::UNIX_EPOCH);
+        health.reconcile_ended(ReconcileOutcome::Error, Timestamp::UNIX_EPOCH);
         assert_eq!(health.healthy(Instant::now()), Ok(()));
         assert!(health.healthy(later()).is_err());
     }
@@ -205,8 +205,8 @@ mod tests {
     #[test]
     fn last_success_has_the_time_of_the_injected_clock() {
         let health = leader(1);
-        health.pass_ended(PassEnd::Ok, Timestamp::constant(1000, 0));
-        health.pass_ended(PassEnd::Error, Timestamp::constant(2000, 0));
+        health.reconcile_ended(ReconcileOutcome::Ok, Timestamp::constant(1000, 0));
+        health.reconcile_ended(ReconcileOutcome::Error, Timestamp::constant(2000, 0));
         assert_eq!(health.metrics.last_success.get(), 1000);
     }
 
@@ -221,11 +221,14 @@ mod tests {
     #[test]
     fn a_watch_that_fails_is_said() {
         let health = Health::new(Metrics::new().unwrap());
-        assert_eq!(health.ready(Instant::now()), Err(Trouble::NotStarted));
+        assert_eq!(health.ready(Instant::now()), Err(HealthError::NotStarted));
         health.started();
         assert_eq!(health.ready(Instant::now()), Ok(()));
         health.watch_failed("pods is forbidden".into());
-        assert_eq!(health.ready(Instant::now()), Err(Trouble::Watch("pods is forbidden".into())));
+        assert_eq!(
+            health.ready(Instant::now()),
+            Err(HealthError::Watch("pods is forbidden".into()))
+        );
         assert_eq!(health.ready(Instant::now() + WATCH_MEMORY), Ok(()), "it came back");
     }
 }

@@ -1,22 +1,48 @@
-//! The CretoAI operator: turns a `CretoCluster` into a live chain and keeps it so.
+//! The CretoAI operator: turns a `CretoCluster` into a running chain, and keeps it running.
 //!
-//! A reconcile of a CretoCluster, [`cluster::reconcile`], has four stages: [`cluster::observe`]
-//! reads, [`cluster::plan`] decides, [`cluster::apply`] writes, and [`cluster::status`] reports.
-//! Plan and status are pure, and take the time as an argument. Memory only paces the work, so the
-//! operator may be killed at any moment. The CretoBackup controller, [`backup`], has the same
-//! stages.
+//! # One reconcile
 //!
-//! [`backup`] depends on [`cluster`], and both on the pure builders in [`resources`].
+//! [`run`] starts a kube-rs controller, which calls [`cluster::reconcile::reconcile`] for a
+//! CretoCluster. Suppose that a user has just raised `spec.replicas` from 4 to 5.
 //!
-//! The rules that it keeps: a genesis is created once and never again; nobody becomes a validator
-//! without attestation; no single node is believed about the chain; our own actions never take the
-//! quorum away from a chain that tolerates a fault; data is never replaced by an empty chain.
+//! 1. **Validate.** The reconcile reads the resource from the API server, because the cache may be
+//!    behind. [`spec`] checks it and fills in the defaults. An invalid spec is only reported.
+//! 2. **Observe.** [`cluster::observe`] reads the owned objects and the pods, and polls every node.
+//!    The result is one [`cluster::view::ClusterView`].
+//! 3. **Plan.** [`cluster::plan`] compares that with the objects that [`resources`] renders, and
+//!    returns a list of steps, of which at most one disrupts a validator. Here it scales the
+//!    StatefulSet. Later reconciles find the new pod, give it the genesis, and plan the
+//!    reconfiguration that adds it once it has caught up.
+//! 4. **Apply.** [`cluster::apply`] executes the steps against the API server and the nodes. If a
+//!    step opens the way to another one, stages 2 to 4 repeat at once, a few times at most.
+//! 5. **Report.** [`cluster::status`] derives the status and its conditions. The components, such as
+//!    credentials, the archiver and the backup schedule, then pass through the same stages. The
+//!    reconcile publishes Events, writes the status and requeues the cluster.
+//!
+//! If a reconcile had nothing to do, the next ones only poll the nodes for a while, unless a watch
+//! or a node reports a change.
+//!
+//! Plan and status are pure, and take the time as an argument. Each step is safe to repeat, and
+//! in-memory state only paces the work, so the operator may be killed at any moment.
+//!
+//! # Layers
+//!
+//! The CretoBackup controller, [`backup`], has the same stages. It depends on [`cluster`], both
+//! depend on the pure builders in [`resources`], and those on [`spec`] and [`chain_identity`].
+//!
+//! # Invariants
+//!
+//! - A genesis is created only once.
+//! - No node becomes a validator without attestation.
+//! - No single node is believed about the chain.
+//! - The operator's own actions never take the quorum from a chain that tolerates a fault.
+//! - Data is never replaced by an empty chain.
 
 mod api;
 pub mod backup;
+pub mod chain_identity;
 pub mod clock;
 pub mod cluster;
-pub mod context;
 pub mod drift;
 pub mod failure;
 pub mod health;
@@ -31,10 +57,10 @@ pub mod render;
 pub mod resources;
 pub mod run;
 pub mod schedule;
-mod text;
-
 pub mod server;
+pub mod spec;
 mod subresource;
+mod text;
 pub mod timing;
 mod version;
 

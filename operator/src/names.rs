@@ -19,7 +19,7 @@ pub const CLUSTER: &str = "cretoai.io/cluster";
 pub const ADMITTED: &str = "cretoai.io/admitted";
 /// Annotation on every object that we apply: hash of what we want, so that an edit by hand is told
 /// from our own update.
-pub const WANTED: &str = "cretoai.io/wanted";
+pub const DESIRED_HASH: &str = "cretoai.io/wanted";
 /// Annotation on the StatefulSet: when its controller was last asked to create pods again, in
 /// milliseconds since 1970.
 pub const RETRY: &str = "cretoai.io/retry";

@@ -23,14 +23,14 @@ use std::{
 
 /// How long one question may take. Short, since a pass asks all nodes at once and its status should
 /// be fresh.
-pub const ANSWER_LIMIT: Duration = Duration::from_secs(2);
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Why a node gave no answer that counts.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
-    /// No answer came within [`ANSWER_LIMIT`].
-    #[error("{0} did not respond within {limit} s", limit = ANSWER_LIMIT.as_secs())]
-    Late(SocketAddr),
+    /// No answer came within [`REQUEST_TIMEOUT`].
+    #[error("{0} did not respond within {limit} s", limit = REQUEST_TIMEOUT.as_secs())]
+    Timeout(SocketAddr),
     /// The call failed, or the node refused.
     #[error(transparent)]
     Control(#[from] ControlError),
@@ -146,7 +146,7 @@ impl Connector for Network {
     async fn pod_status(&self, ip: IpAddr, path: &str) -> anyhow::Result<Option<Value>> {
         let address = format!("http://{}", SocketAddr::new(ip, METRICS_PORT));
         let server = Server::new(&address, &Credentials::default())?;
-        let response = server.get_json(path, ANSWER_LIMIT).await?;
+        let response = server.get_json(path, REQUEST_TIMEOUT).await?;
         Ok(if response.status == 404 { None } else { Some(response.json()?) })
     }
 
@@ -171,8 +171,8 @@ async fn in_time<T>(
     address: SocketAddr,
     call: impl Future<Output = Result<T, ControlError>>,
 ) -> Result<T, NodeError> {
-    let answer = tokio::time::timeout(ANSWER_LIMIT, call).await;
-    Ok(answer.map_err(|_| NodeError::Late(address))??)
+    let answer = tokio::time::timeout(REQUEST_TIMEOUT, call).await;
+    Ok(answer.map_err(|_| NodeError::Timeout(address))??)
 }
 
 #[async_trait]

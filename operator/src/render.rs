@@ -5,18 +5,16 @@
 //! those tests. The operator itself does not use it.
 
 use crate::{
-    cluster::{
-        identity::ChainIdentity,
-        plan::components::{clients, expiry},
-        validate::{Cluster, Settings},
-    },
+    chain_identity::ChainIdentity,
+    cluster::plan::components::{clients, expiry},
     resources::{
-        self, Blueprint,
+        self, RenderParams,
         backup::{
             deployments,
             jobs::{JobBuilder, Source},
         },
     },
+    spec::{Cluster, Settings},
     timing::Timing,
 };
 use anyhow::{Context, Result};
@@ -76,16 +74,16 @@ fn nodes_and_gateway(
     let identity = ChainIdentity {
         cluster_uid: cluster.uid.clone(),
         control: None,
-        born: Some(Arc::new(genesis)),
+        genesis: Some(Arc::new(genesis)),
         admin_key_lost: None,
         admins_unproven: false,
         next_admin: None,
     };
-    let blueprint = Blueprint {
+    let params = RenderParams {
         cluster,
         identity: &identity,
         settings,
-        places: cluster.replicas,
+        pod_count: cluster.replicas,
         quorum: cluster.quorum(),
         others: 0,
         foreign_pods: 0,
@@ -103,7 +101,7 @@ fn nodes_and_gateway(
         requires_zone_spread: false,
         min_zones: None,
     };
-    resources::all(&blueprint).into_iter().map(|wanted| wanted.object).collect()
+    resources::all(&params).into_iter().map(|desired| desired.object).collect()
 }
 
 fn secret(name: &str, data: &Value) -> Value {

@@ -1,14 +1,14 @@
 //! `/health`, `/ready` and `/metrics` of the operator, plain HTTP.
 
 use crate::{
-    health::{Health, Trouble},
+    health::{Health, HealthError},
     metrics::Metrics,
 };
 use axum::{Router, http::StatusCode, routing::get};
 use std::time::Instant;
 use tokio::net::TcpListener;
 
-fn answer(verdict: Result<(), Trouble>) -> (StatusCode, String) {
+fn answer(verdict: Result<(), HealthError>) -> (StatusCode, String) {
     match verdict {
         Ok(()) => (StatusCode::OK, "ok\n".to_string()),
         Err(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),

@@ -17,7 +17,7 @@ pub(crate) fn is_too_old(versions: &str) -> bool {
 }
 
 /// Returns the message for `subject`, which is too old, and whose image is set in `field`.
-pub(crate) fn refusal(subject: &str, field: &str) -> String {
+pub(crate) fn too_old_message(subject: &str, field: &str) -> String {
     let (major, minor) = OLDEST_SUPPORTED;
     format!(
         "{subject} is too old for this operator; set {field} to release {major}.{minor} or later"
@@ -32,13 +32,14 @@ pub(crate) fn of_nodes(status: &CretoClusterStatus) -> Option<&str> {
 }
 
 /// Returns the message for that release, if it is too old.
-pub(crate) fn refusal_of_nodes(status: &CretoClusterStatus) -> Option<String> {
-    refusal_of_release(of_nodes(status)?)
+pub(crate) fn too_old_nodes_message(status: &CretoClusterStatus) -> Option<String> {
+    too_old_release_message(of_nodes(status)?)
 }
 
 /// Returns the message for nodes that report `release`, if it is too old.
-pub(crate) fn refusal_of_release(release: &str) -> Option<String> {
-    is_too_old(release).then(|| refusal(&format!("the nodes' release {release}"), "spec.image"))
+pub(crate) fn too_old_release_message(release: &str) -> Option<String> {
+    is_too_old(release)
+        .then(|| too_old_message(&format!("the nodes' release {release}"), "spec.image"))
 }
 
 #[cfg(test)]

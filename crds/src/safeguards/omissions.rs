@@ -3,27 +3,10 @@
 //! The API server refuses such an edit by [`rules`]. A resource that is deleted and created again
 //! adopts its volumes without any edit, so the operator checks the same with [`find`].
 
-use super::{Safeguards, Undecided};
+use super::{ProtectedField, Safeguards, Undecided};
 use crate::{CretoClusterSpec, Gateway, IntakeTopic, ServiceType};
 use kube::core::Rule;
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
 use std::fmt;
-
-/// A field of the spec whose present value protects the ledger.
-#[derive(JsonSchema, Clone, Copy, Debug, Deserialize, Serialize, PartialEq, Eq)]
-pub enum ProtectedField {
-    /// `api.clients` or `api.tokens`.
-    Callers,
-    /// `api.tls.secretName`.
-    Certificate,
-    /// `api.service.loadBalancerSourceRanges`.
-    SourceRanges,
-    /// `backup`, while it has a schedule or an archiver.
-    Backup,
-    /// `backup.destination.encryptionSecret`.
-    EncryptionSecret,
-}
 
 /// A protecting field that a spec has left out.
 #[derive(Clone, Debug, PartialEq, Eq)]

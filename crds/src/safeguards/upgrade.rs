@@ -1,32 +1,11 @@
 //! Reads what 0.9 and earlier releases stored, when an absent field still meant "off".
 
-use super::{BackupEncryption, Safeguards, backup_key::name_generated_key};
+use super::{BackupEncryption, Safeguards, Undecided, backup_key::name_generated_key};
 use crate::{
     CretoCluster, CretoClusterSpec, CretoClusterStatus, GatewayTls, conditions::kind,
     recovery_file::destination_digest,
 };
 use kube::ResourceExt;
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-
-/// A setting that is off only because an upgraded ledger's spec has never stated it.
-#[derive(JsonSchema, Clone, Copy, Debug, Deserialize, Serialize, PartialEq, Eq)]
-pub enum Undecided {
-    /// Clients reach the nodes directly.
-    Gateway,
-    /// Clients have no tokens, so requiring them would cut off every writer.
-    Tokens,
-    /// Clients use plain HTTP, so TLS would cut off every writer.
-    Tls,
-    /// Backups are not encrypted, and nobody has saved a key for them.
-    Encryption,
-    /// Backups are made by hand, and retention would remove them to make room for scheduled ones.
-    Schedule,
-    /// The bucket may have a restored copy, for which the fence would refuse all writes.
-    Fence,
-    /// Nodes prune records that no backup has, and would otherwise fill their volumes.
-    Pruning,
-}
 
 impl Undecided {
     /// The settings that clients and the readers of backups depend on.

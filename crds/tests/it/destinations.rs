@@ -85,7 +85,7 @@ fn place_names_store_bucket_and_prefix() {
         (json!({ "azure": { "account": "a", "container": "c", "prefix": "p" } }), "az://a/c/p"),
         (json!({ "gcs": { "bucket": "b" } }), "gs://b"),
     ] {
-        assert_eq!(destination(value).place(), place);
+        assert_eq!(destination(value).location(), place);
     }
 }
 
@@ -97,7 +97,7 @@ fn backup_is_restored_from_its_own_location_with_its_own_key() {
     };
     let (own, moved) = (at("first", "old", "old"), at("second", "new", "new"));
     let mut status = CretoBackupStatus {
-        place: Some(own.place()),
+        place: Some(own.location()),
         destination: Some(own.clone()),
         ..CretoBackupStatus::default()
     };

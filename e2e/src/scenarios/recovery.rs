@@ -432,7 +432,7 @@ async fn change_destination(cluster: &Cluster, manifest: &mut Value) -> Result<(
     cluster.condition("ContinuousArchiving", "True", LIMIT).await?;
     let archive = cluster.get().await?.status.and_then(|status| status.archive);
     let destinations = archive.unwrap_or_default().destinations;
-    let places: Vec<_> = destinations.iter().map(Destination::place).collect();
+    let places: Vec<_> = destinations.iter().map(Destination::location).collect();
     ensure!(matches!(&places[..], [place] if place.ends_with("/moved")), "it lists {places:?}");
     Ok(())
 }

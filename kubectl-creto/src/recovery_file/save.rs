@@ -40,10 +40,10 @@ pub struct Save {
 }
 
 /// Runs `kubectl creto recovery-file`.
-pub async fn save(scope: &Scope, wanted: &Save) -> Result<String, Error> {
-    let name = &wanted.name;
-    let path = wanted.file.clone().unwrap_or_else(|| format!("{name}.recovery.age").into());
-    if path.exists() && !wanted.force {
+pub async fn save(scope: &Scope, args: &Save) -> Result<String, Error> {
+    let name = &args.name;
+    let path = args.file.clone().unwrap_or_else(|| format!("{name}.recovery.age").into());
+    if path.exists() && !args.force {
         return Err(failed(format!("{} exists; pass --force or another --file", path.display())));
     }
     if scope.cluster(name).await?.spec.backup.is_none() {
@@ -55,7 +55,7 @@ pub async fn save(scope: &Scope, wanted: &Save) -> Result<String, Error> {
     let holds_writes = !resolve(&cluster).safeguards.accepts_writes;
     let uid = cluster.uid();
     let file = RecoveryFile::collect(scope, cluster).await?;
-    file.store(scope, uid, (&path, &passphrase), wanted.force).await?;
+    file.store(scope, uid, (&path, &passphrase), args.force).await?;
 
     // The next command is usually the first write. The file is good even if this wait fails.
     if holds_writes && let Err(why) = wait(scope, name, async |cluster| Ok(unready(cluster))).await

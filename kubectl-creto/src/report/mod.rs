@@ -10,8 +10,8 @@ use crate::{
     error::Error,
     logs::of_pod,
     merge::Line,
-    seen::{CLUSTER, OPERATOR, Operator, Seen, from_port},
-    status::{account, page},
+    snapshot::{CLUSTER, OPERATOR, Operator, Snapshot, from_port},
+    status::{page, status_report},
 };
 use cretoai_control::files::open_private;
 use cretoai_crds::CretoClusterSpec;
@@ -103,26 +103,26 @@ fn tail(text: &str, most: usize) -> &str {
 }
 
 /// Writes the archive. Returns its path.
-pub async fn write(scope: &Scope, wanted: &Report, seen: &Seen) -> Result<PathBuf, Error> {
+pub async fn write(scope: &Scope, args: &Report, snapshot: &Snapshot) -> Result<PathBuf, Error> {
     let mut bundle = Bundle { redactor: Redactor::new()?, files: Vec::new(), missing: Vec::new() };
-    let account = account(seen);
-    bundle.text("status.txt", &page(&account, seen.now, false));
-    bundle.text("status.json", &serde_json::to_string_pretty(&account)?);
-    resources(scope, seen, &mut bundle).await?;
-    events(scope, &wanted.name, &mut bundle).await?;
-    nodes(scope, seen, &mut bundle).await;
-    if let Ok(operator) = &seen.operator {
+    let status_report = status_report(snapshot);
+    bundle.text("status.txt", &page(&status_report, snapshot.now, false));
+    bundle.text("status.json", &serde_json::to_string_pretty(&status_report)?);
+    resources(scope, snapshot, &mut bundle).await?;
+    events(scope, &args.name, &mut bundle).await?;
+    nodes(scope, snapshot, &mut bundle).await;
+    if let Ok(operator) = &snapshot.operator {
         of_operator(scope, operator, &mut bundle).await?;
     }
-    let stamp = seen.now.strftime("%Y%m%dt%H%M%Sz").to_string();
-    let folder = format!("{}-report-{stamp}", wanted.name);
+    let stamp = snapshot.now.strftime("%Y%m%dt%H%M%Sz").to_string();
+    let directory = format!("{}-report-{stamp}", args.name);
     let missing = match bundle.missing.as_slice() {
         [] => "Everything could be read.\n".to_owned(),
         missing => format!("This could not be read:\n{}\n", missing.join("\n")),
     };
     bundle.text("README.txt", &format!("{ABOUT}\n{missing}"));
-    let path = wanted.file.clone().unwrap_or_else(|| format!("{folder}.tar.gz").into());
-    pack(&path, &folder, &bundle.files, seen.now).map_err(Error::file(&path))?;
+    let path = args.file.clone().unwrap_or_else(|| format!("{directory}.tar.gz").into());
+    pack(&path, &directory, &bundle.files, snapshot.now).map_err(Error::file(&path))?;
     Ok(path)
 }
 
@@ -138,14 +138,14 @@ other texts was replaced by [removed]. This archive contains no payloads.
 ";
 
 /// Everything that carries the cluster's label.
-async fn resources(scope: &Scope, seen: &Seen, bundle: &mut Bundle) -> Result<(), Error> {
-    bundle.objects("cretocluster", vec![serde_json::to_value(&seen.cluster)?])?;
-    let backups = seen.backups.clone();
+async fn resources(scope: &Scope, snapshot: &Snapshot, bundle: &mut Bundle) -> Result<(), Error> {
+    bundle.objects("cretocluster", vec![serde_json::to_value(&snapshot.cluster)?])?;
+    let backups = snapshot.backups.clone();
     if let Some(backups) = bundle.read("CretoBackups", backups) {
         let backups = backups.iter().map(serde_json::to_value).collect::<Result<_, _>>()?;
         bundle.objects("cretobackups", backups)?;
     }
-    let of_it = ListParams::default().labels(&format!("{CLUSTER}={}", seen.cluster.name_any()));
+    let of_it = ListParams::default().labels(&format!("{CLUSTER}={}", snapshot.cluster.name_any()));
     let kinds = [
         ApiResource::erase::<Pod>(&()),
         ApiResource::erase::<StatefulSet>(&()),
@@ -176,8 +176,8 @@ async fn resources(scope: &Scope, seen: &Seen, bundle: &mut Bundle) -> Result<()
     let everything = ListParams::default();
     let secrets = limited("listing Secrets", secrets.list_metadata(&everything)).await;
     if let Some(mut secrets) = bundle.read("the names of Secrets", secrets) {
-        let spec = &seen.cluster.spec;
-        let (name, named) = (seen.cluster.name_any(), named_secrets(spec));
+        let spec = &snapshot.cluster.spec;
+        let (name, named) = (snapshot.cluster.name_any(), named_secrets(spec));
         secrets.items.retain(|secret| {
             let label = secret.metadata.labels.as_ref().and_then(|labels| labels.get(CLUSTER));
             label == Some(&name) || named.contains(&secret.metadata.name.as_deref())
@@ -245,9 +245,9 @@ fn event_line(event: &Event) -> (Option<Timestamp>, String) {
     (at, line)
 }
 
-async fn nodes(scope: &Scope, seen: &Seen, bundle: &mut Bundle) {
+async fn nodes(scope: &Scope, snapshot: &Snapshot, bundle: &mut Bundle) {
     let api = &scope.api::<Pod>();
-    let read = seen.pods.iter().flat_map(|pods| pods.iter()).map(|(name, pod)| async move {
+    let read = snapshot.pods.iter().flat_map(|pods| pods.iter()).map(|(name, pod)| async move {
         let metrics = from_port(scope, name, 9090, "/metrics").await;
         (name, of_pod(api, pod, None, LINES).await, metrics)
     });
@@ -256,7 +256,7 @@ async fn nodes(scope: &Scope, seen: &Seen, bundle: &mut Bundle) {
         if let Some(metrics) = bundle.read(&format!("metrics of {name}"), metrics) {
             bundle.text(&format!("nodes/{name}.metrics"), &metrics);
         }
-        match seen.answers.get(name) {
+        match snapshot.node_statuses.get(name) {
             Some(Ok(answer)) => {
                 let text = serde_json::to_string_pretty(answer).unwrap_or_default();
                 bundle.text(&format!("nodes/{name}.json"), &text);
@@ -283,12 +283,12 @@ async fn of_operator(scope: &Scope, operator: &Operator, bundle: &mut Bundle) ->
 /// Writes an archive that only its owner may read. It never replaces a file.
 fn pack(
     path: &Path,
-    folder: &str,
+    directory: &str,
     files: &[(String, Vec<u8>)],
     now: Timestamp,
 ) -> std::io::Result<()> {
     let file = open_private(path, OpenOptions::new().write(true).create_new(true))?;
-    let written = fill(file, folder, files, now);
+    let written = fill(file, directory, files, now);
     if written.is_err() {
         // Half an archive helps nobody, and the error says why there is none.
         std::fs::remove_file(path)?;
@@ -298,7 +298,7 @@ fn pack(
 
 fn fill(
     file: File,
-    folder: &str,
+    directory: &str,
     files: &[(String, Vec<u8>)],
     now: Timestamp,
 ) -> std::io::Result<()> {
@@ -308,7 +308,7 @@ fn fill(
         header.set_size(content.len() as u64);
         header.set_mode(0o600);
         header.set_mtime(u64::try_from(now.as_second()).unwrap_or_default());
-        archive.append_data(&mut header, format!("{folder}/{name}"), content.as_slice())?;
+        archive.append_data(&mut header, format!("{directory}/{name}"), content.as_slice())?;
     }
     archive.into_inner()?.finish()?.flush()
 }
@@ -330,8 +330,8 @@ mod tests {
     #[test]
     fn an_archive_is_its_owners_and_replaces_nothing() {
         use std::os::unix::fs::PermissionsExt;
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("a.tar.gz");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("a.tar.gz");
         let files = [("logs/a.log".to_owned(), b"line\n".to_vec())];
         let now = Timestamp::from_second(1_800_000_000).unwrap();
         pack(&path, "prod", &files, now).unwrap();

@@ -4,7 +4,7 @@
 //! people wrote elsewhere (annotations, variables, log lines) is blacked out by its shape. Names of
 //! Secrets stay, because a missing one is a common fault.
 
-use crate::seen::LAST_APPLIED;
+use crate::snapshot::LAST_APPLIED;
 use regex::{Captures, Regex};
 use serde_json::{Map, Value};
 

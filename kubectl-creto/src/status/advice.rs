@@ -1,8 +1,8 @@
 //! The commands to type next, the most urgent first.
 
-use super::{Account, Member, Trouble, Wait, Word, condition, member::stuck};
+use super::{Freshness, Member, PodFailure, StatusReport, Wait, condition, member::stuck};
 use crate::{
-    seen::{OPERATOR, Seen, disputes_cutoff},
+    snapshot::{OPERATOR, Snapshot, disputes_cutoff},
     survivors::has_quorum_of_keys,
 };
 use cretoai_crds::{
@@ -47,13 +47,17 @@ impl Step {
     }
 }
 
-pub(super) fn steps(seen: &Seen, account: &Account, word: &Word) -> Vec<Step> {
-    let status = seen.cluster.status.as_ref();
+pub(super) fn steps(
+    snapshot: &Snapshot,
+    status_report: &StatusReport,
+    word: &Freshness,
+) -> Vec<Step> {
+    let status = snapshot.cluster.status.as_ref();
     let conditions = status.map_or(&[][..], |status| &status.conditions);
     let mut lost = status.map(lost_nodes).unwrap_or_default();
     // After an outage of the API server, a Node counts as lost until its kubelet reports.
     lost.retain(|node| {
-        !account
+        !status_report
             .members
             .iter()
             .any(|member| member.takes_part && member.host.as_deref() == Some(node))
@@ -61,31 +65,31 @@ pub(super) fn steps(seen: &Seen, account: &Account, word: &Word) -> Vec<Step> {
     let rejection = Rejection::reported(conditions);
     let is_rejected = rejection.is_some();
     // The pods of a hibernating cluster are absent on purpose, and those of a lost Node are silent.
-    let members = account.members.iter().filter(|member| {
-        !seen.cluster.spec.hibernate
+    let members = status_report.members.iter().filter(|member| {
+        !snapshot.cluster.spec.hibernate
             && member.host.as_deref().is_none_or(|host| !lost.contains(&host))
     });
     // A rejection explains why a pod is missing, or why one that runs is not attested.
-    let members = members.filter(|member| match member.trouble {
-        Some(Trouble::Absent) => !is_rejected,
+    let members = members.filter(|member| match member.failure {
+        Some(PodFailure::Absent) => !is_rejected,
         None => !is_rejected || status.is_some_and(|status| status.bootstrapped),
         Some(_) => true,
     });
-    let mut causes: Vec<Step> = lost.iter().map(|node| about_lost_node(seen, node)).collect();
-    causes.extend(members.filter_map(|member| about_member(seen, account, member)));
-    causes.splice(lost.len()..lost.len(), rejection.map(|it| about_rejection(seen, it)));
+    let mut causes: Vec<Step> = lost.iter().map(|node| about_lost_node(snapshot, node)).collect();
+    causes.extend(members.filter_map(|member| about_member(snapshot, status_report, member)));
+    causes.splice(lost.len()..lost.len(), rejection.map(|it| about_rejection(snapshot, it)));
     let has_cause = !causes.is_empty();
-    let about = |wanted: fn(Severity) -> bool| {
-        let waits = account.waits.iter().filter(move |wait| wanted(wait.severity));
+    let about = |is_relevant: fn(Severity) -> bool| {
+        let waits = status_report.waits.iter().filter(move |wait| is_relevant(wait.severity));
         let waits = waits.filter(move |wait| !(has_cause && SYMPTOMS.contains(&&*wait.reason)));
         let waits = waits.filter(move |wait| {
             let is_effect = EFFECTS_OF_A_REJECTION.contains(&&*wait.reason);
             !(is_rejected && (is_effect || wait.condition == kind::ADMITTED))
         });
-        waits.filter_map(move |wait| about_wait(seen, account, wait))
+        waits.filter_map(move |wait| about_wait(snapshot, status_report, wait))
     };
-    let mut steps = Vec::from_iter(operator(seen, word));
-    let lost_quorum = about_lost_quorum(seen);
+    let mut steps = Vec::from_iter(operator(snapshot, word));
+    let lost_quorum = about_lost_quorum(snapshot);
     if let Some((step, true)) = lost_quorum {
         // The other steps would repair what the replacement removes on purpose.
         steps.push(step);
@@ -93,14 +97,14 @@ pub(super) fn steps(seen: &Seen, account: &Account, word: &Word) -> Vec<Step> {
     }
     steps.extend(causes);
     steps.extend(about(|severity| severity < Severity::Progress));
-    steps.extend(blocked_backup(seen));
-    let passing = account.waits.iter().filter(|wait| wait.severity == Severity::Progress);
+    steps.extend(blocked_backup(snapshot));
+    let passing = status_report.waits.iter().filter(|wait| wait.severity == Severity::Progress);
     let passing = passing.filter(|wait| !(has_cause && SYMPTOMS.contains(&&*wait.reason)));
-    steps.extend(passing.filter_map(|wait| about_reason(seen, account, &wait.reason)));
+    steps.extend(passing.filter_map(|wait| about_reason(snapshot, status_report, &wait.reason)));
     let is_idle = steps.is_empty();
-    steps.extend(in_progress(seen, account).filter(|_| is_idle));
+    steps.extend(in_progress(snapshot, status_report).filter(|_| is_idle));
     steps.extend(about(|severity| severity == Severity::Notice));
-    steps.extend(upkeep(seen, account).filter(|_| is_idle));
+    steps.extend(upkeep(snapshot, status_report).filter(|_| is_idle));
     let mut unique: Vec<Step> = Vec::new();
     for step in steps {
         let repeats = |known: &Step| known.command.is_some() && known.command == step.command;
@@ -117,14 +121,14 @@ pub(super) fn steps(seen: &Seen, account: &Account, word: &Word) -> Vec<Step> {
 }
 
 /// The step that replaces a chain without a quorum, and whether that chain is being removed.
-fn about_lost_quorum(seen: &Seen) -> Option<(Step, bool)> {
-    let (cluster, status) = (&seen.cluster, seen.cluster.status.as_ref()?);
+fn about_lost_quorum(snapshot: &Snapshot) -> Option<(Step, bool)> {
+    let (cluster, status) = (&snapshot.cluster, snapshot.cluster.status.as_ref()?);
     let command =
-        format!("kubectl creto restore {} --lost-quorum{}", cluster.name_any(), seen.flags);
+        format!("kubectl creto restore {} --lost-quorum{}", cluster.name_any(), snapshot.flags);
     if let Some(begun) = Replacement::of(cluster) {
         let is_old_chain = status.chain_id == Some(begun.chain_id);
         if is_old_chain || begun.verified.is_some() {
-            let why = if is_old_chain && has_quorum_of_keys(seen) {
+            let why = if is_old_chain && has_quorum_of_keys(snapshot) {
                 "a quorum of the validators responds: this lifts the fence and keeps the chain, \
                  unless a volume has been deleted"
             } else {
@@ -138,9 +142,9 @@ fn about_lost_quorum(seen: &Seen) -> Option<(Step, bool)> {
     let is_lost = ["QuorumLost", "GenesisMissing"].contains(&reason);
     // One zone of three cannot tell whether the other two are lost, or only cut off from it.
     let may_be_lost = reason == "NodesUnreachable"
-        && seen.answers.values().any(Result::is_ok)
-        && !seen.answers.values().flatten().any(|node| node.ready || node.storage_low)
-        && !has_quorum_of_keys(seen);
+        && snapshot.node_statuses.values().any(Result::is_ok)
+        && !snapshot.node_statuses.values().flatten().any(|node| node.ready || node.storage_low)
+        && !has_quorum_of_keys(snapshot);
     cluster.spec.backup.as_ref().filter(|_| cluster.spec.members.is_none())?;
     let why = if is_lost {
         "continues the ledger in a new chain; run it only if the absent validators or their volumes \
@@ -155,15 +159,15 @@ fn about_lost_quorum(seen: &Seen) -> Option<(Step, bool)> {
 }
 
 /// The step for a request that the API server rejects.
-fn about_rejection(seen: &Seen, Rejection { reason, message }: Rejection) -> Step {
-    let (name, flags) = (seen.cluster.name_any(), &seen.flags);
+fn about_rejection(snapshot: &Snapshot, Rejection { reason, message }: Rejection) -> Step {
+    let (name, flags) = (snapshot.cluster.name_any(), &snapshot.flags);
     let edit = format!("kubectl edit creto {name}{flags}");
     let (command, fix) = match reason {
         RejectionReason::QuotaExceeded => {
             (format!("kubectl describe resourcequota{flags}"), "raise the quota, or request less")
         }
         RejectionReason::Forbidden => (
-            format!("kubectl get clusterroles,roles -A -l {OPERATOR}{}", seen.way),
+            format!("kubectl get clusterroles,roles -A -l {OPERATOR}{}", snapshot.connection_flags),
             "give the operator the rights that its chart defines",
         ),
         RejectionReason::MetadataRejected => (edit, "check spec.inheritedMetadata and podTemplate"),
@@ -172,9 +176,9 @@ fn about_rejection(seen: &Seen, Rejection { reason, message }: Rejection) -> Ste
     Step::new(command, format!("{fix}: {message}"))
 }
 
-fn about_lost_node(seen: &Seen, node: &str) -> Step {
+fn about_lost_node(snapshot: &Snapshot, node: &str) -> Step {
     Step::new(
-        format!("{}{}", out_of_service_command(node), seen.way),
+        format!("{}{}", out_of_service_command(node), snapshot.connection_flags),
         format!(
             "releases the pods of Node {node}; run it only once that Node is surely powered off"
         ),
@@ -182,34 +186,37 @@ fn about_lost_node(seen: &Seen, node: &str) -> Step {
 }
 
 /// The step for the reason of a problem, or else that of its condition.
-fn about_wait(seen: &Seen, account: &Account, wait: &Wait) -> Option<Step> {
-    about_reason(seen, account, &wait.reason).or_else(|| {
+fn about_wait(snapshot: &Snapshot, status_report: &StatusReport, wait: &Wait) -> Option<Step> {
+    about_reason(snapshot, status_report, &wait.reason).or_else(|| {
         let rule = rule(&wait.condition)?;
-        let command = rule.command.map(|command| command.replace("NAME", &account.name));
+        let command = rule.command.map(|command| command.replace("NAME", &status_report.name));
         Some(Step {
-            command: command.map(|command| command + &seen.flags),
+            command: command.map(|command| command + &snapshot.flags),
             why: rule.advice.into(),
         })
     })
 }
 
 /// A backup that cannot proceed, which BackupHealthy reports only once a scheduled one is late.
-fn blocked_backup(seen: &Seen) -> Option<Step> {
-    seen.backups.iter().flatten().find_map(|backup| {
+fn blocked_backup(snapshot: &Snapshot) -> Option<Step> {
+    snapshot.backups.iter().flatten().find_map(|backup| {
         let status = backup.status.as_ref().filter(|status| status.blocked_since.is_some())?;
         let (name, why) = (backup.metadata.name.as_ref()?, status.message.as_ref()?);
-        let command = format!("kubectl describe cretobackup {name}{}", seen.flags);
+        let command = format!("kubectl describe cretobackup {name}{}", snapshot.flags);
         Some(Step::new(command, format!("the backup continues once this is corrected: {why}")))
     })
 }
 
 /// Without an operator nothing is repaired, so it comes first.
-fn operator(seen: &Seen, word: &Word) -> Option<Step> {
-    let Word::Old { .. } = word else { return None };
-    let pods = format!("kubectl get pods -l app.kubernetes.io/name=creto-operator{}", seen.way);
+fn operator(snapshot: &Snapshot, word: &Freshness) -> Option<Step> {
+    let Freshness::Old { .. } = word else { return None };
+    let pods = format!(
+        "kubectl get pods -l app.kubernetes.io/name=creto-operator{}",
+        snapshot.connection_flags
+    );
     let why = "no operator is active: the chain keeps running without one, but nothing is repaired \
                meanwhile";
-    Some(match &seen.operator {
+    Some(match &snapshot.operator {
         Ok(operator) => Step::new(format!("{pods} -n {}", operator.namespace), why),
         // Perhaps this user may not see it.
         Err(unseen) => Step::new(
@@ -222,18 +229,22 @@ fn operator(seen: &Seen, word: &Word) -> Option<Step> {
     })
 }
 
-fn about_member(seen: &Seen, account: &Account, member: &Member) -> Option<Step> {
-    let (pod, name, flags) = (&member.pod, &account.name, &seen.flags);
+fn about_member(
+    snapshot: &Snapshot,
+    status_report: &StatusReport,
+    member: &Member,
+) -> Option<Step> {
+    let (pod, name, flags) = (&member.pod, &status_report.name, &snapshot.flags);
     let describe = || format!("kubectl describe pod {pod}{flags}");
-    if let Some(trouble) = &member.trouble {
-        return match trouble {
-            Trouble::Absent => Some(Step::new(
+    if let Some(failure) = &member.failure {
+        return match failure {
+            PodFailure::Absent => Some(Step::new(
                 format!("kubectl describe statefulset {name}{flags}"),
                 format!("its events say why {pod} is not created"),
             )),
-            Trouble::Leaving => None,
+            PodFailure::Leaving => None,
             // The scheduler has two wordings for a volume that is bound to an unavailable Node.
-            Trouble::Unscheduled(why)
+            PodFailure::Unscheduled(why)
                 if why.contains("volume node affinity")
                     || why.contains("Volume's node affinity") =>
             {
@@ -244,31 +255,31 @@ fn about_member(seen: &Seen, account: &Account, member: &Member) -> Option<Step>
                     ),
                 ))
             }
-            Trouble::Unscheduled(_) => Some(Step::new(
+            PodFailure::Unscheduled(_) => Some(Step::new(
                 describe(),
                 format!("{pod} cannot be scheduled: its events say why"),
             )),
-            Trouble::Image(_) => Some(Step::new(
+            PodFailure::Image(_) => Some(Step::new(
                 format!("kubectl edit creto {name}{flags}"),
                 format!(
                     "the image of {pod} cannot be pulled: correct spec.image or \
                      spec.podTemplate.imagePullSecrets"
                 ),
             )),
-            Trouble::Crashes(_) => Some(Step::new(
+            PodFailure::Crashes(_) => Some(Step::new(
                 format!("kubectl creto logs {name} {pod}{flags}"),
                 format!("{pod} keeps exiting; the last lines of its log say why"),
             )),
-            Trouble::Waits(reason, _) if reason == "ContainerCreating" => None,
-            Trouble::Waits(reason, _) => {
+            PodFailure::Waits(reason, _) if reason == "ContainerCreating" => None,
+            PodFailure::Waits(reason, _) => {
                 Some(Step::new(describe(), format!("{pod} does not start: {reason}")))
             }
         };
     }
     let evidence = || format!("kubectl creto report {name}{flags}");
-    let is_foreign = seen.cluster.spec.members.is_some() && owner_of(pod) != name;
+    let is_foreign = snapshot.cluster.spec.members.is_some() && owner_of(pod) != name;
     if is_foreign && !member.suspected {
-        let whose = match seen.cluster.spec.owners() {
+        let whose = match snapshot.cluster.spec.owners() {
             Some(_) => "is run by another owner",
             None => "runs outside of Kubernetes",
         };
@@ -284,7 +295,7 @@ fn about_member(seen: &Seen, account: &Account, member: &Member) -> Option<Step>
             ),
         ));
     }
-    let alerts = seen.cluster.spec.remediation.lost_volume == LostVolume::Alert;
+    let alerts = snapshot.cluster.spec.remediation.lost_volume == LostVolume::Alert;
     Some(match &*member.state {
         "Isolated" => Step::new(
             format!("kubectl get networkpolicies{flags}"),
@@ -307,11 +318,12 @@ fn about_member(seen: &Seen, account: &Account, member: &Member) -> Option<Step>
     })
 }
 
-fn about_reason(seen: &Seen, account: &Account, reason: &str) -> Option<Step> {
-    let (name, flags) = (&account.name, &seen.flags);
-    let generation = seen.cluster.metadata.generation.unwrap_or_default();
-    let is_shared = seen.cluster.spec.owners().is_some();
-    let superseded = seen.cluster.status.as_ref().and_then(|it| condition(it, kind::SUPERSEDED));
+fn about_reason(snapshot: &Snapshot, status_report: &StatusReport, reason: &str) -> Option<Step> {
+    let (name, flags) = (&status_report.name, &snapshot.flags);
+    let generation = snapshot.cluster.metadata.generation.unwrap_or_default();
+    let is_shared = snapshot.cluster.spec.owners().is_some();
+    let superseded =
+        snapshot.cluster.status.as_ref().and_then(|it| condition(it, kind::SUPERSEDED));
     let is_superseded = superseded.is_some_and(|it| it.status == "True");
     Some(match reason {
         "PausedBySpec" => Step::new(
@@ -361,11 +373,11 @@ fn about_reason(seen: &Seen, account: &Account, reason: &str) -> Option<Step> {
             "set spec.backup.destination to the replica, and check the bucket's replication",
         ),
         "HostLost" => Step::new(
-            format!("kubectl get nodes{}", seen.way),
+            format!("kubectl get nodes{}", snapshot.connection_flags),
             "a Node does not report, but its validators participate: check its kubelet",
         ),
         "OperatorConflict" => Step::new(
-            format!("kubectl get pods -A -l {OPERATOR}{}", seen.way),
+            format!("kubectl get pods -A -l {OPERATOR}{}", snapshot.connection_flags),
             "two operators manage this cluster: uninstall one, or separate their watchNamespaces",
         ),
         "InvalidSpec" => Step::new(
@@ -384,7 +396,7 @@ fn about_reason(seen: &Seen, account: &Account, reason: &str) -> Option<Step> {
             format!("kubectl edit creto {name}{flags}"),
             "if the other chains are obsolete, list them in spec.backup.abandonedChains",
         ),
-        "SpecNotOwned" if seen.cluster.managed_fields().iter().any(is_restorer) => Step::new(
+        "SpecNotOwned" if snapshot.cluster.managed_fields().iter().any(is_restorer) => Step::new(
             format!("kubectl creto release-fields {name}{flags}"),
             "gives the spec back to the manifest; then apply that",
         ),
@@ -451,7 +463,7 @@ fn about_reason(seen: &Seen, account: &Account, reason: &str) -> Option<Step> {
             format!("kubectl edit creto {name}{flags}"),
             "raise spec.backup.rereadLimitMb or rereadWithinDays",
         ),
-        "ArchivingFailed" if disputes_cutoff(&seen.cluster) => Step::new(
+        "ArchivingFailed" if disputes_cutoff(&snapshot.cluster) => Step::new(
             format!("kubectl creto repair {name}{flags} --withdraw-cutoff"),
             "brings back the expired records that the present settings would keep",
         ),
@@ -502,25 +514,26 @@ fn about_reason(seen: &Seen, account: &Account, reason: &str) -> Option<Step> {
 const FULL_SOON_DAYS: i64 = 14;
 
 /// The step while nothing is broken, but not everything is finished.
-fn in_progress(seen: &Seen, account: &Account) -> Option<Step> {
-    let (name, flags) = (&account.name, &seen.flags);
+fn in_progress(snapshot: &Snapshot, status_report: &StatusReport) -> Option<Step> {
+    let (name, flags) = (&status_report.name, &snapshot.flags);
     let wait = |target: String| {
         let command = format!("kubectl wait creto/{name}{flags} --for={target} --timeout=10m");
         Some(Step::new(command, "this is expected to pass without help"))
     };
-    let status = seen.cluster.status.as_ref();
-    let generation = seen.cluster.metadata.generation;
+    let status = snapshot.cluster.status.as_ref();
+    let generation = snapshot.cluster.metadata.generation;
     if status.and_then(|status| status.observed_generation) < generation {
         return wait(format!("jsonpath='{{.status.observedGeneration}}'={}", generation?));
     }
-    let passing = || account.waits.iter().filter(|wait| wait.severity == Severity::Progress);
+    let passing = || status_report.waits.iter().filter(|wait| wait.severity == Severity::Progress);
     if let Some(failed) = passing().find(|wait| wait.reason == "ReconcileFailed") {
         let command = format!("kubectl describe creto {name}{flags}");
         return Some(Step::new(command, format!("nothing progresses: {}", failed.message)));
     }
-    let mut pods = seen.pods.iter().flat_map(BTreeMap::values).chain(&seen.other_pods);
+    let mut pods = snapshot.pods.iter().flat_map(BTreeMap::values).chain(&snapshot.other_pods);
     if passing().next().is_some()
-        && let Some((pod, why)) = pods.find_map(|pod| Some((pod.name_any(), stuck(pod, seen.now)?)))
+        && let Some((pod, why)) =
+            pods.find_map(|pod| Some((pod.name_any(), stuck(pod, snapshot.now)?)))
     {
         let command = format!("kubectl describe pod {pod}{flags}");
         return Some(Step::new(command, format!("nothing progresses until {pod} starts: {why}")));
@@ -533,23 +546,23 @@ fn in_progress(seen: &Seen, account: &Account) -> Option<Step> {
     }
     let command = format!("kubectl describe creto {name}{flags}");
     let is_standby = status.is_some_and(|status| status.standby.is_some());
-    (account.ready != "True" && !seen.cluster.spec.hibernate && !is_standby)
+    (status_report.ready != "True" && !snapshot.cluster.spec.hibernate && !is_standby)
         .then(|| Step::new(command, "its Events say what happened last"))
 }
 
 /// What a person could do for a cluster that works.
-fn upkeep(seen: &Seen, account: &Account) -> Option<Step> {
-    let (name, flags) = (&account.name, &seen.flags);
-    if account.ready != "True" || in_progress(seen, account).is_some() {
+fn upkeep(snapshot: &Snapshot, status_report: &StatusReport) -> Option<Step> {
+    let (name, flags) = (&status_report.name, &snapshot.flags);
+    if status_report.ready != "True" || in_progress(snapshot, status_report).is_some() {
         return None;
     }
-    let status = seen.cluster.status.as_ref();
+    let status = snapshot.cluster.status.as_ref();
     if let Some(status) = status.filter(|status| !status.outdated_claims.is_empty()) {
         let why = format!("moves {} to the new storage class", status.outdated_claims.join(", "));
         return Some(Step::new(format!("kubectl creto migrate-storage {name}{flags}"), why));
     }
     let progressing = status.and_then(|status| condition(status, "Progressing"));
-    let spoken = seen.answers.values().flatten().filter_map(|node| node.protocol).min();
+    let spoken = snapshot.node_statuses.values().flatten().filter_map(|node| node.protocol).min();
     // A later version changes the quorum, so only the owner asks for it.
     let spoken = spoken.map(|newest| newest.min(cretoai_types::DEFAULT_PROTOCOL));
     let days = status.and_then(|status| status.storage.as_ref()?.days_until_full);
@@ -569,7 +582,7 @@ fn upkeep(seen: &Seen, account: &Account) -> Option<Step> {
              older release again",
         ));
     }
-    let command = format!("kubectl explain creto.spec.backup{}", seen.way);
+    let command = format!("kubectl explain creto.spec.backup{}", snapshot.connection_flags);
     let why = "nothing is wrong, but there are no backups";
-    seen.cluster.spec.backup.is_none().then(|| Step::new(command, why))
+    snapshot.cluster.spec.backup.is_none().then(|| Step::new(command, why))
 }

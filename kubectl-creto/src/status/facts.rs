@@ -1,7 +1,7 @@
 //! Backups, volumes, keys and the operator, each in a sentence.
 
 use super::{ACTS, ago, condition};
-use crate::seen::Seen;
+use crate::snapshot::Snapshot;
 use cretoai_control::forecast::{Forecast, size};
 use cretoai_crds::{CretoCluster, CretoClusterStatus, StorageStatus, TrashStatus};
 use cretoai_types::owner_of;
@@ -10,8 +10,8 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use std::collections::BTreeMap;
 
-pub(super) fn backup(seen: &Seen, status: &CretoClusterStatus) -> String {
-    let newest = seen.backups.as_ref().ok().and_then(|backups| backups.last());
+pub(super) fn backup(snapshot: &Snapshot, status: &CretoClusterStatus) -> String {
+    let newest = snapshot.backups.as_ref().ok().and_then(|backups| backups.last());
     let phase = newest.and_then(|backup| {
         let status = backup.status.as_ref()?;
         let phase = status.phase.as_deref().filter(|phase| *phase != "Completed")?;
@@ -23,7 +23,8 @@ pub(super) fn backup(seen: &Seen, status: &CretoClusterStatus) -> String {
     if let Some((sequence, until)) =
         archive.and_then(|it| it.sequence.zip(it.archived_until.clone()))
     {
-        phase += &format!("; archived up to sequence {sequence}, {} ago", ago(seen.now, until.0));
+        phase +=
+            &format!("; archived up to sequence {sequence}, {} ago", ago(snapshot.now, until.0));
     }
     phase.extend(archive.and_then(|archive| archive.trash.as_ref()).map(trash));
     let first_expiry = archive.and_then(|archive| archive.first_expiry.as_ref());
@@ -32,10 +33,10 @@ pub(super) fn backup(seen: &Seen, status: &CretoClusterStatus) -> String {
         Some(last) => format!(
             "{} is {} old and verified, up to sequence {}{phase}",
             last.name,
-            ago(seen.now, last.time.0),
+            ago(snapshot.now, last.time.0),
             last.sequence
         ),
-        None if seen.cluster.spec.backup.is_none() => {
+        None if snapshot.cluster.spec.backup.is_none() => {
             "none: spec.backup is not set, so the chain is lost if all volumes are lost".into()
         }
         None => format!("none was verified yet{phase}"),
@@ -55,9 +56,9 @@ fn trash(TrashStatus { records, since, until, kept_by }: &TrashStatus) -> String
 }
 
 /// The volumes, with the operator's forecast if that is current.
-pub(super) fn storage(seen: &Seen, forecast: Option<&StorageStatus>) -> String {
-    let mut parts = vec![volumes(seen)];
-    let fullest = seen.used_bytes.iter().max();
+pub(super) fn storage(snapshot: &Snapshot, forecast: Option<&StorageStatus>) -> String {
+    let mut parts = vec![volumes(snapshot)];
+    let fullest = snapshot.used_bytes.iter().max();
     parts.extend(fullest.map(|bytes| format!("{} used on the fullest", size(*bytes))));
 
     let StorageStatus { growth_bytes_per_day, days_until_full, conversion_percent } =
@@ -71,8 +72,8 @@ pub(super) fn storage(seen: &Seen, forecast: Option<&StorageStatus>) -> String {
     parts.join("; ")
 }
 
-fn volumes(seen: &Seen) -> String {
-    let claims = match &seen.claims {
+fn volumes(snapshot: &Snapshot) -> String {
+    let claims = match &snapshot.claims {
         Ok(claims) => claims,
         Err(_) => return "not known".into(),
     };
@@ -108,15 +109,16 @@ fn volumes(seen: &Seen) -> String {
     told
 }
 
-pub(super) fn keys(seen: &Seen, status: &CretoClusterStatus) -> String {
+pub(super) fn keys(snapshot: &Snapshot, status: &CretoClusterStatus) -> String {
     let valid = condition(status, "KeysValid").map_or("unknown", |keys| match &*keys.status {
         "True" => "valid",
         "False" => "NOT valid",
         _ => "unknown",
     });
     let since = status.members.iter().filter_map(|member| Some(member.key_since.as_ref()?.0));
-    let oldest = since.min().map(|since| format!("; the oldest is {} old", ago(seen.now, since)));
-    let waiting = keys_to_rotate(&seen.cluster, seen.now);
+    let oldest =
+        since.min().map(|since| format!("; the oldest is {} old", ago(snapshot.now, since)));
+    let waiting = keys_to_rotate(&snapshot.cluster, snapshot.now);
     let waiting = match waiting.as_slice() {
         [] => String::new(),
         pods => format!("; still to be rotated: {}", pods.join(", ")),
@@ -139,19 +141,19 @@ pub fn keys_to_rotate(cluster: &CretoCluster, now: Timestamp) -> Vec<String> {
     due.map(|member| member.name.clone()).collect()
 }
 
-pub(super) fn operator(seen: &Seen) -> String {
-    let operator = match &seen.operator {
+pub(super) fn operator(snapshot: &Snapshot) -> String {
+    let operator = match &snapshot.operator {
         Ok(operator) => operator,
         Err(why) => return format!("not known: {why}"),
     };
     let namespace = &operator.namespace;
     match (&operator.holder, operator.renewed) {
-        (Some(holder), Some(renewed)) if seen.now.duration_since(renewed) <= ACTS => {
+        (Some(holder), Some(renewed)) if snapshot.now.duration_since(renewed) <= ACTS => {
             format!("{holder} in namespace {namespace} is the leader")
         }
         (Some(holder), Some(renewed)) => format!(
             "no leader: {holder} in namespace {namespace} last renewed its lease {} ago",
-            ago(seen.now, renewed)
+            ago(snapshot.now, renewed)
         ),
         _ => format!("no leader: nobody holds the lease in namespace {namespace}"),
     }
@@ -159,12 +161,12 @@ pub(super) fn operator(seen: &Seen) -> String {
 
 /// Names the validators' releases if one is older than the operator's. A tenant may not see the
 /// operator, and gets a comparison with this plugin.
-pub(super) fn older_release(seen: &Seen, status: &CretoClusterStatus) -> Option<String> {
+pub(super) fn older_release(snapshot: &Snapshot, status: &CretoClusterStatus) -> Option<String> {
     let numbers = |version: &str| -> Option<Vec<u64>> {
         let release = version.trim().trim_start_matches('v').split(['-', '+', '_']).next()?;
         release.split('.').map(|number| number.parse().ok()).collect()
     };
-    let (program, newest) = match seen.operator.as_ref().map(|operator| &operator.version) {
+    let (program, newest) = match snapshot.operator.as_ref().map(|operator| &operator.version) {
         Ok(Some(version)) => ("the operator", version.as_str()),
         _ => ("this plugin", env!("CARGO_PKG_VERSION")),
     };

@@ -1,7 +1,7 @@
 //! One validator, as Kubernetes, the operator and the node itself see it.
 
-use super::{Heard, ago, number, votes};
-use crate::seen::Seen;
+use super::{AgreedFacts, ago, number, votes};
+use crate::snapshot::Snapshot;
 use cretoai_crds::{CretoClusterStatus, MemberStatus};
 use cretoai_types::owner_of;
 use k8s_openapi::{
@@ -44,19 +44,19 @@ pub struct Member {
     pub note: String,
     /// The pod's trouble, as Kubernetes reports it.
     #[serde(skip)]
-    pub trouble: Option<Trouble>,
+    pub failure: Option<PodFailure>,
 }
 
 impl Member {
     /// Whether its process surely does not run.
-    pub const fn is_away(&self) -> bool {
-        matches!(&self.trouble, Some(trouble) if !matches!(trouble, Trouble::Leaving))
+    pub const fn is_down(&self) -> bool {
+        matches!(&self.failure, Some(failure) if !matches!(failure, PodFailure::Leaving))
     }
 }
 
 /// Why a pod does not run.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Trouble {
+pub enum PodFailure {
     /// There is no pod.
     Absent,
     /// The pod is being deleted.
@@ -71,7 +71,7 @@ pub enum Trouble {
     Waits(String, String),
 }
 
-impl Trouble {
+impl PodFailure {
     const fn word(&self) -> &str {
         match self {
             Self::Absent => "NoPod",
@@ -101,9 +101,9 @@ fn container(pod: &Pod) -> Option<&ContainerStatus> {
 }
 
 /// The trouble of a pod, as Kubernetes reports it.
-fn trouble(pod: &Pod) -> Option<Trouble> {
+fn failure(pod: &Pod) -> Option<PodFailure> {
     if pod.metadata.deletion_timestamp.is_some() {
-        return Some(Trouble::Leaving);
+        return Some(PodFailure::Leaving);
     }
     let status = pod.status.as_ref()?;
     let conditions = status.conditions.iter().flatten();
@@ -111,26 +111,27 @@ fn trouble(pod: &Pod) -> Option<Trouble> {
         .filter(|condition| condition.type_ == "PodScheduled" && condition.status == "False")
         .find_map(|condition| condition.message.clone());
     if let Some(why) = unscheduled {
-        return Some(Trouble::Unscheduled(why));
+        return Some(PodFailure::Unscheduled(why));
     }
     let Some(container) = container(pod) else {
         let phase = status.phase.clone().unwrap_or_default();
         let runs = phase == "Running";
-        return (!runs).then(|| Trouble::Waits(phase, status.message.clone().unwrap_or_default()));
+        return (!runs)
+            .then(|| PodFailure::Waits(phase, status.message.clone().unwrap_or_default()));
     };
     let state = container.state.as_ref()?;
     if let Some(ended) = &state.terminated {
-        return Some(Trouble::Crashes(ending(ended)));
+        return Some(PodFailure::Crashes(ending(ended)));
     }
     let waiting = state.waiting.as_ref()?;
     let reason = waiting.reason.clone().unwrap_or_else(|| "Waiting".into());
     let message = waiting.message.clone().unwrap_or_default();
     Some(match &*reason {
-        "CrashLoopBackOff" => Trouble::Crashes(last_ending(container).unwrap_or(message)),
+        "CrashLoopBackOff" => PodFailure::Crashes(last_ending(container).unwrap_or(message)),
         "ErrImagePull" | "ImagePullBackOff" | "InvalidImageName" | "ErrImageNeverPull" => {
-            Trouble::Image(message)
+            PodFailure::Image(message)
         }
-        _ => Trouble::Waits(reason, message),
+        _ => PodFailure::Waits(reason, message),
     })
 }
 
@@ -165,52 +166,54 @@ fn last_ending(container: &ContainerStatus) -> Option<String> {
 
 /// All validators and pods, by the numbers in their names.
 pub(super) fn members(
-    seen: &Seen,
+    snapshot: &Snapshot,
     status: &CretoClusterStatus,
-    heard: &Heard,
+    agreed_facts: &AgreedFacts,
     fresh: bool,
 ) -> Vec<Member> {
-    let pods = seen.pods.iter().flat_map(|pods| pods.keys().cloned());
+    let pods = snapshot.pods.iter().flat_map(|pods| pods.keys().cloned());
     let names: BTreeSet<String> =
         status.members.iter().map(|known| known.name.clone()).chain(pods).collect();
     let mut names: Vec<String> = names.into_iter().collect();
     names.sort_by_key(|name| (name.len(), name.clone()));
-    names.iter().map(|name| member(name, seen, status, heard, fresh)).collect()
+    names.iter().map(|name| member(name, snapshot, status, agreed_facts, fresh)).collect()
 }
 
 fn member(
     name: &str,
-    seen: &Seen,
+    snapshot: &Snapshot,
     status: &CretoClusterStatus,
-    heard: &Heard,
+    agreed_facts: &AgreedFacts,
     fresh: bool,
 ) -> Member {
     let known = status.members.iter().find(|known| known.name == name);
-    let pods = seen.pods.as_ref().ok();
+    let pods = snapshot.pods.as_ref().ok();
     let pod = pods.and_then(|pods| pods.get(name));
-    let trouble = match (pods, pod) {
+    let failure = match (pods, pod) {
         // Another owner runs this member, so its pod is not in this cluster.
-        (Some(_), None) if owner_of(name) == seen.cluster.name_any() => Some(Trouble::Absent),
-        (_, Some(pod)) => trouble(pod),
+        (Some(_), None) if owner_of(name) == snapshot.cluster.name_any() => {
+            Some(PodFailure::Absent)
+        }
+        (_, Some(pod)) => failure(pod),
         (_, None) => None,
     };
-    let answer = seen.answers.get(name).and_then(|answer| answer.as_ref().ok());
-    let leader = heard.term.as_ref().map_or(&status.leader, |term| &term.leader);
-    let head = heard.head.as_ref().map(|head| number(head.sequence)).max(status.sequence);
+    let answer = snapshot.node_statuses.get(name).and_then(|answer| answer.as_ref().ok());
+    let leader = agreed_facts.term.as_ref().map_or(&status.leader, |term| &term.leader);
+    let head = agreed_facts.head.as_ref().map(|head| number(head.sequence)).max(status.sequence);
     let at = answer.map(|answer| number(answer.sequence));
     let lag = match (head, at) {
         (Some(head), Some(at)) => Some((head - at).max(0)),
-        _ => known.and_then(|known| known.lag).filter(|_| fresh && trouble.is_none()),
+        _ => known.and_then(|known| known.lag).filter(|_| fresh && failure.is_none()),
     };
-    let leads = trouble.is_none() && leader.as_deref() == Some(name);
+    let leads = failure.is_none() && leader.as_deref() == Some(name);
     let suspected = status.suspected.iter().any(|suspect| suspect == name);
-    let state = match (&trouble, known, answer) {
-        (Some(trouble), ..) => trouble.word().to_owned(),
+    let state = match (&failure, known, answer) {
+        (Some(failure), ..) => failure.word().to_owned(),
         (None, Some(known), _) if fresh => known.role.clone(),
         (None, _, Some(answer)) => format!("{:?}", answer.role),
         _ => "Unknown".to_owned(),
     };
-    let takes_part = trouble.is_none()
+    let takes_part = failure.is_none()
         && match known {
             Some(known) if fresh => known.role == "Validator",
             _ => answer.is_some_and(votes),
@@ -223,9 +226,9 @@ fn member(
     if suspected {
         notes.push("SUSPECTED: the chain holds proof that it violated the protocol".to_owned());
     }
-    notes.extend(trouble.as_ref().map(|trouble| trouble.sentence().to_owned()));
-    notes.extend(about(known, fresh, &trouble, seen));
-    if fresh && trouble.is_none() && answer.is_some_and(|answer| !answer.ready) {
+    notes.extend(failure.as_ref().map(|failure| failure.sentence().to_owned()));
+    notes.extend(about(known, fresh, &failure, snapshot));
+    if fresh && failure.is_none() && answer.is_some_and(|answer| !answer.ready) {
         notes.extend(answer.map(|answer| answer.waiting_for.clone()));
     }
     notes.retain(|note| !note.is_empty());
@@ -244,7 +247,7 @@ fn member(
         leads,
         suspected,
         note: notes.join("; "),
-        trouble,
+        failure,
     }
 }
 
@@ -252,18 +255,18 @@ fn member(
 fn about(
     known: Option<&MemberStatus>,
     fresh: bool,
-    trouble: &Option<Trouble>,
-    seen: &Seen,
+    failure: &Option<PodFailure>,
+    snapshot: &Snapshot,
 ) -> Vec<String> {
     let Some(known) = known.filter(|_| fresh) else { return Vec::new() };
     let mut notes = Vec::new();
-    if known.role != "Validator" && trouble.is_none() {
+    if known.role != "Validator" && failure.is_none() {
         notes.extend(known.message.clone());
     }
     notes.extend(known.backfill_percent.map(|done| format!("copying older records ({done}%)")));
     let truncated = known.first_sequence.filter(|_| known.history_truncated == Some(true));
     notes.extend(truncated.map(|first| format!("no peer supplied records before {first}")));
     let since = known.absent_since.as_ref();
-    notes.extend(since.map(|since| format!("absent for {}", ago(seen.now, since.0))));
+    notes.extend(since.map(|since| format!("absent for {}", ago(snapshot.now, since.0))));
     notes
 }

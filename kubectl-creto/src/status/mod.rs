@@ -10,10 +10,10 @@ mod table;
 
 pub use advice::Step;
 pub use facts::keys_to_rotate;
-pub use member::{Member, Trouble};
+pub use member::{Member, PodFailure};
 pub use table::{overview, page};
 
-use crate::seen::Seen;
+use crate::snapshot::Snapshot;
 use cretoai_control::{account::from_status, api::NodeStatus};
 use cretoai_crds::{
     CretoClusterStatus,
@@ -41,7 +41,7 @@ const WRITES: SignedDuration = SignedDuration::from_secs(60);
 /// How a cluster is.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Account {
+pub struct StatusReport {
     /// Its namespace.
     pub namespace: String,
     /// Its name.
@@ -75,7 +75,7 @@ pub struct Account {
     pub next: Vec<Step>,
 }
 
-impl Account {
+impl StatusReport {
     /// Whether the only next step is to do nothing.
     pub fn has_nothing_to_do(&self) -> bool {
         self.next == [Step::nothing()]
@@ -144,7 +144,7 @@ pub struct Unknown {
 
 /// Whether the operator's word is of now.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Word {
+pub enum Freshness {
     /// It is.
     Fresh,
     /// It is not, or nobody knows.
@@ -158,7 +158,7 @@ pub enum Word {
 
 /// The facts that the nodes report alike.
 #[derive(Debug, Default)]
-struct Heard {
+struct AgreedFacts {
     head: Option<Head>,
     term: Option<Term>,
     decided: Option<Timestamp>,
@@ -169,35 +169,35 @@ struct Heard {
 }
 
 /// The account of a cluster.
-pub fn account(seen: &Seen) -> Account {
-    let status = seen.cluster.status.clone().unwrap_or_default();
-    let heard = heard(seen, &status);
-    let word = word(seen, &status, &heard);
-    let fresh = word == Word::Fresh;
-    let members = member::members(seen, &status, &heard, fresh);
-    let quorum = counts(seen, &status, &heard, fresh);
-    let (ready, summary) = headline(seen, &status, &quorum, &word, &members);
-    let waits = waits(&status, seen.now);
-    let unknown = unknown(seen, &status, &word, &members);
-    let mut account = Account {
-        namespace: seen.cluster.namespace().unwrap_or_default(),
-        name: seen.cluster.name_any(),
+pub fn status_report(snapshot: &Snapshot) -> StatusReport {
+    let status = snapshot.cluster.status.clone().unwrap_or_default();
+    let agreed_facts = agreed_facts(snapshot, &status);
+    let word = word(snapshot, &status, &agreed_facts);
+    let fresh = word == Freshness::Fresh;
+    let members = member::members(snapshot, &status, &agreed_facts, fresh);
+    let quorum = counts(snapshot, &status, &agreed_facts, fresh);
+    let (ready, summary) = headline(snapshot, &status, &quorum, &word, &members);
+    let waits = waits(&status, snapshot.now);
+    let unknown = unknown(snapshot, &status, &word, &members);
+    let mut status_report = StatusReport {
+        namespace: snapshot.cluster.namespace().unwrap_or_default(),
+        name: snapshot.cluster.name_any(),
         ready,
         summary,
         quorum,
-        chain: chain(&status, heard),
+        chain: chain(&status, agreed_facts),
         members,
-        backup: facts::backup(seen, &status),
-        storage: facts::storage(seen, status.storage.as_ref().filter(|_| fresh)),
-        keys: facts::keys(seen, &status),
-        operator: facts::operator(seen),
-        older_release: facts::older_release(seen, &status),
+        backup: facts::backup(snapshot, &status),
+        storage: facts::storage(snapshot, status.storage.as_ref().filter(|_| fresh)),
+        keys: facts::keys(snapshot, &status),
+        operator: facts::operator(snapshot),
+        older_release: facts::older_release(snapshot, &status),
         waits,
         unknown,
         next: Vec::new(),
     };
-    account.next = advice::steps(seen, &account, &word);
-    account
+    status_report.next = advice::steps(snapshot, &status_report, &word);
+    status_report
 }
 
 /// The condition `kind`.
@@ -227,39 +227,39 @@ fn votes(answer: &NodeStatus) -> bool {
 
 /// The facts that the validators report alike. Kubernetes names their pods, and the operator their
 /// ids.
-fn heard(seen: &Seen, status: &CretoClusterStatus) -> Heard {
+fn agreed_facts(snapshot: &Snapshot, status: &CretoClusterStatus) -> AgreedFacts {
     let id = |pod: &str| {
         let member = status.members.iter().find(|member| member.name == pod)?;
         Some(NodeId(u32::try_from(member.node_id?).ok()?))
     };
-    let answers = seen.answers.iter().filter_map(|(pod, answer)| {
+    let answers = snapshot.node_statuses.iter().filter_map(|(pod, answer)| {
         let answer = answer.as_ref().ok()?;
         let ours = status.chain_id.is_none() || answer.chain_id == status.chain_id;
         ours.then_some((id(pod)?, answer))
     });
-    let answers: BTreeMap<NodeId, &NodeStatus> = answers.collect();
+    let node_statuses: BTreeMap<NodeId, &NodeStatus> = answers.collect();
     let size = status.quorum.as_ref().map_or(0, |quorum| quorum.size);
     let size = usize::try_from(size).unwrap_or_default();
-    if answers.is_empty() || size == 0 {
-        return Heard::default();
+    if node_statuses.is_empty() || size == 0 {
+        return AgreedFacts::default();
     }
     let protocol = status.protocol_version.and_then(|it| u32::try_from(it).ok()).unwrap_or(1);
     // In a chain of several owners, an owner may have fewer than w nodes. It believes its own.
-    let w = match seen.cluster.spec.members {
+    let w = match snapshot.cluster.spec.members {
         Some(_) => 1,
         None => Quorum::of_protocol(size, FaultModel::Byzantine, protocol).w,
     };
-    let accounts: BTreeMap<NodeId, SelfReport> =
-        answers.iter().map(|(id, answer)| (*id, from_status(answer))).collect();
-    let agreement = agree(&accounts.iter().map(|(id, said)| (*id, said)).collect(), w);
+    let self_reports: BTreeMap<NodeId, SelfReport> =
+        node_statuses.iter().map(|(id, answer)| (*id, from_status(answer))).collect();
+    let agreement = agree(&self_reports.iter().map(|(id, said)| (*id, said)).collect(), w);
     // At least one of w nodes is honest, so that the chain is at least as new as all of them say.
-    let decided = believed(answers.values().map(|answer| answer.time_ms), w)
+    let decided = believed(node_statuses.values().map(|answer| answer.time_ms), w)
         .and_then(|time| Timestamp::from_millisecond(number(time)).ok());
-    Heard {
+    AgreedFacts {
         decided: decided.filter(|_| agreement.head.is_some()),
         head: agreement.head,
         term: agreement.term,
-        ready: i32::try_from(answers.values().filter(|answer| votes(answer)).count())
+        ready: i32::try_from(node_statuses.values().filter(|answer| votes(answer)).count())
             .unwrap_or(i32::MAX),
         any: true,
     }
@@ -267,38 +267,43 @@ fn heard(seen: &Seen, status: &CretoClusterStatus) -> Heard {
 
 /// Whether the operator's word is of now. An operator that acts writes nothing while nothing
 /// changes, so that an old time in the status alone proves nothing; its lease does.
-fn word(seen: &Seen, status: &CretoClusterStatus, heard: &Heard) -> Word {
+fn word(snapshot: &Snapshot, status: &CretoClusterStatus, agreed_facts: &AgreedFacts) -> Freshness {
     let agreed = status.agreed_at.as_ref().map(|time| time.0);
-    let moved = heard
+    let moved = agreed_facts
         .head
         .as_ref()
         .is_some_and(|head| status.sequence.is_none_or(|known| number(head.sequence) > known));
-    let quiet = agreed.is_none_or(|time| seen.now.duration_since(time) > WRITES);
-    match &seen.operator {
+    let quiet = agreed.is_none_or(|time| snapshot.now.duration_since(time) > WRITES);
+    match &snapshot.operator {
         Ok(operator) => match operator.renewed {
-            Some(renewed) if seen.now.duration_since(renewed) > ACTS => Word::Old {
+            Some(renewed) if snapshot.now.duration_since(renewed) > ACTS => Freshness::Old {
                 since: Some(renewed),
                 why: format!("no operator in namespace {} renews its lease", operator.namespace),
             },
-            None => Word::Old {
+            None => Freshness::Old {
                 since: agreed,
                 why: format!("no operator in namespace {} has taken a lease", operator.namespace),
             },
-            Some(_) => Word::Fresh,
+            Some(_) => Freshness::Fresh,
         },
         // This user may not read the lease. The status then counts as fresh if it keeps up with the
         // chain.
-        Err(_) if heard.head.is_some() && !(moved && quiet) => Word::Fresh,
-        Err(why) => Word::Old { since: agreed, why: why.clone() },
+        Err(_) if agreed_facts.head.is_some() && !(moved && quiet) => Freshness::Fresh,
+        Err(why) => Freshness::Old { since: agreed, why: why.clone() },
     }
 }
 
-fn counts(seen: &Seen, status: &CretoClusterStatus, heard: &Heard, fresh: bool) -> Counts {
+fn counts(
+    snapshot: &Snapshot,
+    status: &CretoClusterStatus,
+    agreed_facts: &AgreedFacts,
+    fresh: bool,
+) -> Counts {
     let Some(quorum) = &status.quorum else {
-        return Counts { size: seen.cluster.spec.replicas, ..Counts::default() };
+        return Counts { size: snapshot.cluster.spec.replicas, ..Counts::default() };
     };
     let participating = if fresh { Some(quorum.participating) } else { None };
-    let participating = participating.or_else(|| heard.any.then_some(heard.ready));
+    let participating = participating.or_else(|| agreed_facts.any.then_some(agreed_facts.ready));
     // A suspected member may stop at any moment.
     let suspected = i32::try_from(status.suspected.len()).unwrap_or(i32::MAX);
     let may_fail = participating
@@ -308,13 +313,13 @@ fn counts(seen: &Seen, status: &CretoClusterStatus, heard: &Heard, fresh: bool) 
 }
 
 fn headline(
-    seen: &Seen,
+    snapshot: &Snapshot,
     status: &CretoClusterStatus,
     quorum: &Counts,
-    word: &Word,
+    word: &Freshness,
     members: &[Member],
 ) -> (&'static str, String) {
-    let Word::Old { since, .. } = word else {
+    let Freshness::Old { since, .. } = word else {
         let is_hibernated =
             condition(status, "Hibernated").is_some_and(|found| found.status == "True");
         let absent = if status.standby.is_some() || is_hibernated { "False" } else { "Unknown" };
@@ -328,18 +333,18 @@ fn headline(
         return (ready, told.unwrap_or_else(|| "the operator has reported nothing yet".into()));
     };
     let silence = match since {
-        Some(since) => format!("the operator's last report is {} old", ago(seen.now, *since)),
+        Some(since) => format!("the operator's last report is {} old", ago(snapshot.now, *since)),
         None => "no operator has reported anything".to_owned(),
     };
     let Counts { size, required, participating, .. } = quorum;
-    let away = members.iter().filter(|member| member.is_away()).count();
+    let away = members.iter().filter(|member| member.is_down()).count();
     let away = i32::try_from(away).unwrap_or(i32::MAX);
     match participating {
         Some(there) if there >= required && *required > 0 => {
             let told = format!("{there} of {size} validators report that they are ready");
             ("True", format!("{told}, {required} are needed; {silence}"))
         }
-        _ if *required > 0 && seen.pods.is_ok() && size.saturating_sub(away) < *required => {
+        _ if *required > 0 && snapshot.pods.is_ok() && size.saturating_sub(away) < *required => {
             let told = format!("the pods of {away} of {size} validators do not run");
             ("False", format!("{told}, {required} are needed; {silence}"))
         }
@@ -351,13 +356,13 @@ fn headline(
     }
 }
 
-fn chain(status: &CretoClusterStatus, heard: Heard) -> Chain {
-    let sequence = heard.head.map(|head| number(head.sequence)).max(status.sequence);
-    let (epoch, view, leader) = match heard.term {
+fn chain(status: &CretoClusterStatus, agreed_facts: AgreedFacts) -> Chain {
+    let sequence = agreed_facts.head.map(|head| number(head.sequence)).max(status.sequence);
+    let (epoch, view, leader) = match agreed_facts.term {
         Some(term) => (Some(number(term.epoch)), Some(number(term.view)), term.leader),
         None => (status.epoch, status.view, status.leader.clone()),
     };
-    let decided_at = heard.decided.map(Time);
+    let decided_at = agreed_facts.decided.map(Time);
     Chain { id: status.chain_id.clone(), sequence, decided_at, epoch, view, leader }
 }
 
@@ -379,37 +384,37 @@ fn waits(status: &CretoClusterStatus, now: Timestamp) -> Vec<Wait> {
 }
 
 fn unknown(
-    seen: &Seen,
+    snapshot: &Snapshot,
     status: &CretoClusterStatus,
-    word: &Word,
+    word: &Freshness,
     members: &[Member],
 ) -> Vec<Unknown> {
     let mut unknown = Vec::new();
     let mut add = |what: &str, since: Option<Time>, why: &str| {
         unknown.push(Unknown { what: what.into(), since, why: why.into() });
     };
-    if let Word::Old { since, why } = word {
+    if let Freshness::Old { since, why } = word {
         add("what the operator would report now", since.map(Time), why);
     }
-    let generation = seen.cluster.metadata.generation;
+    let generation = snapshot.cluster.metadata.generation;
     if status.observed_generation < generation {
         let why = "the operator has not processed the newest change of the spec";
         add("whether the spec is fulfilled", None, why);
     }
-    if let Err(why) = &seen.pods {
+    if let Err(why) = &snapshot.pods {
         add("the pods", None, why);
     }
-    for member in members.iter().filter(|member| member.trouble.is_none()) {
-        if let Some(Err(why)) = seen.answers.get(&member.pod) {
+    for member in members.iter().filter(|member| member.failure.is_none()) {
+        if let Some(Err(why)) = snapshot.node_statuses.get(&member.pod) {
             let known = status.members.iter().find(|known| known.name == member.pod);
             let since = known.and_then(|known| known.last_seen.clone());
             add(&format!("the status that {} reports", member.pod), since, why);
         }
     }
-    if let Err(why) = &seen.claims {
+    if let Err(why) = &snapshot.claims {
         add("the volumes", None, why);
     }
-    if let Err(why) = &seen.backups {
+    if let Err(why) = &snapshot.backups {
         add("the backups", None, why);
     }
     unknown

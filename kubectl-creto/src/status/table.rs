@@ -1,6 +1,6 @@
 //! The account as people read it: one screen.
 
-use super::{Account, ago};
+use super::{StatusReport, ago};
 use cretoai_crds::conditions::Severity;
 use k8s_openapi::jiff::Timestamp;
 
@@ -40,9 +40,9 @@ fn row<const N: usize>(cells: [&str; N]) -> Vec<String> {
 }
 
 /// The whole page.
-pub fn page(account: &Account, now: Timestamp, colour: bool) -> String {
+pub fn page(status_report: &StatusReport, now: Timestamp, colour: bool) -> String {
     let mut text = String::new();
-    let (tint, word) = ready_word(account.ready);
+    let (tint, word) = ready_word(status_report.ready);
     let word = if colour { format!("{tint}{word}{PLAIN}") } else { word.to_owned() };
     let mut line = |told: String| {
         text += &told;
@@ -50,24 +50,24 @@ pub fn page(account: &Account, now: Timestamp, colour: bool) -> String {
     };
     line(format!(
         "{} in namespace {} is {word}: {}",
-        account.name, account.namespace, account.summary
+        status_report.name, status_report.namespace, status_report.summary
     ));
     line(String::new());
     let facts = [
-        ("Quorum", quorum(account)),
-        ("Chain", chain(account, now)),
-        ("Backup", account.backup.clone()),
-        ("Storage", account.storage.clone()),
-        ("Keys", account.keys.clone()),
-        ("Operator", account.operator.clone()),
+        ("Quorum", quorum(status_report)),
+        ("Chain", chain(status_report, now)),
+        ("Backup", status_report.backup.clone()),
+        ("Storage", status_report.storage.clone()),
+        ("Keys", status_report.keys.clone()),
+        ("Operator", status_report.operator.clone()),
     ];
-    let release = account.older_release.clone().map(|told| ("Release", told));
+    let release = status_report.older_release.clone().map(|told| ("Release", told));
     let facts = facts.into_iter().chain(release);
     let facts = Vec::from_iter(facts.map(|(name, told)| row([name, &told])));
     line(columns(&facts));
-    line(columns(&members(account, now)));
+    line(columns(&members(status_report, now)));
     let (passing, others): (Vec<_>, Vec<_>) =
-        account.waits.iter().partition(|wait| wait.severity == Severity::Progress);
+        status_report.waits.iter().partition(|wait| wait.severity == Severity::Progress);
     for (heading, waits) in [("Waiting or failing:", others), ("In progress:", passing)] {
         if waits.is_empty() {
             continue;
@@ -79,9 +79,9 @@ pub fn page(account: &Account, now: Timestamp, colour: bool) -> String {
         }
         line(String::new());
     }
-    if !account.unknown.is_empty() {
+    if !status_report.unknown.is_empty() {
         line("Not known:".into());
-        for unknown in &account.unknown {
+        for unknown in &status_report.unknown {
             let since = unknown.since.as_ref();
             let since = since.map(|since| format!(", for {}", ago(now, since.0)));
             line(format!("  {}{}: {}", unknown.what, since.unwrap_or_default(), unknown.why));
@@ -89,7 +89,7 @@ pub fn page(account: &Account, now: Timestamp, colour: bool) -> String {
         line(String::new());
     }
     line("Next:".into());
-    for step in &account.next {
+    for step in &status_report.next {
         match &step.command {
             Some(command) => line(format!("  {command}\n      {}", step.why)),
             None => line(format!("  {}", step.why)),
@@ -98,8 +98,8 @@ pub fn page(account: &Account, now: Timestamp, colour: bool) -> String {
     text
 }
 
-fn quorum(account: &Account) -> String {
-    let counts = &account.quorum;
+fn quorum(status_report: &StatusReport) -> String {
+    let counts = &status_report.quorum;
     let Some(participating) = counts.participating else {
         return format!("not known how many of {} validators are participating", counts.size);
     };
@@ -109,7 +109,7 @@ fn quorum(account: &Account) -> String {
     }
     match counts.may_fail {
         None => {}
-        Some(_) if participating < counts.required && account.ready == "Unknown" => {
+        Some(_) if participating < counts.required && status_report.ready == "Unknown" => {
             told += ": as seen from here, nothing is finalized";
         }
         Some(_) if participating < counts.required => told += ": nothing is finalized",
@@ -119,8 +119,8 @@ fn quorum(account: &Account) -> String {
     told
 }
 
-fn chain(account: &Account, now: Timestamp) -> String {
-    let chain = &account.chain;
+fn chain(status_report: &StatusReport, now: Timestamp) -> String {
+    let chain = &status_report.chain;
     let Some(id) = &chain.id else { return "not bootstrapped yet".into() };
     let mut told = match (chain.sequence, &chain.decided_at) {
         (Some(sequence), Some(at)) => {
@@ -140,10 +140,10 @@ fn chain(account: &Account, now: Timestamp) -> String {
     told
 }
 
-fn members(account: &Account, now: Timestamp) -> Vec<Vec<String>> {
+fn members(status_report: &StatusReport, now: Timestamp) -> Vec<Vec<String>> {
     let or_none = |cell: Option<String>| cell.unwrap_or_else(|| "-".into());
     let mut rows = vec![row(["POD", "HOST", "STATE", "LAG", "VERSION", "KEY", "RESTARTS", "NOTE"])];
-    rows.extend(account.members.iter().map(|member| {
+    rows.extend(status_report.members.iter().map(|member| {
         vec![
             member.pod.clone(),
             or_none(member.host.clone()),
@@ -159,18 +159,18 @@ fn members(account: &Account, now: Timestamp) -> Vec<Vec<String>> {
 }
 
 /// One line for each cluster.
-pub fn overview(accounts: &[Account]) -> String {
+pub fn overview(status_reports: &[StatusReport]) -> String {
     let mut rows = vec![row(["NAMESPACE", "NAME", "READY", "QUORUM", "MAY FAIL", "STATUS"])];
-    rows.extend(accounts.iter().map(|account| {
-        let counts = &account.quorum;
+    rows.extend(status_reports.iter().map(|status_report| {
+        let counts = &status_report.quorum;
         let number = |number: Option<i32>| number.map_or("?".to_owned(), |it| it.to_string());
         vec![
-            account.namespace.clone(),
-            account.name.clone(),
-            account.ready.to_owned(),
+            status_report.namespace.clone(),
+            status_report.name.clone(),
+            status_report.ready.to_owned(),
             format!("{} of {}", number(counts.participating), counts.required),
             number(counts.may_fail),
-            account.summary.clone(),
+            status_report.summary.clone(),
         ]
     }));
     columns(&rows)

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::{
-    orders::Cost,
-    seen::{Known, Operator},
+    commands::Cost,
+    snapshot::{Operator, ReadResult},
 };
 use cretoai_crds::CretoCluster;
 use k8s_openapi::api::core::v1::Pod;
@@ -14,7 +14,7 @@ fn at(text: &str) -> Timestamp {
 }
 
 /// The status of the node `ordinal` at `sequence`, which was decided at `decided`.
-fn answer(ordinal: usize, sequence: u64, decided: Timestamp) -> Known<NodeStatus> {
+fn answer(ordinal: usize, sequence: u64, decided: Timestamp) -> ReadResult<NodeStatus> {
     let status = json!({
         "name": format!("prod-{ordinal}"), "nodeId": ordinal, "keyFingerprint": format!("a{ordinal}"),
         "role": "Validator",
@@ -43,14 +43,14 @@ fn pod(ordinal: usize) -> (String, Pod) {
 }
 
 /// Four validators, all of them well.
-fn whole() -> Seen {
+fn whole() -> Snapshot {
     let cluster: CretoCluster = serde_json::from_str(include_str!("samples/whole.json")).unwrap();
     let now = at("2026-12-17T20:00:00Z");
     let decided = at("2026-12-17T19:59:57Z");
-    Seen {
+    Snapshot {
         now,
         flags: " -n team".into(),
-        way: String::new(),
+        connection_flags: String::new(),
         cluster,
         operator: Ok(Operator {
             namespace: "creto-system".into(),
@@ -63,27 +63,27 @@ fn whole() -> Seen {
         other_pods: Vec::new(),
         claims: Ok(Vec::new()),
         backups: Ok(Vec::new()),
-        answers: (0..4).map(|at| (format!("prod-{at}"), answer(at, 1000, decided))).collect(),
+        node_statuses: (0..4).map(|at| (format!("prod-{at}"), answer(at, 1000, decided))).collect(),
         used_bytes: Vec::new(),
     }
 }
 
 #[test]
 fn storage_shows_the_used_space_of_the_fullest_volume() {
-    let seen = Seen { used_bytes: vec![900 << 20, 3 << 30, 1 << 30], ..whole() };
-    let storage = super::facts::storage(&seen, None);
+    let snapshot = Snapshot { used_bytes: vec![900 << 20, 3 << 30, 1 << 30], ..whole() };
+    let storage = super::facts::storage(&snapshot, None);
     assert!(storage.contains("3.0 GiB used"), "{storage}");
 }
 
 /// A cluster as the API server and the nodes told of it in a scenario.
-fn captured(text: &str, now: &str) -> Seen {
+fn captured(text: &str, now: &str) -> Snapshot {
     let parts: Value = serde_json::from_str(text).unwrap();
     let list = |name: &str| parts[name].as_array().unwrap().clone();
     let pods: Vec<Pod> =
         list("pods").into_iter().map(|pod| serde_json::from_value(pod).unwrap()).collect();
     let nodes: Vec<NodeStatus> =
         list("nodes").into_iter().map(|node| serde_json::from_value(node).unwrap()).collect();
-    Seen {
+    Snapshot {
         now: at(now),
         cluster: serde_json::from_value(parts["cluster"].clone()).unwrap(),
         operator: Ok(Operator {
@@ -94,34 +94,34 @@ fn captured(text: &str, now: &str) -> Seen {
             renewed: Some(at(now)),
         }),
         pods: Ok(pods.into_iter().map(|pod| (pod.name_any(), pod)).collect()),
-        answers: nodes.into_iter().map(|node| (node.name.clone(), Ok(node))).collect(),
+        node_statuses: nodes.into_iter().map(|node| (node.name.clone(), Ok(node))).collect(),
         ..whole()
     }
 }
 
-fn edit(seen: &mut Seen, ordinal: usize, path: &str, value: Value) {
-    let pod = seen.pods.as_mut().unwrap().get_mut(&format!("prod-{ordinal}")).unwrap();
+fn edit(snapshot: &mut Snapshot, ordinal: usize, path: &str, value: Value) {
+    let pod = snapshot.pods.as_mut().unwrap().get_mut(&format!("prod-{ordinal}")).unwrap();
     let mut edited = serde_json::to_value(&*pod).unwrap();
     *edited.pointer_mut(path).unwrap() = value;
     *pod = serde_json::from_value(edited).unwrap();
 }
 
-fn set_condition(seen: &mut Seen, kind: &str, status: &str, reason: &str, message: &str) {
-    let conditions = &mut seen.cluster.status.as_mut().unwrap().conditions;
+fn set_condition(snapshot: &mut Snapshot, kind: &str, status: &str, reason: &str, message: &str) {
+    let conditions = &mut snapshot.cluster.status.as_mut().unwrap().conditions;
     let condition = conditions.iter_mut().find(|condition| condition.type_ == kind).unwrap();
     (condition.status, condition.reason) = (status.into(), reason.into());
     condition.message = message.into();
 }
 
-fn commands(account: &Account) -> Vec<&str> {
-    account.next.iter().filter_map(|step| step.command.as_deref()).collect()
+fn commands(status_report: &StatusReport) -> Vec<&str> {
+    status_report.next.iter().filter_map(|step| step.command.as_deref()).collect()
 }
 
 #[test]
 fn a_whole_cluster_is_one_screen_with_nothing_to_do() {
-    let seen = whole();
-    let account = account(&seen);
-    let page = page(&account, seen.now, false);
+    let snapshot = whole();
+    let status_report = status_report(&snapshot);
+    let page = page(&status_report, snapshot.now, false);
     let expected = "\
 prod in namespace team is ready: 4 of 4 validators are participating, 3 are needed
 
@@ -143,33 +143,33 @@ Next:
 ";
     assert_eq!(page, expected);
     assert!(page.lines().count() <= 24, "more than one screen");
-    assert!(super::page(&account, seen.now, true).contains("\x1b["));
+    assert!(super::page(&status_report, snapshot.now, true).contains("\x1b["));
 }
 
 #[test]
 fn a_real_cluster_is_told_as_far_as_two_nodes_say_the_same() {
     // 20 s after it had been deleted and applied again under load.
-    let seen = captured(include_str!("samples/captured.json"), "2026-12-17T20:29:38Z");
-    let account = account(&seen);
-    assert_eq!((account.ready, account.quorum.may_fail), ("True", Some(1)));
+    let snapshot = captured(include_str!("samples/captured.json"), "2026-12-17T20:29:38Z");
+    let status_report = status_report(&snapshot);
+    assert_eq!((status_report.ready, status_report.quorum.may_fail), ("True", Some(1)));
     // The nodes were asked one after the other: the last one is ahead of all others.
-    assert_eq!(account.chain.sequence, Some(3828));
-    assert_eq!(account.chain.decided_at, Some(Time(at("2026-12-17T20:29:36.644Z"))));
-    assert!(account.members.iter().all(|member| member.takes_part && member.lag < Some(20)));
-    assert_eq!(account.members.iter().filter(|member| member.leads).count(), 1);
-    let reasons: Vec<&str> = account.waits.iter().map(|wait| wait.reason.as_str()).collect();
+    assert_eq!(status_report.chain.sequence, Some(3828));
+    assert_eq!(status_report.chain.decided_at, Some(Time(at("2026-12-17T20:29:36.644Z"))));
+    assert!(status_report.members.iter().all(|member| member.takes_part && member.lag < Some(20)));
+    assert_eq!(status_report.members.iter().filter(|member| member.leads).count(), 1);
+    let reasons: Vec<&str> = status_report.waits.iter().map(|wait| wait.reason.as_str()).collect();
     assert_eq!(reasons, ["RollingOut", "HostsShared"]);
-    assert!(commands(&account)[0].contains("--for=condition=Reconciling=False"));
-    assert_eq!(account.unknown, []);
+    assert!(commands(&status_report)[0].contains("--for=condition=Reconciling=False"));
+    assert_eq!(status_report.unknown, []);
 }
 
 #[test]
 fn nodes_that_run_and_do_not_hear_each_other_point_to_the_network() {
-    let seen = captured(include_str!("samples/isolated.json"), "2026-12-17T20:30:21Z");
-    let account = account(&seen);
-    assert_eq!((account.ready, account.quorum.participating), ("False", Some(0)));
-    assert_eq!(commands(&account), ["kubectl get networkpolicies -n team"]);
-    let page = page(&account, seen.now, false);
+    let snapshot = captured(include_str!("samples/isolated.json"), "2026-12-17T20:30:21Z");
+    let status_report = status_report(&snapshot);
+    assert_eq!((status_report.ready, status_report.quorum.participating), ("False", Some(0)));
+    assert_eq!(commands(&status_report), ["kubectl get networkpolicies -n team"]);
+    let page = page(&status_report, snapshot.now, false);
     assert!(
         page.contains("0 of 4 are participating, 3 are needed: nothing is finalized"),
         "{page}"
@@ -178,63 +178,70 @@ fn nodes_that_run_and_do_not_hear_each_other_point_to_the_network() {
 
 #[test]
 fn an_operator_that_stopped_makes_its_word_old_and_the_nodes_count() {
-    let mut seen = whole();
-    seen.operator.as_mut().unwrap().renewed = Some(at("2026-12-17T19:50:00Z"));
-    seen.way = " --context far".into();
+    let mut snapshot = whole();
+    snapshot.operator.as_mut().unwrap().renewed = Some(at("2026-12-17T19:50:00Z"));
+    snapshot.connection_flags = " --context far".into();
     // The operator still claims that all is well; since then two nodes fell silent.
     for pod in ["prod-2", "prod-3"] {
-        seen.answers.insert(pod.into(), Err("port 8080 did not respond within 3 s".into()));
+        snapshot
+            .node_statuses
+            .insert(pod.into(), Err("port 8080 did not respond within 3 s".into()));
     }
-    let account = account(&seen);
-    assert_eq!((account.ready, account.quorum.participating), ("Unknown", Some(2)));
-    assert!(account.summary.contains("10m old"), "{}", account.summary);
-    let what: Vec<&str> = account.unknown.iter().map(|unknown| unknown.what.as_str()).collect();
+    let status_report = status_report(&snapshot);
+    assert_eq!((status_report.ready, status_report.quorum.participating), ("Unknown", Some(2)));
+    assert!(status_report.summary.contains("10m old"), "{}", status_report.summary);
+    let what: Vec<&str> =
+        status_report.unknown.iter().map(|unknown| unknown.what.as_str()).collect();
     let expected = [
         "what the operator would report now",
         "the status that prod-2 reports",
         "the status that prod-3 reports",
     ];
     assert_eq!(what, expected);
-    assert!(account.unknown.iter().all(|unknown| unknown.since.is_some()));
-    let first = commands(&account)[0];
+    assert!(status_report.unknown.iter().all(|unknown| unknown.since.is_some()));
+    let first = commands(&status_report)[0];
     assert!(first.contains("--context far -n creto-system"), "{first}");
 
     // Three that answer are a quorum, whatever the operator does.
-    seen.answers.insert("prod-2".into(), answer(2, 1000, seen.now));
-    let account = super::account(&seen);
-    assert_eq!((account.ready, account.quorum.may_fail), ("True", Some(0)));
+    snapshot.node_statuses.insert("prod-2".into(), answer(2, 1000, snapshot.now));
+    let status_report = super::status_report(&snapshot);
+    assert_eq!((status_report.ready, status_report.quorum.may_fail), ("True", Some(0)));
 }
 
 #[test]
 fn pods_that_do_not_run_are_a_fact_without_an_operator() {
-    let mut seen = whole();
-    seen.operator = Err("no pod of an operator exists".into());
-    seen.answers.clear();
+    let mut snapshot = whole();
+    snapshot.operator = Err("no pod of an operator exists".into());
+    snapshot.node_statuses.clear();
     for pod in ["prod-0", "prod-1"] {
-        seen.pods.as_mut().unwrap().remove(pod);
+        snapshot.pods.as_mut().unwrap().remove(pod);
     }
-    let account = account(&seen);
-    assert_eq!((account.ready, account.quorum.participating), ("False", None));
-    assert!(account.summary.contains("2 of 4 validators do not run"), "{}", account.summary);
-    let first = &account.next[0].why;
+    let status_report = status_report(&snapshot);
+    assert_eq!((status_report.ready, status_report.quorum.participating), ("False", None));
+    assert!(
+        status_report.summary.contains("2 of 4 validators do not run"),
+        "{}",
+        status_report.summary
+    );
+    let first = &status_report.next[0].why;
     assert!(first.contains("not known") && first.contains("no pod of an operator"), "{first}");
-    assert_eq!(account.members[0].state, "NoPod");
-    assert_eq!(account.members[2].state, "Unknown", "nobody knows what it does");
-    assert_eq!(account.chain.decided_at, None);
+    assert_eq!(status_report.members[0].state, "NoPod");
+    assert_eq!(status_report.members[2].state, "Unknown", "nobody knows what it does");
+    assert_eq!(status_report.chain.decided_at, None);
 }
 
 #[test]
 fn a_single_node_cannot_move_the_chain() {
-    let mut seen = whole();
-    seen.answers.insert("prod-3".into(), answer(3, 9_000, at("2026-12-17T20:00:00Z")));
-    let account = account(&seen);
-    assert_eq!(account.chain.sequence, Some(1000));
-    assert_eq!(account.chain.decided_at, Some(Time(at("2026-12-17T19:59:57Z"))));
+    let mut snapshot = whole();
+    snapshot.node_statuses.insert("prod-3".into(), answer(3, 9_000, at("2026-12-17T20:00:00Z")));
+    let status_report = status_report(&snapshot);
+    assert_eq!(status_report.chain.sequence, Some(1000));
+    assert_eq!(status_report.chain.decided_at, Some(Time(at("2026-12-17T19:59:57Z"))));
 }
 
 #[test]
 fn a_node_that_crashes_is_named_with_its_end_and_its_log() {
-    let mut seen = whole();
+    let mut snapshot = whole();
     let container = json!({
         "name": "node", "ready": false, "restartCount": 5, "image": "", "imageID": "",
         "state": { "waiting": { "reason": "CrashLoopBackOff", "message": "back-off" } },
@@ -242,16 +249,16 @@ fn a_node_that_crashes_is_named_with_its_end_and_its_log() {
             "exitCode": 1, "reason": "Error", "message": "the store is damaged",
         } },
     });
-    edit(&mut seen, 2, "/status/containerStatuses/0", container);
-    let status = seen.cluster.status.as_mut().unwrap();
+    edit(&mut snapshot, 2, "/status/containerStatuses/0", container);
+    let status = snapshot.cluster.status.as_mut().unwrap();
     status.quorum.as_mut().unwrap().participating = 3;
     status.members[2].role = "Down".into();
-    let account = account(&seen);
-    let member = &account.members[2];
+    let status_report = status_report(&snapshot);
+    let member = &status_report.members[2];
     assert_eq!((member.state.as_str(), member.takes_part), ("Crashes", false));
     assert!(member.note.contains("1 (Error): the store is damaged"), "{}", member.note);
-    assert_eq!(commands(&account), ["kubectl creto logs prod prod-2 -n team"]);
-    assert!(page(&account, seen.now, false).contains("NO MORE may fail now"));
+    assert_eq!(commands(&status_report), ["kubectl creto logs prod prod-2 -n team"]);
+    assert!(page(&status_report, snapshot.now, false).contains("NO MORE may fail now"));
 }
 
 #[test]
@@ -271,11 +278,18 @@ fn every_reason_to_wait_has_a_next_step() {
         ("Monitored", "False", "MonitoringUnavailable", "kubectl describe creto prod"),
         ("Progressing", "True", "RollingOut", "kubectl wait creto/prod"),
     ] {
-        let mut seen = whole();
-        set_condition(&mut seen, kind, status, reason, "the operator's sentence");
-        let account = account(&seen);
-        assert!(commands(&account)[0].contains(command), "{reason}: {:?}", account.next);
-        assert!(page(&account, seen.now, false).contains("the operator's sentence"), "{reason}");
+        let mut snapshot = whole();
+        set_condition(&mut snapshot, kind, status, reason, "the operator's sentence");
+        let status_report = status_report(&snapshot);
+        assert!(
+            commands(&status_report)[0].contains(command),
+            "{reason}: {:?}",
+            status_report.next
+        );
+        assert!(
+            page(&status_report, snapshot.now, false).contains("the operator's sentence"),
+            "{reason}"
+        );
     }
 }
 
@@ -284,28 +298,30 @@ fn blocked_backup_is_a_next_step_with_its_cause() {
     let status = json!({ "message": "no such Secret", "blockedSince": "2026-12-17T19:00:00Z" });
     let spec = json!({ "cluster": "prod" });
     let backup = json!({ "metadata": { "name": "now" }, "spec": spec, "status": status });
-    let seen = Seen { backups: Ok(vec![serde_json::from_value(backup).unwrap()]), ..whole() };
-    let account = account(&seen);
-    assert_eq!(commands(&account), ["kubectl describe cretobackup now -n team"]);
-    assert!(account.next[0].why.contains("no such Secret"));
+    let snapshot =
+        Snapshot { backups: Ok(vec![serde_json::from_value(backup).unwrap()]), ..whole() };
+    let status_report = status_report(&snapshot);
+    assert_eq!(commands(&status_report), ["kubectl describe cretobackup now -n team"]);
+    assert!(status_report.next[0].why.contains("no such Secret"));
 }
 
 #[test]
 fn a_higher_protocol_version_is_offered_while_nothing_else_is_to_do() {
-    let mut seen = whole();
-    seen.answers.values_mut().flatten().for_each(|node| node.protocol = Some(2));
-    set_condition(&mut seen, "Progressing", "False", "ProtocolPending", "all speak version 2");
-    assert_eq!(commands(&account(&seen)), ["kubectl creto protocol prod 2 -n team"]);
-    seen.answers.values_mut().flatten().for_each(|node| node.protocol = Some(4));
-    assert_eq!(commands(&account(&seen)), ["kubectl creto protocol prod 3 -n team"]);
+    let mut snapshot = whole();
+    snapshot.node_statuses.values_mut().flatten().for_each(|node| node.protocol = Some(2));
+    set_condition(&mut snapshot, "Progressing", "False", "ProtocolPending", "all speak version 2");
+    assert_eq!(commands(&status_report(&snapshot)), ["kubectl creto protocol prod 2 -n team"]);
+    snapshot.node_statuses.values_mut().flatten().for_each(|node| node.protocol = Some(4));
+    assert_eq!(commands(&status_report(&snapshot)), ["kubectl creto protocol prod 3 -n team"]);
 }
 
 #[test]
 fn storage_shows_the_forecast_and_a_volume_that_is_full_soon_is_the_next_step() {
     let with = |storage: Value| {
-        let mut seen = whole();
-        seen.cluster.status.as_mut().unwrap().storage = serde_json::from_value(storage).unwrap();
-        account(&seen)
+        let mut snapshot = whole();
+        snapshot.cluster.status.as_mut().unwrap().storage =
+            serde_json::from_value(storage).unwrap();
+        status_report(&snapshot)
     };
     let volumes = with(Value::Null).storage;
     let slow = with(json!({ "growthBytesPerDay": 412 << 20, "daysUntilFull": 21 }));
@@ -320,48 +336,48 @@ fn storage_shows_the_forecast_and_a_volume_that_is_full_soon_is_the_next_step() 
 
 #[test]
 fn a_rotation_names_whose_turn_has_yet_to_come() {
-    let mut seen = whole();
-    let rotation = &mut seen.cluster.spec.keys.rotation;
+    let mut snapshot = whole();
+    let rotation = &mut snapshot.cluster.spec.keys.rotation;
     rotation.requested_at = Some(Time(at("2026-12-17T19:59:00Z")));
-    let members = &mut seen.cluster.status.as_mut().unwrap().members;
+    let members = &mut snapshot.cluster.status.as_mut().unwrap().members;
     members[3].key_since = Some(Time(at("2026-12-17T19:59:30Z")));
-    assert_eq!(keys_to_rotate(&seen.cluster, seen.now), ["prod-0", "prod-1", "prod-2"]);
-    assert!(account(&seen).keys.contains("still to be rotated: prod-0, prod-1, prod-2"));
-    seen.cluster.spec.keys.rotation.pods = vec!["prod-3".into()];
-    assert!(keys_to_rotate(&seen.cluster, seen.now).is_empty());
+    assert_eq!(keys_to_rotate(&snapshot.cluster, snapshot.now), ["prod-0", "prod-1", "prod-2"]);
+    assert!(status_report(&snapshot).keys.contains("still to be rotated: prod-0, prod-1, prod-2"));
+    snapshot.cluster.spec.keys.rotation.pods = vec!["prod-3".into()];
+    assert!(keys_to_rotate(&snapshot.cluster, snapshot.now).is_empty());
 }
 
 #[test]
 fn taking_a_validator_away_costs_what_the_others_leave() {
-    let mut seen = whole();
-    let cost = |seen: &Seen, pod: &str| Cost::of(&account(seen), pod);
-    let one = cost(&seen, "prod-1");
+    let mut snapshot = whole();
+    let cost = |snapshot: &Snapshot, pod: &str| Cost::of(&status_report(snapshot), pod);
+    let one = cost(&snapshot, "prod-1");
     assert!(one.quorum_stays() && !one.pauses());
 
     // One is away: no other may go, but that one may be restarted and replaced.
-    seen.pods.as_mut().unwrap().remove("prod-3");
-    let second = cost(&seen, "prod-1");
+    snapshot.pods.as_mut().unwrap().remove("prod-3");
+    let second = cost(&snapshot, "prod-1");
     assert!(!second.quorum_stays() && second.pauses());
     assert!(second.sentence().contains("bring back prod-3"), "{}", second.sentence());
-    let same = cost(&seen, "prod-3");
+    let same = cost(&snapshot, "prod-3");
     assert!(same.quorum_stays() && !same.pauses());
 
     // A suspected one votes and may stop at any moment.
-    let mut seen = whole();
-    seen.cluster.status.as_mut().unwrap().suspected = vec!["prod-0".into()];
-    assert!(cost(&seen, "prod-1").pauses() && !cost(&seen, "prod-0").pauses());
-    assert_eq!(account(&seen).quorum.may_fail, Some(0));
+    let mut snapshot = whole();
+    snapshot.cluster.status.as_mut().unwrap().suspected = vec!["prod-0".into()];
+    assert!(cost(&snapshot, "prod-1").pauses() && !cost(&snapshot, "prod-0").pauses());
+    assert_eq!(status_report(&snapshot).quorum.may_fail, Some(0));
 }
 
 #[test]
 fn whoever_runs_the_validator_of_another_owner_is_asked_about_it() {
-    let mut seen = whole();
-    seen.cluster.spec.members = serde_json::from_value(json!({ "chain": "trade" })).unwrap();
-    let members = &mut seen.cluster.status.as_mut().unwrap().members;
+    let mut snapshot = whole();
+    snapshot.cluster.spec.members = serde_json::from_value(json!({ "chain": "trade" })).unwrap();
+    let members = &mut snapshot.cluster.status.as_mut().unwrap().members;
     let mut foreign = members[3].clone();
     (foreign.name, foreign.role) = ("bob-0".into(), "Unreachable".into());
     members.push(foreign);
-    let steps = account(&seen).next;
+    let steps = status_report(&snapshot).next;
     assert!(steps.iter().any(|step| step.why.contains("bob-0 is run by another owner")));
     let commands = || steps.iter().filter_map(|step| step.command.as_ref());
     assert!(commands().all(|command| !command.contains("bob-0")), "its log is not here");
@@ -369,101 +385,122 @@ fn whoever_runs_the_validator_of_another_owner_is_asked_about_it() {
 
 #[test]
 fn an_owner_who_is_asked_to_sign_is_told_how_files_are_exchanged() {
-    let mut seen = whole();
-    seen.cluster.spec.members = serde_json::from_value(json!({ "chain": "trade" })).unwrap();
-    let conditions = &mut seen.cluster.status.as_mut().unwrap().conditions;
+    let mut snapshot = whole();
+    snapshot.cluster.spec.members = serde_json::from_value(json!({ "chain": "trade" })).unwrap();
+    let conditions = &mut snapshot.cluster.status.as_mut().unwrap().conditions;
     let asked = conditions.iter_mut().find(|found| found.type_ == "Progressing").unwrap();
     (asked.status, asked.reason) = ("True".into(), "SignatureAsked".into());
     asked.message = "bob.order asks for the signature of this owner".into();
-    let steps = account(&seen).next;
+    let steps = status_report(&snapshot).next;
     let mut commands = steps.iter().filter_map(|step| step.command.as_ref());
     assert!(commands.any(|command| command.contains("creto ceremony prod")));
 }
 
-fn add_condition(seen: &mut Seen, kind: &str, status: &str, reason: &str, message: &str) {
-    let conditions = &mut seen.cluster.status.as_mut().unwrap().conditions;
+fn add_condition(snapshot: &mut Snapshot, kind: &str, status: &str, reason: &str, message: &str) {
+    let conditions = &mut snapshot.cluster.status.as_mut().unwrap().conditions;
     let template = Condition { type_: kind.into(), ..conditions[0].clone() };
     conditions.retain(|condition| condition.type_ != kind);
     conditions.push(template);
-    set_condition(seen, kind, status, reason, message);
+    set_condition(snapshot, kind, status, reason, message);
 }
 
 #[test]
 fn no_unhealthy_condition_is_left_out_or_leaves_nothing_to_do() {
-    assert!(account(&whole()).has_nothing_to_do());
+    assert!(status_report(&whole()).has_nothing_to_do());
     for rule in cretoai_crds::conditions::RULES {
         for status in ["True", "False", "Unknown"].into_iter().filter(|one| *one != rule.healthy) {
-            let mut seen = whole();
-            add_condition(&mut seen, rule.kind, status, "Unforeseen", "the operator's sentence");
-            let account = account(&seen);
-            assert!(page(&account, seen.now, false).contains("Unforeseen for"), "{}", rule.kind);
+            let mut snapshot = whole();
+            add_condition(
+                &mut snapshot,
+                rule.kind,
+                status,
+                "Unforeseen",
+                "the operator's sentence",
+            );
+            let status_report = status_report(&snapshot);
+            assert!(
+                page(&status_report, snapshot.now, false).contains("Unforeseen for"),
+                "{}",
+                rule.kind
+            );
             let needs_no_action = rule.severity == Severity::Info;
-            assert_eq!(account.has_nothing_to_do(), needs_no_action, "{} {status}", rule.kind);
+            assert_eq!(
+                status_report.has_nothing_to_do(),
+                needs_no_action,
+                "{} {status}",
+                rule.kind
+            );
         }
     }
 }
 
 #[test]
 fn client_with_a_retiring_token_is_to_be_restarted_before_the_deadline() {
-    let mut seen = whole();
-    add_condition(&mut seen, "TokensCurrent", "False", "RetiringTokenInUse", "shipper");
-    let conditions = &mut seen.cluster.status.as_mut().unwrap().conditions;
-    conditions.last_mut().unwrap().last_transition_time = Time(seen.now);
-    let account = account(&seen);
-    assert!(commands(&account).is_empty(), "{:?}", account.next);
-    assert!(account.next[0].why.starts_with("restart"), "{:?}", account.next);
+    let mut snapshot = whole();
+    add_condition(&mut snapshot, "TokensCurrent", "False", "RetiringTokenInUse", "shipper");
+    let conditions = &mut snapshot.cluster.status.as_mut().unwrap().conditions;
+    conditions.last_mut().unwrap().last_transition_time = Time(snapshot.now);
+    let status_report = status_report(&snapshot);
+    assert!(commands(&status_report).is_empty(), "{:?}", status_report.next);
+    assert!(status_report.next[0].why.starts_with("restart"), "{:?}", status_report.next);
 }
 
 #[test]
 fn records_in_the_trash_have_a_number_and_a_date_and_a_disputed_cutoff_has_its_command() {
-    let (mut seen, date) = (whole(), "2027-01-08T00:00:00Z");
+    let (mut snapshot, date) = (whole(), "2027-01-08T00:00:00Z");
     let trash = json!({ "records": 274, "since": "2027-01-01T00:00:00Z", "until": date });
     let archive = json!({ "place": "s3://a", "trash": trash, "problems": ["cutoff_disputed"] });
-    seen.cluster.status.as_mut().unwrap().archive = serde_json::from_value(archive).unwrap();
-    add_condition(&mut seen, "ContinuousArchiving", "False", "ArchivingFailed", "any wording");
-    let account = account(&seen);
-    let page = page(&account, seen.now, false);
+    snapshot.cluster.status.as_mut().unwrap().archive = serde_json::from_value(archive).unwrap();
+    add_condition(&mut snapshot, "ContinuousArchiving", "False", "ArchivingFailed", "any wording");
+    let status_report = status_report(&snapshot);
+    let page = page(&status_report, snapshot.now, false);
     assert!(page.contains("274") && page.contains(date), "{page}");
-    assert_eq!(commands(&account), ["kubectl creto repair prod -n team --withdraw-cutoff"]);
+    assert_eq!(commands(&status_report), ["kubectl creto repair prod -n team --withdraw-cutoff"]);
 }
 
 #[test]
 fn unsaved_key_is_no_reason_to_withdraw_the_cutoff() {
-    let mut seen = whole();
+    let mut snapshot = whole();
     let archive = json!({ "place": "s3://a", "problems": ["cutoff_disputed"] });
-    seen.cluster.status.as_mut().unwrap().archive = serde_json::from_value(archive).unwrap();
-    add_condition(&mut seen, "ContinuousArchiving", "False", "ArchivingFailed", "any wording");
+    snapshot.cluster.status.as_mut().unwrap().archive = serde_json::from_value(archive).unwrap();
+    add_condition(&mut snapshot, "ContinuousArchiving", "False", "ArchivingFailed", "any wording");
     for (reason, is_advised) in [("NotSaved", true), ("KeyNotSaved", false)] {
-        add_condition(&mut seen, "RecoveryFileCurrent", "False", reason, "any wording");
-        let advised = commands(&account(&seen)).join("; ");
+        add_condition(&mut snapshot, "RecoveryFileCurrent", "False", reason, "any wording");
+        let advised = commands(&status_report(&snapshot)).join("; ");
         assert_eq!(advised.contains("--withdraw-cutoff"), is_advised, "{advised}");
     }
 }
 
 #[test]
 fn unprocessed_spec_is_something_to_wait_for() {
-    let mut seen = whole();
-    seen.cluster.metadata.generation = Some(4);
-    assert!(commands(&account(&seen))[0].contains("observedGeneration}'=4"));
+    let mut snapshot = whole();
+    snapshot.cluster.metadata.generation = Some(4);
+    assert!(commands(&status_report(&snapshot))[0].contains("observedGeneration}'=4"));
 }
 
 #[test]
 fn lost_node_has_one_fix_and_then_its_local_volume_has_one() {
-    let mut seen = whole();
+    let mut snapshot = whole();
     let taint = cretoai_crds::conditions::out_of_service_command("host-2");
-    seen.cluster.status.as_mut().unwrap().members[2].role = "Silent".into();
-    add_condition(&mut seen, "HostsAvailable", "False", "HostLost", "any wording");
-    seen.cluster.status.as_mut().unwrap().lost_nodes = vec!["host-2".into()];
-    add_condition(&mut seen, "CredentialsApplied", "Unknown", "Unconfirmed", "a gateway is silent");
-    set_condition(&mut seen, "Degraded", "True", "MembersAbsent", "prod-2 is absent");
-    assert_eq!(commands(&account(&seen)), [taint]);
+    snapshot.cluster.status.as_mut().unwrap().members[2].role = "Silent".into();
+    add_condition(&mut snapshot, "HostsAvailable", "False", "HostLost", "any wording");
+    snapshot.cluster.status.as_mut().unwrap().lost_nodes = vec!["host-2".into()];
+    add_condition(
+        &mut snapshot,
+        "CredentialsApplied",
+        "Unknown",
+        "Unconfirmed",
+        "a gateway is silent",
+    );
+    set_condition(&mut snapshot, "Degraded", "True", "MembersAbsent", "prod-2 is absent");
+    assert_eq!(commands(&status_report(&snapshot)), [taint]);
 
-    let mut seen = whole();
+    let mut snapshot = whole();
     let message =
         "0/4 nodes are available: 3 node(s) didn't match PersistentVolume's node affinity";
     let unscheduled = json!({ "type": "PodScheduled", "status": "False", "message": message });
-    edit(&mut seen, 2, "/status", json!({ "phase": "Pending", "conditions": [unscheduled] }));
-    assert_eq!(commands(&account(&seen)), ["kubectl creto replace prod-2 -n team"]);
+    edit(&mut snapshot, 2, "/status", json!({ "phase": "Pending", "conditions": [unscheduled] }));
+    assert_eq!(commands(&status_report(&snapshot)), ["kubectl creto replace prod-2 -n team"]);
 }
 
 #[test]
@@ -474,13 +511,17 @@ fn advice_for_a_rejection_follows_its_reason_and_not_its_wording() {
         ("MetadataRejected", "kubectl edit creto"),
         ("OfALaterOperator", "kubectl edit creto"),
     ] {
-        let mut seen = whole();
-        seen.pods.as_mut().unwrap().remove("prod-3");
-        set_condition(&mut seen, "Stalled", "True", "PodsRefused", "any wording");
-        add_condition(&mut seen, "Admitted", "False", reason, "another wording");
-        let account = account(&seen);
-        assert_eq!(account.next.len(), 1, "{:?}", account.next);
-        assert!(commands(&account)[0].starts_with(command), "{reason}: {:?}", account.next);
+        let mut snapshot = whole();
+        snapshot.pods.as_mut().unwrap().remove("prod-3");
+        set_condition(&mut snapshot, "Stalled", "True", "PodsRefused", "any wording");
+        add_condition(&mut snapshot, "Admitted", "False", reason, "another wording");
+        let status_report = status_report(&snapshot);
+        assert_eq!(status_report.next.len(), 1, "{:?}", status_report.next);
+        assert!(
+            commands(&status_report)[0].starts_with(command),
+            "{reason}: {:?}",
+            status_report.next
+        );
     }
 }
 
@@ -496,67 +537,75 @@ fn change_is_not_expected_to_pass_while_a_pod_does_not_start() {
             "metadata": { "name": "prod-restore", "creationTimestamp": created },
             "status": { "phase": "Pending", "containerStatuses": [container] },
         });
-        let mut seen = Seen { other_pods: vec![serde_json::from_value(pod).unwrap()], ..whole() };
-        set_condition(&mut seen, "Progressing", "True", "Attesting", "any wording");
-        assert!(commands(&account(&seen))[0].starts_with(command), "{reason} since {created}");
+        let mut snapshot =
+            Snapshot { other_pods: vec![serde_json::from_value(pod).unwrap()], ..whole() };
+        set_condition(&mut snapshot, "Progressing", "True", "Attesting", "any wording");
+        assert!(
+            commands(&status_report(&snapshot))[0].starts_with(command),
+            "{reason} since {created}"
+        );
     }
 }
 
 #[test]
 fn hibernated_chain_is_not_resumed_once_it_has_a_successor() {
-    let mut seen = whole();
-    seen.cluster.spec.hibernate = true;
-    add_condition(&mut seen, "Hibernated", "True", "Hibernated", "any wording");
-    let resumes = |seen: &Seen| commands(&account(seen)).iter().any(|it| it.contains("hibernate"));
-    assert!(resumes(&seen));
-    add_condition(&mut seen, "Superseded", "True", "Hibernated", "any wording");
-    assert!(!resumes(&seen));
+    let mut snapshot = whole();
+    snapshot.cluster.spec.hibernate = true;
+    add_condition(&mut snapshot, "Hibernated", "True", "Hibernated", "any wording");
+    let resumes = |snapshot: &Snapshot| {
+        commands(&status_report(snapshot)).iter().any(|it| it.contains("hibernate"))
+    };
+    assert!(resumes(&snapshot));
+    add_condition(&mut snapshot, "Superseded", "True", "Hibernated", "any wording");
+    assert!(!resumes(&snapshot));
 }
 
 #[test]
 fn validators_that_are_older_than_the_operator_are_shown_and_fail_no_check() {
     for (nodes, is_older) in [("0.9.3", true), ("0.10.0, 0.9.3", true), ("0.10.0", false)] {
-        let mut seen = whole();
-        seen.operator.as_mut().unwrap().version = Some("0.10.0".into());
-        seen.cluster.status.as_mut().unwrap().version = Some(nodes.into());
-        let shown = account(&seen);
-        assert_eq!(page(&shown, seen.now, false).contains("operator is 0.10.0"), is_older);
-        assert_eq!(shown.next, account(&whole()).next);
+        let mut snapshot = whole();
+        snapshot.operator.as_mut().unwrap().version = Some("0.10.0".into());
+        snapshot.cluster.status.as_mut().unwrap().version = Some(nodes.into());
+        let shown = status_report(&snapshot);
+        assert_eq!(page(&shown, snapshot.now, false).contains("operator is 0.10.0"), is_older);
+        assert_eq!(shown.next, status_report(&whole()).next);
     }
 }
 
 #[test]
 fn zone_that_reaches_no_other_gets_the_restore_as_its_last_resort() {
-    let (mut seen, restore) = (whole(), "kubectl creto restore prod --lost-quorum -n team");
+    let (mut snapshot, restore) = (whole(), "kubectl creto restore prod --lost-quorum -n team");
     let backup = json!({ "destination": { "s3": { "bucket": "chains" } } });
-    seen.cluster.spec.backup = serde_json::from_value(backup).unwrap();
-    set_condition(&mut seen, "QuorumAvailable", "Unknown", "NodesUnreachable", "2 of 4");
-    seen.answers.retain(|pod, _| pod.as_str() < "prod-2");
-    assert!(!commands(&account(&seen)).contains(&restore), "ready nodes hear a quorum");
-    seen.answers.values_mut().flatten().for_each(|node| node.ready = false);
-    let step = account(&seen).next.pop().unwrap();
+    snapshot.cluster.spec.backup = serde_json::from_value(backup).unwrap();
+    set_condition(&mut snapshot, "QuorumAvailable", "Unknown", "NodesUnreachable", "2 of 4");
+    snapshot.node_statuses.retain(|pod, _| pod.as_str() < "prod-2");
+    assert!(!commands(&status_report(&snapshot)).contains(&restore), "ready nodes hear a quorum");
+    snapshot.node_statuses.values_mut().flatten().for_each(|node| node.ready = false);
+    let step = status_report(&snapshot).next.pop().unwrap();
     assert!(step.command.as_deref() == Some(restore) && step.why.contains("powered off"));
 }
 
 #[test]
 fn lost_quorum_ends_with_the_restore_and_a_begun_one_has_no_other_step() {
-    let (mut seen, restore) = (whole(), "kubectl creto restore prod --lost-quorum -n team");
+    let (mut snapshot, restore) = (whole(), "kubectl creto restore prod --lost-quorum -n team");
     let backup = json!({ "destination": { "s3": { "bucket": "chains" } } });
-    seen.cluster.spec.backup = serde_json::from_value(backup).unwrap();
-    assert!(!commands(&account(&seen)).contains(&restore));
-    set_condition(&mut seen, "QuorumAvailable", "False", "QuorumLost", "2 of 4");
-    let lost = account(&seen);
+    snapshot.cluster.spec.backup = serde_json::from_value(backup).unwrap();
+    assert!(!commands(&status_report(&snapshot)).contains(&restore));
+    set_condition(&mut snapshot, "QuorumAvailable", "False", "QuorumLost", "2 of 4");
+    let lost = status_report(&snapshot);
     assert!(commands(&lost).len() > 1 && commands(&lost).ends_with(&[restore]), "{lost:?}");
-    let chain = seen.cluster.status.as_ref().unwrap().chain_id.clone().unwrap();
-    seen.cluster.annotations_mut().insert(cretoai_crds::replacement::ANNOTATION.into(), chain);
-    assert_eq!(commands(&account(&seen)), [restore]);
-    let mut without_two = seen.clone();
-    without_two.answers.retain(|pod, _| pod.as_str() < "prod-2");
-    let keeps = |seen: &Seen| account(seen).next[0].why.contains("keeps the chain");
-    assert!(keeps(&seen) && !keeps(&without_two));
+    let chain = snapshot.cluster.status.as_ref().unwrap().chain_id.clone().unwrap();
+    snapshot.cluster.annotations_mut().insert(cretoai_crds::replacement::ANNOTATION.into(), chain);
+    assert_eq!(commands(&status_report(&snapshot)), [restore]);
+    let mut without_two = snapshot.clone();
+    without_two.node_statuses.retain(|pod, _| pod.as_str() < "prod-2");
+    let keeps =
+        |snapshot: &Snapshot| status_report(snapshot).next[0].why.contains("keeps the chain");
+    assert!(keeps(&snapshot) && !keeps(&without_two));
     // The troubles of the new chain are shown again.
-    seen.cluster
+    snapshot
+        .cluster
         .annotations_mut()
         .insert(cretoai_crds::replacement::ANNOTATION.into(), "a:9".into());
-    assert_eq!(commands(&account(&seen)), commands(&lost));
+    assert_eq!(commands(&status_report(&snapshot)), commands(&lost));
 }

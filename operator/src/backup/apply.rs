@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     api::{self, create},
-    context::Context,
+    cluster::context::Context,
     resources::backup::jobs::{self, JobBuilder, REACHES, Source, WITNESS},
 };
 use cretoai_control::{archive::ArchiveClient, keys::SecretKey};

@@ -3,13 +3,13 @@
 use crate::{
     api,
     cluster::{
+        context::Context,
         observe::{self, Observation, jobs::inspect},
-        validate::{Cluster, control_address},
         view::Report,
     },
-    context::Context,
     job::ObservedJob,
     resources::backup::jobs::{OF, label},
+    spec::{Cluster, control_address},
 };
 use cretoai_control::api::NodeStatus;
 use cretoai_crds::{CretoBackup, CretoCluster};
@@ -82,8 +82,8 @@ pub(super) async fn chain(
     context: &Context,
     cluster: &Cluster,
 ) -> kube::Result<(Observation, Vec<(SocketAddr, NodeStatus)>)> {
-    let Context { client, connector, memories, .. } = context;
-    let known = memories.epoch(&cluster.uid);
+    let Context { client, connector, states, .. } = context;
+    let known = states.epoch(&cluster.uid);
     let seen =
         observe::observe(client, connector.as_ref(), &context.clock, cluster.clone(), &known)
             .await?;

@@ -2,21 +2,21 @@
 
 use super::{
     observe::Snapshot,
-    progress::{self, Created, MOST_TRIES, Next, Upload},
+    progress::{self, CreateOutput, MOST_TRIES, Next, Upload},
     survivors,
     witness::Witness,
 };
 use crate::{
-    cluster::status::rereads,
     cluster::{
         backups::{FAILED, PENDING, created_at, is_held, is_unfinished, phase},
-        validate::Cluster,
-        view::View,
+        status::archiving::rereads,
+        view::ClusterView,
     },
     job::{ObservedJob, RESULT, Run},
     resources::backup::jobs::{
-        self, JobBuilder, NODE, PLACE, PRUNE, REACHES, Source, UPLOADED, WITNESS,
+        self, JobBuilder, LOCATION, NODE, PRUNE, REACHES, Source, UPLOADED, WITNESS,
     },
+    spec::Cluster,
 };
 use cretoai_control::api::NodeStatus;
 use cretoai_crds::{
@@ -211,7 +211,7 @@ pub(super) fn plan(backup: &CretoBackup, builder: &JobBuilder<'_>, snapshot: &Sn
 
 /// Plans the attempt that follows those `tried`.
 pub(super) fn upload(
-    view: &View,
+    view: &ClusterView,
     nodes: &[(SocketAddr, NodeStatus)],
     tried: &[Upload],
 ) -> UploadPlan {
@@ -289,13 +289,13 @@ fn attempts(builder: &JobBuilder<'_>, snapshot: &Snapshot) -> Attempts {
         let node = job.annotations().get(NODE).cloned().unwrap_or_default();
         let result = verify.and_then(|job| job.annotation(UPLOADED).cloned());
         let run = result.map_or_else(|| run.clone(), Run::Succeeded);
-        let run = progress::judged(run, annotation(job, REACHES).unwrap_or_default());
-        let run = annotation::<Witness>(job, WITNESS).unwrap_or_default().judge(run);
+        let run = progress::require_sequence(run, annotation(job, REACHES).unwrap_or_default());
+        let run = annotation::<Witness>(job, WITNESS).unwrap_or_default().evaluate(run);
         let is_lost = matches!(run, Run::Failed(_)) && is_gone(&node, job, &snapshot.pods);
         Upload { node, run, check: verify.map(|job| job.run.clone()), is_lost }
     }));
     let newest = jobs.last().and_then(|[upload, _]| Some(&(*upload)?.job));
-    let destination = newest.and_then(|job| annotation(job, PLACE));
+    let destination = newest.and_then(|job| annotation(job, LOCATION));
     let witnesses = jobs.iter().filter_map(|[upload, _]| annotation(&(*upload)?.job, WITNESS));
     let reported = Vec::from_iter(witnesses.flat_map(|witness: Witness| witness.survivors));
     Attempts {
@@ -311,7 +311,7 @@ fn verification(
     snapshot: &Snapshot,
     Attempts { witness, destination, .. }: &Attempts,
     number: usize,
-    created: &Created,
+    created: &CreateOutput,
 ) -> Job {
     let may_prune = against_pruning(builder.cluster, snapshot, witness, created).is_none();
     let retention = builder.cluster.spec.backup.as_ref().map(|backup| &backup.retention);
@@ -322,7 +322,7 @@ fn verification(
     let verified = snapshot.backups.iter().flat_map(|backup| &backup.status).filter(|other| {
         other.verified_at.is_some()
             && other.chain_id.as_deref() == Some(builder.chain_id)
-            && other.place == Some(destination.place())
+            && other.place == Some(destination.location())
     });
     // An ID begins with its time.
     let ids: BTreeSet<String> = verified.filter_map(|other| other.id.clone()).collect();
@@ -337,7 +337,7 @@ fn against_pruning(
     cluster: &Cluster,
     snapshot: &Snapshot,
     witness: &Witness,
-    created: &Created,
+    created: &CreateOutput,
 ) -> Option<String> {
     if let Some(name) = &snapshot.restoring {
         Some(format!("as long as CretoCluster {name} is being restored"))

@@ -11,12 +11,12 @@ use crate::{
     api,
     cluster::{
         backups::{COMPLETED, FAILED, is_unfinished},
-        validate::Cluster,
+        context::{Context, ReconcileError, catch_panic},
     },
-    context::{Context, ReconcileError, contained},
     failure::Failure,
     names::Names,
     resources::backup::jobs::{self, JobBuilder},
+    spec::Cluster,
     subresource::apply_status,
 };
 use cretoai_crds::{CretoBackup, CretoBackupStatus, CretoCluster, Destination};
@@ -40,7 +40,7 @@ pub async fn reconcile(
     cached: Arc<DeserializeGuard<CretoBackup>>,
     context: Arc<Context>,
 ) -> Result<Action, ReconcileError> {
-    contained(reconcile_backup(&cached, &context)).await
+    catch_panic(reconcile_backup(&cached, &context)).await
 }
 
 /// Requeues a backup whose reconcile failed.

@@ -2,12 +2,12 @@
 
 use super::{
     plan::{Attempts, Halt, MAX_WAIT, Plan},
-    progress::{self, Created, Next},
+    progress::{self, CreateOutput, Next},
 };
 use crate::{
     cluster::{
         backups::{COMPLETED, FAILED, PENDING, RUNNING, VERIFYING, created_at},
-        status::{condition, since, truth},
+        status::{condition, condition_status, since},
     },
     failure::Failure,
     text::{bytes, shorten, span},
@@ -109,7 +109,7 @@ fn record(
 fn uploaded(
     status: &mut CretoBackupStatus,
     node: String,
-    created: &Created,
+    created: &CreateOutput,
     to: Destination,
     now: Timestamp,
 ) {
@@ -118,7 +118,7 @@ fn uploaded(
     status.phase = Some(VERIFYING.into());
     status.node = Some(node);
     status.id = Some(created.id.clone());
-    (status.place, status.destination) = (Some(to.place()), Some(to));
+    (status.place, status.destination) = (Some(to.location()), Some(to));
     status.sequence = Some(created.sequence);
     (status.first_sequence, status.key_id) = (created.first, created.key.clone());
     status.expired_sequence = created.expired;
@@ -153,11 +153,11 @@ fn set_conditions(
     ]
     .map(|(kind, holds)| Condition {
         type_: kind.into(),
-        status: truth(holds).into(),
+        status: condition_status(holds).into(),
         reason: phase.into(),
         message: message.into(),
         observed_generation: generation,
-        last_transition_time: since(&status.conditions, kind, truth(holds), now),
+        last_transition_time: since(&status.conditions, kind, condition_status(holds), now),
     });
     let admitted = rejection.map(|rejection| Condition {
         type_: condition::ADMITTED.into(),

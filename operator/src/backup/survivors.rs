@@ -4,10 +4,10 @@
 //! A backup therefore goes on while an unread survivor reports more records than are proved.
 //! Each attempt leaves its tail in the bucket, and a restore takes the longest.
 
-use super::progress::{self, Created, MOST_TRIES, Next, Upload};
+use super::progress::{self, CreateOutput, MOST_TRIES, Next, Upload};
 
 /// Returns the last record that a backup proves, with its tail.
-fn proved(created: &Created) -> u64 {
+fn proved(created: &CreateOutput) -> u64 {
     created.tail.map_or(created.sequence.unsigned_abs(), |tail| tail.last)
 }
 

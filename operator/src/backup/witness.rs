@@ -4,7 +4,7 @@
 //! is pruned for a backup unless `w` validators report its chain hash, or a quorum of the current
 //! validators signed it.
 
-use super::progress::Created;
+use super::progress::CreateOutput;
 use crate::job::Run;
 use cretoai_control::api::NodeStatus;
 use cretoai_roster::epoch::ProvenEpoch;
@@ -60,7 +60,7 @@ impl Witness {
     }
 
     /// Whether the backup is of the real chain, if the evidence decides that.
-    pub(super) fn verdict(&self, created: &Created) -> Option<bool> {
+    pub(super) fn verdict(&self, created: &CreateOutput) -> Option<bool> {
         let sequence = u64::try_from(created.sequence).ok()?;
         if let Some((_, hash)) = self.end.as_ref().filter(|(end, _)| *end == sequence) {
             return Some(*hash == created.chain_hash);
@@ -71,9 +71,9 @@ impl Witness {
     }
 
     /// Turns an upload of a fork into a failure, so that another node is tried.
-    pub(super) fn judge(&self, run: Run) -> Run {
+    pub(super) fn evaluate(&self, run: Run) -> Run {
         if let Run::Succeeded(result) = &run
-            && let Ok(created) = serde_json::from_str::<Created>(result)
+            && let Ok(created) = serde_json::from_str::<CreateOutput>(result)
             && self.verdict(&created) == Some(false)
         {
             return Run::Failed(format!(
@@ -94,7 +94,7 @@ mod tests {
     use crate::testing::report;
     use serde_json::json;
 
-    fn created(sequence: u64, hash: &str, signed_by: Option<&str>) -> Created {
+    fn created(sequence: u64, hash: &str, signed_by: Option<&str>) -> CreateOutput {
         let created = json!({
             "id": "a-1", "sequence": sequence, "chainHash": hash, "payloads": 1, "size": 1,
             "newData": 1, "signedBy": signed_by,

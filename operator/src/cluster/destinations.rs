@@ -3,15 +3,15 @@
 //! The archiver receives the history of one earlier destination at a time. Invariant: a destination
 //! leaves the list only once an archiver reports its history as copied, or the spec abandons it.
 
-use super::validate::Cluster;
+use crate::spec::Cluster;
 use cretoai_crds::{ArchiveStatus, Backup, Destination, MAX_DESTINATIONS};
 
 fn is_at(destination: &Destination, place: &str) -> bool {
-    destination.place().trim_end_matches('/') == place.trim_end_matches('/')
+    destination.location().trim_end_matches('/') == place.trim_end_matches('/')
 }
 
 fn is_earlier(destination: &Destination, backup: &Backup) -> bool {
-    !is_at(destination, &backup.destination.place())
+    !is_at(destination, &backup.destination.location())
         && !backup.abandoned_destinations.iter().any(|place| is_at(destination, place))
 }
 
@@ -43,7 +43,7 @@ pub(crate) fn updated(
 ) -> Vec<Destination> {
     let earlier = known.iter().filter(|destination| is_earlier(destination, backup));
     let mut list: Vec<_> = earlier.skip(usize::from(has_history)).cloned().collect();
-    let place = backup.destination.place();
+    let place = backup.destination.location();
     if is_archived || known.iter().any(|destination| is_at(destination, &place)) {
         list.push(backup.destination.clone());
     }

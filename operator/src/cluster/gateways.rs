@@ -1,7 +1,7 @@
 //! What the gateway's pods have loaded, and the conditions that follow from it.
 
-use super::{Finding, protection::Protection, validate::Cluster};
-use crate::version;
+use super::{Finding, protection::Protection};
+use crate::{spec::Cluster, version};
 use anyhow::Result;
 use cretoai_control::gateway::LoadedConfig;
 use k8s_openapi::{api::core::v1::Pod, jiff::Timestamp};
@@ -69,7 +69,7 @@ impl Gateways {
             _ if self.is_too_old => {}
             Ok(_) => {
                 self.is_too_old = true;
-                self.missing = Some(version::refusal(&name, "spec.api.image"));
+                self.missing = Some(version::too_old_message(&name, "spec.api.image"));
             }
             Err(error) => self.missing = Some(format!("{name} does not report its files: {error}")),
         }

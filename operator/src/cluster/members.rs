@@ -1,8 +1,8 @@
-//! The roll call of one pass: from what it saw to what [`cretoai_roster`] judges.
+//! Turns the observations of one reconcile into the input of [`cretoai_roster`].
 
 use crate::{
     clock::unix_ms,
-    cluster::view::{GenesisFound, Newcomer, Pod, Report, StatefulSet, View},
+    cluster::view::{ClusterView, GenesisConfigMap, JoiningNode, Pod, Report, StatefulSet},
 };
 use cretoai_control::account::from_status;
 pub use cretoai_roster::participation::{Member, MemberState, Participation};
@@ -18,14 +18,14 @@ use cretoai_types::NodeId;
 /// A kubelet ends a pod within its time, or a little later.
 const LATE_MS: u64 = 60_000;
 
-/// Calls the roll. Before birth nobody takes part. A chain decides on while the operator waits for a
-/// person, so the roll does not depend on what it may do.
+/// Derives the state of each validator. Before the bootstrap none participates. A chain keeps
+/// deciding while the operator waits for a person, so this does not depend on what it may do.
 #[must_use]
-pub fn evaluate_participation(view: &View, now_ms: u64) -> Participation {
+pub fn evaluate_participation(view: &ClusterView, now_ms: u64) -> Participation {
     let mut participation = match (&view.epoch, &view.genesis) {
         (Some(epoch), _) => of_chain(view, epoch),
         // Nobody could be asked.
-        (None, GenesisFound::Present { genesis, .. }) => {
+        (None, GenesisConfigMap::Present { genesis, .. }) => {
             of_chain(view, &ProvenEpoch::first(&genesis.genesis))
         }
         _ => unborn(view),
@@ -38,7 +38,7 @@ pub fn evaluate_participation(view: &View, now_ms: u64) -> Participation {
         }
         let pod = member.ordinal.and_then(|ordinal| view.pods.get(&ordinal));
         told.extend(pod.and_then(|pod| kept(pod, now_ms)));
-        if let Some(claim) = claim.filter(|claim| claim.departing) {
+        if let Some(claim) = claim.filter(|claim| claim.terminating) {
             let end = match pod {
                 Some(_) => "will be gone once its pod ends; copy the volume before that",
                 None => "no pod can have it; whoever set its finalizers has to remove them",
@@ -69,7 +69,7 @@ fn kept(pod: &Pod, now_ms: u64) -> Option<String> {
     ))
 }
 
-fn of_chain(view: &View, epoch: &ProvenEpoch) -> Participation {
+fn of_chain(view: &ClusterView, epoch: &ProvenEpoch) -> Participation {
     let names = &view.cluster.names;
     let roster = Roster::of_epoch(epoch.chain, &epoch.validators, |name| names.ordinal(name));
     let sightings = roster.validators.iter().filter_map(|validator| {
@@ -97,17 +97,21 @@ pub struct Candidate {
 
 /// The pods that are to become validators of the living chain.
 #[must_use]
-pub fn candidates(view: &View, participation: &Participation, now_ms: u64) -> Vec<Candidate> {
-    let pods = 0..view.cluster.replicas.min(view.places());
+pub fn candidates(
+    view: &ClusterView,
+    participation: &Participation,
+    now_ms: u64,
+) -> Vec<Candidate> {
+    let pods = 0..view.cluster.replicas.min(view.pod_count());
     let missing = pods.filter(|ordinal| participation.at(*ordinal).is_none());
     let candidate = |ordinal: usize| {
         let name = view.cluster.names.pod(ordinal);
         let joining_node = match view.reports.get(&ordinal) {
-            Some(Report::Newcomer(joining_node)) => Some(joining_node),
+            Some(Report::JoiningNode(joining_node)) => Some(joining_node),
             _ => None,
         };
         let (state, message) = match joining_node {
-            Some(joining_node) if view.is_spent(&joining_node.key) => {
+            Some(joining_node) if view.is_key_used(&joining_node.key) => {
                 let why =
                     "its volume holds the key of a validator that left; it generates a new one";
                 (MemberState::Waiting, Some(why.to_string()))
@@ -138,7 +142,7 @@ pub fn candidates(view: &View, participation: &Participation, now_ms: u64) -> Ve
 }
 
 /// The account of a node that is no validator, whatever it calls itself.
-fn joining_node_report(joining_node: &Newcomer) -> SelfReport {
+fn joining_node_report(joining_node: &JoiningNode) -> SelfReport {
     let learns = joining_node.status.chain_id.is_some();
     let does = if learns { "it is syncing the chain" } else { "it waiting for the genesis" };
     SelfReport {
@@ -150,15 +154,15 @@ fn joining_node_report(joining_node: &Newcomer) -> SelfReport {
     }
 }
 
-fn sighting(view: &View, ordinal: usize, name: &str) -> MemberObservation {
+fn sighting(view: &ClusterView, ordinal: usize, name: &str) -> MemberObservation {
     let history = view.histories.get(&ordinal).copied().unwrap_or_default();
     let response = match view.reports.get(&ordinal) {
         Some(Report::Status(status)) => {
             Some(PollResponse::Report(Box::new(SelfReport { history, ..from_status(status) })))
         }
-        Some(Report::Newcomer(joining_node)) => {
+        Some(Report::JoiningNode(joining_node)) => {
             let mut self_report = SelfReport { history, ..joining_node_report(joining_node) };
-            if view.is_spent(&joining_node.key) {
+            if view.is_key_used(&joining_node.key) {
                 self_report.waits_for = "it starts again with its next key".to_string();
             }
             Some(PollResponse::Report(Box::new(self_report)))
@@ -186,7 +190,7 @@ fn sighting(view: &View, ordinal: usize, name: &str) -> MemberObservation {
     }
 }
 
-fn facts(view: &View, pod: &Pod) -> PodFacts {
+fn facts(view: &ClusterView, pod: &Pod) -> PodFacts {
     let unproven = view.cluster.status.unproven_since.as_ref().and_then(unix_ms);
     PodFacts {
         running: pod.running,
@@ -202,9 +206,9 @@ fn facts(view: &View, pod: &Pod) -> PodFacts {
     }
 }
 
-/// How a pod stands that is no validator and no newcomer.
+/// The state of a pod that is neither a validator nor a joining node.
 fn without_status(
-    view: &View,
+    view: &ClusterView,
     ordinal: usize,
     seen: &MemberObservation,
 ) -> (MemberState, Option<String>) {
@@ -212,13 +216,13 @@ fn without_status(
         Some(Report::Attested(_)) => {
             (MemberState::Waiting, Some("attested, waiting for the genesis".to_string()))
         }
-        Some(Report::Status(_) | Report::Newcomer(_)) => (MemberState::Waiting, None),
+        Some(Report::Status(_) | Report::JoiningNode(_)) => (MemberState::Waiting, None),
         Some(Report::Refused(why)) => (MemberState::Foreign, Some(why.clone())),
         _ => participation::state_without_report(seen.pod.as_ref(), seen.response.as_ref()),
     }
 }
 
-fn unborn(view: &View) -> Participation {
+fn unborn(view: &ClusterView) -> Participation {
     let members = (0..).map(NodeId).zip(0..view.cluster.replicas).map(|(id, ordinal)| {
         let name = view.cluster.names.pod(ordinal);
         let seen = sighting(view, ordinal, &name);

@@ -1,7 +1,7 @@
 //! Disks, clocks and the network before the birth of a chain. The status tells them with their
 //! figures, and the chain begins all the same unless the spec says otherwise.
 
-use crate::cluster::view::{Measured, Report, View};
+use crate::cluster::view::{ClusterView, Measurements, Report};
 use cretoai_control::api::NEEDED_DATAGRAM;
 use std::{collections::BTreeMap, ops::Range};
 
@@ -35,12 +35,12 @@ impl Preflight {
 
 /// Judges the nodes that were attested in this pass. Nothing, if none was measured.
 #[must_use]
-pub fn preflight(view: &View) -> Option<Preflight> {
+pub fn preflight(view: &ClusterView) -> Option<Preflight> {
     let measured = view.reports.iter().filter_map(|(ordinal, report)| match report {
         Report::Attested(attested) => Some((*ordinal, attested.measured.as_ref()?)),
         _ => None,
     });
-    let measured: Vec<(usize, &Measured)> = measured.collect();
+    let measured: Vec<(usize, &Measurements)> = measured.collect();
     let mut clocks: Vec<i64> = measured.iter().map(|(_, one)| one.clock_ahead_ms).collect();
     clocks.sort_unstable();
     // The operator's own clock may be the one that is off.
@@ -93,7 +93,7 @@ pub fn preflight(view: &View) -> Option<Preflight> {
 }
 
 /// The longest datagram that passed between two pods, in the worse direction.
-fn pairs(measured: &[(usize, &Measured)]) -> BTreeMap<(usize, usize), u16> {
+fn pairs(measured: &[(usize, &Measurements)]) -> BTreeMap<(usize, usize), u16> {
     let mut pairs = BTreeMap::new();
     for (from, one) in measured {
         for (to, longest) in &one.datagrams {
@@ -105,7 +105,11 @@ fn pairs(measured: &[(usize, &Measured)]) -> BTreeMap<(usize, usize), u16> {
 }
 
 /// The pairs whose longest datagram has such a length. After the first ones only their number.
-fn between(view: &View, pairs: &BTreeMap<(usize, usize), u16>, lengths: Range<u16>) -> Vec<String> {
+fn between(
+    view: &ClusterView,
+    pairs: &BTreeMap<(usize, usize), u16>,
+    lengths: Range<u16>,
+) -> Vec<String> {
     let found: Vec<_> = pairs.iter().filter(|(_, longest)| lengths.contains(*longest)).collect();
     let name = |ordinal: &usize| view.cluster.names.pod(*ordinal);
     let first = found.iter().take(NAMED);
@@ -129,7 +133,7 @@ mod tests {
     use serde_json::json;
 
     /// Nodes that wait for their genesis.
-    fn waiting(replicas: usize) -> View {
+    fn waiting(replicas: usize) -> ClusterView {
         let mut world = World::new(json!({ "replicas": replicas }));
         while !world.view().reports.values().any(|one| matches!(one, Report::Attested(_))) {
             world.settle(1);
@@ -141,10 +145,10 @@ mod tests {
     fn slow_disks_and_clocks_that_are_off_are_told_with_their_figures() {
         let mut view = waiting(4);
         assert_eq!(preflight(&view), None, "nodes of an earlier version measure nothing");
-        let mut judge = |figures: [(u64, i64); 4]| {
+        let mut evaluate = |figures: [(u64, i64); 4]| {
             for ((_, report), (write, ahead)) in view.reports.iter_mut().zip(figures) {
                 let Report::Attested(attested) = report else { panic!("{report:?}") };
-                attested.measured = Some(Measured {
+                attested.measured = Some(Measurements {
                     synced_write_ms: write,
                     clock_ahead_ms: ahead,
                     datagrams: BTreeMap::new(),
@@ -155,22 +159,23 @@ mod tests {
         };
         // The operator's clock is an hour behind.
         let (slow, off, told) =
-            judge([(2, 3_600_000), (9, 3_600_040), (50, 3_599_600), (1, 3_600_000)]);
+            evaluate([(2, 3_600_000), (9, 3_600_040), (50, 3_599_600), (1, 3_600_000)]);
         assert!(!slow && !off && told.contains("50 ms") && told.contains("400 ms"), "{told}");
-        let (slow, off, told) = judge([(2, 0), (180, 0), (1, -900), (1, 0)]);
+        let (slow, off, told) = evaluate([(2, 0), (180, 0), (1, -900), (1, 0)]);
         assert!(slow && off);
         assert!(told.contains("prod-1 takes 180 ms"), "{told}");
         assert!(told.contains("prod-2 is 900 ms behind"), "{told}");
     }
 
     /// The verdict if datagrams of this length pass from one pod to another.
-    fn judge(replicas: usize, longest: fn(usize, usize) -> u16) -> (bool, String) {
+    fn evaluate(replicas: usize, longest: fn(usize, usize) -> u16) -> (bool, String) {
         let mut view = waiting(replicas);
         for (from, report) in &mut view.reports {
             let Report::Attested(attested) = report else { panic!("{report:?}") };
             let others = (0..replicas).filter(|to| to != from);
             let datagrams = others.map(|to| (to, longest(*from, to))).collect();
-            attested.measured = Some(Measured { synced_write_ms: 1, clock_ahead_ms: 0, datagrams });
+            attested.measured =
+                Some(Measurements { synced_write_ms: 1, clock_ahead_ms: 0, datagrams });
         }
         let found = preflight(&view).unwrap();
         (found.lost, found.message)
@@ -183,7 +188,7 @@ mod tests {
             view.cluster.spec.preflight = policy;
             for report in view.reports.values_mut() {
                 let Report::Attested(attested) = report else { panic!("{report:?}") };
-                attested.measured = synced_write_ms.map(|synced_write_ms| Measured {
+                attested.measured = synced_write_ms.map(|synced_write_ms| Measurements {
                     synced_write_ms,
                     clock_ahead_ms: 0,
                     datagrams: BTreeMap::new(),
@@ -205,16 +210,16 @@ mod tests {
 
     #[test]
     fn pods_between_which_datagrams_are_lost_are_named_with_the_fix() {
-        let (lost, told) = judge(4, |from, to| if from + to == 3 { 1_200 } else { 1_452 });
+        let (lost, told) = evaluate(4, |from, to| if from + to == 3 { 1_200 } else { 1_452 });
         assert!(!lost && told.contains("datagrams of 1200 bytes passed between all"), "{told}");
         // QUIC needs both directions.
-        let (lost, told) = judge(4, |from, to| if (from, to) == (3, 0) { 0 } else { 1_452 });
+        let (lost, told) = evaluate(4, |from, to| if (from, to) == (3, 0) { 0 } else { 1_452 });
         assert!(lost && told.starts_with("prod-0 and prod-3: no UDP passes"), "{told}");
         assert!(told.contains("NetworkPolicies") && !told.contains("MTU"), "{told}");
-        let (lost, told) = judge(4, |from, to| if from.max(to) == 2 { 100 } else { 1_452 });
+        let (lost, told) = evaluate(4, |from, to| if from.max(to) == 2 { 100 } else { 1_452 });
         assert!(lost && told.starts_with("prod-0 and prod-2, prod-1 and prod-2: data"), "{told}");
         assert!(told.contains("MTU") && !told.contains("NetworkPolicies"), "{told}");
-        let (_, told) = judge(7, |_, _| 0);
+        let (_, told) = evaluate(7, |_, _| 0);
         assert!(told.contains("prod-0 and prod-6, 15 other pairs: no UDP"), "{told}");
     }
 }

@@ -128,9 +128,9 @@ impl MissingRules {
         missing
     }
 
-    /// Returns as much of `wanted` as a client may have now. `before` is what it has had so far.
-    pub(crate) fn permitted(&self, wanted: &ApiClient, before: Option<&ApiClient>) -> ApiClient {
-        let client = self.with_permitted_writes(wanted, before);
+    /// Returns as much of `desired` as a client may have now. `before` is what it has had so far.
+    pub(crate) fn permitted(&self, desired: &ApiClient, before: Option<&ApiClient>) -> ApiClient {
+        let client = self.with_permitted_writes(desired, before);
         if self.lacks_access_record { with_earlier_reads(&client, before) } else { client }
     }
 
@@ -223,24 +223,24 @@ mod tests {
         let all = all_clients();
         let allows = |it: &ApiClient, role, topic| has_role(it, &[role]) && has_topic(it, topic);
         for rules in [missing(true, false), missing(false, true), missing(true, true)] {
-            for wanted in &all {
+            for desired in &all {
                 for before in all.iter().map(Some).chain([None]) {
-                    let granted = rules.permitted(wanted, before);
-                    let case = format!("{rules:?}: from {before:?} to {wanted:?}: {granted:?}");
+                    let granted = rules.permitted(desired, before);
+                    let case = format!("{rules:?}: from {before:?} to {desired:?}: {granted:?}");
                     let mut is_affected = false;
                     for (role, topic) in ROLES.into_iter().flat_map(|it| TOPICS.map(|to| (it, to)))
                     {
-                        let is_wanted = allows(wanted, role, topic);
+                        let is_desired = allows(desired, role, topic);
                         let was_allowed = before.is_some_and(|old| allows(old, role, topic));
                         let is_unprotected = (role == "read" && rules.lacks_access_record)
                             || (role == "submit" && rules.digest_topics.contains(topic));
-                        let must_wait = is_wanted && is_unprotected && !was_allowed;
+                        let must_wait = is_desired && is_unprotected && !was_allowed;
                         let is_allowed = allows(&granted, role, topic);
-                        assert!(!is_allowed || (is_wanted && !must_wait), "{role} {topic} {case}");
-                        assert!(is_allowed || !is_wanted || !was_allowed, "{role} {topic} {case}");
+                        assert!(!is_allowed || (is_desired && !must_wait), "{role} {topic} {case}");
+                        assert!(is_allowed || !is_desired || !was_allowed, "{role} {topic} {case}");
                         is_affected |= must_wait;
                     }
-                    assert!(is_affected || has_no_topic(wanted) || granted == *wanted, "{case}");
+                    assert!(is_affected || has_no_topic(desired) || granted == *desired, "{case}");
                     assert!(!granted.roles.is_empty(), "{case}");
                 }
             }
@@ -249,11 +249,11 @@ mod tests {
 
     #[test]
     fn other_topics_of_a_new_client_do_not_wait() {
-        let wanted = client(&["submit"], Some(&["p/secret", "orders"]), Some(&["p/", "q/"]));
+        let desired = client(&["submit"], Some(&["p/secret", "orders"]), Some(&["p/", "q/"]));
         let expected = client(&["submit"], Some(&["orders"]), Some(&["q/"]));
         let rules = missing(true, false);
         for before in [None, Some(&expected)] {
-            assert_eq!(rules.permitted(&wanted, before), expected);
+            assert_eq!(rules.permitted(&desired, before), expected);
         }
     }
 
@@ -261,16 +261,16 @@ mod tests {
     fn gateway_without_a_report_is_judged_by_the_variables_that_the_operator_sets() {
         let intake = json!({ "topics": [{ "name": "a", "digestOnly": true }, { "name": "b" }] });
         let spec = |api| serde_json::from_value::<Gateway>(api).unwrap();
-        let wanted = spec(json!({ "intake": intake, "accessRecord": "required" }));
+        let desired = spec(json!({ "intake": intake, "accessRecord": "required" }));
         for (api, topics, lacks_record) in [
-            (json!(wanted), 0, false),
+            (json!(desired), 0, false),
             (json!({ "intake": intake, "accessRecord": "bestEffort" }), 0, true),
             (json!({ "accessRecord": "required" }), 1, false),
         ] {
             let env = crate::resources::intake::variables(&spec(api));
             let pod = json!({ "spec": { "containers": [{ "name": "api", "env": env }] } });
             let own = Protection::of_pod(&serde_json::from_value(pod).unwrap());
-            let missing = MissingRules::new(Some(&wanted), &[("pod".into(), own)]);
+            let missing = MissingRules::new(Some(&desired), &[("pod".into(), own)]);
             assert_eq!(
                 (missing.digest_topics.len(), missing.lacks_access_record),
                 (topics, lacks_record)

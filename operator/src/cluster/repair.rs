@@ -5,15 +5,15 @@
 //! the server's own defaults and admission made of our wish is no change.
 
 use crate::{
+    chain_identity::ChainIdentity,
     cluster::{
-        identity::ChainIdentity,
         plan::{downgrade::held_image, stateful_set, step::Step, volumes, zone_spread},
-        validate::Settings,
-        view::{Report, StatefulSet, View},
+        view::{ClusterView, Report, StatefulSet},
     },
     drift,
     names::RETRY,
-    resources::{self, Blueprint, Key, Kind, Owner},
+    resources::{self, Key, Kind, Owner, RenderParams},
+    spec::Settings,
 };
 use cretoai_types::EpochPin;
 use serde_json::Value;
@@ -25,7 +25,7 @@ const RETRY_PODS_MS: u64 = 15_000;
 
 /// The newest proved epoch. A restarted operator may not have proved the published one again yet,
 /// and the pin never moves back.
-fn gateway_pin(view: &View, identity: &ChainIdentity) -> Option<EpochPin> {
+fn gateway_pin(view: &ClusterView, identity: &ChainIdentity) -> Option<EpochPin> {
     let proved = view.epoch.as_ref().map(|epoch| EpochPin::of(&epoch.validators));
     let config_map =
         view.live.get(&Key { kind: Kind::ConfigMap, name: view.cluster.names.config() });
@@ -36,10 +36,10 @@ fn gateway_pin(view: &View, identity: &ChainIdentity) -> Option<EpochPin> {
 }
 
 /// Every object that is missing or differs from the wanted one. `others` is the number of
-/// validators of other owners that participate, and `kept_gateway_image` is as in [`Blueprint`].
+/// validators of other owners that participate, and `kept_gateway_image` is as in [`RenderParams`].
 #[must_use]
 pub fn objects(
-    view: &View,
+    view: &ClusterView,
     settings: &Settings,
     identity: &ChainIdentity,
     others: usize,
@@ -52,12 +52,12 @@ pub fn objects(
     let held = held_image(view);
     let service = view.live.get(&Key { kind: Kind::Service, name: view.cluster.names.api() });
     let target_port = service.and_then(|service| service.pointer("/spec/ports/0/targetPort"));
-    let size = volumes::wanted_size(view);
-    let blueprint = Blueprint {
+    let size = volumes::desired_size(view);
+    let params = RenderParams {
         cluster: &view.cluster,
         identity,
         settings,
-        places: view.places(),
+        pod_count: view.pod_count(),
         quorum,
         others,
         foreign_pods: view.foreign_pods.iter().filter(|pod| pod.in_budget).count(),
@@ -76,20 +76,20 @@ pub fn objects(
         requires_zone_spread: zone_spread::is_required(view),
         min_zones: zone_spread::min_zones(view),
     };
-    resources::all(&blueprint)
+    resources::all(&params)
         .into_iter()
-        .map(|wanted| match wanted.key.kind {
-            Kind::StatefulSet => stateful_set::wanted(view, &blueprint),
-            _ => wanted,
+        .map(|desired| match desired.key.kind {
+            Kind::StatefulSet => stateful_set::desired_object(view, &params),
+            _ => desired,
         })
-        .filter_map(|wanted| {
-            let api = wanted.key.kind.optional_api();
+        .filter_map(|desired| {
+            let api = desired.key.kind.optional_api();
             if api.is_some_and(|api| !view.apis.contains(api)) {
                 return None;
             }
-            let drift = match view.live.get(&wanted.key) {
+            let drift = match view.live.get(&desired.key) {
                 // A route waits until every pod that it leads to asks for tokens.
-                None if wanted.key.kind == Kind::HTTPRoute
+                None if desired.key.kind == Kind::HTTPRoute
                     && !resources::gateway_is_guarded(&view.cluster, &view.live) =>
                 {
                     return None;
@@ -99,14 +99,14 @@ pub fn objects(
                 Some(live) if resources::owner_of(live, &view.cluster) != Owner::Ours => {
                     return None;
                 }
-                Some(live) if resources::as_wanted(&wanted, live) => return None,
-                Some(live) => resources::edited(&wanted, live).then(|| {
-                    drift::difference(&wanted.object, live)
+                Some(live) if resources::is_up_to_date(&desired, live) => return None,
+                Some(live) => resources::edited(&desired, live).then(|| {
+                    drift::difference(&desired.object, live)
                         .unwrap_or_else(|| "something was added".to_string())
                 }),
             };
-            let steps = stateful_set::instead_of_apply(view, &blueprint, &wanted);
-            Some(steps.unwrap_or_else(|| vec![Step::Apply { wanted: Box::new(wanted), drift }]))
+            let steps = stateful_set::instead_of_apply(view, &params, &desired);
+            Some(steps.unwrap_or_else(|| vec![Step::Apply { desired: Box::new(desired), drift }]))
         })
         .flatten()
         .collect()
@@ -114,7 +114,7 @@ pub fn objects(
 
 /// Why optional objects that the spec asks for are not made or of no use, by their API.
 #[must_use]
-pub fn unavailable(view: &View) -> BTreeMap<&'static str, String> {
+pub fn unavailable(view: &ClusterView) -> BTreeMap<&'static str, String> {
     let asked = resources::optional(&view.cluster).into_iter().filter(|(_, asked)| *asked);
     let told = asked.filter_map(|(key, _)| {
         let api = key.kind.optional_api()?;
@@ -142,7 +142,7 @@ pub fn unavailable(view: &View) -> BTreeMap<&'static str, String> {
 
 /// Removes what is left of a gateway or of optional objects that were switched off.
 #[must_use]
-pub fn leftovers(view: &View) -> Vec<Step> {
+pub fn leftovers(view: &ClusterView) -> Vec<Step> {
     let has_gateway = view.cluster.spec.api.is_some();
     let of_gateway = resources::gateway_keys(&view.cluster).map(|key| (key, has_gateway));
     let keys = of_gateway.into_iter().chain(resources::optional(&view.cluster));
@@ -157,7 +157,7 @@ pub fn leftovers(view: &View) -> Vec<Step> {
 
 /// Has the StatefulSet controller create pods again that the API server refused.
 #[must_use]
-pub fn retry_pods(view: &View, now_ms: u64) -> Option<Step> {
+pub fn retry_pods(view: &ClusterView, now_ms: u64) -> Option<Step> {
     view.pods_refused.as_ref()?;
     let set = view.stateful_set()?;
     let last = set.annotation(RETRY).and_then(|text| text.parse::<u64>().ok()).unwrap_or_default();

@@ -31,7 +31,7 @@ pub(crate) type LostHosts = BTreeMap<String, Vec<String>>;
 
 /// The checks that are due in a reconcile, and what they know from earlier ones.
 #[derive(Default)]
-pub(crate) struct Due {
+pub(crate) struct DueChecks {
     /// Nodes, certificate, tokens and recovery file.
     pub(crate) credentials: bool,
     /// The archiver and the history reader.
@@ -49,7 +49,7 @@ pub(crate) struct Due {
 
 /// All input of the components' plan and status.
 pub(crate) struct Snapshot {
-    pub(crate) due: Due,
+    pub(crate) due: DueChecks,
     pub(crate) now: Timestamp,
     /// The secret from which the plan derives new keys and nonces.
     pub(crate) entropy: [u8; 32],
@@ -75,7 +75,7 @@ pub(crate) struct ScheduleRuns {
     /// The newest first.
     pub(crate) jobs: Vec<ObservedJob>,
     /// Why the CronJob cannot create another one.
-    pub(crate) refusal: Option<String>,
+    pub(crate) create_failure: Option<String>,
 }
 
 /// The value of a read that has to have succeeded.

@@ -1,10 +1,10 @@
 //! The input of one pass: [`crate::cluster::observe`] fills it, and the pure functions read it.
 
 use crate::{
-    cluster::validate::Cluster,
     failure::Failure,
     names::{BASE_TEMPLATE, CONFIG_HASH, MANAGER, NODE_CONTAINER, ZONE},
     resources::key::{Key, Kind},
+    spec::Cluster,
 };
 use cretoai_control::{
     api::{NodeStatus, Role},
@@ -30,7 +30,7 @@ const CLOCK_OFF_MS: u64 = 5_000;
 
 /// The input of one pass.
 #[derive(Clone, Debug)]
-pub struct View {
+pub struct ClusterView {
     /// The validated cluster.
     pub cluster: Cluster,
     /// The admin key's Secret.
@@ -38,11 +38,11 @@ pub struct View {
     /// The fingerprint of the control key, if there is one, or why its Secret cannot be used.
     pub control_key: Result<Option<Hash>, String>,
     /// Whether the Secret of the control key is about to go. No other one can be made before that.
-    pub control_key_departs: bool,
+    pub control_key_terminating: bool,
     /// The fingerprint of the gateway's key, if there is one that can be used.
     pub gateway_key: Option<Hash>,
     /// The genesis' ConfigMap.
-    pub genesis: GenesisFound,
+    pub genesis: GenesisConfigMap,
     /// The restore request that is recorded on the genesis.
     pub restored_from: Option<String>,
     /// The safeguards that are recorded on the genesis, as JSON.
@@ -73,7 +73,7 @@ pub struct View {
     /// PriorityClass, an admission policy.
     pub pods_refused: Option<String>,
     /// Why a pod of the gateway is not ready, as Kubernetes tells it.
-    pub gateway_trouble: Option<String>,
+    pub gateway_failure: Option<String>,
     /// How many OIDC entries of the gateway admit every customer of a shared issuer, if known.
     pub gateway_warnings: Option<u32>,
     /// The gateways and backup pods that may not support protocol 4, while that is asked for.
@@ -86,7 +86,7 @@ pub struct View {
     /// The storage class that the spec names, if it is known not to exist.
     pub missing_class: Option<String>,
     /// Whether the last order failed, so that none is in force, and is given again later.
-    pub unordered: bool,
+    pub reconfiguration_failed: bool,
     /// The nodes' answers in this pass, by ordinal. A pod without address has no entry.
     pub reports: BTreeMap<usize, Report>,
     /// The nodes' reports of their volumes, by ordinal.
@@ -94,7 +94,7 @@ pub struct View {
     /// The older records of each node that responded.
     pub histories: BTreeMap<usize, cretoai_roster::report::History>,
     /// From the questions to the last answer, by the operator's clock, in Unix milliseconds.
-    pub answered_ms: Range<u64>,
+    pub polled_ms: Range<u64>,
 }
 
 /// The Secret with the admin key.
@@ -103,7 +103,7 @@ pub enum AdminKey {
     /// There is none.
     Missing,
     /// It belongs to an earlier CretoCluster and is about to go.
-    Departing,
+    Terminating,
     /// It holds no key; the sentence says why.
     Unreadable(String),
     /// It is there.
@@ -112,7 +112,7 @@ pub enum AdminKey {
         key: PublicKey,
         /// UID of the CretoCluster that it was made for. If the user brings the key, that is the
         /// present one.
-        made_for: Option<String>,
+        created_for: Option<String>,
         /// Whether it goes with this CretoCluster.
         owned: bool,
     },
@@ -120,11 +120,11 @@ pub enum AdminKey {
 
 /// The ConfigMap with the genesis.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum GenesisFound {
+pub enum GenesisConfigMap {
     /// There is none.
     Missing,
     /// It belongs to an earlier CretoCluster and is about to go.
-    Departing,
+    Terminating,
     /// It holds no genesis that verifies; the sentence says why.
     Unreadable(String),
     /// The key that it names as admin signed it.
@@ -135,7 +135,7 @@ pub enum GenesisFound {
         /// genesis.
         stored: bool,
         /// UID of the CretoCluster that it was made for.
-        made_for: String,
+        created_for: String,
         /// Whether it goes with this CretoCluster.
         owned: bool,
         /// The ordinals of the pods that were validators when the epoch changed last, if it ever
@@ -179,7 +179,7 @@ pub struct Volume {
     /// The size that it asks for.
     pub size: String,
     /// Whether its volume is still smaller than that.
-    pub ungrown: bool,
+    pub awaiting_expansion: bool,
     /// Since when its volume has grown and its file system has not, in Unix milliseconds.
     pub resize_pending_ms: Option<u64>,
     /// The size of its volume, if it has one.
@@ -191,7 +191,7 @@ pub struct Volume {
     /// Whether it goes with this CretoCluster.
     pub owned: bool,
     /// Whether it is about to go.
-    pub departing: bool,
+    pub terminating: bool,
     /// Whether its validator left the chain.
     pub retired: bool,
 }
@@ -254,7 +254,7 @@ pub enum Report {
     /// After birth: how it is. It proved the key that the chain names for it.
     Status(Box<NodeStatus>),
     /// After birth: a node whose key is no validator's. It was attested as before birth.
-    Newcomer(Box<Newcomer>),
+    JoiningNode(Box<JoiningNode>),
     /// No answer in time, or none that can be judged yet; the sentence says what happened.
     Silent(String),
     /// An answer that cannot be judged, because the review of the pod's token has failed.
@@ -267,7 +267,7 @@ pub enum Report {
 
 /// A node that is to become a validator, or to take the place of one that lost its volume.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Newcomer {
+pub struct JoiningNode {
     /// Its key, proven in this pass.
     pub key: PublicKey,
     /// How it is.
@@ -276,7 +276,7 @@ pub struct Newcomer {
 
 /// A node's measurements.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Measured {
+pub struct Measurements {
     /// The median time of a synced write to its volume, in milliseconds.
     pub synced_write_ms: u64,
     /// The time by which its clock is ahead of the operator's, in milliseconds.
@@ -298,10 +298,10 @@ pub struct Attested {
     /// Its version.
     pub version: String,
     /// Its measurements, if it made any.
-    pub measured: Option<Measured>,
+    pub measured: Option<Measurements>,
 }
 
-impl View {
+impl ClusterView {
     /// Gives the newest revision to the pods whose template differs from it only in inherited
     /// metadata, or in whether the spread over zones is required. A pod that cannot be scheduled
     /// keeps its revision, because it may need the newest template.
@@ -336,7 +336,7 @@ impl View {
     /// the template. Before birth no node ran the one in the template.
     #[must_use]
     pub fn running_image(&self) -> Option<&str> {
-        let GenesisFound::Present { image: noted, .. } = &self.genesis else { return None };
+        let GenesisConfigMap::Present { image: noted, .. } = &self.genesis else { return None };
         let known = self.cluster.status.image.as_deref().or(noted.as_deref());
         known.or_else(|| self.stateful_set()?.image())
     }
@@ -361,7 +361,7 @@ impl View {
     /// the nodes, or a note on the genesis, tell a later epoch. Before birth those of the spec.
     #[must_use]
     pub fn validators(&self) -> BTreeSet<usize> {
-        let GenesisFound::Present { genesis, validators: noted, .. } = &self.genesis else {
+        let GenesisConfigMap::Present { genesis, validators: noted, .. } = &self.genesis else {
             return (0..self.cluster.replicas).collect();
         };
         let later = self.epoch.as_ref().filter(|epoch| epoch.validators.epoch.0 > 0);
@@ -390,7 +390,7 @@ impl View {
     /// is being deleted.
     #[must_use]
     pub fn loses_volume(&self, ordinal: usize) -> bool {
-        self.volumes.get(&ordinal).is_some_and(|volume| volume.departing)
+        self.volumes.get(&ordinal).is_some_and(|volume| volume.terminating)
             && self.pods.get(&ordinal).is_some_and(|pod| !pod.terminating)
     }
 
@@ -416,7 +416,7 @@ impl View {
 
     /// Whether a key is or was a validator's or an admin's. The chain never takes it again.
     #[must_use]
-    pub fn is_spent(&self, key: &PublicKey) -> bool {
+    pub fn is_key_used(&self, key: &PublicKey) -> bool {
         self.epoch.as_ref().is_some_and(|epoch| epoch.used.contains(&key.fingerprint()))
     }
 
@@ -475,7 +475,7 @@ impl View {
             _ => None,
         });
         let clocks: Vec<u64> = clocks.collect();
-        let Range { start, end } = self.answered_ms;
+        let Range { start, end } = self.polled_ms;
         let behind_ms = believed(clocks.iter().map(|clock| clock.saturating_sub(end)), needed)?;
         let ahead_ms = believed(clocks.iter().map(|clock| start.saturating_sub(*clock)), needed)?;
         let way = if behind_ms > ahead_ms { "behind" } else { "ahead of" };
@@ -496,13 +496,13 @@ impl View {
     pub fn foreign_claims(&self) -> BTreeMap<usize, &str> {
         // The claim of a validator may have been put back by hand.
         let validators = match self.genesis {
-            GenesisFound::Present { .. } => self.validators(),
+            GenesisConfigMap::Present { .. } => self.validators(),
             _ => BTreeSet::new(),
         };
         let foreign = self.volumes.iter().filter(|(ordinal, volume)| {
             let is_needed = **ordinal < self.cluster.replicas && !validators.contains(*ordinal);
             let is_ours = volume.cluster_uid.is_some() || volume.owned || volume.retired;
-            is_needed && !is_ours && !volume.departing
+            is_needed && !is_ours && !volume.terminating
         });
         foreign.map(|(ordinal, volume)| (*ordinal, volume.name.as_str())).collect()
     }
@@ -511,7 +511,7 @@ impl View {
     /// get the volume of somebody else, and every validator. The pod of a validator that left stays
     /// until the others have proven that they go on without it, and until its volume is marked.
     #[must_use]
-    pub fn places(&self) -> usize {
+    pub fn pod_count(&self) -> usize {
         let end =
             |ordinals: &mut dyn Iterator<Item = usize>| ordinals.max().map_or(0, |top| top + 1);
         let foreign = self.foreign_claims();
@@ -520,7 +520,7 @@ impl View {
         // Anybody may have scaled the StatefulSet.
         let live = self.stateful_set().and_then(StatefulSet::replicas).unwrap_or_default();
         let live = live.min(MAX_MEMBERS);
-        if !matches!(self.genesis, GenesisFound::Present { .. }) {
+        if !matches!(self.genesis, GenesisConfigMap::Present { .. }) {
             return self.cluster.replicas;
         }
         let Some(epoch) = self.epoch.as_ref().filter(|_| self.confirms_epoch(false)) else {

@@ -23,7 +23,7 @@ pub(crate) const LONGEST: Duration = Duration::from_secs(60);
 
 /// The times of a lease.
 #[derive(Clone, Copy, Debug)]
-pub struct Terms {
+pub struct LeaseTimings {
     /// Others may take the lease after it did not change for this long.
     pub duration: Duration,
     /// The holder stops this long after it asked for its last renewal that came through.
@@ -34,7 +34,7 @@ pub struct Terms {
     pub request: Duration,
 }
 
-impl Terms {
+impl LeaseTimings {
     /// The shortest terms.
     pub const OPERATOR: Self = Self {
         duration: Duration::from_secs(15),
@@ -45,17 +45,17 @@ impl Terms {
 
     /// The terms of a lease of this duration.
     #[must_use]
-    pub fn lasting(duration: Duration) -> Self {
+    pub fn for_duration(duration: Duration) -> Self {
         Self { duration, stop_after: duration * 2 / 3, request: duration / 5, ..Self::OPERATOR }
     }
 }
 
 /// Why a leader leads no more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Lost {
+pub enum LeadershipLost {
     /// Another one holds the lease.
     #[error("another operator holds the lease")]
-    Taken,
+    HeldByOther,
     /// The API server did not confirm a renewal in time.
     #[error("the API server confirmed no renewal of the lease in time")]
     Unconfirmed,
@@ -73,7 +73,7 @@ struct Seen {
 pub struct Candidate {
     leases: Api<Lease>,
     identity: String,
-    terms: Terms,
+    terms: LeaseTimings,
     /// Dates the lease for its readers. The terms run on the monotonic clock.
     clock: Clock,
 }
@@ -81,7 +81,12 @@ pub struct Candidate {
 impl Candidate {
     /// A candidate for the lease among `leases`, under the name `identity`.
     #[must_use]
-    pub const fn new(leases: Api<Lease>, identity: String, terms: Terms, clock: Clock) -> Self {
+    pub const fn new(
+        leases: Api<Lease>,
+        identity: String,
+        terms: LeaseTimings,
+        clock: Clock,
+    ) -> Self {
         Self { leases, identity, terms, clock }
     }
 
@@ -113,7 +118,7 @@ impl Candidate {
     }
 
     /// Renews the lease, which was ours from `since`, until that fails for too long.
-    pub async fn keep(&self, since: Instant) -> Lost {
+    pub async fn keep(&self, since: Instant) -> LeadershipLost {
         let mut renewed = since;
         loop {
             let end = renewed + self.terms.stop_after;
@@ -121,14 +126,14 @@ impl Candidate {
             let asked = Instant::now();
             match timeout_at(end.min(asked + self.terms.request), self.renew()).await {
                 Ok(Ok(Some(true))) => renewed = asked,
-                Ok(Ok(Some(false))) => return Lost::Taken,
+                Ok(Ok(Some(false))) => return LeadershipLost::HeldByOther,
                 // Somebody else wrote it: the next look tells.
                 Ok(Ok(None)) => {}
                 Ok(Err(error)) => warn!(%error, "the lease was not renewed; retrying"),
                 Err(_) => warn!("the API server did not respond to a lease request; retrying"),
             }
             if Instant::now() >= renewed + self.terms.stop_after {
-                return Lost::Unconfirmed;
+                return LeadershipLost::Unconfirmed;
             }
         }
     }

@@ -72,7 +72,7 @@ impl Server {
     }
 }
 
-fn candidate(server: &Arc<Mutex<Server>>, identity: &str, terms: Terms) -> Candidate {
+fn candidate(server: &Arc<Mutex<Server>>, identity: &str, terms: LeaseTimings) -> Candidate {
     let leases = Api::namespaced(serve(server), "creto-system");
     Candidate::new(leases, identity.into(), terms, Clock::system())
 }
@@ -80,7 +80,7 @@ fn candidate(server: &Arc<Mutex<Server>>, identity: &str, terms: Terms) -> Candi
 #[tokio::test]
 async fn lease_is_dated_by_the_injected_clock() {
     let (server, clock) = (Arc::default(), Clock::new(|| Timestamp::UNIX_EPOCH));
-    let candidate = Candidate { clock, ..candidate(&server, "one", Terms::OPERATOR) };
+    let candidate = Candidate { clock, ..candidate(&server, "one", LeaseTimings::OPERATOR) };
     candidate.acquire().await;
     candidate.renew().await.unwrap();
     let lease = server.lock().unwrap().lease.clone().unwrap();
@@ -90,7 +90,7 @@ async fn lease_is_dated_by_the_injected_clock() {
 }
 
 /// Short enough for a test, and long enough that a slow machine keeps the order.
-const SHORT: Terms = Terms {
+const SHORT: LeaseTimings = LeaseTimings {
     duration: Duration::from_secs(2),
     stop_after: Duration::from_millis(400),
     renew_every: Duration::from_millis(50),
@@ -113,7 +113,7 @@ fn spec(holder: &str, renewed: &str) -> LeaseSpec {
 #[tokio::test]
 async fn a_lease_of_another_counts_by_how_long_it_did_not_change_here() {
     let server = Arc::default();
-    let candidate = candidate(&server, "us", Terms::OPERATOR);
+    let candidate = candidate(&server, "us", LeaseTimings::OPERATOR);
     let start = Instant::now();
     let after = |seconds| start + Duration::from_secs(seconds);
     // Neither a clock that is ahead nor one that is behind decides.
@@ -142,7 +142,7 @@ async fn a_lease_of_another_counts_by_how_long_it_did_not_change_here() {
 
 #[test]
 fn a_leader_stops_before_another_may_begin() {
-    for terms in [Terms::OPERATOR, SHORT] {
+    for terms in [LeaseTimings::OPERATOR, SHORT] {
         assert!(terms.stop_after < terms.duration);
         // One lost request does not cost the lease.
         assert!(terms.renew_every + terms.request < terms.stop_after);
@@ -157,14 +157,15 @@ async fn a_leader_that_the_api_server_does_not_answer_steps_down_by_its_own_cloc
     assert_eq!(holder(&server), "us");
     server.lock().unwrap().silent = true;
     let lost = timeout(Duration::from_secs(60), us.keep(since)).await;
-    assert_eq!(lost, Ok(Lost::Unconfirmed), "although no request ever ended");
+    assert_eq!(lost, Ok(LeadershipLost::Unconfirmed), "although no request ever ended");
     assert_eq!(holder(&server), "us", "nobody else was there yet");
 }
 
 #[tokio::test]
 async fn a_lease_that_another_took_is_lost() {
     let server: Arc<Mutex<Server>> = Arc::default();
-    let us = candidate(&server, "us", Terms { stop_after: Duration::from_secs(60), ..SHORT });
+    let us =
+        candidate(&server, "us", LeaseTimings { stop_after: Duration::from_secs(60), ..SHORT });
     let since = us.acquire().await;
     {
         let mut server = server.lock().unwrap();
@@ -172,7 +173,10 @@ async fn a_lease_that_another_took_is_lost() {
         lease["spec"]["holderIdentity"] = json!("other");
         server.store(lease);
     }
-    assert_eq!(timeout(Duration::from_secs(60), us.keep(since)).await, Ok(Lost::Taken));
+    assert_eq!(
+        timeout(Duration::from_secs(60), us.keep(since)).await,
+        Ok(LeadershipLost::HeldByOther)
+    );
     us.release().await;
     assert_eq!(holder(&server), "other", "the lease of another is not given back");
 }
@@ -180,7 +184,7 @@ async fn a_lease_that_another_took_is_lost() {
 #[tokio::test]
 async fn a_lease_that_somebody_deletes_stays_with_its_holder() {
     let server: Arc<Mutex<Server>> = Arc::default();
-    let patient = Terms { duration: Duration::from_secs(3600), ..SHORT };
+    let patient = LeaseTimings { duration: Duration::from_secs(3600), ..SHORT };
     let (us, other) = (candidate(&server, "us", patient), candidate(&server, "other", patient));
     us.acquire().await;
     let mut seen = None;
@@ -194,7 +198,7 @@ async fn a_lease_that_somebody_deletes_stays_with_its_holder() {
 #[tokio::test]
 async fn what_is_given_back_is_taken_at_once_and_what_is_held_is_not() {
     let server: Arc<Mutex<Server>> = Arc::default();
-    let patient = Terms { duration: Duration::from_secs(3600), ..SHORT };
+    let patient = LeaseTimings { duration: Duration::from_secs(3600), ..SHORT };
     let us = candidate(&server, "us", patient);
     let other = candidate(&server, "other", patient);
     us.acquire().await;

@@ -1,6 +1,6 @@
 //! The ConfigMap with `node.toml` and the gateway's pin.
 
-use super::Blueprint;
+use super::RenderParams;
 use crate::names::{API_PORT, CONTROL_PORT, METRICS_PORT, PEER_PORT};
 use cretoai_control::api::config_hash;
 use cretoai_crds::{Consensus, CretoClusterSpec, LogLevel, Traces};
@@ -13,35 +13,35 @@ use std::{fmt::Write as _, net::SocketAddr};
 pub(super) const QUORUM_THRESHOLD: f64 = 0.67;
 
 /// `node.toml`. The same for all pods: each knows its own name from its environment.
-pub(super) fn node_toml(blueprint: &Blueprint<'_>) -> String {
-    text(blueprint, &blueprint.cluster.spec)
+pub(super) fn node_toml(params: &RenderParams<'_>) -> String {
+    text(params, &params.cluster.spec)
 }
 
 /// The hash on the pod template. The pods restart when it changes. Settings that a running node
-/// takes up (`taken_up` in `node/src/config/reload.rs`) enter the hash with their defaults, so that
+/// takes up (`taken_up` in `node/src/reload.rs`) enter the hash with their defaults, so that
 /// a change of them restarts no pod.
-pub(super) fn hash_of_a_start(blueprint: &Blueprint<'_>) -> Hash {
-    let whole = config_hash(&node_toml(blueprint));
+pub(super) fn hash_of_a_start(params: &RenderParams<'_>) -> Hash {
+    let whole = config_hash(&node_toml(params));
     // Nodes of earlier releases take up no changes. For them the hash covers the whole file, as it
     // did in earlier operators.
-    if !blueprint.nodes_reload || blueprint.running_config == Some(whole.to_string().as_str()) {
+    if !params.nodes_reload || params.running_config == Some(whole.to_string().as_str()) {
         return whole;
     }
-    let mut spec = blueprint.cluster.spec.clone();
+    let mut spec = params.cluster.spec.clone();
     spec.tuning.log_level = LogLevel::default();
     spec.consensus.max_pending_vertices = Consensus::default().max_pending_vertices;
     spec.monitoring.traces = None;
     spec.storage.records = None;
-    config_hash(&text(blueprint, &spec))
+    config_hash(&text(params, &spec))
 }
 
-fn text(blueprint: &Blueprint<'_>, spec: &CretoClusterSpec) -> String {
-    let names = &blueprint.cluster.names;
+fn text(params: &RenderParams<'_>, spec: &CretoClusterSpec) -> String {
+    let names = &params.cluster.names;
     let (consensus, tuning) = (&spec.consensus, &spec.tuning);
     // `dns4` resolves a name to IPv4 addresses only.
-    let dns = if blueprint.settings.listen_ip.is_ipv6() { "dns" } else { "dns4" };
+    let dns = if params.settings.listen_ip.is_ipv6() { "dns" } else { "dns4" };
     let mut peers = String::new();
-    for pod in (0..blueprint.places).map(|ordinal| names.pod(ordinal)) {
+    for pod in (0..params.pod_count).map(|ordinal| names.pod(ordinal)) {
         // Writing to a String does not fail.
         writeln!(
             peers,
@@ -61,14 +61,14 @@ fn text(blueprint: &Blueprint<'_>, spec: &CretoClusterSpec) -> String {
         format!("\n[traces]\nendpoint = \"{endpoint}\"\none_in = {one_in}\n")
     });
     // The first backup of a restored chain reads all records of the chain before it, which are old.
-    let status = &blueprint.cluster.status;
+    let status = &params.cluster.status;
     let unsaved = (spec.bootstrap.is_some() || status.restored.is_some())
         && spec.backup.is_some()
         && status.last_backup.is_none();
     let mut records = String::new();
-    let is_guarded = blueprint.cluster.requires_archived();
-    let is_paused = if is_guarded { !blueprint.cluster.runs_supported_image() } else { unsaved };
-    let is_paused = is_paused || blueprint.cluster.has_unsaved_key();
+    let is_guarded = params.cluster.requires_archived();
+    let is_paused = if is_guarded { !params.cluster.runs_supported_image() } else { unsaved };
+    let is_paused = is_paused || params.cluster.has_unsaved_key();
     if let Some(kept) = spec.storage.records.as_ref().filter(|_| !is_paused) {
         writeln!(records, "require_archived = {is_guarded}").unwrap_or_default();
         let limits = [("retention_hours", kept.max_age_hours), ("retention_mb", kept.max_size_mb)];
@@ -78,7 +78,7 @@ fn text(blueprint: &Blueprint<'_>, spec: &CretoClusterSpec) -> String {
             }
         }
     }
-    let has_limit = spec.storage.records.is_some() && blueprint.cluster.limits_records();
+    let has_limit = spec.storage.records.is_some() && params.cluster.limits_records();
     if is_guarded && is_paused && has_limit {
         // A century prunes nothing. Without any limit, a node that is behind would refuse the
         // snapshot that it needs, and the rollout would never end.
@@ -131,7 +131,7 @@ endpoint = "/metrics"
         pacing = pacing.unwrap_or_default(),
         traces = traces.unwrap_or_default(),
         cluster = names.cluster,
-        listen_addr = SocketAddr::new(blueprint.settings.listen_ip, CONTROL_PORT),
+        listen_addr = SocketAddr::new(params.settings.listen_ip, CONTROL_PORT),
         log_level = tuning.log_level.as_str(),
         finality_timeout_ms = consensus.finality_timeout_ms,
         max_pending_vertices = consensus.max_pending_vertices,
@@ -140,17 +140,17 @@ endpoint = "/metrics"
     )
 }
 
-pub(super) fn config_map(blueprint: &Blueprint<'_>) -> ConfigMap {
+pub(super) fn config_map(params: &RenderParams<'_>) -> ConfigMap {
     debug_assert_eq!(
         API_PORT, 8080,
         "node.toml has no key for the client port: the node always listens there"
     );
     // The gateway needs the file to start. An empty one means no pin.
-    let pin = blueprint.gateway_pin.map(|pin| pin.to_string()).unwrap_or_default();
-    let files = [("node.toml".to_string(), node_toml(blueprint))];
+    let pin = params.gateway_pin.map(|pin| pin.to_string()).unwrap_or_default();
+    let files = [("node.toml".to_string(), node_toml(params))];
     ConfigMap {
-        metadata: blueprint.metadata(&blueprint.cluster.names.config()),
-        data: Some(files.into_iter().chain(blueprint.pin_key().map(|key| (key, pin))).collect()),
+        metadata: params.metadata(&params.cluster.names.config()),
+        data: Some(files.into_iter().chain(params.pin_key().map(|key| (key, pin))).collect()),
         ..ConfigMap::default()
     }
 }

@@ -2,19 +2,19 @@
 //! the gateway is disabled.
 
 use super::{
-    Blueprint, Key, Kind, Owner, owner_of,
+    Key, Kind, Owner, RenderParams, owner_of,
     parts::{
-        all_pods, container_port, field, filled, one_at_a_time, policy, probe, read_only,
-        secret_volume, selecting, spread, variable, way_in,
+        all_pods, container_port, field, filled, ingress_rule, one_at_a_time, policy, probe,
+        read_only, secret_volume, selecting, spread, variable,
     },
     pod::{self, Workload},
 };
 use crate::{
-    cluster::validate::Cluster,
     failure::Failure,
     names::{
         API_PORT, CLUSTER, DEFAULT_IMAGE, GATEWAY_KEY, GENESIS_KEY, METRICS_PORT, Names, SEED_KEY,
     },
+    spec::Cluster,
 };
 use cretoai_crds::{
     EnvKey, Gateway, GatewayEnv, GatewayStatus, ServiceType,
@@ -47,13 +47,13 @@ const ANONYMOUS: &str = "CRETO_ANONYMOUS";
 /// The variable that refuses writes. Its value is the command that ends that.
 const UNSAVED_KEY: &str = "CRETO_UNSAVED_KEY";
 /// Kubernetes gives pods this time during a rollout. After one it waits for ever.
-const PATIENCE_MS: u64 = 600_000;
+const PROGRESS_DEADLINE_MS: u64 = 600_000;
 
 /// Why the gateway does not serve clients as the spec asks.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Unready {
+pub struct GatewayNotReady {
     /// The sentence for people.
-    pub why: String,
+    pub message: String,
     /// Whether Kubernetes has given up waiting for its pods, or has lacked some for long.
     pub stalls: bool,
     /// Whether clients are led to the gateway, and no pod of it is ready.
@@ -102,7 +102,7 @@ fn number(live: &BTreeMap<Key, Value>, cluster: &Cluster, pointer: &str) -> i64 
 
 /// The keys of the objects on the way of clients to a gateway.
 #[must_use]
-pub fn way_of_clients(cluster: &Cluster) -> Vec<Key> {
+pub fn client_path_keys(cluster: &Cluster) -> Vec<Key> {
     let names = &cluster.names;
     let mut way = keys(cluster).to_vec();
     way.push(Key { kind: Kind::Service, name: names.api() });
@@ -112,7 +112,7 @@ pub fn way_of_clients(cluster: &Cluster) -> Vec<Key> {
 
 /// Whether the Service for clients leads to the gateway.
 #[must_use]
-pub fn leads_to_it(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> bool {
+pub fn service_selects_it(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> bool {
     let service = live.get(&Key { kind: Kind::Service, name: cluster.names.api() });
     let selector = service.and_then(|service| service.pointer("/spec/selector"));
     // Operators before 0.2.0 wrote the wider selector.
@@ -161,7 +161,7 @@ pub fn is_guarded(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> bool {
     volumes.any(|volume| matches!(volume["name"].as_str(), Some("tokens" | "clients")))
         && !has_variable(cluster, live, ANONYMOUS)
         && is_rolled_out(cluster, live)
-        && leads_to_it(cluster, live)
+        && service_selects_it(cluster, live)
 }
 
 /// Whether the newest pod template refuses writes for an unsaved backup key.
@@ -210,7 +210,7 @@ pub fn serves(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> bool {
     cluster.spec.api.is_some()
         && ((cluster.closes_nodes() && !has_clients)
             || number(live, cluster, "/status/readyReplicas") > 0
-            || leads_to_it(cluster, live))
+            || service_selects_it(cluster, live))
 }
 
 /// The gateway's pods, for the status.
@@ -237,7 +237,7 @@ pub fn unready(
     live: &BTreeMap<Key, Value>,
     pod_failure: Option<&str>,
     now_ms: u64,
-) -> Option<Unready> {
+) -> Option<GatewayNotReady> {
     let GatewayStatus { replicas, ready } = status(cluster, live)?;
     if is_settled(cluster, live) {
         return None;
@@ -251,7 +251,7 @@ pub fn unready(
     let lasts = |condition: &Value| {
         let since = condition["lastTransitionTime"].as_str()?.parse::<Timestamp>().ok()?;
         let since_ms = u64::try_from(since.as_millisecond()).ok()?;
-        Some(now_ms.saturating_sub(since_ms) >= PATIENCE_MS)
+        Some(now_ms.saturating_sub(since_ms) >= PROGRESS_DEADLINE_MS)
     };
     let lacks_pods = find("Available", "False").and_then(lasts) == Some(true);
     let failure = find("ReplicaFailure", "True").and_then(|failure| failure["message"].as_str());
@@ -266,56 +266,56 @@ pub fn unready(
     } else {
         "pods of the gateway still run an older template".to_string()
     };
-    Some(Unready {
-        why: format!("{what}{cause}"),
+    Some(GatewayNotReady {
+        message: format!("{what}{cause}"),
         stalls: lacks_pods || rejection.is_some() || find("Progressing", "False").is_some(),
-        is_closed: ready == 0 && leads_to_it(cluster, live),
+        is_closed: ready == 0 && service_selects_it(cluster, live),
         rejection,
     })
 }
 
 /// The objects, if the cluster has a gateway with a key, and a chain that it can follow.
-pub(super) fn objects(blueprint: &Blueprint<'_>) -> Vec<(Kind, Value)> {
-    let (Some(gateway), Some(key)) = (blueprint.gateway(), blueprint.gateway_key) else {
+pub(super) fn objects(params: &RenderParams<'_>) -> Vec<(Kind, Value)> {
+    let (Some(gateway), Some(key)) = (params.gateway(), params.gateway_key) else {
         return Vec::new();
     };
     vec![
-        (Kind::Deployment, json!(deployment(blueprint, gateway, key))),
-        (Kind::PodDisruptionBudget, json!(disruption_budget(blueprint))),
-        (Kind::NetworkPolicy, json!(network_policy(blueprint))),
+        (Kind::Deployment, json!(deployment(params, gateway, key))),
+        (Kind::PodDisruptionBudget, json!(disruption_budget(params))),
+        (Kind::NetworkPolicy, json!(network_policy(params))),
     ]
 }
 
-fn metadata(blueprint: &Blueprint<'_>, name: &str) -> ObjectMeta {
-    let mut metadata = blueprint.metadata(name);
-    metadata.labels.get_or_insert_default().extend(selector(&blueprint.cluster.names));
+fn metadata(params: &RenderParams<'_>, name: &str) -> ObjectMeta {
+    let mut metadata = params.metadata(name);
+    metadata.labels.get_or_insert_default().extend(selector(&params.cluster.names));
     metadata
 }
 
 /// A pod is replaced only after another one is ready.
-fn deployment(blueprint: &Blueprint<'_>, gateway: &Gateway, key: Hash) -> Deployment {
-    let names = &blueprint.cluster.names;
+fn deployment(params: &RenderParams<'_>, gateway: &Gateway, key: Hash) -> Deployment {
+    let names = &params.cluster.names;
     let mut labels = names.labels();
     labels.extend(selector(names));
     let pod = PodSpec {
         termination_grace_period_seconds: Some(STOP_SECONDS),
-        containers: vec![container(blueprint, gateway)],
-        volumes: Some(volumes(blueprint, gateway)),
+        containers: vec![container(params, gateway)],
+        volumes: Some(volumes(params, gateway)),
         topology_spread_constraints: Some(spread(&selector(names))),
         ..PodSpec::default()
     };
     let mut template =
-        pod::template(blueprint.cluster, blueprint.settings, Workload::Gateway, labels, pod);
+        pod::template(params.cluster, params.settings, Workload::Gateway, labels, pod);
     pod::annotate(&mut template, GATEWAY_KEY, key);
-    let mut metadata = metadata(blueprint, &names.api());
-    if gateway.image.is_none() && !blueprint.cluster.spec.maintenance_windows.is_empty() {
-        let image = blueprint.default_gateway_image().into();
+    let mut metadata = metadata(params, &names.api());
+    if gateway.image.is_none() && !params.cluster.spec.maintenance_windows.is_empty() {
+        let image = params.default_gateway_image().into();
         metadata.annotations.get_or_insert_default().insert(DEFAULT_IMAGE.into(), image);
     }
     Deployment {
         metadata,
         spec: Some(DeploymentSpec {
-            replicas: Some(if blueprint.cluster.refuses_clients() { 0 } else { gateway.replicas }),
+            replicas: Some(if params.cluster.refuses_clients() { 0 } else { gateway.replicas }),
             selector: selecting(selector(names)),
             strategy: Some(DeploymentStrategy {
                 type_: Some("RollingUpdate".into()),
@@ -345,17 +345,17 @@ fn config_map_volume(name: &str, config_map: String, key: String) -> Volume {
     }
 }
 
-fn volumes(blueprint: &Blueprint<'_>, gateway: &Gateway) -> Vec<Volume> {
-    let names = &blueprint.cluster.names;
+fn volumes(params: &RenderParams<'_>, gateway: &Gateway) -> Vec<Volume> {
+    let names = &params.cluster.names;
     let genesis = config_map_volume(GENESIS_KEY, names.genesis(), GENESIS_KEY.into());
-    let pin = blueprint.pin_key().map(|key| config_map_volume("pin", names.config(), key));
+    let pin = params.pin_key().map(|key| config_map_volume("pin", names.config(), key));
     let key = secret_volume("key", &names.gateway_key());
     let tls = gateway.tls.iter().map(|tls| secret_volume("tls", &tls.secret(&names.cluster)));
     let tokens = gateway.tokens.iter().map(|tokens| secret_volume("tokens", &tokens.secret_name));
     let clients =
         gateway.clients.iter().map(|_| secret_volume("clients", &list_secret(&names.cluster)));
     let history =
-        blueprint.cluster.serves_history().then(|| secret_volume("history", &names.history()));
+        params.cluster.serves_history().then(|| secret_volume("history", &names.history()));
     [genesis, key]
         .into_iter()
         .chain(tls)
@@ -366,8 +366,8 @@ fn volumes(blueprint: &Blueprint<'_>, gateway: &Gateway) -> Vec<Volume> {
         .collect()
 }
 
-fn container(blueprint: &Blueprint<'_>, gateway: &Gateway) -> Container {
-    let names = &blueprint.cluster.names;
+fn container(params: &RenderParams<'_>, gateway: &Gateway) -> Container {
+    let names = &params.cluster.names;
     // Each validator has the name of its pod, even one that joins later.
     let nodes = format!("https://{{name}}.{}.{}.svc:{API_PORT}", names.headless(), names.namespace);
     let mut env = vec![
@@ -378,7 +378,7 @@ fn container(blueprint: &Blueprint<'_>, gateway: &Gateway) -> Container {
         // The gateway reloads the file, so an epoch change restarts no pod.
         variable("CRETO_PIN_FILE", "/etc/cretoai/pin/pin"),
     ];
-    let listen_ip = blueprint.settings.listen_ip;
+    let listen_ip = params.settings.listen_ip;
     if listen_ip.is_ipv6() {
         let listen = |port: u16| SocketAddr::new(listen_ip, port).to_string();
         env.push(variable("CRETO_LISTEN", listen(API_PORT)));
@@ -393,8 +393,8 @@ fn container(blueprint: &Blueprint<'_>, gateway: &Gateway) -> Container {
     if gateway.admits_anonymous() {
         env.push(variable(ANONYMOUS, "true"));
     }
-    if blueprint.cluster.holds_writes() {
-        env.push(variable(UNSAVED_KEY, blueprint.cluster.save_command()));
+    if params.cluster.holds_writes() {
+        env.push(variable(UNSAVED_KEY, params.cluster.save_command()));
     }
     // Older images ignore the second variable, so the first one is always set.
     let tokens = gateway.tokens.iter().map(|it| format!("/etc/cretoai/tokens/{}", it.key));
@@ -407,17 +407,15 @@ fn container(blueprint: &Blueprint<'_>, gateway: &Gateway) -> Container {
     if let Some(cors) = gateway.cors.as_ref().filter(|cors| !cors.allowed_origins.is_empty()) {
         env.push(variable("CRETO_CORS_ORIGINS", cors.allowed_origins.join(",")));
     }
-    let continuous = blueprint.cluster.spec.backup.as_ref().and_then(|it| it.continuous.as_ref());
+    let continuous = params.cluster.spec.backup.as_ref().and_then(|it| it.continuous.as_ref());
     let archiver = format!("http://{}.{}.svc:{METRICS_PORT}", names.archiver(), names.namespace);
     if continuous.is_some_and(|it| it.anchoring.is_some()) {
         env.push(variable("CRETO_ANCHOR_LOG", archiver.clone()));
     }
-    if let Some(backup) =
-        blueprint.cluster.spec.backup.as_ref().filter(|_| blueprint.cluster.fences())
-    {
+    if let Some(backup) = params.cluster.spec.backup.as_ref().filter(|_| params.cluster.fences()) {
         env.push(variable("CRETO_FENCE", archiver));
         // A gateway that restarts while the bucket fails learns of them in no other way.
-        let successors = blueprint.cluster.status.successors.iter().filter(|next| next.authentic);
+        let successors = params.cluster.status.successors.iter().filter(|next| next.authentic);
         let mut successors = Vec::from_iter(successors.map(|next| next.chain_id.as_str()));
         successors.sort_unstable();
         if !successors.is_empty() {
@@ -427,19 +425,19 @@ fn container(blueprint: &Blueprint<'_>, gateway: &Gateway) -> Container {
             env.push(variable("CRETO_ABANDONED_CHAINS", backup.abandoned_chains.join(",")));
         }
     }
-    if blueprint.cluster.serves_history() {
+    if params.cluster.serves_history() {
         let url = format!("https://{}.{}.svc:{API_PORT}", names.history(), names.namespace);
         env.push(variable("CRETO_HISTORY", url));
         env.push(variable("CRETO_HISTORY_KEY", format!("/etc/cretoai/history/{SEED_KEY}")));
     }
     env.extend(super::intake::variables(gateway));
     env.extend(gateway.env.iter().map(user_variable));
-    let mounts = volumes(blueprint, gateway);
+    let mounts = volumes(params, gateway);
     let mounts = mounts.iter().map(|volume| {
         let path = format!("/etc/cretoai/{}", volume.name);
         read_only(&volume.name, &path)
     });
-    let image = gateway.image.as_deref().unwrap_or(blueprint.default_gateway_image());
+    let image = gateway.image.as_deref().unwrap_or(params.default_gateway_image());
     Container {
         name: "api".into(),
         image: Some(image.into()),
@@ -477,15 +475,18 @@ fn user_variable(variable: &GatewayEnv) -> EnvVar {
     EnvVar { name: variable.name.clone(), value, value_from }
 }
 
-fn disruption_budget(blueprint: &Blueprint<'_>) -> PodDisruptionBudget {
-    let names = &blueprint.cluster.names;
-    one_at_a_time(metadata(blueprint, &names.api()), managed_selector(names))
+fn disruption_budget(params: &RenderParams<'_>) -> PodDisruptionBudget {
+    let names = &params.cluster.names;
+    one_at_a_time(metadata(params, &names.api()), managed_selector(names))
 }
 
 /// Clients may come from anywhere that the Service lets them, and Prometheus from the Kubernetes
 /// cluster.
-fn network_policy(blueprint: &Blueprint<'_>) -> NetworkPolicy {
-    let names = &blueprint.cluster.names;
-    let ways = vec![way_in(None, API_PORT, "TCP"), way_in(Some(all_pods()), METRICS_PORT, "TCP")];
-    policy(metadata(blueprint, &names.network_policy("gateway")), selector(names), ways)
+fn network_policy(params: &RenderParams<'_>) -> NetworkPolicy {
+    let names = &params.cluster.names;
+    let ways = vec![
+        ingress_rule(None, API_PORT, "TCP"),
+        ingress_rule(Some(all_pods()), METRICS_PORT, "TCP"),
+    ];
+    policy(metadata(params, &names.network_policy("gateway")), selector(names), ways)
 }

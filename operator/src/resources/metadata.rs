@@ -1,7 +1,7 @@
 //! The metadata of every object and template that the operator creates.
 
 use super::parts::{filled, owner};
-use crate::{cluster::validate::Cluster, names::retained_annotations};
+use crate::{names::retained_annotations, spec::Cluster};
 use kube::api::ObjectMeta;
 use std::collections::BTreeMap;
 

@@ -19,12 +19,10 @@ mod route;
 mod workload;
 
 use crate::{
-    cluster::{
-        identity::ChainIdentity,
-        validate::{Cluster, Settings},
-    },
+    chain_identity::ChainIdentity,
     drift,
-    names::{ADMITTED, CLUSTER, MANAGER, WANTED},
+    names::{ADMITTED, CLUSTER, DESIRED_HASH, MANAGER},
+    spec::{Cluster, Settings},
 };
 use cretoai_crds::{Gateway, INHERITED_KEYS, InheritedMetadata};
 use cretoai_types::{EpochPin, Hash, Quorum};
@@ -32,10 +30,10 @@ use kube::api::ObjectMeta;
 use serde_json::{Value, json};
 
 pub use gateway::{
-    Unready, has as gateway_has, holds_writes as gateway_holds_writes, is_exposed,
-    is_guarded as gateway_is_guarded, is_settled as gateway_is_settled, keys as gateway_keys,
-    leads_to_it as leads_to_gateway, pods as gateway_pods, serves as gateway_serves,
-    status as gateway_status, unexposed, unready, way_of_clients,
+    GatewayNotReady, client_path_keys, has as gateway_has, holds_writes as gateway_holds_writes,
+    is_exposed, is_guarded as gateway_is_guarded, is_settled as gateway_is_settled,
+    keys as gateway_keys, pods as gateway_pods, serves as gateway_serves,
+    service_selects_it as service_selects_gateway, status as gateway_status, unexposed, unready,
     working_image as working_gateway_image,
 };
 pub(crate) use gateway::{
@@ -49,16 +47,16 @@ pub(crate) use workload::stateful_set;
 
 /// An object as we want it.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Wanted {
+pub struct DesiredObject {
     /// Its kind and name.
     pub key: Key,
-    /// All fields that are ours, with the annotation [`WANTED`].
+    /// All fields that are ours, with the annotation [`DESIRED_HASH`].
     pub object: Value,
 }
 
 /// All that the builders look at.
 #[derive(Clone, Copy, Debug)]
-pub struct Blueprint<'a> {
+pub struct RenderParams<'a> {
     /// The validated cluster.
     pub cluster: &'a Cluster,
     /// The chain that its pods belong to.
@@ -66,7 +64,7 @@ pub struct Blueprint<'a> {
     /// The operator's own settings.
     pub settings: &'a Settings,
     /// How many pods there are to be.
-    pub places: usize,
+    pub pod_count: usize,
     /// How many validators a decision needs.
     pub quorum: Quorum,
     /// The number of validators of other owners that take part.
@@ -105,10 +103,10 @@ pub struct Blueprint<'a> {
 /// same name never gets this one's pin.
 #[must_use]
 pub fn pin_key(identity: &ChainIdentity) -> Option<String> {
-    identity.born.as_ref().map(|signed| format!("{}.pin", signed.genesis.chain_id()))
+    identity.genesis.as_ref().map(|signed| format!("{}.pin", signed.genesis.chain_id()))
 }
 
-impl Blueprint<'_> {
+impl RenderParams<'_> {
     /// The image: the user's, else the one that runs already (so that an upgrade of the operator
     /// alone restarts nothing), else the operator's default.
     #[must_use]
@@ -127,7 +125,7 @@ impl Blueprint<'_> {
     /// The gateway, once there is a chain that it can follow.
     #[must_use]
     pub fn gateway(&self) -> Option<&Gateway> {
-        self.cluster.spec.api.as_ref().filter(|_| self.identity.born.is_some())
+        self.cluster.spec.api.as_ref().filter(|_| self.identity.genesis.is_some())
     }
 
     /// The key of the gateway's pin in the ConfigMap, if there is a gateway.
@@ -181,37 +179,37 @@ pub fn optional(cluster: &Cluster) -> [(Key, bool); 4] {
 /// All objects as we want them, in the order in which they are applied: the pods last. The optional
 /// ones are among them if the spec asks for them.
 #[must_use]
-pub fn all(blueprint: &Blueprint<'_>) -> Vec<Wanted> {
+pub fn all(params: &RenderParams<'_>) -> Vec<DesiredObject> {
     #[cfg(test)]
-    let render = |blueprint| render_cache::get_or_render(blueprint, render);
-    render(blueprint)
+    let render = |params| render_cache::get_or_render(params, render);
+    render(params)
 }
 
-fn render(blueprint: &Blueprint<'_>) -> Vec<Wanted> {
+fn render(params: &RenderParams<'_>) -> Vec<DesiredObject> {
     let mut objects = vec![
-        (Kind::ServiceAccount, json!(workload::service_account(blueprint))),
-        (Kind::ConfigMap, json!(config::config_map(blueprint))),
-        (Kind::Service, json!(network::headless_service(blueprint))),
-        (Kind::Service, json!(network::api_service(blueprint))),
-        (Kind::PodDisruptionBudget, json!(workload::disruption_budget(blueprint))),
-        (Kind::StatefulSet, json!(workload::stateful_set(blueprint))),
+        (Kind::ServiceAccount, json!(workload::service_account(params))),
+        (Kind::ConfigMap, json!(config::config_map(params))),
+        (Kind::Service, json!(network::headless_service(params))),
+        (Kind::Service, json!(network::api_service(params))),
+        (Kind::PodDisruptionBudget, json!(workload::disruption_budget(params))),
+        (Kind::StatefulSet, json!(workload::stateful_set(params))),
     ];
-    let policies = network::policies(blueprint).into_iter();
+    let policies = network::policies(params).into_iter();
     objects.extend(policies.map(|policy| (Kind::NetworkPolicy, json!(policy))));
-    objects.extend(gateway::objects(blueprint));
-    objects.extend(monitoring::service_monitor(blueprint));
-    objects.extend(monitoring::pod_monitor(blueprint));
-    objects.extend(monitoring::prometheus_rule(blueprint));
-    objects.extend(route::http_route(blueprint));
-    let mut wanted: Vec<Wanted> =
+    objects.extend(gateway::objects(params));
+    objects.extend(monitoring::service_monitor(params));
+    objects.extend(monitoring::pod_monitor(params));
+    objects.extend(monitoring::prometheus_rule(params));
+    objects.extend(route::http_route(params));
+    let mut desired: Vec<DesiredObject> =
         objects.into_iter().map(|(kind, object)| seal(kind, object)).collect();
-    wanted.sort_by(|left, right| left.key.cmp(&right.key));
-    wanted
+    desired.sort_by(|left, right| left.key.cmp(&right.key));
+    desired
 }
 
-/// `object` as we want it, with its kind and the annotation [`WANTED`].
+/// `object` as we want it, with its kind and the annotation [`DESIRED_HASH`].
 #[must_use]
-pub fn seal(kind: Kind, mut object: Value) -> Wanted {
+pub fn seal(kind: Kind, mut object: Value) -> DesiredObject {
     let resource = kind.resource();
     let name =
         object.pointer("/metadata/name").and_then(Value::as_str).unwrap_or_default().to_string();
@@ -221,9 +219,9 @@ pub fn seal(kind: Kind, mut object: Value) -> Wanted {
     }
     let hash = short_hash(&object.to_string());
     if let Some(metadata) = object.get_mut("metadata").and_then(Value::as_object_mut) {
-        metadata.entry("annotations").or_insert_with(|| json!({}))[WANTED] = json!(hash);
+        metadata.entry("annotations").or_insert_with(|| json!({}))[DESIRED_HASH] = json!(hash);
     }
-    Wanted { key: Key { kind, name }, object }
+    DesiredObject { key: Key { kind, name }, object }
 }
 
 fn annotation<'a>(object: &'a Value, key: &str) -> Option<&'a str> {
@@ -232,27 +230,27 @@ fn annotation<'a>(object: &'a Value, key: &str) -> Option<&'a str> {
 
 /// The hash of what an operator wanted when it applied `live` last.
 #[must_use]
-pub fn wanted_hash(object: &Value) -> Option<&str> {
-    annotation(object, WANTED)
+pub fn desired_hash(object: &Value) -> Option<&str> {
+    annotation(object, DESIRED_HASH)
 }
 
-/// Whether `live` is what the API server made of `wanted`, and nothing else.
+/// Whether `live` is what the API server made of `desired`, and nothing else.
 #[must_use]
-pub fn as_wanted(wanted: &Wanted, live: &Value) -> bool {
-    annotation(live, ADMITTED) == Some(admitted(wanted, live).as_str())
+pub fn is_up_to_date(desired: &DesiredObject, live: &Value) -> bool {
+    annotation(live, ADMITTED) == Some(admitted(desired, live).as_str())
 }
 
-/// The hash of what the API server made of `wanted`. Our labels and annotations are part of it only
+/// The hash of what the API server made of `desired`. Our labels and annotations are part of it only
 /// if they are not as wanted, because admission changed them.
 #[must_use]
-pub fn admitted(wanted: &Wanted, live: &Value) -> String {
-    let hash = admitted_hash(wanted.key.kind, live);
+pub fn admitted(desired: &DesiredObject, live: &Value) -> String {
+    let hash = admitted_hash(desired.key.kind, live);
     let metadata = |object: &Value| object.get("metadata").cloned().unwrap_or_default();
-    let (ours, found) = (metadata(&wanted.object), metadata(live));
+    let (ours, found) = (metadata(&desired.object), metadata(live));
     if drift::difference(&ours, &found).is_none() {
         return hash;
     }
-    let wish = wanted_hash(&wanted.object).unwrap_or_default();
+    let wish = desired_hash(&desired.object).unwrap_or_default();
     short_hash(&format!("{hash} {wish} {}", part_of(&ours, &found)))
 }
 
@@ -273,9 +271,9 @@ pub(crate) fn short_hash(text: &str) -> String {
 /// Whether `live`, which is not as wanted, was changed by somebody else: our wish is the same as
 /// when we applied it last.
 #[must_use]
-pub fn edited(wanted: &Wanted, live: &Value) -> bool {
-    let same_wish = match wanted_hash(live) {
-        Some(hash) => wanted_hash(&wanted.object) == Some(hash),
+pub fn edited(desired: &DesiredObject, live: &Value) -> bool {
+    let same_wish = match desired_hash(live) {
+        Some(hash) => desired_hash(&desired.object) == Some(hash),
         // Only an edit removes it.
         None => true,
     };
@@ -334,17 +332,17 @@ fn wrote(live: &Value, list: &str, key: &str) -> bool {
         && ours.any(|note| note["fieldsV1"]["f:metadata"][&list].get(&field).is_some())
 }
 
-/// `wanted` as it replaces `live`: labels and annotations of others stay, and so does what cannot
+/// `desired` as it replaces `live`: labels and annotations of others stay, and so does what cannot
 /// change; everything else is as wanted.
 #[must_use]
-pub fn replacement(wanted: &Wanted, live: &Value) -> Value {
-    let mut object = wanted.object.clone();
-    for key in of_others(wanted.key.kind) {
+pub fn replacement(desired: &DesiredObject, live: &Value) -> Value {
+    let mut object = desired.object.clone();
+    for key in of_others(desired.key.kind) {
         if let Some(value) = live.get(key) {
             object[*key] = value.clone();
         }
     }
-    for key in carried(wanted.key.kind) {
+    for key in carried(desired.key.kind) {
         // Keeping another class silently could leave an internal gateway on a public balancer.
         if *key == "loadBalancerClass" && object["spec"].get(key).is_some() {
             continue;
@@ -364,7 +362,7 @@ pub fn replacement(wanted: &Wanted, live: &Value) -> Value {
             map.retain(|key, _| !wrote(live, list, key) && inherited[list].get(key).is_none());
         }
     }
-    for (key, value) in wanted.object["metadata"].as_object().into_iter().flatten() {
+    for (key, value) in desired.object["metadata"].as_object().into_iter().flatten() {
         match value.as_object() {
             // Labels and annotations: others have theirs.
             Some(ours) => {
@@ -390,7 +388,7 @@ pub enum Owner {
     /// This CretoCluster's, or nobody's with its labels on it.
     Ours,
     /// An earlier CretoCluster's of this name: it is about to go.
-    Departing,
+    Terminating,
     /// Somebody else's, such as a CretoCluster's of another name.
     Foreign,
 }
@@ -415,7 +413,7 @@ pub fn owner_of(live: &Value, cluster: &Cluster) -> Owner {
     let uid = cluster.uid.as_str();
     let metadata = live.get("metadata").unwrap_or(&Value::Null);
     if metadata.get("deletionTimestamp").is_some_and(|time| !time.is_null()) {
-        return Owner::Departing;
+        return Owner::Terminating;
     }
     match controller(live) {
         Some(owner) => {
@@ -424,7 +422,7 @@ pub fn owner_of(live: &Value, cluster: &Cluster) -> Owner {
             if is("uid", uid) {
                 Owner::Ours
             } else if is("kind", "CretoCluster") && is("name", &cluster.names.cluster) {
-                Owner::Departing
+                Owner::Terminating
             } else {
                 Owner::Foreign
             }

@@ -1,7 +1,7 @@
 //! Objects for the Prometheus Operator: the nodes and the gateway of one cluster to scrape, and the
 //! chart's alerts.
 
-use super::{Blueprint, Kind, gateway};
+use super::{Kind, RenderParams, gateway};
 use kube::api::ObjectMeta;
 use serde_json::{Value, json};
 
@@ -9,18 +9,18 @@ use serde_json::{Value, json};
 const RULES: &str = include_str!("../../../charts/creto-operator/monitoring/rules/nodes.yaml");
 
 /// Metadata with the labels by which a Prometheus chooses its objects.
-fn metadata(blueprint: &Blueprint<'_>, name: &str) -> ObjectMeta {
-    let mut labels = blueprint.cluster.spec.monitoring.labels.clone();
-    labels.extend(blueprint.cluster.names.labels());
-    super::metadata::owned(blueprint.cluster, name, labels)
+fn metadata(params: &RenderParams<'_>, name: &str) -> ObjectMeta {
+    let mut labels = params.cluster.spec.monitoring.labels.clone();
+    labels.extend(params.cluster.names.labels());
+    super::metadata::owned(params.cluster, name, labels)
 }
 
 /// How each pod is scraped.
-fn endpoint(blueprint: &Blueprint<'_>) -> Value {
+fn endpoint(params: &RenderParams<'_>) -> Value {
     json!({
         "port": "metrics",
         "path": "/metrics",
-        "interval": format!("{}s", blueprint.cluster.spec.monitoring.interval_seconds),
+        "interval": format!("{}s", params.cluster.spec.monitoring.interval_seconds),
         // The alerts and dashboards group by the name of the CretoCluster.
         "relabelings": [{
             "sourceLabels": ["__meta_kubernetes_pod_label_app_kubernetes_io_instance"],
@@ -29,41 +29,41 @@ fn endpoint(blueprint: &Blueprint<'_>) -> Value {
     })
 }
 
-pub(super) fn service_monitor(blueprint: &Blueprint<'_>) -> Option<(Kind, Value)> {
-    let names = &blueprint.cluster.names;
+pub(super) fn service_monitor(params: &RenderParams<'_>) -> Option<(Kind, Value)> {
+    let names = &params.cluster.names;
     let object = json!({
-        "metadata": metadata(blueprint, &names.headless()),
+        "metadata": metadata(params, &names.headless()),
         "spec": {
             "selector": { "matchLabels": names.selector() },
             // Only the headless Service has a port of this name.
-            "endpoints": [endpoint(blueprint)],
+            "endpoints": [endpoint(params)],
         },
     });
-    let is_asked = blueprint.cluster.spec.monitoring.service_monitor;
+    let is_asked = params.cluster.spec.monitoring.service_monitor;
     is_asked.then_some((Kind::ServiceMonitor, object))
 }
 
 /// No Service has the port of the gateway's metrics, so its pods are scraped by their labels.
-pub(super) fn pod_monitor(blueprint: &Blueprint<'_>) -> Option<(Kind, Value)> {
-    let names = &blueprint.cluster.names;
+pub(super) fn pod_monitor(params: &RenderParams<'_>) -> Option<(Kind, Value)> {
+    let names = &params.cluster.names;
     let object = json!({
-        "metadata": metadata(blueprint, &names.api()),
+        "metadata": metadata(params, &names.api()),
         "spec": {
             "selector": { "matchLabels": gateway::selector(names) },
-            "podMetricsEndpoints": [endpoint(blueprint)],
+            "podMetricsEndpoints": [endpoint(params)],
         },
     });
-    let spec = &blueprint.cluster.spec;
+    let spec = &params.cluster.spec;
     let is_asked = spec.monitoring.service_monitor && spec.api.is_some();
     is_asked.then_some((Kind::PodMonitor, object))
 }
 
-pub(super) fn prometheus_rule(blueprint: &Blueprint<'_>) -> Option<(Kind, Value)> {
-    if !blueprint.cluster.spec.monitoring.prometheus_rule {
+pub(super) fn prometheus_rule(params: &RenderParams<'_>) -> Option<(Kind, Value)> {
+    if !params.cluster.spec.monitoring.prometheus_rule {
         return None;
     }
     // That the file can be read is tested.
     let spec: Value = serde_saphyr::from_str(RULES).unwrap_or_default();
-    let name = blueprint.cluster.names.headless();
-    Some((Kind::PrometheusRule, json!({ "metadata": metadata(blueprint, &name), "spec": spec })))
+    let name = params.cluster.names.headless();
+    Some((Kind::PrometheusRule, json!({ "metadata": metadata(params, &name), "spec": spec })))
 }

@@ -1,12 +1,12 @@
 //! Services and NetworkPolicies.
 
 use super::{
-    Blueprint, gateway,
-    parts::{all_pods, pods, policy, selecting, way_in},
+    RenderParams, gateway,
+    parts::{all_pods, ingress_rule, pods, policy, selecting},
 };
 use crate::{
-    cluster::validate::Cluster,
     names::{API_PORT, CONTROL_PORT, MANAGER, METRICS_PORT, PEER_PORT},
+    spec::Cluster,
 };
 use cretoai_crds::{GatewayService, ServiceType, TrafficPolicy, replacement};
 use k8s_openapi::{
@@ -47,8 +47,8 @@ pub(crate) fn api_port(cluster: &Cluster) -> i32 {
 
 /// Gives each pod a name in DNS, even before it is ready: the nodes become ready only together, and
 /// clients read here while there is no quorum.
-pub(super) fn headless_service(blueprint: &Blueprint<'_>) -> Service {
-    let names = &blueprint.cluster.names;
+pub(super) fn headless_service(params: &RenderParams<'_>) -> Service {
+    let names = &params.cluster.names;
     let spec = ServiceSpec {
         cluster_ip: Some("None".into()),
         publish_not_ready_addresses: Some(true),
@@ -60,22 +60,21 @@ pub(super) fn headless_service(blueprint: &Blueprint<'_>) -> Service {
         ]),
         ..ServiceSpec::default()
     };
-    Service { metadata: blueprint.metadata(&names.headless()), spec: Some(spec), status: None }
+    Service { metadata: params.metadata(&names.headless()), spec: Some(spec), status: None }
 }
 
 /// The door for clients. It leads to ready pods of the gateway once that serves, else to ready
 /// nodes.
-pub(super) fn api_service(blueprint: &Blueprint<'_>) -> Service {
-    let names = &blueprint.cluster.names;
-    let mut metadata = blueprint.metadata(&names.api());
+pub(super) fn api_service(params: &RenderParams<'_>) -> Service {
+    let names = &params.cluster.names;
+    let mut metadata = params.metadata(&names.api());
     let (mut kind, mut selector) = ("ClusterIP", names.retained_labels());
     let (mut traffic_policy, mut class, mut source_ranges) = (None, None, None);
     // A foreign pod that has all the labels but no port of this name gets no traffic.
     let mut target = IntOrString::String("api".into());
-    if let Some(gateway) = blueprint.cluster.spec.api.as_ref().filter(|_| blueprint.gateway_serves)
-    {
+    if let Some(gateway) = params.cluster.spec.api.as_ref().filter(|_| params.gateway_serves) {
         selector = gateway::managed_selector(names);
-        if !blueprint.service_waits {
+        if !params.service_waits {
             kind = gateway.service.kind.as_str();
             // Kubernetes refuses it for a ClusterIP, and Cluster is the default of the others.
             let is_local = gateway.service.external_traffic_policy == TrafficPolicy::Local
@@ -90,7 +89,7 @@ pub(super) fn api_service(blueprint: &Blueprint<'_>) -> Service {
         // Cloud load balancers recreate their target groups when the target port changes.
         let is_exposed =
             gateway.service.kind == ServiceType::LoadBalancer || gateway.service.route.is_some();
-        if is_exposed && blueprint.numeric_target_port {
+        if is_exposed && params.numeric_target_port {
             target = IntOrString::Int(API_PORT.into());
         }
         let annotations = metadata.annotations.get_or_insert_default();
@@ -99,7 +98,7 @@ pub(super) fn api_service(blueprint: &Blueprint<'_>) -> Service {
             annotations.insert(AWS_INTERNAL.into(), "true".into());
         }
     }
-    if blueprint.cluster.is_being_replaced() && !blueprint.gateway_serves {
+    if params.cluster.is_being_replaced() && !params.gateway_serves {
         // No pod has this label. Otherwise a validator that returns would get clients again.
         selector.insert(replacement::ANNOTATION.into(), "fenced".into());
     }
@@ -110,12 +109,12 @@ pub(super) fn api_service(blueprint: &Blueprint<'_>) -> Service {
         load_balancer_class: class,
         load_balancer_source_ranges: source_ranges,
         ports: Some(vec![ServicePort {
-            port: api_port(blueprint.cluster),
+            port: api_port(params.cluster),
             target_port: Some(target),
             ..port("api", API_PORT, "TCP")
         }]),
         // Pods that listen on IPv4 only cannot serve IPv6 addresses of a Service.
-        ip_family_policy: blueprint.settings.listen_ip.is_ipv6().then(|| "PreferDualStack".into()),
+        ip_family_policy: params.settings.listen_ip.is_ipv6().then(|| "PreferDualStack".into()),
         ..ServiceSpec::default()
     };
     Service { metadata, spec: Some(spec), status: None }
@@ -132,21 +131,21 @@ fn port(name: &str, port: u16, protocol: &str) -> ServicePort {
 }
 
 /// One policy a port. Together they close every other way in; ways out stay open (DNS, peers).
-pub(super) fn policies(blueprint: &Blueprint<'_>) -> [NetworkPolicy; 4] {
-    let names = &blueprint.cluster.names;
-    let clients = if blueprint.gateway_serves {
+pub(super) fn policies(params: &RenderParams<'_>) -> [NetworkPolicy; 4] {
+    let names = &params.cluster.names;
+    let clients = if params.gateway_serves {
         selecting(gateway::selector(names))
     } else {
         LabelSelector::default()
     };
     let label = |key: &str, value: &str| selecting([(key.to_string(), value.to_string())].into());
-    let namespace = &blueprint.settings.operator_namespace;
+    let namespace = &params.settings.operator_namespace;
     let operator = NetworkPolicyPeer {
         namespace_selector: Some(label("kubernetes.io/metadata.name", namespace)),
         ..pods(label("app.kubernetes.io/name", MANAGER))
     };
     // Other owners' nodes may connect from any address, because they have to prove their keys.
-    let is_shared = blueprint.cluster.spec.members.is_some();
+    let is_shared = params.cluster.spec.members.is_some();
     let peers = (!is_shared).then(|| pods(selecting(names.selector())));
     [
         ("api", API_PORT, "TCP", Some(pods(clients))),
@@ -155,14 +154,15 @@ pub(super) fn policies(blueprint: &Blueprint<'_>) -> [NetworkPolicy; 4] {
         ("peers", PEER_PORT, "UDP", peers),
     ]
     .map(|(suffix, port, protocol, from)| {
-        let metadata = blueprint.metadata(&names.network_policy(suffix));
+        let metadata = params.metadata(&names.network_policy(suffix));
         // A validator that returns may still serve a gateway, so it must find no quorum before the
         // operator has told it to refuse clients. Once the operator reaches a whole quorum, they
         // may connect, because a chain that decides again is kept.
         let is_apart =
-            port == PEER_PORT && !replacement::has_quorum_of_keys(&blueprint.cluster.status);
-        let is_fenced = blueprint.cluster.is_being_replaced() && (port == API_PORT || is_apart);
-        let mut policy = policy(metadata, names.selector(), vec![way_in(from, port, protocol)]);
+            port == PEER_PORT && !replacement::has_quorum_of_keys(&params.cluster.status);
+        let is_fenced = params.cluster.is_being_replaced() && (port == API_PORT || is_apart);
+        let mut policy =
+            policy(metadata, names.selector(), vec![ingress_rule(from, port, protocol)]);
         if let Some(spec) = policy.spec.as_mut().filter(|_| is_fenced) {
             spec.ingress = None;
         }

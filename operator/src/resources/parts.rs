@@ -1,6 +1,6 @@
 //! Parts that the objects of nodes, gateways and backups have in common.
 
-use crate::{cluster::validate::Cluster, names::METRICS_PORT};
+use crate::{names::METRICS_PORT, spec::Cluster};
 use k8s_openapi::{
     api::{
         core::v1::{
@@ -150,7 +150,7 @@ pub(crate) fn all_pods() -> NetworkPolicyPeer {
 }
 
 /// A way in to a port: from one kind of peer, or from anywhere.
-pub(crate) fn way_in(
+pub(crate) fn ingress_rule(
     from: Option<NetworkPolicyPeer>,
     port: u16,
     protocol: &str,

@@ -2,8 +2,8 @@
 
 use super::{metadata, parts::filled};
 use crate::{
-    cluster::validate::{Cluster, Settings},
     names::NODE_USER,
+    spec::{Cluster, Settings},
 };
 use k8s_openapi::api::core::v1::{
     Capabilities, LocalObjectReference, PodSecurityContext, PodSpec, PodTemplateSpec,

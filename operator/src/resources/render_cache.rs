@@ -1,29 +1,29 @@
-//! Remembers the objects of the last blueprint, for tests.
+//! Remembers the objects of the last render parameters, for tests.
 //!
-//! A simulated history plans on every tick, and its blueprint seldom changes. Rendering is a pure
-//! function of the blueprint, so the cache changes no result.
+//! A simulated history plans on every tick, and its parameters seldom change. Rendering is a pure
+//! function of the parameters, so the cache changes no result.
 
-use super::{Blueprint, Wanted};
-use crate::cluster::{
-    identity::ChainIdentity,
-    validate::{Cluster, Settings},
+use super::{DesiredObject, RenderParams};
+use crate::{
+    chain_identity::ChainIdentity,
+    spec::{Cluster, Settings},
 };
 use std::cell::RefCell;
 
-/// An owned copy of a blueprint, with its small fields as text.
+/// An owned copy of the parameters, with their small fields as text.
 type CacheKey = (Cluster, ChainIdentity, Settings, String);
 
 thread_local! {
-    static LAST: RefCell<Option<(CacheKey, Vec<Wanted>)>> = const { RefCell::new(None) };
+    static LAST: RefCell<Option<(CacheKey, Vec<DesiredObject>)>> = const { RefCell::new(None) };
 }
 
-fn key_of(blueprint: &Blueprint<'_>) -> CacheKey {
+fn key_of(params: &RenderParams<'_>) -> CacheKey {
     // The pattern names every field, so that a new one cannot be left out of the key.
-    let Blueprint {
+    let RenderParams {
         cluster,
         identity,
         settings,
-        places,
+        pod_count,
         quorum,
         others,
         foreign_pods,
@@ -40,9 +40,9 @@ fn key_of(blueprint: &Blueprint<'_>) -> CacheKey {
         nodes_reload,
         requires_zone_spread,
         min_zones,
-    } = *blueprint;
+    } = *params;
     let small = (
-        (places, quorum, others, foreign_pods, requires_zone_spread, min_zones),
+        (pod_count, quorum, others, foreign_pods, requires_zone_spread, min_zones),
         (gateway_key, gateway_pin, gateway_serves, service_waits, numeric_target_port),
         (running_image, kept_image, kept_gateway_image, claim_size, running_config, nodes_reload),
     );
@@ -50,12 +50,12 @@ fn key_of(blueprint: &Blueprint<'_>) -> CacheKey {
 }
 
 pub(super) fn get_or_render(
-    blueprint: &Blueprint<'_>,
-    render: fn(&Blueprint<'_>) -> Vec<Wanted>,
-) -> Vec<Wanted> {
-    let key = key_of(blueprint);
+    params: &RenderParams<'_>,
+    render: fn(&RenderParams<'_>) -> Vec<DesiredObject>,
+) -> Vec<DesiredObject> {
+    let key = key_of(params);
     LAST.with_borrow_mut(|last| {
         last.take_if(|(cached, _)| *cached != key);
-        last.get_or_insert_with(|| (key, render(blueprint))).1.clone()
+        last.get_or_insert_with(|| (key, render(params))).1.clone()
     })
 }

@@ -1,23 +1,23 @@
 //! The HTTPRoute by which Gateways of the platform lead clients to the gateway of a cluster.
 
-use super::{Blueprint, Kind, network::api_port};
-use crate::cluster::validate::Cluster;
+use super::{Kind, RenderParams, network::api_port};
+use crate::spec::Cluster;
 use cretoai_crds::ParentRef;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 /// The route that the spec asks for, once there is a gateway to lead to.
-pub(super) fn http_route(blueprint: &Blueprint<'_>) -> Option<(Kind, Value)> {
-    let route = blueprint.gateway()?.service.route.as_ref()?;
-    let service = blueprint.cluster.names.api();
-    let backend = json!({ "name": service, "port": api_port(blueprint.cluster) });
+pub(super) fn http_route(params: &RenderParams<'_>) -> Option<(Kind, Value)> {
+    let route = params.gateway()?.service.route.as_ref()?;
+    let service = params.cluster.names.api();
+    let backend = json!({ "name": service, "port": api_port(params.cluster) });
     let mut rule = json!({ "backendRefs": [backend] });
     if let Some(timeout) = &route.request_timeout {
         rule["timeouts"] = json!({ "request": timeout });
     }
     let object = json!({
-        "metadata": blueprint.metadata(&service),
+        "metadata": params.metadata(&service),
         "spec": { "parentRefs": route.parent_refs, "hostnames": route.hostnames, "rules": [rule] },
     });
     Some((Kind::HTTPRoute, object))
@@ -26,7 +26,7 @@ pub(super) fn http_route(blueprint: &Blueprint<'_>) -> Option<(Kind, Value)> {
 /// The answer of a Gateway to a route, from the route's status.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Answer {
+struct ParentStatus {
     parent_ref: ParentRef,
     #[serde(default)]
     conditions: Vec<Condition>,
@@ -42,7 +42,7 @@ pub fn unrouted(cluster: &Cluster, live: Option<&Value>) -> Option<String> {
         return Some(format!("HTTPRoute {name} is created once the gateway's pods require tokens"));
     };
     let answers = live.pointer("/status/parents").cloned().unwrap_or_default();
-    let answers: Vec<Answer> = serde_json::from_value(answers).unwrap_or_default();
+    let answers: Vec<ParentStatus> = serde_json::from_value(answers).unwrap_or_default();
     let generation = live.pointer("/metadata/generation").and_then(Value::as_i64);
     // An answer may name the namespace that the spec leaves out.
     let place = |parent: &ParentRef| {
@@ -81,7 +81,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        cluster::view::View,
+        cluster::view::ClusterView,
         resources::{GATEWAY_API, Key},
         testing::World,
     };
@@ -91,7 +91,7 @@ mod tests {
     }
 
     /// A cluster with a route from a Gateway of another namespace, and from one of its own.
-    fn routed() -> View {
+    fn routed() -> ClusterView {
         let mut world = World::alive(4);
         let https = json!({ "name": "public", "namespace": "edge", "sectionName": "https" });
         let api = json!({

@@ -2,11 +2,9 @@
 
 use super::*;
 use crate::{
-    cluster::{
-        plan::{Step, plan},
-        validate::Cluster,
-    },
+    cluster::plan::{Step, plan},
     names::{CLUSTER_UID, CONFIG_HASH, GATEWAY_KEY},
+    spec::Cluster,
     testing::{World, cluster, objects, objects_of, settings},
 };
 use cretoai_crds::LastBackup;
@@ -123,11 +121,11 @@ fn every_object_is_owned_labelled_and_sealed() {
         assert_eq!(object["metadata"]["ownerReferences"][0]["uid"], "uid-1", "{key}");
         assert_eq!(object["metadata"]["labels"]["app.kubernetes.io/managed-by"], MANAGER, "{key}");
         assert_eq!(object["metadata"]["labels"]["app.kubernetes.io/instance"], "prod", "{key}");
-        assert_eq!(wanted_hash(&object).unwrap().len(), 16, "{key}");
+        assert_eq!(desired_hash(&object).unwrap().len(), 16, "{key}");
         let mut cluster = crate::testing::cluster(sample());
         assert_eq!(owner_of(&object, &cluster), Owner::Ours);
         cluster.uid = "uid-2".into();
-        assert_eq!(owner_of(&object, &cluster), Owner::Departing);
+        assert_eq!(owner_of(&object, &cluster), Owner::Terminating);
     }
 }
 
@@ -188,7 +186,7 @@ fn an_object_is_ours_only_by_owner_or_label() {
     );
     let ours = json!([{"uid": "uid-1", "controller": true}]);
     let going = json!({"deletionTimestamp": "2026-01-01T00:00:00Z", "ownerReferences": ours});
-    assert_eq!(of(going), Owner::Departing);
+    assert_eq!(of(going), Owner::Terminating);
 }
 
 #[test]
@@ -417,17 +415,17 @@ fn the_operators_labels_win() {
     let identity = ChainIdentity {
         cluster_uid: "u".into(),
         control: Some(Hash::ZERO),
-        born: None,
+        genesis: None,
         admin_key_lost: None,
         admins_unproven: false,
         next_admin: None,
     };
     let settings = settings();
-    let blueprint = Blueprint {
+    let params = RenderParams {
         cluster: &cluster,
         identity: &identity,
         settings: &settings,
-        places: cluster.replicas,
+        pod_count: cluster.replicas,
         quorum: cluster.quorum(),
         others: 0,
         foreign_pods: 0,
@@ -445,9 +443,9 @@ fn the_operators_labels_win() {
         requires_zone_spread: false,
         min_zones: None,
     };
-    let set = all(&blueprint)
+    let set = all(&params)
         .into_iter()
-        .find(|wanted| wanted.key.kind == Kind::StatefulSet)
+        .find(|desired| desired.key.kind == Kind::StatefulSet)
         .unwrap()
         .object;
     assert_eq!(
@@ -574,12 +572,12 @@ fn what_was_added_is_seen_as_well_as_what_was_changed_or_removed() {
     ];
     let objects = objects(json!({"replicas": 4}));
     for (kind, name, pointer, value) in edits {
-        let wanted = Wanted {
+        let desired = DesiredObject {
             key: Key { kind, name: name.into() },
             object: get(&objects, kind, name).clone(),
         };
-        let live = admitted(kind, &wanted.object);
-        assert!(as_wanted(&wanted, &live), "{name}");
+        let live = admitted(kind, &desired.object);
+        assert!(is_up_to_date(&desired, &live), "{name}");
         let (parent, field) = pointer.rsplit_once('/').unwrap();
         let mut edit = live.clone();
         let parent = edit.pointer_mut(parent).unwrap().as_object_mut().unwrap();
@@ -588,10 +586,10 @@ fn what_was_added_is_seen_as_well_as_what_was_changed_or_removed() {
         } else {
             parent.insert(field.into(), value);
         }
-        assert!(!as_wanted(&wanted, &edit) && edited(&wanted, &edit), "{pointer}");
+        assert!(!is_up_to_date(&desired, &edit) && edited(&desired, &edit), "{pointer}");
         // Its replacement is as wanted, with the fields that the server filled in.
-        let back = replacement(&wanted, &edit);
-        assert_eq!(back.pointer(pointer), wanted.object.pointer(pointer), "{pointer}");
+        let back = replacement(&desired, &edit);
+        assert_eq!(back.pointer(pointer), desired.object.pointer(pointer), "{pointer}");
         assert_eq!(back["spec"]["clusterIP"], live["spec"]["clusterIP"]);
     }
 }
@@ -599,18 +597,18 @@ fn what_was_added_is_seen_as_well_as_what_was_changed_or_removed() {
 #[test]
 fn what_others_may_add_is_no_edit_and_stays() {
     let objects = objects(json!({"replicas": 4}));
-    let wanted = |kind, name: &str| Wanted {
+    let desired = |kind, name: &str| DesiredObject {
         key: Key { kind, name: name.into() },
         object: get(&objects, kind, name).clone(),
     };
-    let service = wanted(Kind::Service, "prod-api");
+    let service = desired(Kind::Service, "prod-api");
     let mut live = admitted(Kind::Service, &service.object);
     live["metadata"]["labels"]["team"] = json!("ledger");
     live["metadata"]["annotations"]["note"] = json!("x");
     live["metadata"]["finalizers"] = json!(["example.com/x"]);
     live["metadata"]["resourceVersion"] = json!("7");
     live["status"] = json!({"loadBalancer": {}});
-    assert!(as_wanted(&service, &live));
+    assert!(is_up_to_date(&service, &live));
     let back = replacement(&service, &live);
     for pointer in [
         "/metadata/labels/team",
@@ -620,18 +618,18 @@ fn what_others_may_add_is_no_edit_and_stays() {
     ] {
         assert_eq!(back.pointer(pointer), live.pointer(pointer), "{pointer}");
     }
-    let account = wanted(Kind::ServiceAccount, "prod-node");
+    let account = desired(Kind::ServiceAccount, "prod-node");
     let mut live = admitted(Kind::ServiceAccount, &account.object);
     live["secrets"] = json!([{"name": "made-by-openshift"}]);
-    assert!(as_wanted(&account, &live));
+    assert!(is_up_to_date(&account, &live));
     assert_eq!(replacement(&account, &live)["secrets"], live["secrets"]);
     // Labels of ours and owners are ours.
     let mut live = admitted(Kind::Service, &service.object);
     live["metadata"]["labels"]["app.kubernetes.io/managed-by"] = json!("me");
-    assert!(!as_wanted(&service, &live));
+    assert!(!is_up_to_date(&service, &live));
     let mut live = admitted(Kind::Service, &service.object);
     live["metadata"]["ownerReferences"] = json!([]);
-    assert!(!as_wanted(&service, &live));
+    assert!(!is_up_to_date(&service, &live));
 }
 
 #[test]
@@ -639,10 +637,10 @@ fn a_service_keeps_the_class_of_its_load_balancer() {
     let objects = objects(json!({"replicas": 4}));
     let (kind, name) = (Kind::Service, "prod-api");
     let object = get(&objects, kind, name).clone();
-    let wanted = Wanted { key: Key { kind, name: name.into() }, object };
-    let mut live = admitted(kind, &wanted.object);
+    let desired = DesiredObject { key: Key { kind, name: name.into() }, object };
+    let mut live = admitted(kind, &desired.object);
     live["spec"]["loadBalancerClass"] = json!("example.com/balancer");
-    let back = replacement(&wanted, &live);
+    let back = replacement(&desired, &live);
     assert_eq!(back["spec"]["loadBalancerClass"], "example.com/balancer");
 }
 
@@ -651,8 +649,8 @@ fn an_annotation_that_the_spec_asks_for_no_more_goes() {
     let objects = objects(json!({"replicas": 4}));
     let (kind, name) = (Kind::Service, "prod-api");
     let object = get(&objects, kind, name).clone();
-    let wanted = Wanted { key: Key { kind, name: name.into() }, object };
-    let mut live = admitted(kind, &wanted.object);
+    let desired = DesiredObject { key: Key { kind, name: name.into() }, object };
+    let mut live = admitted(kind, &desired.object);
     let annotations = live["metadata"]["annotations"].as_object_mut().unwrap();
     annotations.insert("example.com/scheme".into(), json!("internal"));
     annotations.insert("note".into(), json!("x"));
@@ -663,7 +661,7 @@ fn an_annotation_that_the_spec_asks_for_no_more_goes() {
     };
     let ours = wrote(MANAGER, &["example.com/scheme", ADMITTED]);
     live["metadata"]["managedFields"] = json!([ours, wrote("kubectl-annotate", &["note"])]);
-    let kept = &replacement(&wanted, &live)["metadata"]["annotations"];
+    let kept = &replacement(&desired, &live)["metadata"]["annotations"];
     assert_eq!((kept.get("example.com/scheme"), &kept["note"]), (None, &json!("x")));
     assert_eq!(kept[ADMITTED], live["metadata"]["annotations"][ADMITTED]);
 }
@@ -753,17 +751,17 @@ fn where_pods_have_ipv6_addresses_they_serve_both_families() {
     world.settle(60);
     let ipv6 = Settings { listen_ip: Ipv6Addr::UNSPECIFIED.into(), ..settings() };
     let steps = plan(&world.view(), &ipv6, world.now_ms).steps.into_iter();
-    let wanted = steps.filter_map(|step| match step {
-        Step::Apply { wanted, .. } => Some((wanted.key.clone(), wanted.object.clone())),
+    let desired = steps.filter_map(|step| match step {
+        Step::Apply { desired, .. } => Some((desired.key.clone(), desired.object.clone())),
         _ => None,
     });
-    let wanted: BTreeMap<Key, Value> = wanted.collect();
-    let toml = get(&wanted, Kind::ConfigMap, "prod-config")["data"]["node.toml"].as_str().unwrap();
+    let desired: BTreeMap<Key, Value> = desired.collect();
+    let toml = get(&desired, Kind::ConfigMap, "prod-config")["data"]["node.toml"].as_str().unwrap();
     assert!(toml.contains("listen_addr = \"[::]:9000\""), "{toml}");
     assert!(toml.contains("\"/dns/prod-3.prod-nodes.apps.svc/udp/9001/quic\""), "{toml}");
-    let service = get(&wanted, Kind::Service, "prod-api");
+    let service = get(&desired, Kind::Service, "prod-api");
     assert_eq!(service["spec"]["ipFamilyPolicy"], "PreferDualStack");
-    let deployment = get(&wanted, Kind::Deployment, "prod-api");
+    let deployment = get(&desired, Kind::Deployment, "prod-api");
     let env = &deployment["spec"]["template"]["spec"]["containers"][0]["env"];
     for (name, value) in [("CRETO_LISTEN", "[::]:8080"), ("CRETO_METRICS_LISTEN", "[::]:9090")] {
         let variable = json!({"name": name, "value": value});

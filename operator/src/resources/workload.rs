@@ -1,7 +1,7 @@
 //! The pods: ServiceAccount, StatefulSet, PodDisruptionBudget.
 
 use super::{
-    Blueprint, config, metadata,
+    RenderParams, config, metadata,
     parts::{container_port, field, filled, probe, read_only, selecting, spread, variable},
     pod::{self, Workload},
 };
@@ -36,9 +36,9 @@ fn count(number: usize) -> i32 {
 /// The pods' identity towards the API server. They never call it, so there is no Role. The only
 /// token that they hold proves to the operator which pod they are: its audience is useless for
 /// anything else.
-pub(super) fn service_account(blueprint: &Blueprint<'_>) -> ServiceAccount {
+pub(super) fn service_account(params: &RenderParams<'_>) -> ServiceAccount {
     ServiceAccount {
-        metadata: blueprint.metadata(&blueprint.cluster.names.service_account()),
+        metadata: params.metadata(&params.cluster.names.service_account()),
         automount_service_account_token: Some(false),
         ..ServiceAccount::default()
     }
@@ -54,13 +54,13 @@ pub(super) fn service_account(blueprint: &Blueprint<'_>) -> ServiceAccount {
 ///
 /// The selector is narrower than the StatefulSet's. A foreign pod that matches it all the same
 /// raises the minimum, so that it cannot stand in for a validator.
-pub(super) fn disruption_budget(blueprint: &Blueprint<'_>) -> PodDisruptionBudget {
-    let names = &blueprint.cluster.names;
-    let quorum = blueprint.quorum;
+pub(super) fn disruption_budget(params: &RenderParams<'_>) -> PodDisruptionBudget {
+    let names = &params.cluster.names;
+    let quorum = params.quorum;
     let staying = if quorum.tolerates_extra_absence() { quorum.n - 1 } else { quorum.q };
-    let least = staying.saturating_sub(blueprint.others) + blueprint.foreign_pods;
+    let least = staying.saturating_sub(params.others) + params.foreign_pods;
     PodDisruptionBudget {
-        metadata: blueprint.metadata(&names.cluster),
+        metadata: params.metadata(&names.cluster),
         spec: Some(PodDisruptionBudgetSpec {
             min_available: Some(IntOrString::Int(count(least))),
             selector: Some(selecting(names.retained_labels())),
@@ -72,16 +72,12 @@ pub(super) fn disruption_budget(blueprint: &Blueprint<'_>) -> PodDisruptionBudge
 }
 
 /// The pods start together. Only the operator replaces them, one at a time.
-pub(crate) fn stateful_set(blueprint: &Blueprint<'_>) -> StatefulSet {
-    let names = &blueprint.cluster.names;
+pub(crate) fn stateful_set(params: &RenderParams<'_>) -> StatefulSet {
+    let names = &params.cluster.names;
     StatefulSet {
-        metadata: blueprint.metadata(&names.cluster),
+        metadata: params.metadata(&names.cluster),
         spec: Some(StatefulSetSpec {
-            replicas: Some(if blueprint.cluster.hibernates() {
-                0
-            } else {
-                count(blueprint.places)
-            }),
+            replicas: Some(if params.cluster.hibernates() { 0 } else { count(params.pod_count) }),
             service_name: Some(names.headless()),
             pod_management_policy: Some("Parallel".into()),
             update_strategy: Some(StatefulSetUpdateStrategy {
@@ -97,23 +93,23 @@ pub(crate) fn stateful_set(blueprint: &Blueprint<'_>) -> StatefulSet {
                 },
             ),
             selector: selecting(names.selector()),
-            template: pod_template(blueprint),
-            volume_claim_templates: Some(vec![claim(blueprint)]),
+            template: pod_template(params),
+            volume_claim_templates: Some(vec![claim(params)]),
             ..StatefulSetSpec::default()
         }),
         status: None,
     }
 }
 
-fn claim(blueprint: &Blueprint<'_>) -> PersistentVolumeClaim {
-    let storage = &blueprint.cluster.spec.storage;
-    let mut labels = blueprint.cluster.names.retained_labels();
-    labels.insert(CLUSTER_UID.into(), blueprint.identity.cluster_uid.clone());
-    let size = Quantity(blueprint.claim_size.unwrap_or(&storage.size).into());
+fn claim(params: &RenderParams<'_>) -> PersistentVolumeClaim {
+    let storage = &params.cluster.spec.storage;
+    let mut labels = params.cluster.names.retained_labels();
+    labels.insert(CLUSTER_UID.into(), params.identity.cluster_uid.clone());
+    let size = Quantity(params.claim_size.unwrap_or(&storage.size).into());
     PersistentVolumeClaim {
         metadata: ObjectMeta {
             name: Some("data".into()),
-            ..metadata::template(blueprint.cluster, labels, retained_annotations())
+            ..metadata::template(params.cluster, labels, retained_annotations())
         },
         spec: Some(PersistentVolumeClaimSpec {
             access_modes: Some(vec!["ReadWriteOnce".into()]),
@@ -128,34 +124,34 @@ fn claim(blueprint: &Blueprint<'_>) -> PersistentVolumeClaim {
     }
 }
 
-fn pod_template(blueprint: &Blueprint<'_>) -> PodTemplateSpec {
-    let Blueprint { cluster, settings, .. } = blueprint;
+fn pod_template(params: &RenderParams<'_>) -> PodTemplateSpec {
+    let RenderParams { cluster, settings, .. } = params;
     let pod = PodSpec {
         service_account_name: Some(cluster.names.service_account()),
         termination_grace_period_seconds: Some(30),
-        containers: vec![container(blueprint)],
-        volumes: Some(volumes(blueprint)),
-        topology_spread_constraints: Some(constraints(blueprint)),
+        containers: vec![container(params)],
+        volumes: Some(volumes(params)),
+        topology_spread_constraints: Some(constraints(params)),
         ..PodSpec::default()
     };
     let mut template =
         pod::template(cluster, settings, Workload::Validator, cluster.names.labels(), pod);
-    pod::annotate(&mut template, CONFIG_HASH, config::hash_of_a_start(blueprint));
+    pod::annotate(&mut template, CONFIG_HASH, config::hash_of_a_start(params));
     template
 }
 
-fn volumes(blueprint: &Blueprint<'_>) -> Vec<Volume> {
+fn volumes(params: &RenderParams<'_>) -> Vec<Volume> {
     let config = Volume {
         name: "config".into(),
         config_map: Some(ConfigMapVolumeSource {
-            name: blueprint.cluster.names.config(),
+            name: params.cluster.names.config(),
             default_mode: Some(0o444),
             ..ConfigMapVolumeSource::default()
         }),
         ..Volume::default()
     };
     let token = ServiceAccountTokenProjection {
-        audience: Some(token_audience(&blueprint.identity.cluster_uid)),
+        audience: Some(token_audience(&params.identity.cluster_uid)),
         expiration_seconds: Some(3600),
         path: "token".into(),
     };
@@ -174,18 +170,18 @@ fn volumes(blueprint: &Blueprint<'_>) -> Vec<Volume> {
 }
 
 /// The user's constraints, else hosts and zones where there are several.
-fn constraints(blueprint: &Blueprint<'_>) -> Vec<TopologySpreadConstraint> {
-    let selector = blueprint.cluster.names.selector();
-    let mut constraints = blueprint.cluster.spec.topology_spread_constraints.clone();
+fn constraints(params: &RenderParams<'_>) -> Vec<TopologySpreadConstraint> {
+    let selector = params.cluster.names.selector();
+    let mut constraints = params.cluster.spec.topology_spread_constraints.clone();
     if constraints.is_empty() {
         constraints = spread(&selector);
         let over_zones = constraints.iter_mut().find(|it| it.topology_key == ZONE);
-        if let Some(constraint) = over_zones.filter(|_| blueprint.requires_zone_spread) {
+        if let Some(constraint) = over_zones.filter(|_| params.requires_zone_spread) {
             constraint.when_unsatisfiable = "DoNotSchedule".into();
             // The tainted Nodes of a lost zone must not count as an empty zone, or no validator
             // could start in the others.
             constraint.node_taints_policy = Some("Honor".into());
-            constraint.min_domains = blueprint.min_zones;
+            constraint.min_domains = params.min_zones;
         }
     }
     for constraint in &mut constraints {
@@ -195,18 +191,18 @@ fn constraints(blueprint: &Blueprint<'_>) -> Vec<TopologySpreadConstraint> {
     constraints
 }
 
-fn container(blueprint: &Blueprint<'_>) -> Container {
-    let spec = &blueprint.cluster.spec;
-    let control = blueprint.identity.control.unwrap_or_default();
+fn container(params: &RenderParams<'_>) -> Container {
+    let spec = &params.cluster.spec;
+    let control = params.identity.control.unwrap_or_default();
     Container {
         name: NODE_CONTAINER.into(),
-        image: Some(blueprint.image().into()),
+        image: Some(params.image().into()),
         args: Some(["run", "--config", "/etc/cretoai/node.toml"].map(String::from).into()),
         env: Some(vec![
             field("POD_NAME", "metadata.name"),
             field("POD_NAMESPACE", "metadata.namespace"),
             field("POD_UID", "metadata.uid"),
-            variable("CRETO_CLUSTER_UID", &blueprint.identity.cluster_uid),
+            variable("CRETO_CLUSTER_UID", &params.identity.cluster_uid),
             variable("CRETO_CONTROL_KEY", control.to_string()),
             variable("CRETO_TOKEN_PATH", "/var/run/secrets/creto/token"),
         ]),

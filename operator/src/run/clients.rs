@@ -1,6 +1,6 @@
 //! Clients of the API server, with their timeouts and concurrency limit.
 
-use crate::leader_election::{LONGEST, Terms};
+use crate::leader_election::{LONGEST, LeaseTimings};
 use anyhow::{Context as _, Result};
 use kube::{Client, client::ClientBuilder};
 use std::time::Duration;
@@ -49,7 +49,7 @@ impl Clients {
         Ok(Self {
             requests: with(Some(limit))?,
             watches: with(None)?,
-            lease: with(Some(Terms::lasting(LONGEST).request))?,
+            lease: with(Some(LeaseTimings::for_duration(LONGEST).request))?,
         })
     }
 }

@@ -7,14 +7,14 @@ mod watches;
 pub use args::Arguments;
 
 use crate::{
-    cluster::validate::Settings,
-    context::Context,
+    cluster::context::Context,
     health::Health,
-    leader_election::{Candidate, Terms},
+    leader_election::{Candidate, LeaseTimings},
     metrics::Metrics,
     names::MANAGER,
     nodes::Network,
     server,
+    spec::Settings,
 };
 use anyhow::{Context as _, Result, bail};
 use clients::Clients;
@@ -106,7 +106,7 @@ async fn definition(clusters: &[Api<CretoCluster>]) {
 async fn count_on(clusters: &[Api<CretoCluster>], context: &Context) {
     loop {
         context.checks.count(&context.metrics);
-        context.memories.count(&context.metrics);
+        context.states.count(&context.metrics);
         if let Some(count) = count(clusters).await {
             context.health.clusters(count);
         }
@@ -128,7 +128,7 @@ async fn lead(
         .clone()
         .unwrap_or_else(|| format!("{MANAGER}-{:016x}", rand::random::<u64>()));
     let leases = Api::namespaced(clients.lease.clone(), &arguments.lease_namespace);
-    let terms = Terms::lasting(Duration::from_secs(arguments.lease_seconds));
+    let terms = LeaseTimings::for_duration(Duration::from_secs(arguments.lease_seconds));
     let context = context(arguments, &clients.requests, metrics, health.clone());
     let candidate = Candidate::new(leases, identity.clone(), terms, context.clock.clone());
     info!(identity, "waiting for the lease");

@@ -3,7 +3,7 @@
 
 use super::{
     clients::{REQUEST_LIMIT, REQUESTS},
-    watches::{Known, PAGE, changes, spec_changes},
+    watches::{CachedCluster, PAGE, changes, spec_changes},
     *,
 };
 use clap::Parser;
@@ -173,7 +173,7 @@ async fn the_writers_of_fields_are_not_kept() {
     let cluster = json!({ "metadata": {
         "name": "prod", "resourceVersion": "7", "managedFields": [{ "manager": "kubectl" }],
     }});
-    let cluster: Known = serde_json::from_value(cluster).unwrap();
+    let cluster: CachedCluster = serde_json::from_value(cluster).unwrap();
     let (known, writer) = reflector::store();
     let events =
         [watcher::Event::Init, watcher::Event::InitApply(cluster), watcher::Event::InitDone];

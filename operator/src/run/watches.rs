@@ -2,8 +2,10 @@
 
 use crate::{
     backup,
-    cluster::reconcile::{on_error, reconcile},
-    context::Context,
+    cluster::{
+        context::Context,
+        reconcile::{on_error, reconcile},
+    },
     health::Health,
     names::{CLUSTER, MANAGER},
 };
@@ -40,7 +42,7 @@ const BACKUPS: u16 = 8;
 const MAX_ERROR: usize = 300;
 
 /// The part of a CretoCluster that is kept between passes.
-pub(super) type Known = PartialObjectMeta<CretoCluster>;
+pub(super) type CachedCluster = PartialObjectMeta<CretoCluster>;
 
 /// A CretoBackup, or why it cannot be read.
 pub(super) type AnyBackup = DeserializeGuard<CretoBackup>;
@@ -110,10 +112,11 @@ fn ours() -> watcher::Config {
 /// The changes of CretoClusters. `known` gets their metadata without the notes of who wrote which
 /// field, which are most of it.
 pub(super) fn changes(
-    clusters: impl Stream<Item = watcher::Result<watcher::Event<Known>>>,
-    known: Writer<Known>,
-) -> impl Stream<Item = watcher::Result<Known>> {
-    let clusters = clusters.modify(|cluster: &mut Known| cluster.metadata.managed_fields = None);
+    clusters: impl Stream<Item = watcher::Result<watcher::Event<CachedCluster>>>,
+    known: Writer<CachedCluster>,
+) -> impl Stream<Item = watcher::Result<CachedCluster>> {
+    let clusters =
+        clusters.modify(|cluster: &mut CachedCluster| cluster.metadata.managed_fields = None);
     clusters.reflect(known).applied_objects()
 }
 
@@ -192,7 +195,7 @@ where
 /// those that outlive it. Notes that there is news of it.
 fn cluster_of<K: ResourceExt>(
     context: &Arc<Context>,
-) -> impl Fn(K) -> Option<ObjectRef<Known>> + Send + Sync + use<K> {
+) -> impl Fn(K) -> Option<ObjectRef<CachedCluster>> + Send + Sync + use<K> {
     let context = Arc::clone(context);
     move |object| {
         let (namespace, name) = (object.namespace()?, object.labels().get(CLUSTER)?);

@@ -10,13 +10,13 @@ mod view;
 use crate::{
     cluster::{
         plan::{Plan, plan},
-        validate::{Cluster, Settings},
         view::Ceremony,
     },
     resources::{
         self, Key, Kind,
         backup::jobs::{JobBuilder, owner},
     },
+    spec::{Cluster, Settings},
     timing::Timing,
 };
 use cretoai_control::{
@@ -198,7 +198,7 @@ pub(crate) struct World {
     pub(crate) live: BTreeMap<Key, Value>,
     pub(crate) disks: BTreeMap<usize, Disk>,
     pub(crate) pods: BTreeMap<usize, Running>,
-    pub(crate) births: u32,
+    pub(crate) bootstraps: u32,
     /// The chain's epochs, once it is born.
     epochs: Vec<ProvenEpoch>,
     /// The validators that are noted on the genesis.
@@ -235,7 +235,7 @@ impl World {
             live: BTreeMap::new(),
             disks: BTreeMap::new(),
             pods: BTreeMap::new(),
-            births: 0,
+            bootstraps: 0,
             epochs: Vec::new(),
             noted: None,
             noted_image: None,
@@ -339,20 +339,20 @@ pub(crate) fn objects(spec: Value) -> BTreeMap<Key, Value> {
 }
 
 pub(crate) fn objects_of(cluster: &Cluster) -> BTreeMap<Key, Value> {
-    let identity = crate::cluster::identity::ChainIdentity {
+    let identity = crate::chain_identity::ChainIdentity {
         cluster_uid: "uid-1".into(),
         control: Some(key(1).public_key().fingerprint()),
-        born: None,
+        genesis: None,
         admin_key_lost: None,
         admins_unproven: false,
         next_admin: None,
     };
     let settings = settings();
-    let blueprint = resources::Blueprint {
+    let params = resources::RenderParams {
         cluster,
         identity: &identity,
         settings: &settings,
-        places: cluster.replicas,
+        pod_count: cluster.replicas,
         quorum: cluster.quorum(),
         others: 0,
         foreign_pods: 0,
@@ -370,5 +370,5 @@ pub(crate) fn objects_of(cluster: &Cluster) -> BTreeMap<Key, Value> {
         requires_zone_spread: false,
         min_zones: None,
     };
-    resources::all(&blueprint).into_iter().map(|wanted| (wanted.key, wanted.object)).collect()
+    resources::all(&params).into_iter().map(|desired| (desired.key, desired.object)).collect()
 }

@@ -2,7 +2,10 @@
 
 use super::{Running, World, key};
 use crate::{
-    cluster::plan::{Order, Ordered, Part, Removal, Step, initial_key, policy_with, share_of},
+    cluster::plan::{
+        Part, Reconfiguration, ReconfigurationKind, Removal, Step, initial_key, policy_with,
+        share_of,
+    },
     names::ADMITTED,
     resources::{self, Key, Kind},
 };
@@ -16,22 +19,26 @@ use std::sync::Arc;
 
 impl World {
     /// The change that an order makes. A node always returns the same next key.
-    fn change(&mut self, order: &Order) -> Change {
+    fn change(&mut self, order: &Reconfiguration) -> Change {
         match &order.change {
-            Ordered::Joins(change, _) | Ordered::Change(change) => change.clone(),
-            Ordered::NewKey(id, node) => {
+            ReconfigurationKind::Joins(change, _) | ReconfigurationKind::Change(change) => {
+                change.clone()
+            }
+            ReconfigurationKind::NewKey(id, node) => {
                 let fresh = self.fresh_key();
                 let disk = self.disks.get_mut(&ordinal(&node.pod)).unwrap();
                 let key = disk.next.get_or_insert(fresh).public_key().clone();
                 Change::Rotate { id: *id, key }
             }
-            Ordered::NewAdmin(key) => Change::RotateAdmins(AdminPolicy::one(key.clone())),
-            Ordered::Owners(admins) => Change::RotateAdmins(admins.clone()),
+            ReconfigurationKind::NewAdmin(key) => {
+                Change::RotateAdmins(AdminPolicy::one(key.clone()))
+            }
+            ReconfigurationKind::Owners(admins) => Change::RotateAdmins(admins.clone()),
         }
     }
 
     /// Lets the chain execute an order, if the chain can decide and the order is of its epoch.
-    fn carry_out(&mut self, order: &Order) {
+    fn carry_out(&mut self, order: &Reconfiguration) {
         let lives = self.participating() >= self.quorum().q;
         let change = self.change(order);
         let epoch = self.epoch().unwrap();
@@ -74,11 +81,11 @@ impl World {
             Step::AdmitGateway { to, key } => {
                 self.disks.get_mut(&ordinal(&to.pod)).unwrap().gateway = *key;
             }
-            Step::Apply { wanted, .. } | Step::RecreateStatefulSet { wanted, .. } => {
-                let mut object = wanted.object.clone();
-                let hash = resources::admitted_hash(wanted.key.kind, &object);
+            Step::Apply { desired, .. } | Step::RecreateStatefulSet { desired, .. } => {
+                let mut object = desired.object.clone();
+                let hash = resources::admitted_hash(desired.key.kind, &object);
                 object["metadata"]["annotations"][ADMITTED] = json!(hash);
-                self.live.insert(wanted.key.clone(), object);
+                self.live.insert(desired.key.clone(), object);
             }
             Step::SetRetention { part: Part::Genesis, goes } => {
                 self.genesis.as_mut().unwrap().2 = *goes;
@@ -138,7 +145,7 @@ impl World {
                     self.carry_out(order);
                 }
             }
-            Step::AskOwners(order) => {
+            Step::RequestSignatures(order) => {
                 let change = self.change(order);
                 let (epoch, admin) = (self.epoch().unwrap(), &self.admin.as_ref().unwrap().0);
                 let order = Reconfig::new(order.epoch, self.now_ms + 86_400_000, change);
@@ -146,7 +153,7 @@ impl World {
                 let signed = SignedReconfig::new(order, epoch.chain, &policy, &[admin]);
                 self.ceremony.orders.insert("prod.order".into(), signed);
             }
-            Step::SignOrder(order) => {
+            Step::SignReconfiguration(order) => {
                 let (epoch, admin) = (self.epoch().unwrap(), &self.admin.as_ref().unwrap().0);
                 let (admins, message) = share_of(admin.public_key(), order, epoch);
                 let signatures = admins.sign(&message, &[admin]);
@@ -192,7 +199,7 @@ impl World {
         let template = self.stateful_set().and_then(|set| set.pointer("/spec/template/spec"));
         let image = template.and_then(|pod| pod["containers"][0]["image"].as_str());
         self.noted_image = image.map(str::to_string);
-        self.births += 1;
+        self.bootstraps += 1;
         let uid = self.resource.metadata.uid.clone().unwrap();
         self.epochs.push(ProvenEpoch::first(&signed.genesis));
         self.genesis = Some((Arc::new(signed), uid, true));

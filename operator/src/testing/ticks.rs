@@ -10,7 +10,7 @@ const COPIED: u64 = 40;
 
 impl World {
     /// Whether the key on a volume can never vote again, as far as the volume knows.
-    fn is_spent(&self, ordinal: usize) -> bool {
+    fn is_key_used(&self, ordinal: usize) -> bool {
         let (Some(disk), Some(epoch)) = (self.disks.get(&ordinal), self.epoch()) else {
             return false;
         };
@@ -52,7 +52,7 @@ impl World {
                 self.disks.insert(ordinal, disk);
             }
             if !self.pods.contains_key(&ordinal) {
-                if self.is_spent(ordinal) {
+                if self.is_key_used(ordinal) {
                     let fresh = self.fresh_key();
                     let disk = self.disks.get_mut(&ordinal).unwrap();
                     disk.key = disk.next.take().unwrap_or(fresh);

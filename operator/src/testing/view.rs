@@ -2,7 +2,9 @@
 
 use super::{Running, World, peer, report};
 use crate::{
-    cluster::view::{AdminKey, Attested, GenesisFound, Newcomer, Pod, Report, View, Volume},
+    cluster::view::{
+        AdminKey, Attested, ClusterView, GenesisConfigMap, JoiningNode, Pod, Report, Volume,
+    },
     resources::{GATEWAY_API, Key, Kind, MONITORING_API},
 };
 use cretoai_control::api::{Role, config_hash};
@@ -22,7 +24,7 @@ impl World {
         self.epochs.get(newest).cloned().map(Arc::new)
     }
 
-    pub(crate) fn view(&self) -> View {
+    pub(crate) fn view(&self) -> ClusterView {
         let cluster = self.cluster();
         let revision = self.revision();
         let voters = self.voters();
@@ -47,13 +49,13 @@ impl World {
                     uid: disk.key.public_key().fingerprint().to_string(),
                     cluster_uid: disk.cluster_uid.clone(),
                     size: "10Gi".into(),
-                    ungrown: false,
+                    awaiting_expansion: false,
                     resize_pending_ms: None,
                     capacity: None,
                     pending: false,
                     provisioning_failure: None,
                     owned: disk.owned,
-                    departing: false,
+                    terminating: false,
                     retired: disk.retired,
                 },
             )
@@ -122,7 +124,7 @@ impl World {
                     Report::Status(Box::new(status))
                 } else if member.is_some() || *ordinal < cluster.replicas {
                     let key = disk.key.public_key().clone();
-                    Report::Newcomer(Box::new(Newcomer { key, status }))
+                    Report::JoiningNode(Box::new(JoiningNode { key, status }))
                 } else {
                     continue;
                 }
@@ -138,23 +140,24 @@ impl World {
             };
             reports.insert(*ordinal, answer);
         }
-        View {
+        ClusterView {
             gateway_key: self.gateway.as_ref().map(|key| key.public_key().fingerprint()),
             control_key: Ok(self.control.as_ref().map(|key| key.public_key().fingerprint())),
-            control_key_departs: false,
-            admin_key: self.admin.as_ref().map_or(AdminKey::Missing, |(key, made_for, owned)| {
-                AdminKey::Present {
+            control_key_terminating: false,
+            admin_key: self.admin.as_ref().map_or(
+                AdminKey::Missing,
+                |(key, created_for, owned)| AdminKey::Present {
                     key: key.public_key().clone(),
-                    made_for: made_for.clone(),
+                    created_for: created_for.clone(),
                     owned: *owned,
-                }
-            }),
+                },
+            ),
             genesis: self.genesis.as_ref().map_or(
-                GenesisFound::Missing,
-                |(genesis, made_for, owned)| GenesisFound::Present {
+                GenesisConfigMap::Missing,
+                |(genesis, created_for, owned)| GenesisConfigMap::Present {
                     genesis: Arc::clone(genesis),
                     stored: true,
-                    made_for: made_for.clone(),
+                    created_for: created_for.clone(),
                     owned: *owned,
                     validators: self.noted.clone(),
                     image: self.noted_image.clone(),
@@ -175,16 +178,16 @@ impl World {
             histories: BTreeMap::new(),
             recovery_backup: None,
             pods_refused: None,
-            gateway_trouble: None,
+            gateway_failure: None,
             gateway_warnings: None,
             before_protocol_4: Vec::new(),
             has_several_zones: false,
             lacks_zones: false,
             missing_class: None,
-            unordered: false,
+            reconfiguration_failed: false,
             awaits_client_list: false,
             reports,
-            answered_ms: self.now_ms..self.now_ms,
+            polled_ms: self.now_ms..self.now_ms,
             cluster,
         }
     }

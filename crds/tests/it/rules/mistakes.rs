@@ -10,13 +10,13 @@ fn refused_unless_stored(mut spec: Value, words: &[&str]) {
     refused(&stored, None, words);
     refused(&stored, Some(&cluster("prod", json!({ "replicas": 4 }))), words);
     spec["replicas"] = json!(7);
-    assert_eq!(refusal(&cluster("prod", spec), Some(&stored)), None);
+    assert_eq!(rejection(&cluster("prod", spec), Some(&stored)), None);
 }
 
 #[track_caller]
 fn accepted(mut spec: Value) {
     spec["replicas"] = json!(4);
-    assert_eq!(refusal(&cluster("prod", spec.clone()), None), None, "{spec}");
+    assert_eq!(rejection(&cluster("prod", spec.clone()), None), None, "{spec}");
 }
 
 fn backup(schedule: &str) -> Value {
@@ -60,7 +60,7 @@ fn maintenance_window_needs_a_fixed_start() {
         let window = json!({ "schedule": schedule, "durationMinutes": 60 });
         cluster("prod", json!({ "replicas": 4, "maintenanceWindows": [window] }))
     };
-    assert_eq!(refusal(&with("0 2 * * sat"), None), None);
+    assert_eq!(rejection(&with("0 2 * * sat"), None), None);
     for bad in ["@every 6h", "saturday"] {
         refused(&with(bad), None, &["spec.maintenanceWindows[].schedule"]);
     }
@@ -101,8 +101,8 @@ fn bootstrap_can_be_removed_but_not_added_once_the_chain_exists() {
         cluster
     };
     let (restored, plain) = (with(json!({ "recovery": { "backup": "b" } })), with(json!(null)));
-    assert_eq!(refusal(&plain, Some(&restored)), None);
-    assert_eq!(refusal(&restored, Some(&restored)), None);
+    assert_eq!(rejection(&plain, Some(&restored)), None);
+    assert_eq!(rejection(&restored, Some(&restored)), None);
     refused(&restored, Some(&plain), &["spec.bootstrap", "remove it"]);
 }
 
@@ -114,8 +114,8 @@ fn load_balancer_class_changes_only_with_the_type() {
         cluster("prod", json!({ "replicas": 4, "api": api }))
     };
     let nlb = with("LoadBalancer", Some("service.k8s.aws/nlb"));
-    assert_eq!(refusal(&nlb, Some(&with("ClusterIP", None))), None);
-    assert_eq!(refusal(&nlb, Some(&nlb)), None);
+    assert_eq!(rejection(&nlb, Some(&with("ClusterIP", None))), None);
+    assert_eq!(rejection(&nlb, Some(&nlb)), None);
     refused(&nlb, Some(&with("LoadBalancer", None)), &["loadBalancerClass", "ClusterIP"]);
 }
 

@@ -29,7 +29,7 @@ fn cluster(name: &str, spec: Value) -> Value {
     serde_json::to_value(CretoCluster::new(name, spec)).unwrap()
 }
 
-fn refusal(new: &Value, old: Option<&Value>) -> Option<String> {
+fn rejection(new: &Value, old: Option<&Value>) -> Option<String> {
     // Generating the schema takes far longer than a validation.
     static SCHEMA: LazyLock<Value> = LazyLock::new(schema);
     Validator::new().validate(&SCHEMA, new, old).err().map(|errors| format!("{errors}"))
@@ -37,7 +37,7 @@ fn refusal(new: &Value, old: Option<&Value>) -> Option<String> {
 
 #[track_caller]
 fn refused(new: &Value, old: Option<&Value>, words: &[&str]) {
-    let message = refusal(new, old).expect("must be refused");
+    let message = rejection(new, old).expect("must be refused");
     for word in words {
         assert!(message.contains(word), "{word:?} is not in {message:?}");
     }
@@ -47,7 +47,7 @@ fn refused(new: &Value, old: Option<&Value>, words: &[&str]) {
 fn the_least_that_a_user_types_is_accepted() {
     for replicas in [1, 3, 4, 5, 6, 7, 31] {
         assert_eq!(
-            refusal(&cluster("prod", json!({"replicas": replicas})), None),
+            rejection(&cluster("prod", json!({"replicas": replicas})), None),
             None,
             "{replicas}"
         );
@@ -67,7 +67,7 @@ fn names_that_do_not_fit_are_refused() {
     refused(&cluster(&"a".repeat(41), json!({"replicas": 4})), None, &["metadata.name", "40"]);
     refused(&cluster("1st", json!({"replicas": 4})), None, &["metadata.name", "letter"]);
     refused(&cluster("a.b", json!({"replicas": 4})), None, &["metadata.name", "letter"]);
-    assert_eq!(refusal(&cluster(&"a".repeat(40), json!({"replicas": 4})), None), None);
+    assert_eq!(rejection(&cluster(&"a".repeat(40), json!({"replicas": 4})), None), None);
 }
 
 #[test]
@@ -77,15 +77,15 @@ fn storage_grows_and_never_shrinks_below_what_the_volumes_have() {
         cluster["status"] = json!({"storageSize": "10Gi"});
         cluster
     };
-    assert_eq!(refusal(&with("20Gi"), Some(&with("10Gi"))), None);
-    assert_eq!(refusal(&with("10240Mi"), Some(&with("10Gi"))), None);
+    assert_eq!(rejection(&with("20Gi"), Some(&with("10Gi"))), None);
+    assert_eq!(rejection(&with("10240Mi"), Some(&with("10Gi"))), None);
     refused(&with("9Gi"), Some(&with("10Gi")), &["spec.storage.size", "10Gi or more"]);
     refused(&with("10G"), Some(&with("10Gi")), &["spec.storage.size", "10Gi or more"]);
     // The storage class let no volume grow.
-    assert_eq!(refusal(&with("10Gi"), Some(&with("20Gi"))), None);
+    assert_eq!(rejection(&with("10Gi"), Some(&with("20Gi"))), None);
     refused(&with("9Gi"), Some(&with("20Gi")), &["spec.storage.size", "10Gi or more"]);
     // Adopted volumes are larger than the spec asks.
-    assert_eq!(refusal(&with("5Gi"), Some(&with("2Gi"))), None);
+    assert_eq!(rejection(&with("5Gi"), Some(&with("2Gi"))), None);
     for size in ["much", "0", "-1Gi"] {
         refused(&with(size), None, &["spec.storage.size", "10Gi"]);
     }
@@ -100,7 +100,7 @@ fn whoever_asked_for_too_large_volumes_hears_how_to_take_it_back_before_birth() 
     };
     let way_out = "delete the CretoCluster and apply it again";
     refused(&with("20Gi", false), Some(&with("2000Gi", false)), &["are 2000Gi", way_out]);
-    let told = refusal(&with("20Gi", true), Some(&with("2000Gi", true))).unwrap();
+    let told = rejection(&with("20Gi", true), Some(&with("2000Gi", true))).unwrap();
     assert!(!told.contains(way_out), "{told}");
 }
 
@@ -113,10 +113,10 @@ fn storage_class_can_be_changed_added_and_removed() {
         )
     };
     for (old, new) in [(Some("fast"), Some("slow")), (Some("fast"), None), (None, Some("slow"))] {
-        assert_eq!(refusal(&with(new), Some(&with(old))), None);
+        assert_eq!(rejection(&with(new), Some(&with(old))), None);
     }
-    assert_eq!(refusal(&with(Some("fast")), Some(&with(Some("fast")))), None);
-    assert_eq!(refusal(&with(None), Some(&with(None))), None);
+    assert_eq!(rejection(&with(Some("fast")), Some(&with(Some("fast")))), None);
+    assert_eq!(rejection(&with(None), Some(&with(None))), None);
 }
 
 #[test]
@@ -127,7 +127,7 @@ fn a_living_chain_may_have_another_number_of_validators() {
         cluster
     };
     for (old, new) in [(4, 7), (7, 4), (3, 1)] {
-        assert_eq!(refusal(&with(new), Some(&with(old))), None);
+        assert_eq!(rejection(&with(new), Some(&with(old))), None);
     }
     refused(&with(2), Some(&with(3)), &["spec.replicas", "set 4"]);
 }
@@ -144,33 +144,33 @@ fn a_chain_of_several_owners_keeps_its_name_and_has_no_gateway() {
         json!({ "chain": "trade", "sign": sign, "peers": peers })
     };
     let id = "5a".repeat(32);
-    assert_eq!(refusal(&with(trade(None), false), None), None);
-    assert_eq!(refusal(&with(trade(Some(&id)), true), Some(&with(trade(None), true))), None);
+    assert_eq!(rejection(&with(trade(None), false), None), None);
+    assert_eq!(rejection(&with(trade(Some(&id)), true), Some(&with(trade(None), true))), None);
     refused(&with(trade(Some("5a")), false), None, &["spec.members.sign", "64"]);
     let bad = json!({ "chain": "trade", "peers": ["bob.example:9001"] });
     refused(&with(bad, false), None, &["spec.members.peers", "/udp/9001/quic"]);
 
     let other = json!({ "chain": "other" });
-    assert_eq!(refusal(&with(other.clone(), false), Some(&with(trade(None), false))), None);
+    assert_eq!(rejection(&with(other.clone(), false), Some(&with(trade(None), false))), None);
     refused(&with(other, true), Some(&with(trade(None), true)), &["spec.members", "immutable"]);
     refused(&with(json!(null), true), Some(&with(trade(None), true)), &["immutable"]);
     let two = json!({ "replicas": 2, "members": trade(None) });
-    assert_eq!(refusal(&cluster("alice", two), None), None, "others have the rest");
+    assert_eq!(rejection(&cluster("alice", two), None), None, "others have the rest");
     let at = |address: &str, replicas: i32| {
         let members = json!({ "chain": "trade", "address": address });
         cluster("alice", json!({ "replicas": replicas, "members": members }))
     };
-    assert_eq!(refusal(&at("203.0.113.7:9001", 1), None), None);
+    assert_eq!(rejection(&at("203.0.113.7:9001", 1), None), None);
     refused(&at("203.0.113.7:9001", 3), None, &["spec.members.address", "spec.members.peers"]);
     refused(&at("alice.example:9001", 1), None, &["spec.members.address", "203.0.113.7:9001"]);
     let spec = json!({ "replicas": 1, "members": trade(None), "api": {} });
     refused(&cluster("alice", spec), None, &["spec.members", "spec.api"]);
 
     let expels = |owner: &str| with(json!({ "chain": "trade", "expels": owner }), true);
-    assert_eq!(refusal(&expels("dave"), None), None);
+    assert_eq!(rejection(&expels("dave"), None), None);
     refused(&expels("alice"), None, &["spec.members.expels", "have one of the others name you"]);
     let admits = |key: &str| with(json!({ "chain": "trade", "admits": key }), true);
-    assert_eq!(refusal(&admits(&id), None), None);
+    assert_eq!(rejection(&admits(&id), None), None);
     refused(&admits("dave"), None, &["spec.members.admits", "64"]);
 }
 
@@ -185,7 +185,7 @@ fn machines_outside_of_kubernetes_belong_to_one_owner_and_come_and_go() {
     };
     let (none, one) = (with(json!(null)), with(json!({ "external": [machine] })));
     for (old, new) in [(&none, &one), (&one, &with(json!({ "external": [] }))), (&one, &none)] {
-        assert_eq!(refusal(new, Some(old)), None);
+        assert_eq!(rejection(new, Some(old)), None);
     }
     let both = json!({ "chain": "trade", "external": [] });
     refused(&with(both), None, &["spec.members needs either chain"]);
@@ -206,7 +206,7 @@ fn only_the_keys_of_the_operator_are_reserved() {
         for map in ["labels", "annotations"] {
             refused(&with(map, "cretoai.io/cluster"), None, &[field, map, "prefix of your own"]);
             for key in ["team", "app.kubernetes.io/part-of"] {
-                assert_eq!(refusal(&with(map, key), None), None);
+                assert_eq!(rejection(&with(map, key), None), None);
             }
         }
     }
@@ -362,9 +362,9 @@ fn a_backup_goes_to_a_bucket_and_its_rules_say_what_is_wrong() {
         });
         cluster("prod", json!({ "replicas": 4, "backup": backup }))
     };
-    assert_eq!(refusal(&with(None, None), None), None);
+    assert_eq!(rejection(&with(None, None), None), None);
     for age in ["30d", "72h"] {
-        assert_eq!(refusal(&with(Some(age), Some("https://minio:9000")), None), None, "{age}");
+        assert_eq!(rejection(&with(Some(age), Some("https://minio:9000")), None), None, "{age}");
     }
     for age in ["30", "d", "0d", "3 d"] {
         refused(&with(Some(age), None), None, &["30d"]);
@@ -383,7 +383,7 @@ fn a_chain_continues_one_backup_and_never_another() {
     let (named, by_id) =
         (json!({ "backup": "b" }), json!({ "id": "i", "chainId": "a".repeat(64) }));
     for recovery in [&named, &by_id] {
-        assert_eq!(refusal(&with(recovery.clone(), false), None), None, "{recovery}");
+        assert_eq!(rejection(&with(recovery.clone(), false), None), None, "{recovery}");
     }
     refused(&with(json!({}), false), None, &["backup", "id and chainId"]);
     refused(&with(json!({ "id": "i" }), false), None, &["chainId"]);
@@ -392,10 +392,13 @@ fn a_chain_continues_one_backup_and_never_another() {
         (json!({ "backup": "b", "time": "2026-12-17T16:45:00Z" }), false),
         (json!({ "backup": "b", "sequence": 9, "time": "2026-12-17T16:45:00Z" }), true),
     ] {
-        let refusal = refusal(&with(point, false), None);
-        assert_eq!(refusal.is_some_and(|why| why.contains("either sequence or time")), is_refused);
+        let rejection = rejection(&with(point, false), None);
+        assert_eq!(
+            rejection.is_some_and(|why| why.contains("either sequence or time")),
+            is_refused
+        );
     }
-    assert_eq!(refusal(&with(named.clone(), false), Some(&with(by_id.clone(), false))), None);
+    assert_eq!(rejection(&with(named.clone(), false), Some(&with(by_id.clone(), false))), None);
     refused(&with(named, true), Some(&with(by_id, true)), &["spec.bootstrap", "immutable"]);
 }
 
@@ -408,8 +411,8 @@ fn a_backup_stays_that_of_its_cluster() {
         serde_json::to_value(CretoBackup::new("nightly", spec)).unwrap()
     };
     assert!(Validator::new().validate(schema, &of("prod"), Some(&of("prod"))).is_ok());
-    let refusal = Validator::new().validate(schema, &of("test"), Some(&of("prod"))).unwrap_err();
-    assert!(refusal.to_string().contains("create another CretoBackup"), "{refusal}");
+    let rejection = Validator::new().validate(schema, &of("test"), Some(&of("prod"))).unwrap_err();
+    assert!(rejection.to_string().contains("create another CretoBackup"), "{rejection}");
 }
 
 /// Whether `typed` has all that is `written`. kubectl refuses fields that the definition lacks.
@@ -446,7 +449,7 @@ fn a_resource_that_no_operator_has_seen_yet_is_not_taken_for_ready() {
 #[test]
 fn the_samples_are_valid() {
     for name in ["cretocluster", "production"] {
-        assert_eq!(refusal(&sample::<CretoCluster>(name), None), None, "{name}");
+        assert_eq!(rejection(&sample::<CretoCluster>(name), None), None, "{name}");
     }
     sample::<CretoBackup>("cretobackup");
 }
@@ -472,14 +475,14 @@ fn a_gateway_that_others_reach_needs_tokens() {
         json!({ "service": { "type": "LoadBalancer" }, "tokens": tokens }),
         json!({ "service": { "route": route }, "tokens": tokens }),
     ] {
-        assert_eq!(refusal(&with(good.clone()), None), None, "{good}");
+        assert_eq!(rejection(&with(good.clone()), None), None, "{good}");
     }
     for service in [
         json!({ "type": "NodePort" }),
         json!({ "type": "LoadBalancer" }),
         json!({ "route": route }),
     ] {
-        assert_eq!(refusal(&with(json!({ "service": service })), None), None, "default clients");
+        assert_eq!(rejection(&with(json!({ "service": service })), None), None, "default clients");
         let open = with(json!({ "service": service, "anonymous": true, "tokens": tokens }));
         refused(&open, None, &["spec.api.anonymous", "spec.api.tokens", "spec.api.service.route"]);
     }
@@ -493,7 +496,7 @@ fn a_route_has_a_gateway_and_takes_names_of_dns_alone() {
         cluster("prod", json!({ "replicas": 4, "api": api }))
     };
     for name in ["creto.example.com", "*.example.com", "creto", "a-1.b"] {
-        assert_eq!(refusal(&with(name), None), None, "{name}");
+        assert_eq!(rejection(&with(name), None), None, "{name}");
     }
     let long = "a".repeat(64);
     for name in
@@ -513,7 +516,7 @@ fn a_collector_of_traces_is_an_address_that_nodes_take() {
     let with = |endpoint: &str| {
         cluster("prod", json!({"replicas": 4, "monitoring": {"traces": {"endpoint": endpoint}}}))
     };
-    assert_eq!(refusal(&with("http://collector.monitoring:4318"), None), None);
+    assert_eq!(rejection(&with("http://collector.monitoring:4318"), None), None);
     for endpoint in [
         "collector:4318",
         "https://c:4318",
@@ -534,7 +537,7 @@ fn an_admin_key_is_brought_in_a_secret_or_behind_a_signer() {
     let next = json!({ "secretName": "ours", "replaces": "prod-admin-key" });
     let moved = json!({ "secretName": "ours", "replacesSigner": good });
     for admin in [json!({ "secretName": "ours" }), json!({ "signer": good }), next, moved] {
-        assert_eq!(refusal(&with(admin.clone()), None), None, "{admin}");
+        assert_eq!(rejection(&with(admin.clone()), None), None, "{admin}");
     }
     for admin in [json!({}), json!({ "secretName": "ours", "signer": good })] {
         refused(&with(admin), None, &["spec.keys.admin", "secretName", "signer"]);
@@ -560,7 +563,7 @@ fn revoking_the_last_client_does_not_bring_the_default_clients() {
     };
     let one = with(json!({ "clients": [{ "name": "shipper", "roles": ["submit"] }] }));
     let none = with(json!({ "clients": [] }));
-    assert_eq!(refusal(&none, Some(&one)), None);
+    assert_eq!(rejection(&none, Some(&one)), None);
     for old in [&one, &none] {
         refused(&with(json!({})), Some(old), &["default clients"]);
         refused(&with(json!({ "anonymous": false })), Some(old), &["default clients"]);
@@ -572,7 +575,7 @@ fn disabled_gateway_cannot_have_what_only_a_gateway_enforces() {
     let with = |field: &str, value: Value| {
         cluster("prod", json!({ "replicas": 4, "api": { "disabled": true, field: value } }))
     };
-    assert_eq!(refusal(&with("tls", json!({ "generate": false })), None), None);
+    assert_eq!(rejection(&with("tls", json!({ "generate": false })), None), None);
     for (field, value) in [("clients", json!([])), ("intake", json!({})), ("tls", json!({}))] {
         refused(&with(field, value), None, &["spec.api.disabled"]);
     }
@@ -584,7 +587,7 @@ fn topic_prefixes_need_topics_and_reach_no_reserved_topic() {
         (client["name"], client["roles"]) = (json!("tenants"), json!(["read"]));
         cluster("prod", json!({ "replicas": 4, "api": { "clients": [client] } }))
     };
-    assert_eq!(refusal(&with(json!({ "topics": [], "topicPrefixes": ["crm-"] })), None), None);
+    assert_eq!(rejection(&with(json!({ "topics": [], "topicPrefixes": ["crm-"] })), None), None);
     refused(&with(json!({ "topicPrefixes": ["crm-"] })), None, &["needs topics"]);
     refused(&with(json!({ "topics": [] })), None, &["list a topic"]);
     for prefix in ["cr", "creto.a"] {
@@ -597,7 +600,7 @@ fn expiry_needs_the_archiver() {
     let destination = json!({ "s3": { "bucket": "chains", "credentialsSecret": "bucket" } });
     let backup = json!({ "destination": destination, "records": { "maxAgeDays": 400 } });
     let mut new = cluster("prod", json!({ "replicas": 4, "backup": backup }));
-    assert_eq!(refusal(&new, None), None);
+    assert_eq!(rejection(&new, None), None);
     new["spec"]["backup"]["continuous"] = json!({ "disabled": true });
     refused(&new, None, &["spec.backup.continuous"]);
 }

@@ -1,6 +1,6 @@
 //! An absent field means the safe value, in the resolver and in the API server's rules alike.
 
-use super::{cluster, refusal};
+use super::{cluster, rejection};
 use cretoai_crds::{
     AccessRecord, CretoCluster, CretoClusterSpec,
     safeguards::{Resolved, Undecided, resolve, state_implied_opt_outs},
@@ -133,11 +133,11 @@ fn running_ledger_keeps_each_protection_or_the_change_is_refused() {
         let old = with_status(full.clone(), status.clone());
         for (path, spec) in readable_removals(&full) {
             let new = with_status(spec, status.clone());
-            if refusal(&new, None).is_some() {
+            if rejection(&new, None).is_some() {
                 continue;
             }
             let Resolved { effective, omissions, .. } = resolved(&new);
-            let of_api_server = refusal(&new, Some(&old));
+            let of_api_server = rejection(&new, Some(&old));
             assert_eq!(omissions.is_empty(), of_api_server.is_none(), "{path}: {of_api_server:?}");
             if !omissions.is_empty() {
                 continue;
@@ -178,7 +178,7 @@ fn stating_the_weaker_value_is_accepted_and_takes_effect() {
         },
     });
     let new = with_status(weak.clone(), status.clone());
-    assert_eq!(refusal(&new, Some(&with_status(full, status))), None);
+    assert_eq!(rejection(&new, Some(&with_status(full, status))), None);
     let Resolved { effective, omissions, safeguards, .. } = resolved(&new);
     assert_eq!(omissions, []);
 
@@ -192,7 +192,7 @@ fn stating_the_weaker_value_is_accepted_and_takes_effect() {
     // Backups that are turned off may be left out.
     let status = json!({ "bootstrapped": true, "safeguards": safeguards });
     let without = with_status(json!({ "replicas": 4, "api": weak["api"] }), status.clone());
-    assert_eq!(refusal(&without, Some(&with_status(weak, status))), None);
+    assert_eq!(rejection(&without, Some(&with_status(weak, status))), None);
     assert_eq!(resolved(&without).omissions, []);
 }
 
@@ -259,8 +259,9 @@ fn manifest_cannot_drop_a_rule_while_its_ledger_is_being_restored() {
     restoring["bootstrap"] = json!({ "recovery": { "backup": "monday" } });
     let mut applied = restoring.clone();
     applied["api"]["intake"] = Value::Null;
-    let refusal = refusal(&cluster("prod", applied), Some(&cluster("prod", restoring))).unwrap();
-    assert!(refusal.contains("digestOnly"), "{refusal}");
+    let rejection =
+        rejection(&cluster("prod", applied), Some(&cluster("prod", restoring))).unwrap();
+    assert!(rejection.contains("digestOnly"), "{rejection}");
 }
 
 /// Returns the status that an operator of 0.9 left.
@@ -304,7 +305,7 @@ fn upgrade_keeps_what_would_cut_off_a_writer_end_pruning_or_remove_a_backup() {
         };
         assert!(expected.iter().all(is_off), "{spec}");
         // A restore creates a resource with the portable spec, so that has to be valid and equal.
-        assert_eq!(refusal(&cluster("prod", json!(portable)), None), None, "{spec}");
+        assert_eq!(rejection(&cluster("prod", json!(portable)), None), None, "{spec}");
         assert_eq!(portable.effective("prod"), effective, "{spec}");
     }
 }
@@ -332,8 +333,8 @@ fn generated_certificate_and_key_stay_stated_until_the_operator_has_recorded_the
         let (_, spec) = removals(&full).into_iter().find(|(path, _)| path == field).unwrap();
         for (status, is_refused) in [(status_before_safeguards(), true), (running(&full), false)] {
             let old = with_status(full.clone(), status.clone());
-            let refusal = refusal(&with_status(spec.clone(), status), Some(&old));
-            assert_eq!(refusal.is_some(), is_refused, "{field}: {refusal:?}");
+            let rejection = rejection(&with_status(spec.clone(), status), Some(&old));
+            assert_eq!(rejection.is_some(), is_refused, "{field}: {rejection:?}");
         }
     }
 }

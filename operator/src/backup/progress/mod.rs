@@ -39,7 +39,7 @@ pub struct Tail {
 /// The result that `cretoai-backup create` printed.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Created {
+pub struct CreateOutput {
     /// The id of the backup.
     pub id: String,
     /// Its last sequence.
@@ -81,7 +81,7 @@ pub struct Created {
 /// The part of the result of `cretoai-backup verify` that matters here.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub struct Checked {
+pub struct VerifyOutput {
     /// The bytes that were due for re-reading, but exceeded the limit.
     pub reread_overdue: Option<i64>,
     /// Describes a hole in the ledger before this backup.
@@ -89,13 +89,13 @@ pub struct Checked {
     /// The archive that holds the backup. Images before 0.5 name none.
     pub archive: Option<ArchiveIdentity>,
     /// The backups that were removed from the bucket.
-    pub pruned: Removed,
+    pub pruned: PruneOutput,
 }
 
 /// Backups that are in the bucket no more.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
-pub struct Removed {
+pub struct PruneOutput {
     /// Their ids.
     pub backups: Vec<String>,
     /// The reason why other outdated ones are still there.
@@ -104,7 +104,7 @@ pub struct Removed {
     pub warning: Option<String>,
 }
 
-impl Removed {
+impl PruneOutput {
     /// A sentence for the status, if outdated backups stay.
     #[must_use]
     pub fn failure(&self) -> Option<String> {
@@ -133,23 +133,23 @@ pub enum Next {
         /// Where it came from.
         node: String,
         /// The uploaded backup.
-        created: Created,
+        created: CreateOutput,
     },
     /// It is being verified.
     Verifies {
         /// Where it came from.
         node: String,
         /// The uploaded backup.
-        created: Created,
+        created: CreateOutput,
     },
     /// It is there, and whole.
     Complete {
         /// Where it came from.
         node: String,
         /// The uploaded backup.
-        created: Created,
+        created: CreateOutput,
         /// The result of its verification.
-        checked: Checked,
+        checked: VerifyOutput,
     },
     /// There is none, or none that could be verified.
     Fail(String),
@@ -176,7 +176,7 @@ pub fn next(uploads: &[Upload]) -> Next {
         Run::Failed(why) => return again(why),
         Run::Succeeded(result) => result,
     };
-    let Ok(created) = serde_json::from_str::<Created>(result) else {
+    let Ok(created) = serde_json::from_str::<CreateOutput>(result) else {
         // Its uploads are in the bucket, so the next try has little to do.
         return again("its pod is gone, and with it the id of the backup");
     };
@@ -192,7 +192,7 @@ pub fn next(uploads: &[Upload]) -> Next {
     }
 }
 
-fn unverified(created: &Created, why: &str) -> String {
+fn unverified(created: &CreateOutput, why: &str) -> String {
     let id = &created.id;
     format!("backup {id} is in the bucket and was not verified, so do not rely on it: {why}")
 }
@@ -223,9 +223,9 @@ pub fn checkpoint(nodes: &[(SocketAddr, NodeStatus)], w: usize) -> i64 {
 /// The end of an upload as it counts. A backup that ends before the sequence `reaches`, which was
 /// final when its node was asked, is none: the node is behind, or it lies.
 #[must_use]
-pub fn judged(run: Run, reaches: i64) -> Run {
+pub fn require_sequence(run: Run, reaches: i64) -> Run {
     if let Run::Succeeded(result) = &run
-        && let Ok(created) = serde_json::from_str::<Created>(result)
+        && let Ok(created) = serde_json::from_str::<CreateOutput>(result)
         && created.sequence < reaches
     {
         return Run::Failed(format!(

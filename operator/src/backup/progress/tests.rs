@@ -7,7 +7,7 @@ fn upload(node: &str, run: Run) -> Upload {
     Upload { node: node.into(), run, check: None, is_lost: false }
 }
 
-fn created() -> (Created, String) {
+fn created() -> (CreateOutput, String) {
     let text = r#"{"id":"a-1","sequence":9,"chainHash":"ff","payloads":3,"size":10,"newData":4}"#;
     (serde_json::from_str(text).unwrap(), text.into())
 }

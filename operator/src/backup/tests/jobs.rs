@@ -111,7 +111,7 @@ fn archiver_has_the_credentials_and_its_own_key() {
     let deployment = objects[0].object.as_ref().unwrap();
     let pod = &deployment["spec"]["template"];
     assert_eq!(pod["spec"]["restartPolicy"], "Always");
-    assert_eq!(pod["metadata"]["annotations"][PLACE], "s3://chains");
+    assert_eq!(pod["metadata"]["annotations"][LOCATION], "s3://chains");
     // The NetworkPolicy of the control port selects this label.
     assert_eq!(
         pod["metadata"]["labels"]["app.kubernetes.io/name"],

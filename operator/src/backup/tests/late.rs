@@ -1,7 +1,7 @@
 //! Ways to keep a scheduled backup from happening, and what BackupHealthy says about each.
 
 use super::*;
-use crate::cluster::{observe::jobs::scheduled, status::missed_backup::assess};
+use crate::cluster::{observe::jobs::scheduled, status::archiving::missed_backup::assess};
 use k8s_openapi::jiff::SignedDuration;
 
 const VERIFIED: &str = "2026-05-04T02:00:05Z";

@@ -8,25 +8,29 @@ mod status;
 
 use super::{apply::ensure_key, plan::is_gone, reconcile::reconcile};
 use crate::{
-    cluster::{reconcile::components, status::backups as health, validate::Settings},
-    context::{Context, ReconcileError},
+    cluster::{
+        context::{Context, ReconcileError},
+        reconcile::components,
+        status::archiving::backups as health,
+    },
     health::Health,
     job::{JOB_NAME as JOB, REVISION},
     metrics::Metrics,
     names::ADMITTED,
     nodes::Network,
     resources::{
-        Kind, admitted_hash, as_wanted,
+        Kind, admitted_hash,
         backup::{
             deployments, image,
             jobs::{
-                JobBuilder, NODE, PLACE, REACHES, RESTORES, Source, UPLOADED, WITNESS, label,
+                JobBuilder, LOCATION, NODE, REACHES, RESTORES, Source, UPLOADED, WITNESS, label,
                 owner, set_opened_at, upload_name, verify_name,
             },
             schedule,
         },
-        replacement, seal,
+        is_up_to_date, replacement, seal,
     },
+    spec::Settings,
     testing::{builder, cluster, resource, settings},
 };
 use cretoai_crds::{
@@ -63,8 +67,8 @@ fn spec() -> Value {
 }
 
 fn object(spec: Value, kind: &str) -> Option<Value> {
-    let wanted = schedule::objects(&cluster(spec), &settings(), "node:1");
-    wanted.into_iter().find(|wanted| wanted.key.kind.resource().kind == kind).unwrap().object
+    let desired = schedule::objects(&cluster(spec), &settings(), "node:1");
+    desired.into_iter().find(|desired| desired.key.kind.resource().kind == kind).unwrap().object
 }
 
 #[test]
@@ -94,7 +98,7 @@ fn a_schedule_is_a_cron_job_that_may_ask_for_backups_and_nothing_else() {
     assert!(
         schedule::objects(&cluster(json!({ "replicas": 4 })), &settings(), "node:1")
             .iter()
-            .all(|wanted| wanted.object.is_none())
+            .all(|desired| desired.object.is_none())
     );
 }
 
@@ -127,14 +131,14 @@ fn paused_cluster_suspends_its_cron_job() {
 fn the_platform_may_choose_the_users_of_backups() {
     let theirs = Settings { platform_users: true, ..settings() };
     let cron_job = |settings: &Settings| {
-        let wanted = schedule::objects(&cluster(spec()), settings, "node:1");
-        let job = wanted.into_iter().find(|wanted| wanted.key.kind == Kind::CronJob).unwrap();
+        let desired = schedule::objects(&cluster(spec()), settings, "node:1");
+        let job = desired.into_iter().find(|desired| desired.key.kind == Kind::CronJob).unwrap();
         seal(Kind::CronJob, job.object.unwrap())
     };
     let (fixed, free) = (cron_job(&settings()), cron_job(&theirs));
     let mut live = fixed.object.clone();
     live["metadata"]["annotations"][ADMITTED] = json!(admitted_hash(Kind::CronJob, &live));
-    assert!(as_wanted(&fixed, &live) && !as_wanted(&free, &live));
+    assert!(is_up_to_date(&fixed, &live) && !is_up_to_date(&free, &live));
     let pod = &replacement(&free, &live)["spec"]["jobTemplate"]["spec"]["template"]["spec"];
     assert_eq!(pod["securityContext"].get("runAsUser"), None, "it does not keep its user");
     let cluster = cluster(spec());

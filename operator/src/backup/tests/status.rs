@@ -121,8 +121,9 @@ async fn a_backup_tells_tools_whether_to_wait() {
         assert_eq!(status["observedGeneration"], 1);
         let conditions = status["conditions"].as_array().unwrap().iter().map(|condition| {
             assert_eq!(condition["observedGeneration"], 1);
-            let [kind, truth] = ["type", "status"].map(|key| condition[key].as_str().unwrap());
-            format!("{kind}={truth}")
+            let [kind, condition_status] =
+                ["type", "status"].map(|key| condition[key].as_str().unwrap());
+            format!("{kind}={condition_status}")
         });
         conditions.collect::<Vec<_>>().join(" ")
     };
@@ -532,7 +533,7 @@ async fn held_backup_is_not_pruned_even_by_an_image_that_ignores_holds() {
 #[tokio::test]
 async fn backup_records_the_destination_of_its_upload() {
     let (mut job, pod) = ended("tonight-upload-0", "new", CREATED);
-    job["metadata"]["annotations"][PLACE] = json!(r#"{"gcs":{"bucket":"earlier"}}"#);
+    job["metadata"]["annotations"][LOCATION] = json!(r#"{"gcs":{"bucket":"earlier"}}"#);
     let status = status_after(vec![(job, pod), ended("tonight-verify-0", "new", "{}")], &[]).await;
     assert_eq!(status["place"], "gs://earlier");
     assert_eq!(status["destination"]["gcs"]["bucket"], "earlier");

@@ -6,13 +6,13 @@ use crate::{
         identity::recovery,
         observe::Observation,
         plan::Part,
-        validate::Cluster,
-        view::{AdminKey, GenesisFound, Report, View},
+        view::{AdminKey, ClusterView, GenesisConfigMap, Report},
     },
     names::{
         BOOTSTRAP_VERSION, CLUSTER_UID, GENESIS_KEY, IMAGE, RESTORED_FROM, SAFEGUARDS, SEED_KEY,
     },
     resources::{metadata::retained, parts::owner},
+    spec::Cluster,
 };
 use cretoai_control::keys::{MlDsa87, SecretKey};
 use cretoai_types::{Genesis, Hash, SignedGenesis};
@@ -29,7 +29,7 @@ use std::collections::BTreeMap;
 
 /// Metadata of an object that is created once. The object goes with the CretoCluster until the
 /// chain is born.
-pub(super) fn metadata(view: &View, name: &str) -> ObjectMeta {
+pub(super) fn metadata(view: &ClusterView, name: &str) -> ObjectMeta {
     let mut metadata = retained(&view.cluster, name);
     metadata
         .annotations
@@ -40,7 +40,7 @@ pub(super) fn metadata(view: &View, name: &str) -> ObjectMeta {
 
 pub(super) async fn create_admin_key(
     client: &Client,
-    view: &View,
+    view: &ClusterView,
 ) -> Result<Option<Notice>, StepError> {
     let name = view.cluster.names.admin_key();
     let Some(fingerprint) = create_key(client, view, &name).await? else { return Ok(None) };
@@ -59,7 +59,7 @@ pub(super) async fn create_admin_key(
 
 pub(super) async fn create_control_key(
     client: &Client,
-    view: &View,
+    view: &ClusterView,
 ) -> Result<Option<Notice>, StepError> {
     let name = view.cluster.names.control_key();
     let Some(fingerprint) = create_key(client, view, &name).await? else { return Ok(None) };
@@ -80,7 +80,7 @@ pub(super) async fn create_control_key(
 /// of the gateway are replaced.
 pub(super) async fn create_gateway_key(
     client: &Client,
-    view: &View,
+    view: &ClusterView,
 ) -> Result<Option<Notice>, StepError> {
     let name = view.cluster.names.gateway_key();
     match create_key(client, view, &name).await? {
@@ -91,7 +91,11 @@ pub(super) async fn create_gateway_key(
 
 /// Makes a key and the Secret that holds it. Says which, unless somebody was faster: the next look
 /// uses theirs.
-async fn create_key(client: &Client, view: &View, name: &str) -> Result<Option<Hash>, StepError> {
+async fn create_key(
+    client: &Client,
+    view: &ClusterView,
+    name: &str,
+) -> Result<Option<Hash>, StepError> {
     let key = SecretKey::generate()?;
     let secret = Secret {
         metadata: metadata(view, name),
@@ -122,7 +126,7 @@ pub(super) async fn create_genesis(
 
 pub(super) async fn keep_genesis(
     client: &Client,
-    view: &View,
+    view: &ClusterView,
     signed: &SignedGenesis,
 ) -> Result<Option<Notice>, StepError> {
     // It can never be changed once it is there: two pods with one key, for example.
@@ -147,11 +151,11 @@ pub(super) async fn keep_genesis(
 
 pub(super) async fn restore_genesis(
     client: &Client,
-    view: &View,
+    view: &ClusterView,
     genesis: &SignedGenesis,
-    made_for: &str,
+    created_for: &str,
 ) -> Result<Option<Notice>, StepError> {
-    if !store_genesis(client, view, genesis, made_for).await? {
+    if !store_genesis(client, view, genesis, created_for).await? {
         return Ok(None);
     }
     let note = format!(
@@ -171,14 +175,14 @@ pub(super) async fn restore_genesis(
 /// Creates the ConfigMap of a genesis. False if somebody was faster: the next look adopts theirs.
 async fn store_genesis(
     client: &Client,
-    view: &View,
+    view: &ClusterView,
     signed: &SignedGenesis,
-    made_for: &str,
+    created_for: &str,
 ) -> Result<bool, StepError> {
     let name = view.cluster.names.genesis();
     let mut metadata = metadata(view, &name);
     let annotations = metadata.annotations.get_or_insert_default();
-    annotations.insert(CLUSTER_UID.to_string(), made_for.to_owned());
+    annotations.insert(CLUSTER_UID.to_string(), created_for.to_owned());
     // All pods run it, because all of them were attested.
     let image = view.cluster.status.image.as_deref().or_else(|| view.stateful_set()?.image());
     if let Some(image) = image {
@@ -186,7 +190,7 @@ async fn store_genesis(
     }
     // For a genesis that is recovered from the nodes, the spec may no longer say what was restored.
     if let Some(request) =
-        recovery::annotation(view).filter(|_| view.genesis == GenesisFound::Missing)
+        recovery::annotation(view).filter(|_| view.genesis == GenesisConfigMap::Missing)
     {
         annotations.insert(RESTORED_FROM.to_string(), request);
     }

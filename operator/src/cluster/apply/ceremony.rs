@@ -1,7 +1,7 @@
 //! Writes this owner's files into the ConfigMap that holds the files of all owners.
 
 use super::{Notice, StepError, api_error, bootstrap::metadata, created_by, merging, sign::sign};
-use crate::cluster::{observe::Observation, view::View};
+use crate::cluster::{observe::Observation, view::ClusterView};
 use cretoai_control::api::encode_base64;
 use cretoai_types::{Genesis, Offer, encode};
 use k8s_openapi::api::core::v1::ConfigMap;
@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 pub(super) async fn write_offer(
     client: &Client,
-    view: &View,
+    view: &ClusterView,
     offer: &Offer,
 ) -> Result<Option<Notice>, StepError> {
     write(client, view, view.cluster.names.offer(), &encode(offer)).await?;
@@ -44,7 +44,7 @@ pub(super) async fn sign_genesis(
 /// Writes one file, and leaves the other owners' files as they are.
 pub(super) async fn write(
     client: &Client,
-    view: &View,
+    view: &ClusterView,
     file: String,
     bytes: &[u8],
 ) -> Result<(), StepError> {

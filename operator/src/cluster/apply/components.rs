@@ -9,10 +9,10 @@ use crate::{
         observe::read_key,
         plan::components::{Component, Errors, Write, secrets::SecretWrite},
         snapshot::{Snapshot, running_ip},
-        validate::{Cluster, control_address},
     },
     failure::Failure,
-    nodes::{ANSWER_LIMIT, Connector},
+    nodes::{Connector, REQUEST_TIMEOUT},
+    spec::{Cluster, control_address},
 };
 use anyhow::{Context, Result, anyhow, ensure};
 use cretoai_control::{
@@ -40,7 +40,7 @@ type Nodes = Vec<(String, ArchiveClient)>;
 
 /// What came of the writes.
 #[derive(Default)]
-pub(crate) struct Applied {
+pub(crate) struct ApplyResult {
     pub(crate) errors: Errors,
     pub(crate) notices: Vec<Notice>,
     /// The nodes' responses to the watermark.
@@ -120,8 +120,8 @@ pub(crate) async fn apply(
     cluster: &Cluster,
     snapshot: &Snapshot,
     writes: Vec<(Component, Write)>,
-) -> Applied {
-    let (mut applied, mut stopped) = (Applied::default(), Vec::new());
+) -> ApplyResult {
+    let (mut applied, mut stopped) = (ApplyResult::default(), Vec::new());
     for (component, write) in writes {
         if stopped.contains(&component) {
             continue;
@@ -150,12 +150,12 @@ async fn execute(
     cluster: &Cluster,
     snapshot: &Snapshot,
     write: Write,
-    applied: &mut Applied,
+    applied: &mut ApplyResult,
 ) -> Result<()> {
     let (namespace, nodes) = (&cluster.names.namespace, || nodes(connector, cluster, snapshot));
     match write {
-        Write::Apply { wanted, live } => {
-            let notice = put(client, namespace, &wanted, live.as_ref()).await.map_err(classify)?;
+        Write::Apply { desired, live } => {
+            let notice = put(client, namespace, &desired, live.as_ref()).await.map_err(classify)?;
             applied.notices.extend(notice);
         }
         Write::Delete { key, uid } => {
@@ -199,7 +199,7 @@ fn nodes(connector: &dyn Connector, cluster: &Cluster, snapshot: &Snapshot) -> R
 async fn set_watermark(nodes: Nodes, watermark: Option<Watermark>) -> Vec<(String, PruningStatus)> {
     let request = &SetWatermark { source: WatermarkSource::Backup, watermark };
     let requests = nodes.into_iter().map(|(pod, client)| async move {
-        Some((pod, timeout(ANSWER_LIMIT, client.set_watermark(request)).await.ok()?.ok()?))
+        Some((pod, timeout(REQUEST_TIMEOUT, client.set_watermark(request)).await.ok()?.ok()?))
     });
     join_all(requests).await.into_iter().flatten().collect()
 }
@@ -208,8 +208,8 @@ async fn set_watermark(nodes: Nodes, watermark: Option<Watermark>) -> Vec<(Strin
 async fn authorize(nodes: Nodes, reader: Option<Hash>) -> Result<()> {
     let requests = nodes.into_iter().map(|(_, client)| async move {
         match reader {
-            Some(reader) => timeout(ANSWER_LIMIT, client.admit_archiver(reader)).await??,
-            None => timeout(ANSWER_LIMIT, client.dismiss_archiver()).await??,
+            Some(reader) => timeout(REQUEST_TIMEOUT, client.admit_archiver(reader)).await??,
+            None => timeout(REQUEST_TIMEOUT, client.dismiss_archiver()).await??,
         }
         anyhow::Ok(())
     });

@@ -10,12 +10,12 @@ use crate::{
     clock::Clock,
     cluster::{
         observe::Observation,
-        plan::{Order, Ordered, policy_with, share_of, validators},
-        validate::Cluster,
+        plan::{Reconfiguration, ReconfigurationKind, policy_with, share_of, validators},
         view::AdminKey,
     },
     names::{RETIRED, VALIDATORS},
     nodes::{Contact, NodeError},
+    spec::Cluster,
 };
 use cretoai_control::client::ControlError;
 use cretoai_roster::epoch::ProvenEpoch;
@@ -40,7 +40,7 @@ pub(super) const ORDER_LIMIT: Duration = Duration::from_secs(15);
 /// because the chain's clock may be behind ours.
 const SIGNED_WITHIN_MS: u64 = ORDER_VALID_MS - 3_600_000;
 /// How often the nodes are asked whether the next epoch began.
-const LOOK_AGAIN: Duration = Duration::from_millis(250);
+const EPOCH_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A change to which everybody but the admins has agreed.
 struct Agreed {
@@ -64,7 +64,7 @@ async fn all_agree(
         let consent = nodes.consent(&node, epoch.validators.epoch, change).await;
         let (_, consent) = consent.map_err(|source| {
             let what = format!("asking {} to agree to protocol version {protocol}", node.pod);
-            StepError::OrderRefused { what, source }
+            StepError::ReconfigurationRejected { what, source }
         })?;
         consents.push(consent);
     }
@@ -76,37 +76,37 @@ async fn agree(
     client: &Client,
     seen: &Observation,
     epoch: &ProvenEpoch,
-    order: &Order,
+    order: &Reconfiguration,
 ) -> Result<Agreed, StepError> {
     let nodes = seen.nodes.as_ref().ok_or(StepError::AdminKeyChanged)?;
     let refused = |node: &Contact| {
         let what = format!("asking {} to agree to its new key", node.pod);
-        move |source| StepError::OrderRefused { what, source }
+        move |source| StepError::ReconfigurationRejected { what, source }
     };
     match &order.change {
-        Ordered::Change(change) => {
+        ReconfigurationKind::Change(change) => {
             let consents = match &order.signed {
                 Some(signed) => signed.consents.clone(),
                 None => all_agree(seen, epoch, change).await?,
             };
             Ok(Agreed { change: change.clone(), ready: None, consents })
         }
-        Ordered::Joins(change, node) => {
+        ReconfigurationKind::Joins(change, node) => {
             let consent = nodes.consent(node, order.epoch, change).await;
             let (ready, consent) = consent.map_err(refused(node))?;
             Ok(Agreed { change: change.clone(), ready, consents: vec![consent] })
         }
-        Ordered::Owners(admins) => {
+        ReconfigurationKind::Owners(admins) => {
             let signed = order.signed.as_ref();
             let consents = signed.map(|signed| signed.consents.clone()).unwrap_or_default();
             Ok(Agreed { change: Change::RotateAdmins(admins.clone()), ready: None, consents })
         }
-        Ordered::NewKey(id, node) => {
+        ReconfigurationKind::NewKey(id, node) => {
             let next = nodes.rotate(node, order.epoch, *id).await;
             let (key, consents) = next.map_err(refused(node))?;
             Ok(Agreed { change: Change::Rotate { id: *id, key }, ready: None, consents })
         }
-        Ordered::NewAdmin(key) => {
+        ReconfigurationKind::NewAdmin(key) => {
             let mut admins = epoch.validators.admins.clone();
             let (former, _) = former_admin(client, &seen.view.cluster, &admins).await?;
             if let Some(one) = admins.keys.iter_mut().find(|one| **one == former) {
@@ -131,7 +131,12 @@ fn key_and_epoch(seen: &Observation) -> Result<(&PublicKey, &ProvenEpoch), StepE
 }
 
 /// Makes an order that is valid for this time.
-fn valid_for(clock: &Clock, milliseconds: u64, order: &Order, change: Change) -> Reconfig {
+fn valid_for(
+    clock: &Clock,
+    milliseconds: u64,
+    order: &Reconfiguration,
+    change: Change,
+) -> Reconfig {
     Reconfig::new(order.epoch, clock.now_ms().saturating_add(milliseconds), change)
 }
 
@@ -140,7 +145,7 @@ async fn signed(
     client: &Client,
     seen: &Observation,
     epoch: &ProvenEpoch,
-    order: &Order,
+    order: &Reconfiguration,
     agreed: Agreed,
 ) -> Result<SignedReconfig, StepError> {
     let Agreed { change, ready, consents } = agreed;
@@ -151,7 +156,7 @@ async fn signed(
     let reconfig = valid_for(&seen.clock, valid, order, change);
     let message = reconfig.signing_message(epoch.chain);
     let policy = &epoch.validators.admins;
-    let admins = if matches!(order.change, Ordered::NewAdmin(_)) {
+    let admins = if matches!(order.change, ReconfigurationKind::NewAdmin(_)) {
         sign_as_former(client, &seen.view.cluster, policy, &message).await?
     } else {
         sign(client, seen, policy, &message).await?
@@ -161,17 +166,19 @@ async fn signed(
 
 /// Signs an order for the first time, and writes it into a file for the other owners. A new node is
 /// not asked yet whether it is ready, because its answer is only valid for a minute.
-pub(super) async fn ask_owners(
+pub(super) async fn request_signatures(
     client: &Client,
     seen: &Observation,
-    order: &Order,
+    order: &Reconfiguration,
 ) -> Result<Option<Notice>, StepError> {
     let (key, epoch) = key_and_epoch(seen)?;
     let change = match &order.change {
-        Ordered::Joins(change, _) | Ordered::Change(change) => change.clone(),
-        Ordered::NewKey(..) | Ordered::NewAdmin(_) | Ordered::Owners(_) => {
-            agree(client, seen, epoch, order).await?.change
+        ReconfigurationKind::Joins(change, _) | ReconfigurationKind::Change(change) => {
+            change.clone()
         }
+        ReconfigurationKind::NewKey(..)
+        | ReconfigurationKind::NewAdmin(_)
+        | ReconfigurationKind::Owners(_) => agree(client, seen, epoch, order).await?.change,
     };
     let reconfig = valid_for(&seen.clock, SIGNED_WITHIN_MS, order, change);
     let message = reconfig.signing_message(epoch.chain);
@@ -182,15 +189,17 @@ pub(super) async fn ask_owners(
     let consents = all_agree(seen, epoch, &reconfig.change).await?;
     let signed = SignedReconfig { reconfig, admins, ready: None, consents };
     let file = seen.view.cluster.names.order();
-    let note =
-        format!("{}: send {file} to the other owners, who have to sign it as well", order.told);
+    let note = format!(
+        "{}: send {file} to the other owners, who have to sign it as well",
+        order.description
+    );
     write(client, &seen.view, file, &encode(&signed)).await?;
     Ok(Some(order_signed(note)))
 }
 
 /// Signs the order of another owner, or agrees to it as a new owner. Writes the signature into a
 /// file for the owner who asks.
-pub(super) async fn sign_order(
+pub(super) async fn sign_reconfiguration(
     client: &Client,
     seen: &Observation,
     order: &Reconfig,
@@ -221,11 +230,11 @@ fn order_signed(note: String) -> Notice {
 pub(super) async fn reconfigure(
     client: &Client,
     seen: &Observation,
-    order: &Order,
+    order: &Reconfiguration,
 ) -> Result<Option<Notice>, StepError> {
     let nodes = seen.nodes.as_ref().ok_or(StepError::AdminKeyChanged)?;
     let (key, epoch) = key_and_epoch(seen)?;
-    let exchanges = matches!(order.change, Ordered::NewAdmin(_));
+    let exchanges = matches!(order.change, ReconfigurationKind::NewAdmin(_));
     if !exchanges && !epoch.validators.admins.holds(key) {
         return Err(StepError::AdminKeyChanged);
     }
@@ -244,16 +253,16 @@ pub(super) async fn reconfigure(
     if answers.iter().all(Result::is_err)
         && let Some(source) = answers.into_iter().find_map(Result::err)
     {
-        let what = format!("submitting the reconfiguration ({})", order.told);
+        let what = format!("submitting the reconfiguration ({})", order.description);
         return Err(if refused {
-            StepError::OrderRefused { what, source }
+            StepError::ReconfigurationRejected { what, source }
         } else {
             StepError::Node { what, source }
         });
     }
     let needed = seen.view.needed(&epoch.validators);
     while began.elapsed() < ORDER_LIMIT {
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(EPOCH_POLL_INTERVAL).await;
         let looks = join_all(order.validators.iter().map(|one| nodes.identify(one.address))).await;
         let arrived = order.validators.iter().zip(looks).filter(|(one, look)| {
             matches!(look, Ok((key, status)) if *key == one.key && status.epoch > order.epoch.0)
@@ -263,13 +272,13 @@ pub(super) async fn reconfigure(
             return Ok(Some(Notice {
                 reason: "ValidatorsChanged",
                 action: "Reconfigure",
-                note: format!("{}; epoch {} begins", order.told, order.epoch.next()),
+                note: format!("{}; epoch {} begins", order.description, order.epoch.next()),
                 warning: false,
                 related: None,
             }));
         }
     }
-    Err(StepError::NotCarriedOut(order.told.clone()))
+    Err(StepError::NotCarriedOut(order.description.clone()))
 }
 
 /// Has the validators let learners copy the chain. One that does not answer is told in the next

@@ -45,8 +45,8 @@ use kube::{
     api::{DeleteParams, ObjectMeta, Patch, PatchParams, PostParams, Preconditions},
 };
 use membership::{
-    ORDER_LIMIT, admit_learners, ask_owners, mark_volume, note, note_validators, reconfigure,
-    sign_order,
+    ORDER_LIMIT, admit_learners, mark_volume, note, note_validators, reconfigure,
+    request_signatures, sign_reconfiguration,
 };
 use serde_json::json;
 
@@ -55,7 +55,7 @@ const TOO_MANY_REQUESTS: u16 = 429;
 
 /// What came of the steps of a plan.
 #[derive(Debug, Default)]
-pub struct Applied {
+pub struct ApplyResult {
     /// The errors of the steps that failed.
     pub errors: Vec<std::sync::Arc<StepError>>,
     /// Whether they began to fail a short while ago, so that they may succeed soon.
@@ -66,7 +66,7 @@ pub struct Applied {
     pub operator_conflict: Option<String>,
 }
 
-impl Applied {
+impl ApplyResult {
     /// The errors in one sentence, if there are any.
     #[must_use]
     pub fn failures(&self) -> Option<String> {
@@ -96,7 +96,7 @@ pub enum StepError {
     },
     /// The nodes refuse their part in an order, so that there is none.
     #[error("{what}: {source}")]
-    OrderRefused {
+    ReconfigurationRejected {
         /// The attempt.
         what: String,
         /// The answer.
@@ -112,7 +112,7 @@ pub enum StepError {
     },
     /// The object is somebody else's.
     #[error("{0} exists but does not belong to this CretoCluster; delete or rename it")]
-    Taken(Key),
+    NameConflict(Key),
     /// No key could be made.
     #[error(transparent)]
     Key(#[from] KeyError),
@@ -191,11 +191,11 @@ pub async fn apply(
         Step::CreateAdminKey => create_admin_key(client, &seen.view).await,
         Step::CreateControlKey => create_control_key(client, &seen.view).await,
         Step::CreateGatewayKey => create_gateway_key(client, &seen.view).await,
-        Step::Apply { wanted, .. } => {
-            put(client, namespace, wanted, seen.view.live.get(&wanted.key)).await
+        Step::Apply { desired, .. } => {
+            put(client, namespace, desired, seen.view.live.get(&desired.key)).await
         }
-        Step::RecreateStatefulSet { wanted, uid } => {
-            put::recreate(client, namespace, wanted, uid).await
+        Step::RecreateStatefulSet { desired, uid } => {
+            put::recreate(client, namespace, desired, uid).await
         }
         Step::StampPod { pod, patch } => {
             let key = Key { kind: Kind::Pod, name: pod.clone() };
@@ -223,8 +223,8 @@ pub async fn apply(
         Step::WriteOffer(offer) => write_offer(client, &seen.view, offer).await,
         Step::SignGenesis(genesis) => sign_genesis(client, seen, genesis).await,
         Step::KeepGenesis(genesis) => keep_genesis(client, &seen.view, genesis).await,
-        Step::RestoreGenesis { genesis, made_for } => {
-            restore_genesis(client, &seen.view, genesis, made_for).await
+        Step::RestoreGenesis { genesis, created_for } => {
+            restore_genesis(client, &seen.view, genesis, created_for).await
         }
         Step::PushGenesis { to, genesis, learner } => {
             let nodes = seen.nodes.as_ref().ok_or(StepError::AdminKeyChanged)?;
@@ -257,8 +257,8 @@ pub async fn apply(
             Ok(None)
         }
         Step::Reconfigure(order) => reconfigure(client, seen, order).await,
-        Step::AskOwners(order) => ask_owners(client, seen, order).await,
-        Step::SignOrder(order) => sign_order(client, seen, order).await,
+        Step::RequestSignatures(order) => request_signatures(client, seen, order).await,
+        Step::SignReconfiguration(order) => sign_reconfiguration(client, seen, order).await,
         Step::NoteValidators(ordinals) => {
             note_validators(client, &seen.view.cluster, ordinals).await?;
             Ok(None)

@@ -4,7 +4,7 @@ use super::{Notice, StepError, api_error, created_by, merging};
 use crate::{
     drift,
     names::ADMITTED,
-    resources::{self, Key, Wanted},
+    resources::{self, DesiredObject, Key},
 };
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::{
@@ -25,22 +25,22 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 pub(crate) async fn put(
     client: &Client,
     namespace: &str,
-    wanted: &Wanted,
+    desired: &DesiredObject,
     seen: Option<&Value>,
 ) -> Result<Option<Notice>, StepError> {
-    let (kind, name) = (wanted.key.kind, &wanted.key.name);
+    let (kind, name) = (desired.key.kind, &desired.key.name);
     let api: Api<DynamicObject> = Api::namespaced_with(client.clone(), namespace, &kind.resource());
-    let what = || api_error(format!("applying {}", wanted.key));
+    let what = || api_error(format!("applying {}", desired.key));
     let mut before = seen.cloned();
     let mut tries = 0;
     let after = loop {
         let result = match &before {
             None => {
-                let object = serde_json::from_value(wanted.object.clone())?;
+                let object = serde_json::from_value(desired.object.clone())?;
                 api.create(&created_by(), &object).await
             }
             Some(live) => {
-                let object = serde_json::from_value(resources::replacement(wanted, live))?;
+                let object = serde_json::from_value(resources::replacement(desired, live))?;
                 api.replace(name, &created_by(), &object).await
             }
         };
@@ -67,32 +67,32 @@ pub(crate) async fn put(
             Err(error) => return Err(what()(error)),
         }
     };
-    let hash = resources::admitted(wanted, &after);
+    let hash = resources::admitted(desired, &after);
     if after.pointer("/metadata/annotations").and_then(|all| all.get(ADMITTED))
         != Some(&json!(hash))
     {
         let patch = json!({ "metadata": { "annotations": { ADMITTED: hash } } });
         api.patch_metadata(name, &merging(), &Patch::Merge(&patch)).await.map_err(what())?;
     }
-    Ok(edit_notice(namespace, wanted, before.as_ref(), &after)
-        .or_else(|| conflict_notice(namespace, wanted, before.as_ref()))
-        .or_else(|| admission_notice(namespace, wanted, &after)))
+    Ok(edit_notice(namespace, desired, before.as_ref(), &after)
+        .or_else(|| conflict_notice(namespace, desired, before.as_ref()))
+        .or_else(|| admission_notice(namespace, desired, &after)))
 }
 
-/// Deletes the object `uid` without its dependents, and creates `wanted`, which adopts them. After
+/// Deletes the object `uid` without its dependents, and creates `desired`, which adopts them. After
 /// a crash in between, the next reconcile creates it.
 pub(super) async fn recreate(
     client: &Client,
     namespace: &str,
-    wanted: &Wanted,
+    desired: &DesiredObject,
     uid: &str,
 ) -> Result<Option<Notice>, StepError> {
-    let Key { kind, name } = &wanted.key;
+    let Key { kind, name } = &desired.key;
     let api: Api<DynamicObject> = Api::namespaced_with(client.clone(), namespace, &kind.resource());
-    let what = || api_error(format!("recreating {}", wanted.key));
+    let what = || api_error(format!("recreating {}", desired.key));
     // Validation and admission come before the check of the name. The old object frees its quota.
     let dry_run = PostParams { dry_run: true, ..created_by() };
-    match api.create(&dry_run, &serde_json::from_value(wanted.object.clone())?).await {
+    match api.create(&dry_run, &serde_json::from_value(desired.object.clone())?).await {
         Err(kube::Error::Api(status))
             if status.is_already_exists() || status.message.contains("exceeded quota") => {}
         result => drop(result.map_err(what())?),
@@ -101,7 +101,7 @@ pub(super) async fn recreate(
     api.delete(name, &DeleteParams::orphan().preconditions(same)).await.map_err(what())?;
     for _ in 0..ORPHAN_POLLS {
         if api.get_opt(name).await.map_err(what())?.is_none() {
-            return put(client, namespace, wanted, None).await;
+            return put(client, namespace, desired, None).await;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -131,33 +131,37 @@ pub(crate) async fn remove(
 /// The notice about an edit by hand, if that is why the object was put back.
 fn edit_notice(
     namespace: &str,
-    wanted: &Wanted,
+    desired: &DesiredObject,
     before: Option<&Value>,
     after: &Value,
 ) -> Option<Notice> {
-    let before = before.filter(|before| resources::edited(wanted, before))?;
-    let kind = wanted.key.kind;
+    let before = before.filter(|before| resources::edited(desired, before))?;
+    let kind = desired.key.kind;
     let edit = drift::change(&resources::closed(kind, before), &resources::closed(kind, after))
-        .or_else(|| drift::difference(&metadata(&wanted.object), &metadata(before)))?;
+        .or_else(|| drift::difference(&metadata(&desired.object), &metadata(before)))?;
     Some(Notice {
         reason: "DriftRepaired",
         action: "Apply",
         note: format!(
             "{} was edited manually ({edit}); the edit was reverted. Change the CretoCluster \
              instead",
-            wanted.key
+            desired.key
         ),
         warning: true,
-        related: Some(reference(namespace, wanted)),
+        related: Some(reference(namespace, desired)),
     })
 }
 
 /// The notice about another operator. The NetworkPolicy of the control port names the namespace of
 /// the operator that wrote it last.
-fn conflict_notice(namespace: &str, wanted: &Wanted, before: Option<&Value>) -> Option<Notice> {
+fn conflict_notice(
+    namespace: &str,
+    desired: &DesiredObject,
+    before: Option<&Value>,
+) -> Option<Notice> {
     const OPERATOR: &str =
         "/spec/ingress/0/from/0/namespaceSelector/matchLabels/kubernetes.io~1metadata.name";
-    let ours = wanted.object.pointer(OPERATOR)?.as_str()?;
+    let ours = desired.object.pointer(OPERATOR)?.as_str()?;
     let other = before?.pointer(OPERATOR)?.as_str().filter(|other| *other != ours)?;
     Some(Notice {
         reason: "OperatorConflict",
@@ -166,28 +170,28 @@ fn conflict_notice(namespace: &str, wanted: &Wanted, before: Option<&Value>) -> 
             "the operator in namespace {ours} overwrote {}, last written by the operator in \
              namespace {other}; if both are running, uninstall one or give them disjoint \
              watchNamespaces",
-            wanted.key
+            desired.key
         ),
         warning: true,
-        related: Some(reference(namespace, wanted)),
+        related: Some(reference(namespace, desired)),
     })
 }
 
 /// The notice about a change by admission, if there was one.
-fn admission_notice(namespace: &str, wanted: &Wanted, after: &Value) -> Option<Notice> {
-    let closed = |object: &Value| resources::closed(wanted.key.kind, object);
-    let change = drift::difference(&closed(&wanted.object), &closed(after))
-        .or_else(|| drift::difference(&metadata(&wanted.object), &metadata(after)))?;
+fn admission_notice(namespace: &str, desired: &DesiredObject, after: &Value) -> Option<Notice> {
+    let closed = |object: &Value| resources::closed(desired.key.kind, object);
+    let change = drift::difference(&closed(&desired.object), &closed(after))
+        .or_else(|| drift::difference(&metadata(&desired.object), &metadata(after)))?;
     Some(Notice {
         reason: "ChangedOnAdmission",
         action: "Apply",
         note: format!(
             "an admission webhook of this Kubernetes cluster changed {} ({change}); the change is \
              kept",
-            wanted.key
+            desired.key
         ),
         warning: false,
-        related: Some(reference(namespace, wanted)),
+        related: Some(reference(namespace, desired)),
     })
 }
 
@@ -196,12 +200,12 @@ fn metadata(object: &Value) -> Value {
     json!({ "metadata": object.get("metadata") })
 }
 
-fn reference(namespace: &str, wanted: &Wanted) -> ObjectReference {
-    let resource = wanted.key.kind.resource();
+fn reference(namespace: &str, desired: &DesiredObject) -> ObjectReference {
+    let resource = desired.key.kind.resource();
     ObjectReference {
         api_version: Some(resource.api_version),
         kind: Some(resource.kind),
-        name: Some(wanted.key.name.clone()),
+        name: Some(desired.key.name.clone()),
         namespace: Some(namespace.to_string()),
         ..ObjectReference::default()
     }

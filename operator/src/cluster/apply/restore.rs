@@ -4,7 +4,7 @@ use crate::{
     api,
     cluster::{
         observe::Observation,
-        plan::restore::{Pending, RestoreStep},
+        plan::restore::{RestoreStep, RestoreWait},
         snapshot::RestoreSnapshot,
     },
     nodes::Connector,
@@ -17,7 +17,7 @@ pub(crate) async fn apply(
     seen: &Observation,
     snapshot: &RestoreSnapshot,
     step: RestoreStep,
-) -> Result<(), Pending> {
+) -> Result<(), RestoreWait> {
     let names = &seen.view.cluster.names;
     match step {
         RestoreStep::CreateKey(secret) => {
@@ -26,12 +26,14 @@ pub(crate) async fn apply(
                 .await?;
         }
         RestoreStep::Authorize { writer, chain_id } => {
-            let control =
-                seen.control.as_ref().ok_or_else(|| Pending::ControlKey(names.control_key()))?;
+            let control = seen
+                .control
+                .as_ref()
+                .ok_or_else(|| RestoreWait::ControlKey(names.control_key()))?;
             for (node, key) in &snapshot.nodes {
                 let archive = connector.archive(control.clone(), node.address, Some(*key));
                 let opened = archive.open_restore(writer, chain_id).await;
-                opened.map_err(|source| Pending::Node { pod: node.pod.clone(), source })?;
+                opened.map_err(|source| RestoreWait::Node { pod: node.pod.clone(), source })?;
             }
         }
         RestoreStep::CreateJob(job) => {

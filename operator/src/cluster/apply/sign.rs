@@ -5,13 +5,15 @@
 //! answer gets into a log or a status.
 
 use super::{StepError, api_error};
-use crate::cluster::{
-    identity::fault,
-    observe::{Observation, read_key},
-    validate::{Cluster, key_of},
-    view::AdminKey,
+use crate::{
+    cluster::{
+        identity::fault,
+        observe::{Observation, read_key},
+        view::AdminKey,
+    },
+    failure::Failure,
+    spec::{Cluster, key_of},
 };
-use crate::failure::Failure;
 use cretoai_client::{Credentials, Options, Proxies, Server};
 use cretoai_control::keys::{MlDsa87, SecretKey};
 use cretoai_crds::AdminSigner;
@@ -38,7 +40,7 @@ pub enum SignerError {
     Credentials(Failure),
     /// There was no answer, or a longer one than any signer has reason to give.
     #[error(transparent)]
-    Unanswered(#[from] cretoai_client::Error),
+    NoResponse(#[from] cretoai_client::Error),
     /// The signer said no.
     #[error("it responded with {0}; see its log")]
     Refused(String),

@@ -8,30 +8,12 @@
 pub(crate) mod recovery;
 
 use crate::{
-    cluster::view::{AdminKey, GenesisFound, View},
+    chain_identity::{ChainIdentity, TerminalError, TerminalReason},
+    cluster::view::{AdminKey, ClusterView, GenesisConfigMap},
     names::CLUSTER_UID,
 };
 use cretoai_types::{Hash, SignedGenesis};
 use std::sync::Arc;
-
-/// Which chain the pods belong to.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ChainIdentity {
-    /// UID of the CretoCluster that the chain was, or will be, born under.
-    pub cluster_uid: String,
-    /// Fingerprint of the control key, once it is made. It goes with its CretoCluster, and is made
-    /// anew for the next one.
-    pub control: Option<Hash>,
-    /// The genesis, once the chain is born.
-    pub born: Option<Arc<SignedGenesis>>,
-    /// The admin key is gone or exchanged: the chain runs on, but nobody can change its members.
-    pub admin_key_lost: Option<Refusal>,
-    /// No node has proven the newest epoch to this operator yet. That epoch may have other admins
-    /// than the newest one that the operator knows.
-    pub admins_unproven: bool,
-    /// The admin key that is to replace the chain's present one, until the chain knows it.
-    pub next_admin: Option<Hash>,
-}
 
 /// Why there is no identity to build pods for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,136 +21,70 @@ pub enum Blocker {
     /// No key was made yet; making one is the next step.
     NoAdminKey,
     /// Parts of an earlier CretoCluster are still being deleted.
-    Departing(String),
+    Terminating(String),
     /// A person has to decide.
-    Refused(Refusal),
+    Refused(TerminalError),
 }
 
-/// A decision that only a person can make.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusal {
-    /// For programs.
-    pub reason: RefusalReason,
-    /// For people: what is missing or left over, by name, and what to do.
-    pub message: String,
-}
-
-/// Why a person has to decide.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RefusalReason {
-    /// The spec is not one that makes a chain.
-    InvalidSpec,
-    /// An object of ours would have the name of somebody else's.
-    NameTaken,
-    /// Parts of an earlier chain are there, but not all.
-    PartsMissing,
-    /// Parts of an earlier CretoCluster are there that make no chain, or not the one that is asked
-    /// for.
-    LeftOver,
-    /// The chain was born, but its genesis is gone.
-    GenesisMissing,
-    /// The genesis does not verify.
-    GenesisInvalid,
-    /// The admin key is gone.
-    AdminKeyMissing,
-    /// The admin key is not the one that the chain knows.
-    AdminKeyWrong,
-    /// The Secret of the control key holds none.
-    ControlKeyInvalid,
-    /// Volumes of a chain that is not ours.
-    VolumesHoldChain,
-}
-
-impl RefusalReason {
-    /// As a condition's reason.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::InvalidSpec => "InvalidSpec",
-            Self::NameTaken => "NameTaken",
-            Self::PartsMissing => "PartsMissing",
-            Self::LeftOver => "LeftOver",
-            Self::GenesisMissing => "GenesisMissing",
-            Self::GenesisInvalid => "GenesisInvalid",
-            Self::AdminKeyMissing => "AdminKeyMissing",
-            Self::AdminKeyWrong => "AdminKeyWrong",
-            Self::ControlKeyInvalid => "ControlKeyInvalid",
-            Self::VolumesHoldChain => "VolumesHoldChain",
-        }
-    }
-
-    /// Whether it is about the keys, so that the condition KeysValid is false.
-    #[must_use]
-    pub const fn concerns_keys(self) -> bool {
-        matches!(
-            self,
-            Self::GenesisMissing
-                | Self::GenesisInvalid
-                | Self::AdminKeyMissing
-                | Self::AdminKeyWrong
-                | Self::ControlKeyInvalid
-        )
-    }
-}
-
-fn refuse<T>(reason: RefusalReason, message: String) -> Result<T, Blocker> {
-    Err(Blocker::Refused(Refusal { reason, message }))
+fn refuse<T>(reason: TerminalReason, message: String) -> Result<T, Blocker> {
+    Err(Blocker::Refused(TerminalError { reason, message }))
 }
 
 /// Decides which chain the pods belong to.
 ///
 /// # Errors
 /// Why there is none yet, or none at all.
-pub fn decide(view: &View) -> Result<ChainIdentity, Blocker> {
+pub fn decide(view: &ClusterView) -> Result<ChainIdentity, Blocker> {
     let names = &view.cluster.names;
     // A chain that was seen alive is repaired. A part of it that is being deleted does not stop it,
     // for example a volume claim whose pod runs on.
     let validators = view.validators();
     let of_ours = |ordinal: &usize| validators.contains(ordinal);
-    let departing: Vec<String> = [
-        (view.admin_key == AdminKey::Departing)
+    let terminating: Vec<String> = [
+        (view.admin_key == AdminKey::Terminating)
             .then(|| format!("Secret {}", view.cluster.admin_secret())),
-        (view.genesis == GenesisFound::Departing).then(|| format!("ConfigMap {}", names.genesis())),
+        (view.genesis == GenesisConfigMap::Terminating)
+            .then(|| format!("ConfigMap {}", names.genesis())),
     ]
     .into_iter()
     .flatten()
     .chain(
         view.volumes
             .iter()
-            .filter(|(ordinal, volume)| of_ours(ordinal) && volume.departing)
+            .filter(|(ordinal, volume)| of_ours(ordinal) && volume.terminating)
             .map(|(_, volume)| format!("PersistentVolumeClaim {}", volume.name)),
     )
     .collect();
-    if !departing.is_empty() && !view.cluster.status.bootstrapped {
-        return Err(Blocker::Departing(format!(
+    if !terminating.is_empty() && !view.cluster.status.bootstrapped {
+        return Err(Blocker::Terminating(format!(
             "waiting until {} of an earlier CretoCluster of this name is deleted",
-            departing.join(", ")
+            terminating.join(", ")
         )));
     }
     match &view.genesis {
-        GenesisFound::Departing => Err(Blocker::Departing(format!(
+        GenesisConfigMap::Terminating => Err(Blocker::Terminating(format!(
             "ConfigMap {} with the genesis is being deleted; it is checked again once it is gone",
             names.genesis()
         ))),
-        GenesisFound::Unreadable(why) => refuse(
-            RefusalReason::GenesisInvalid,
+        GenesisConfigMap::Unreadable(why) => refuse(
+            TerminalReason::GenesisInvalid,
             format!(
                 "ConfigMap {} holds no valid genesis: {why}; restore the original, nothing else \
                 continues this chain",
                 names.genesis()
             ),
         ),
-        GenesisFound::Present { genesis, made_for, .. } => adopt(view, genesis, made_for),
-        GenesisFound::Missing => begin(view),
+        GenesisConfigMap::Present { genesis, created_for, .. } => adopt(view, genesis, created_for),
+        GenesisConfigMap::Missing => begin(view),
     }
 }
 
 /// The fingerprint of the control key, if it is there.
-fn control(view: &View) -> Result<Option<Hash>, Blocker> {
+fn control(view: &ClusterView) -> Result<Option<Hash>, Blocker> {
     match &view.control_key {
         Ok(fingerprint) => Ok(*fingerprint),
         Err(why) => refuse(
-            RefusalReason::ControlKeyInvalid,
+            TerminalReason::ControlKeyInvalid,
             format!(
                 "Secret {} with the control key cannot be used: {why}; delete it, and a new one is \
                 generated",
@@ -183,16 +99,16 @@ pub(super) fn fault(admin_key: &AdminKey) -> Option<&str> {
     match admin_key {
         AdminKey::Present { .. } => None,
         AdminKey::Unreadable(why) => Some(why),
-        AdminKey::Departing => Some("it is being deleted"),
+        AdminKey::Terminating => Some("it is being deleted"),
         AdminKey::Missing => Some("it is missing"),
     }
 }
 
 /// There is a genesis: the chain goes on, if all its parts are there.
 fn adopt(
-    view: &View,
+    view: &ClusterView,
     genesis: &Arc<SignedGenesis>,
-    made_for: &str,
+    created_for: &str,
 ) -> Result<ChainIdentity, Blocker> {
     let names = &view.cluster.names;
     let content = &genesis.genesis;
@@ -210,7 +126,7 @@ fn adopt(
     let unknown = ours.enumerate().find(|(at, one)| names.pod(*at) != one.name);
     if let Some((ordinal, found)) = unknown {
         return refuse(
-            RefusalReason::GenesisInvalid,
+            TerminalReason::GenesisInvalid,
             format!(
                 "ConfigMap {} names validator {} where {} belongs: it is another cluster's \
                 genesis; restore the original",
@@ -222,11 +138,11 @@ fn adopt(
     }
     // `latest` may mean another backup now than it did for an earlier CretoCluster.
     let id = view.cluster.spec.bootstrap.as_ref().and_then(|it| it.recovery.id.as_deref());
-    let may_have_moved = id == Some("latest") && made_for != view.cluster.uid;
+    let may_have_moved = id == Some("latest") && created_for != view.cluster.uid;
     if !seen_alive && (may_have_moved || !recovery::is_requested(view, content)) {
         let source = view.restored_from.as_ref().map(|from| format!(" but from {from}"));
         return refuse(
-            RefusalReason::LeftOver,
+            TerminalReason::LeftOver,
             format!(
                 "chain {chain} was retained from an earlier CretoCluster of this name, and was not \
                 restored from the backup and point in spec.bootstrap{}; choose another \
@@ -240,7 +156,7 @@ fn adopt(
     // Otherwise the operator would have the validators of the other owners leave.
     if !seen_alive && content.admins.keys.len() > 1 && view.cluster.spec.owners().is_none() {
         return refuse(
-            RefusalReason::LeftOver,
+            TerminalReason::LeftOver,
             format!(
                 "chain {chain} of an earlier CretoCluster of this name was retained, and has \
                 several owners; set spec.members as it was, with chain: {}, or choose another \
@@ -250,16 +166,16 @@ fn adopt(
         );
     }
     let foreign: Vec<&str> = member_volumes(view)
-        .filter(|volume| volume.cluster_uid.as_deref() != Some(made_for))
+        .filter(|volume| volume.cluster_uid.as_deref() != Some(created_for))
         .map(|volume| volume.name.as_str())
         .collect();
     if !foreign.is_empty() && !seen_alive {
         return refuse(
-            RefusalReason::PartsMissing,
+            TerminalReason::PartsMissing,
             format!(
                 "PersistentVolumeClaim {} is not of the retained chain {chain}; restore the \
                 original volumes; a claim that was created manually for one of them needs the \
-                label {CLUSTER_UID}={made_for}",
+                label {CLUSTER_UID}={created_for}",
                 foreign.join(", ")
             ),
         );
@@ -273,11 +189,11 @@ fn adopt(
     // The other owners have the chain, and decide about the key of an empty volume.
     if !missing.is_empty() && !seen_alive && view.cluster.spec.owners().is_none() {
         return refuse(
-            RefusalReason::PartsMissing,
+            TerminalReason::PartsMissing,
             format!(
                 "ConfigMap {} holds the genesis of chain {chain}, but PersistentVolumeClaim {} is \
                 missing; restore the volumes; if they are lost and the others are a quorum, create \
-                empty claims of these names with the label {CLUSTER_UID}={made_for}, and these \
+                empty claims of these names with the label {CLUSTER_UID}={created_for}, and these \
                 validators get new keys; or delete {} and the remaining volumes to start a new, \
                 empty chain",
                 names.genesis(),
@@ -319,7 +235,7 @@ fn adopt(
             back, or spec.keys.admin.replaces or replacesSigner names who has it",
             admins.join(", ")
         );
-        Some((RefusalReason::AdminKeyWrong, wrong))
+        Some((TerminalReason::AdminKeyWrong, wrong))
     } else {
         fault(&view.admin_key).map(|why| {
             let lost = format!(
@@ -328,7 +244,7 @@ fn adopt(
                 generated",
                 view.cluster.admin_secret()
             );
-            (RefusalReason::AdminKeyMissing, lost)
+            (TerminalReason::AdminKeyMissing, lost)
         })
     };
     if let Some((reason, lost)) = &admin_key_lost
@@ -337,27 +253,27 @@ fn adopt(
         return refuse(*reason, lost.clone());
     }
     Ok(ChainIdentity {
-        cluster_uid: made_for.to_owned(),
+        cluster_uid: created_for.to_owned(),
         control: control(view)?,
-        born: Some(Arc::clone(genesis)),
-        admin_key_lost: admin_key_lost.map(|(reason, message)| Refusal { reason, message }),
+        genesis: Some(Arc::clone(genesis)),
+        admin_key_lost: admin_key_lost.map(|(reason, message)| TerminalError { reason, message }),
         admins_unproven,
         next_admin,
     })
 }
 
 /// The volumes of the validators, as far as they are there.
-fn member_volumes(view: &View) -> impl Iterator<Item = &crate::cluster::view::Volume> {
+fn member_volumes(view: &ClusterView) -> impl Iterator<Item = &crate::cluster::view::Volume> {
     view.validators().into_iter().filter_map(|ordinal| view.volumes.get(&ordinal))
 }
 
 /// There is no genesis: a chain may be born, if nothing of an earlier one is there.
-fn begin(view: &View) -> Result<ChainIdentity, Blocker> {
+fn begin(view: &ClusterView) -> Result<ChainIdentity, Blocker> {
     let names = &view.cluster.names;
     let uid = &view.cluster.uid;
     if view.cluster.status.bootstrapped {
         return refuse(
-            RefusalReason::GenesisMissing,
+            TerminalReason::GenesisMissing,
             format!(
                 "ConfigMap {} with the genesis of chain {} is gone, and no node can supply it; \
                  bring a node back, or restore the ConfigMap from a backup; no second chain is \
@@ -371,7 +287,7 @@ fn begin(view: &View) -> Result<ChainIdentity, Blocker> {
         && let Some(why) = fault(&view.admin_key)
     {
         return refuse(
-            RefusalReason::AdminKeyMissing,
+            TerminalReason::AdminKeyMissing,
             format!(
                 "Secret {} of spec.keys.admin cannot be used: {why}; create it with 32 random \
                 bytes under the key \"seed\", and keep a copy",
@@ -384,8 +300,8 @@ fn begin(view: &View) -> Result<ChainIdentity, Blocker> {
         .map(|volume| format!("PersistentVolumeClaim {}", volume.name))
         .collect();
     let admin = match &view.admin_key {
-        AdminKey::Present { made_for, .. } if made_for.as_deref() == Some(uid) => true,
-        AdminKey::Missing | AdminKey::Departing => false,
+        AdminKey::Present { created_for, .. } if created_for.as_deref() == Some(uid) => true,
+        AdminKey::Missing | AdminKey::Terminating => false,
         AdminKey::Present { .. } | AdminKey::Unreadable(_) => {
             left_over.push(format!("Secret {}", names.admin_key()));
             false
@@ -393,7 +309,7 @@ fn begin(view: &View) -> Result<ChainIdentity, Blocker> {
     };
     if !left_over.is_empty() {
         return refuse(
-            RefusalReason::LeftOver,
+            TerminalReason::LeftOver,
             format!(
                 "{} of an earlier CretoCluster of this name is left over, but ConfigMap {} with \
                 its genesis is missing; restore the ConfigMap to continue that chain, or delete \
@@ -410,7 +326,7 @@ fn begin(view: &View) -> Result<ChainIdentity, Blocker> {
         }) = report
         {
             return refuse(
-                RefusalReason::VolumesHoldChain,
+                TerminalReason::VolumesHoldChain,
                 format!(
                     "the volume {} holds chain {chain}, but ConfigMap {} with its genesis is \
                     missing; restore the ConfigMap to continue that chain, or delete the volumes \
@@ -428,7 +344,7 @@ fn begin(view: &View) -> Result<ChainIdentity, Blocker> {
     Ok(ChainIdentity {
         cluster_uid: uid.clone(),
         control,
-        born: None,
+        genesis: None,
         admin_key_lost: None,
         admins_unproven: false,
         next_admin: None,

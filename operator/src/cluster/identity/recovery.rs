@@ -3,7 +3,7 @@
 //! A genesis names the old chain and a checkpoint, but no backup. So the request is recorded in an
 //! annotation of the genesis ConfigMap, and a later CretoCluster must request the same.
 
-use crate::cluster::view::View;
+use crate::cluster::view::ClusterView;
 use cretoai_crds::Recovery;
 use cretoai_types::{Genesis, REMEMBERED_MS};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -28,7 +28,7 @@ struct Request {
 }
 
 impl Request {
-    fn of(view: &View, recovery: &Recovery) -> Self {
+    fn of(view: &ClusterView, recovery: &Recovery) -> Self {
         Self {
             backup: recovery.backup.clone(),
             id: recovery.id.clone().or_else(|| view.recovery_backup.as_ref()?.id.clone()),
@@ -56,13 +56,13 @@ impl Request {
 }
 
 /// The annotation for the genesis of a chain that is restored now.
-pub(crate) fn annotation(view: &View) -> Option<String> {
+pub(crate) fn annotation(view: &ClusterView) -> Option<String> {
     let recovery = &view.cluster.spec.bootstrap.as_ref()?.recovery;
     serde_json::to_string(&Request::of(view, recovery)).ok()
 }
 
 /// Whether `retained` is what the spec requests. Without `spec.bootstrap` any chain is.
-pub(super) fn is_requested(view: &View, retained: &Genesis) -> bool {
+pub(super) fn is_requested(view: &ClusterView, retained: &Genesis) -> bool {
     let Some(bootstrap) = &view.cluster.spec.bootstrap else { return true };
     let Some(origin) = &retained.origin else { return false };
     let (recovery, backup) = (&bootstrap.recovery, view.recovery_backup.as_ref());

@@ -10,7 +10,7 @@ use cretoai_types::{CheckpointCertificate, CheckpointState, Epoch, Origin, Seque
 use serde_json::json;
 
 #[track_caller]
-fn refused(view: &View, reason: RefusalReason, words: &[&str]) {
+fn refused(view: &ClusterView, reason: TerminalReason, words: &[&str]) {
     match decide(view) {
         Err(Blocker::Refused(refusal)) => {
             assert_eq!(refusal.reason, reason, "{}", refusal.message);
@@ -33,7 +33,7 @@ fn all_parts_there_are_adopted_under_the_uid_of_the_genesis() {
     let world = retained();
     let identity = decide(&world.view()).unwrap();
     assert_eq!(identity.cluster_uid, "uid-1");
-    assert!(identity.born.is_some() && identity.admin_key_lost.is_none());
+    assert!(identity.genesis.is_some() && identity.admin_key_lost.is_none());
 }
 
 #[test]
@@ -43,7 +43,7 @@ fn a_retained_chain_does_not_take_the_place_of_a_backup() {
     let recovery = json!({ "recovery": { "id": "monday", "chainId": asked.to_string() } });
     world.resource.spec.bootstrap = serde_json::from_value(recovery).unwrap();
     let mut view = world.view();
-    refused(&view, RefusalReason::LeftOver, &["spec.bootstrap", "another metadata.name"]);
+    refused(&view, TerminalReason::LeftOver, &["spec.bootstrap", "another metadata.name"]);
     // The same manifest was applied before, and its chain retained.
     let state = CheckpointState {
         epoch: Epoch(0),
@@ -54,10 +54,10 @@ fn a_retained_chain_does_not_take_the_place_of_a_backup() {
         successor: None,
     };
     let checkpoint = CheckpointCertificate { state, signatures: Vec::new() };
-    let GenesisFound::Present { genesis, .. } = &mut view.genesis else { panic!() };
+    let GenesisConfigMap::Present { genesis, .. } = &mut view.genesis else { panic!() };
     let origin = Origin { chain_id: asked, checkpoint, time_ms: 5 };
     Arc::make_mut(genesis).genesis.origin = Some(origin);
-    assert!(decide(&view).unwrap().born.is_some());
+    assert!(decide(&view).unwrap().genesis.is_some());
 
     let mut adopts = |recorded: Option<&str>, recovery: serde_json::Value, backup| {
         view.cluster.spec.bootstrap =
@@ -66,7 +66,7 @@ fn a_retained_chain_does_not_take_the_place_of_a_backup() {
         view.recovery_backup = serde_json::from_value(backup).unwrap();
         let adopted = decide(&view).is_ok();
         if !adopted {
-            refused(&view, RefusalReason::LeftOver, &["spec.bootstrap"]);
+            refused(&view, TerminalReason::LeftOver, &["spec.bootstrap"]);
         }
         adopted
     };
@@ -94,7 +94,7 @@ fn a_retained_chain_does_not_take_the_place_of_a_backup() {
 fn a_missing_volume_is_named_and_nothing_begins() {
     let mut world = retained();
     world.disks.remove(&2);
-    refused(&world.view(), RefusalReason::PartsMissing, &["data-prod-2", "prod-genesis"]);
+    refused(&world.view(), TerminalReason::PartsMissing, &["data-prod-2", "prod-genesis"]);
 }
 
 #[test]
@@ -102,11 +102,11 @@ fn a_retained_chain_goes_on_with_an_empty_claim_in_the_place_of_a_lost_volume() 
     let mut world = retained();
     let lost = world.disks.remove(&2).unwrap();
     let way_out = "create empty claims of these names with the label cretoai.io/cluster-uid=uid-1";
-    refused(&world.view(), RefusalReason::PartsMissing, &[way_out]);
+    refused(&world.view(), TerminalReason::PartsMissing, &[way_out]);
     let empty = Disk { key: key(99), chain: None, sequence: 0, ..lost };
     world.disks.insert(2, empty);
     world.settle(100);
-    assert_eq!((world.births, world.participating()), (1, 4));
+    assert_eq!((world.bootstraps, world.participating()), (1, 4));
 }
 
 #[test]
@@ -116,7 +116,7 @@ fn a_volume_of_another_chain_is_named() {
     for label in [Some("other".into()), None] {
         world.disks.get_mut(&1).unwrap().cluster_uid = label;
         let fix = "needs the label cretoai.io/cluster-uid=uid-1";
-        refused(&world.view(), RefusalReason::PartsMissing, &["data-prod-1", fix]);
+        refused(&world.view(), TerminalReason::PartsMissing, &["data-prod-1", fix]);
     }
 }
 
@@ -126,7 +126,7 @@ fn a_missing_genesis_with_volumes_left_over_begins_nothing() {
     world.genesis = None;
     refused(
         &world.view(),
-        RefusalReason::LeftOver,
+        TerminalReason::LeftOver,
         &["data-prod-0", "data-prod-3", "Secret prod-admin-key", "prod-genesis"],
     );
 }
@@ -143,7 +143,7 @@ fn a_missing_admin_key_holds_an_adoption_but_not_a_living_cluster() {
     world.recreate();
     refused(
         &world.view(),
-        RefusalReason::AdminKeyMissing,
+        TerminalReason::AdminKeyMissing,
         &["prod-admin-key", "no new key is generated"],
     );
 }
@@ -153,10 +153,10 @@ fn another_admin_key_holds_an_adoption_but_not_a_living_cluster() {
     let mut world = World::alive(4);
     world.admin = Some((key(99), Some("uid-1".into()), false));
     let lost = decide(&world.view()).unwrap().admin_key_lost.unwrap();
-    assert_eq!(lost.reason, RefusalReason::AdminKeyWrong);
+    assert_eq!(lost.reason, TerminalReason::AdminKeyWrong);
     assert!(lost.message.contains("prod-admin-key"), "its pods are kept: {}", lost.message);
     world.recreate();
-    refused(&world.view(), RefusalReason::AdminKeyWrong, &["prod-admin-key"]);
+    refused(&world.view(), TerminalReason::AdminKeyWrong, &["prod-admin-key"]);
     // The chain may have exchanged its key, which only its nodes can tell.
     let admin = json!({ "secretName": "next", "replaces": "ours" });
     world.resource.spec.keys.admin = serde_json::from_value(admin).unwrap();
@@ -167,7 +167,7 @@ fn another_admin_key_holds_an_adoption_but_not_a_living_cluster() {
 fn a_genesis_that_is_gone_after_birth_is_never_made_again() {
     let mut world = World::alive(4);
     world.genesis = None;
-    refused(&world.view(), RefusalReason::GenesisMissing, &["prod-genesis", "backup"]);
+    refused(&world.view(), TerminalReason::GenesisMissing, &["prod-genesis", "backup"]);
     assert!(world.plan().steps.is_empty());
 }
 
@@ -176,14 +176,14 @@ fn a_retained_chain_needs_the_volumes_of_its_own_validators_whatever_the_spec_as
     let mut world = retained();
     for asked in [3, 7] {
         world.resource.spec.replicas = asked;
-        assert!(decide(&world.view()).unwrap().born.is_some());
+        assert!(decide(&world.view()).unwrap().genesis.is_some());
     }
     world.resource.spec.replicas = 3;
     world.disks.remove(&3);
-    refused(&world.view(), RefusalReason::PartsMissing, &["data-prod-3"]);
+    refused(&world.view(), TerminalReason::PartsMissing, &["data-prod-3"]);
     // It had left the chain, as the genesis notes.
     world.noted = Some((0..3).collect());
-    assert!(decide(&world.view()).unwrap().born.is_some());
+    assert!(decide(&world.view()).unwrap().genesis.is_some());
 }
 
 #[test]
@@ -209,10 +209,10 @@ fn what_departs_is_waited_for_by_name() {
     world.admin = None;
     let mut view = world.view();
     for volume in view.volumes.values_mut() {
-        volume.departing = true;
+        volume.terminating = true;
     }
-    view.admin_key = AdminKey::Departing;
-    let Err(Blocker::Departing(what)) = decide(&view) else { panic!() };
+    view.admin_key = AdminKey::Terminating;
+    let Err(Blocker::Terminating(what)) = decide(&view) else { panic!() };
     assert!(what.contains("data-prod-0") && what.contains("prod-admin-key"), "{what}");
 }
 
@@ -220,9 +220,9 @@ fn what_departs_is_waited_for_by_name() {
 fn a_part_that_goes_does_not_stop_a_living_chain() {
     let world = World::alive(4);
     let mut view = world.view();
-    view.volumes.get_mut(&2).unwrap().departing = true;
-    assert!(decide(&view).unwrap().born.is_some(), "its pod runs on");
-    view.admin_key = AdminKey::Departing;
+    view.volumes.get_mut(&2).unwrap().terminating = true;
+    assert!(decide(&view).unwrap().genesis.is_some(), "its pod runs on");
+    view.admin_key = AdminKey::Terminating;
     assert!(decide(&view).unwrap().admin_key_lost.unwrap().message.contains("being deleted"));
     // Before birth it does, but not for a claim that belongs to no validator.
     let mut world = World::new(json!({"replicas": 4}));
@@ -235,18 +235,20 @@ fn a_part_that_goes_does_not_stop_a_living_chain() {
         uid: "claim-17".into(),
         cluster_uid: None,
         size: "1Gi".into(),
-        ungrown: false,
+        awaiting_expansion: false,
         capacity: None,
         pending: false,
         provisioning_failure: None,
         owned: false,
-        departing: true,
+        terminating: true,
         retired: false,
     };
     view.volumes.insert(17, stray);
     assert!(decide(&view).is_ok());
-    view.volumes.get_mut(&0).unwrap().departing = true;
-    assert!(matches!(decide(&view), Err(Blocker::Departing(what)) if what.contains("data-prod-0")));
+    view.volumes.get_mut(&0).unwrap().terminating = true;
+    assert!(
+        matches!(decide(&view), Err(Blocker::Terminating(what)) if what.contains("data-prod-0"))
+    );
 }
 
 #[test]

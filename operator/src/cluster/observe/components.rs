@@ -6,8 +6,7 @@ use crate::{
     cluster::{
         gateways::{Diagnostics, Gateways},
         protection::Protection,
-        snapshot::{Due, Read, ScheduleRuns, Snapshot, running_ip, text},
-        validate::{Cluster, Settings},
+        snapshot::{DueChecks, Read, ScheduleRuns, Snapshot, running_ip, text},
     },
     failure::Failure,
     names::copy_of,
@@ -21,6 +20,7 @@ use crate::{
         },
         gateway_managed_selector,
     },
+    spec::{Cluster, Settings},
 };
 use cretoai_control::{archiver::ARCHIVER_STATUS_PATH, gateway::CONFIG_PATH};
 use cretoai_crds::{
@@ -44,7 +44,7 @@ fn read<T>(what: &str, result: kube::Result<T>) -> Read<T> {
 fn dependencies(
     cluster: &Cluster,
     settings: &Settings,
-    due: &Due,
+    due: &DueChecks,
 ) -> (BTreeSet<String>, BTreeSet<Key>) {
     let (names, name) = (&cluster.names, &cluster.names.cluster);
     let (mut secrets, mut keys, mut with_copy) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
@@ -120,7 +120,7 @@ pub(crate) async fn observe(
     connector: &dyn Connector,
     cluster: &Cluster,
     settings: &Settings,
-    due: Due,
+    due: DueChecks,
     now: Timestamp,
 ) -> Snapshot {
     let (names, namespace) = (&cluster.names, &cluster.names.namespace);

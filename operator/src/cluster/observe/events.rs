@@ -16,15 +16,15 @@ use tracing::debug;
 /// A container may take so long to begin without a fault.
 const SOON: SignedDuration = SignedDuration::from_secs(15);
 
-/// The Events with these `fields` that are `wanted`.
+/// The Events with these `fields` that are `is_relevant`.
 async fn events(
     client: &Client,
     namespace: &str,
     fields: &str,
-    wanted: impl Fn(&KubeEvent) -> bool,
+    is_relevant: impl Fn(&KubeEvent) -> bool,
 ) -> Vec<KubeEvent> {
     let events: Api<KubeEvent> = Api::namespaced(client.clone(), namespace);
-    match list(&events, ListParams::default().fields(fields), wanted).await {
+    match list(&events, ListParams::default().fields(fields), is_relevant).await {
         Ok(events) => events,
         Err(error) => {
             debug!(namespace, %error, "cannot read Events");
@@ -45,12 +45,12 @@ fn time(event: &KubeEvent) -> Option<Timestamp> {
 /// one that it let it create.
 pub async fn pods_refused(client: &Client, namespace: &str, uid: &str) -> Option<String> {
     let of_owner = format!("involvedObject.uid={uid}");
-    newest_refusal(&events(client, namespace, &of_owner, |_| true).await)
+    newest_create_failure(&events(client, namespace, &of_owner, |_| true).await)
 }
 
 /// The newest of `events` about the creation of pods, if it is a refusal.
 #[must_use]
-pub fn newest_refusal(events: &[KubeEvent]) -> Option<String> {
+pub fn newest_create_failure(events: &[KubeEvent]) -> Option<String> {
     // The reason SuccessfulCreate is also that of volume claims, which come before their pod.
     let of_pods = |event: &&KubeEvent| match event.reason.as_deref() {
         Some("FailedCreate") => true,
@@ -78,8 +78,8 @@ pub async fn hindrances(
         return BTreeMap::new();
     }
     let is_of = |event: &KubeEvent, pod: &KubePod| event.involved_object.uid == pod.metadata.uid;
-    let wanted = |event: &KubeEvent| waiting.iter().any(|pod| is_of(event, pod));
-    let events = events(client, namespace, "involvedObject.kind=Pod", wanted).await;
+    let is_relevant = |event: &KubeEvent| waiting.iter().any(|pod| is_of(event, pod));
+    let events = events(client, namespace, "involvedObject.kind=Pod", is_relevant).await;
     let told = waiting.iter().filter_map(|pod| {
         let of_pod = events.iter().filter(|event| is_of(event, pod));
         let newest = of_pod.max_by_key(|event| time(event))?;
@@ -101,10 +101,10 @@ pub async fn unprovisioned(
             || event.reason.as_deref() == Some("FailedBinding")
     };
     let is_of = |event: &KubeEvent, uid: &String| event.involved_object.uid.as_ref() == Some(uid);
-    let wanted =
+    let is_relevant =
         |event: &KubeEvent| tells(event) && claims.values().any(|claim| is_of(event, &claim.uid));
     let fields = "involvedObject.kind=PersistentVolumeClaim";
-    let mut events = events(client, namespace, fields, wanted).await;
+    let mut events = events(client, namespace, fields, is_relevant).await;
     events.sort_by_key(time);
     let told = events.into_iter();
     told.filter_map(|event| Some((event.involved_object.uid?, event.message?))).collect()

@@ -5,10 +5,7 @@
 
 use super::labelled;
 use crate::{
-    cluster::{validate::Cluster, view::View},
-    job::is_overdue,
-    names::METRICS_PORT,
-    resources,
+    cluster::view::ClusterView, job::is_overdue, names::METRICS_PORT, resources, spec::Cluster,
 };
 use cretoai_client::{Credentials, Server};
 use k8s_openapi::{api::core::v1::Pod, jiff::Timestamp};
@@ -19,7 +16,7 @@ const METRIC: &str = "cretoai_api_config_warnings ";
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Notes the OIDC entries with a shared issuer.
-pub(super) async fn observe(client: &Client, view: &mut View) -> Result<(), kube::Error> {
+pub(super) async fn observe(client: &Client, view: &mut ClusterView) -> Result<(), kube::Error> {
     let api = view.cluster.spec.api.as_ref();
     let has_tokens = api.is_some_and(|api| api.tokens.is_some());
     view.gateway_warnings = if has_tokens {
@@ -37,7 +34,7 @@ fn warnings(metrics: &str) -> Option<u32> {
 }
 
 /// The metrics of a ready pod.
-async fn metrics(client: &Client, view: &View) -> Result<Option<String>, kube::Error> {
+async fn metrics(client: &Client, view: &ClusterView) -> Result<Option<String>, kube::Error> {
     let names = &view.cluster.names;
     if resources::gateway_status(&view.cluster, &view.live).is_none_or(|it| it.ready == 0) {
         return Ok(None);

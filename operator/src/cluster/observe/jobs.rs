@@ -66,5 +66,5 @@ pub(crate) async fn scheduled(
     for job in listed.into_iter().rev() {
         jobs.push(inspect(client, &names.namespace, job, pods, now).await);
     }
-    Ok(ScheduleRuns { jobs, refusal: pods_refused(client, &names.namespace, uid).await })
+    Ok(ScheduleRuns { jobs, create_failure: pods_refused(client, &names.namespace, uid).await })
 }

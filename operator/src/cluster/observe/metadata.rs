@@ -1,9 +1,9 @@
 //! Reads the metadata of the objects that are created once and never applied again.
 
 use crate::{
-    cluster::validate::Cluster,
     names::{CLUSTER, MANAGER, copy_of},
     resources::{Kind, backup::jobs::restore_name},
+    spec::Cluster,
 };
 use cretoai_crds::{
     ApiClient,

@@ -15,21 +15,19 @@ pub(crate) mod restore;
 mod safeguards;
 mod zones;
 
-pub use events::{hindrances, newest_refusal, pods_refused, unprovisioned};
-pub use nodes::{KnownEpoch, Unproven, check_claims, check_token};
+pub use events::{hindrances, newest_create_failure, pods_refused, unprovisioned};
+pub use nodes::{KnownEpoch, PodIdentityError, check_claims, check_token};
 pub use objects::{read_ceremony, read_genesis, read_key};
 pub use safeguards::retained_safeguards;
 
 use crate::{
     clock::Clock,
-    cluster::{
-        validate::Cluster,
-        view::{AdminKey, Ceremony, GenesisFound, View, Volume},
-    },
+    cluster::view::{AdminKey, Ceremony, ClusterView, GenesisConfigMap, Volume},
     failure::Failure,
     names::{BOOTSTRAP_VERSION, CLUSTER_UID, RESTORED_FROM, SAFEGUARDS, label_selector},
     nodes::{Connector, NodeClient},
     resources::{self, Key},
+    spec::Cluster,
 };
 use cretoai_control::keys::SecretKey;
 use cretoai_crds::{CretoBackup, CretoBackupStatus};
@@ -45,7 +43,7 @@ use kube::{
     api::{DynamicObject, ListParams},
     core::DeserializeGuard,
 };
-use nodes::{ask, regain};
+use nodes::{poll, regain};
 use objects::{failure, read_admin_key, read_foreign_pod, read_pod, read_volume};
 use serde::de::DeserializeOwned;
 use std::{
@@ -57,7 +55,7 @@ use std::{
 /// The input of a pass, and the secret that only [`crate::cluster::apply`] may use.
 pub struct Observation {
     /// The input of the pure functions.
-    pub view: View,
+    pub view: ClusterView,
     /// The admin key, if it is in a Secret.
     pub admin: Option<SecretKey>,
     /// The control key.
@@ -131,12 +129,12 @@ pub async fn observe(
     let bootstrap_version =
         genesis.as_ref().and_then(|it| it.annotations().get(BOOTSTRAP_VERSION).cloned());
     let genesis = read_genesis(genesis.as_ref(), &cluster.uid);
-    let mut view = View {
+    let mut view = ClusterView {
         admin_key,
-        control_key_departs: control_key == AdminKey::Departing,
+        control_key_terminating: control_key == AdminKey::Terminating,
         control_key: match control_key {
             AdminKey::Present { key, .. } => Ok(Some(key.fingerprint())),
-            AdminKey::Missing | AdminKey::Departing => Ok(None),
+            AdminKey::Missing | AdminKey::Terminating => Ok(None),
             AdminKey::Unreadable(why) => Err(why),
         },
         gateway_key: match gateway_key {
@@ -157,18 +155,18 @@ pub async fn observe(
         pods: BTreeMap::new(),
         foreign_pods: pods.iter().filter_map(|pod| read_foreign_pod(pod, &cluster)).collect(),
         pods_refused: None,
-        gateway_trouble: None,
+        gateway_failure: None,
         gateway_warnings: None,
         before_protocol_4: Vec::new(),
         has_several_zones: false,
         lacks_zones: false,
         missing_class: missing_class(client, &cluster).await?,
-        unordered: false,
+        reconfiguration_failed: false,
         awaits_client_list: false,
         reports: BTreeMap::new(),
         storage: BTreeMap::new(),
         histories: BTreeMap::new(),
-        answered_ms: 0..0,
+        polled_ms: 0..0,
         cluster,
     };
     if view.cluster.spec.owners().is_some() {
@@ -208,7 +206,7 @@ pub async fn observe(
     {
         view.pods_refused = pods_refused(client, &view.cluster.names.namespace, uid).await;
     }
-    view.gateway_trouble = gateway_trouble(client, &view, now).await?;
+    view.gateway_failure = gateway_failure(client, &view, now).await?;
     gateway::observe(client, &mut view).await?;
     view.before_protocol_4 = protocol::outdated(client, connector, &view, &pods.items, now).await?;
 
@@ -225,16 +223,16 @@ pub async fn observe(
         None => None,
     };
     if let Some(nodes) = &nodes {
-        if view.genesis == GenesisFound::Missing
+        if view.genesis == GenesisConfigMap::Missing
             && let Some(regained) = regain(nodes.as_ref(), &view).await
         {
             view.genesis = regained;
         }
         let asked_ms = clock.now_ms();
-        let responses = ask(client, nodes.as_ref(), clock, &view, known).await;
+        let responses = poll(client, nodes.as_ref(), clock, &view, known).await;
         (view.reports, view.epoch) = (responses.reports, responses.epoch);
         (view.storage, view.histories) = (responses.storage, responses.histories);
-        view.answered_ms = asked_ms..clock.now_ms();
+        view.polled_ms = asked_ms..clock.now_ms();
     }
     Ok(Observation { view, admin, control, nodes, clock: clock.clone() })
 }
@@ -291,12 +289,12 @@ async fn volumes(
     Ok(volumes)
 }
 
-/// Reads objects page by page and keeps those that are `wanted`. Others may have so many in the
+/// Reads objects page by page and keeps those that are `is_relevant`. Others may have so many in the
 /// namespace that the operator would run out of memory.
 async fn list<K>(
     api: &Api<K>,
     mut asked: ListParams,
-    wanted: impl Fn(&K) -> bool,
+    is_relevant: impl Fn(&K) -> bool,
 ) -> Result<Vec<K>, kube::Error>
 where
     K: Clone + DeserializeOwned + Debug,
@@ -305,7 +303,7 @@ where
     asked.limit = Some(PAGE);
     loop {
         let page = api.list(&asked).await?;
-        found.extend(page.items.into_iter().filter(&wanted));
+        found.extend(page.items.into_iter().filter(&is_relevant));
         asked.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
         if asked.continue_token.is_none() {
             return Ok(found);
@@ -319,9 +317,9 @@ fn labelled(labels: &BTreeMap<String, String>) -> ListParams {
 }
 
 /// Why a pod of the gateway is not ready, as Kubernetes tells it.
-async fn gateway_trouble(
+async fn gateway_failure(
     client: &Client,
-    view: &View,
+    view: &ClusterView,
     now: Timestamp,
 ) -> Result<Option<String>, kube::Error> {
     let names = &view.cluster.names;

@@ -2,13 +2,13 @@
 
 use crate::{
     clock::Clock,
-    cluster::{
-        validate::{Cluster, control_address},
-        view::{Attested, GenesisFound, Measured, Newcomer, Pod, Report, View},
+    cluster::view::{
+        Attested, ClusterView, GenesisConfigMap, JoiningNode, Measurements, Pod, Report,
     },
     failure::Failure,
     names::{PEER_PORT, token_audience},
     nodes::{Contact, NodeClient, NodeError},
+    spec::{Cluster, control_address},
 };
 use cretoai_control::{
     api::{Attestation, AttestationError, NodeStatus, Preflight},
@@ -37,7 +37,7 @@ use tracing::debug;
 /// be asked for again.
 pub type KnownEpoch = Mutex<Option<Arc<ProvenEpoch>>>;
 
-/// The parts of a [`View`] that come from the nodes.
+/// The parts of a [`ClusterView`] that come from the nodes.
 #[derive(Default)]
 pub(super) struct Responses {
     pub(super) reports: BTreeMap<usize, Report>,
@@ -47,16 +47,16 @@ pub(super) struct Responses {
 }
 
 /// Asks all nodes at once. Returns the newest epoch that they prove, once there is a chain.
-pub(super) async fn ask(
+pub(super) async fn poll(
     client: &Client,
     nodes: &dyn NodeClient,
     clock: &Clock,
-    view: &View,
+    view: &ClusterView,
     known: &KnownEpoch,
 ) -> Responses {
     let pods =
         || view.pods.iter().filter_map(|(at, pod)| Some((*at, pod, control_address(pod.ip?))));
-    let GenesisFound::Present { genesis, made_for, .. } = &view.genesis else {
+    let GenesisConfigMap::Present { genesis, created_for, .. } = &view.genesis else {
         let attested = pods().map(|(ordinal, pod, address)| async move {
             let answer = attest(client, nodes, clock, view, &view.cluster.uid, pod, address).await;
             (ordinal, answer.map_or_else(Report::from, Report::Attested))
@@ -87,10 +87,12 @@ pub(super) async fn ask(
         Some((*ordinal, cretoai_control::account::history(report)))
     });
     let (storage, histories) = (storage.collect(), histories.collect());
-    let judge = &Judge { client, nodes, clock, view, uid: made_for, epoch: &epoch };
+    let classifier = &Classifier { client, nodes, clock, view, uid: created_for, epoch: &epoch };
     let reports = answers.into_iter().map(|(ordinal, pod, address, answer)| async move {
         let report = match answer {
-            Ok((key, report)) => judge.report(ordinal, pod, address, key, report.status).await?,
+            Ok((key, report)) => {
+                classifier.report(ordinal, pod, address, key, report.status).await?
+            }
             Err(error) => Report::from(error),
         };
         Some((ordinal, report))
@@ -101,7 +103,11 @@ pub(super) async fn ask(
 
 /// Has the nodes find out by UDP whether they reach each other, once all of them wait for the
 /// genesis. The chain may be born in this pass, so that this takes no longer than the answers need.
-async fn try_datagrams(nodes: &dyn NodeClient, view: &View, reports: &mut BTreeMap<usize, Report>) {
+async fn try_datagrams(
+    nodes: &dyn NodeClient,
+    view: &ClusterView,
+    reports: &mut BTreeMap<usize, Report>,
+) {
     let waiting = |ordinal: usize| {
         let Some(Report::Attested(attested)) = reports.get(&ordinal) else { return None };
         // Nodes of an earlier version measure nothing.
@@ -138,7 +144,7 @@ async fn try_datagrams(nodes: &dyn NodeClient, view: &View, reports: &mut BTreeM
 
 /// The genesis of a chain that lives, although its ConfigMap is gone: as any node holds it. It
 /// counts only if it verifies and has the id that the status names.
-pub(super) async fn regain(nodes: &dyn NodeClient, view: &View) -> Option<GenesisFound> {
+pub(super) async fn regain(nodes: &dyn NodeClient, view: &ClusterView) -> Option<GenesisConfigMap> {
     let status = &view.cluster.status;
     let chain = status.chain_id.as_deref().filter(|_| status.bootstrapped)?;
     let addresses = view.pods.values().filter_map(|pod| Some(control_address(pod.ip?)));
@@ -147,11 +153,11 @@ pub(super) async fn regain(nodes: &dyn NodeClient, view: &View) -> Option<Genesi
         signed.genesis.chain_id().to_string() == chain && signed.verify(&MlDsa87).is_ok()
     })?;
     // The label that only our StatefulSets set.
-    let made_for = view.volumes.values().find_map(|volume| volume.cluster_uid.clone())?;
-    Some(GenesisFound::Present {
+    let created_for = view.volumes.values().find_map(|volume| volume.cluster_uid.clone())?;
+    Some(GenesisConfigMap::Present {
         genesis: Arc::new(genesis),
         stored: false,
-        made_for,
+        created_for,
         owned: true,
         validators: None,
         image: None,
@@ -191,7 +197,7 @@ enum Unattested {
     Review(#[source] kube::Error),
     /// The answer is not that of the pod at the address.
     #[error(transparent)]
-    Unproven(#[from] Unproven),
+    Unproven(#[from] PodIdentityError),
     /// The answer holds no signature by which the node agrees to be a validator.
     #[error(transparent)]
     Possession(#[from] AttestationError),
@@ -245,18 +251,18 @@ async fn newest_epoch(
     }
 }
 
-/// Tells validators, newcomers and strangers of a living chain apart.
-struct Judge<'a> {
+/// Tells validators, joining nodes and foreign nodes of a running chain apart.
+struct Classifier<'a> {
     client: &'a Client,
     nodes: &'a dyn NodeClient,
     clock: &'a Clock,
-    view: &'a View,
+    view: &'a ClusterView,
     /// UID of the CretoCluster that the chain was born under.
     uid: &'a str,
     epoch: &'a ProvenEpoch,
 }
 
-impl Judge<'_> {
+impl Classifier<'_> {
     /// Nothing for the pod of a validator that left, or that nobody asked for.
     async fn report(
         &self,
@@ -298,7 +304,7 @@ impl Judge<'_> {
                 owner.name
             ))
         } else {
-            Report::Newcomer(Box::new(Newcomer { key: attested.key, status }))
+            Report::JoiningNode(Box::new(JoiningNode { key: attested.key, status }))
         })
     }
 }
@@ -307,7 +313,7 @@ async fn attest(
     client: &Client,
     nodes: &dyn NodeClient,
     clock: &Clock,
-    view: &View,
+    view: &ClusterView,
     cluster_uid: &str,
     pod: &Pod,
     address: SocketAddr,
@@ -340,19 +346,23 @@ async fn attest(
 
 /// The node's clock, compared with the operator's between question and answer. Where the moment of
 /// the answer leaves a range, the clock gets the benefit of the doubt.
-fn measured(found: Preflight, asked: Timestamp, answered: Timestamp) -> Measured {
+fn measured(found: Preflight, asked: Timestamp, answered: Timestamp) -> Measurements {
     let clock = i64::try_from(found.clock_ms).unwrap_or(i64::MAX);
     let (least, most) = (
         clock.saturating_sub(answered.as_millisecond()),
         clock.saturating_sub(asked.as_millisecond()),
     );
     let clock_ahead_ms = if least > 0 { least } else { most.min(0) };
-    Measured { synced_write_ms: found.synced_write_ms, clock_ahead_ms, datagrams: BTreeMap::new() }
+    Measurements {
+        synced_write_ms: found.synced_write_ms,
+        clock_ahead_ms,
+        datagrams: BTreeMap::new(),
+    }
 }
 
 /// Why a node is not believed to be the pod at its address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Unproven {
+pub enum PodIdentityError {
     /// It says that it is another one.
     #[error("it says that its {what} is {said:?}, but the API server says {expected:?}")]
     Claim {
@@ -397,7 +407,7 @@ pub fn check_claims(
     attestation: &Attestation,
     cluster_uid: &str,
     pod: &Pod,
-) -> Result<(), Unproven> {
+) -> Result<(), PodIdentityError> {
     for (what, said, expected) in [
         ("pod name", &attestation.pod_name, pod.name.as_str()),
         ("pod UID", &attestation.pod_uid, pod.uid.as_str()),
@@ -405,7 +415,7 @@ pub fn check_claims(
     ] {
         if said != expected {
             let said = said.chars().take(64).collect();
-            return Err(Unproven::Claim { what, said, expected: expected.to_string() });
+            return Err(PodIdentityError::Claim { what, said, expected: expected.to_string() });
         }
     }
     Ok(())
@@ -421,26 +431,26 @@ pub fn check_token(
     audience: &str,
     cluster: &Cluster,
     pod: &Pod,
-) -> Result<(), Unproven> {
+) -> Result<(), PodIdentityError> {
     if review.authenticated != Some(true) {
         let why = review.error.as_deref().unwrap_or("not authenticated");
-        return Err(Unproven::Token(why.to_string()));
+        return Err(PodIdentityError::Token(why.to_string()));
     }
     if !review.audiences.as_deref().unwrap_or_default().iter().any(|one| one == audience) {
-        return Err(Unproven::Audience(audience.to_string()));
+        return Err(PodIdentityError::Audience(audience.to_string()));
     }
     let user = review.user.clone().unwrap_or_default();
     let expected = cluster.names.service_account_user();
     if user.username.as_deref() != Some(expected.as_str()) {
         let found = user.username.unwrap_or_else(|| "nobody".to_string());
-        return Err(Unproven::User { found, expected });
+        return Err(PodIdentityError::User { found, expected });
     }
     let extra = user.extra.unwrap_or_default();
     for (key, expected) in [("pod-name", &pod.name), ("pod-uid", &pod.uid)] {
         let found = extra.get(&format!("authentication.kubernetes.io/{key}"));
         if found.map(Vec::as_slice) != Some(std::slice::from_ref(expected)) {
             let found = found.cloned().unwrap_or_default();
-            return Err(Unproven::Pod { key, found, expected: expected.clone() });
+            return Err(PodIdentityError::Pod { key, found, expected: expected.clone() });
         }
     }
     Ok(())

@@ -2,15 +2,13 @@
 
 use crate::{
     clock::unix_ms,
-    cluster::{
-        validate::Cluster,
-        view::{AdminKey, Ceremony, ForeignPod, GenesisFound, Pod, Volume},
-    },
+    cluster::view::{AdminKey, Ceremony, ForeignPod, GenesisConfigMap, Pod, Volume},
     names::{
         BASE_TEMPLATE, CLUSTER_UID, GENESIS_KEY, IMAGE, NODE_CONTAINER, RETIRED, SEED_KEY,
         VALIDATORS, ZONE,
     },
     quantity,
+    spec::Cluster,
 };
 use cretoai_control::{
     api::decode_base64,
@@ -38,9 +36,9 @@ fn fate(metadata: &ObjectMeta, uid: &str) -> (bool, bool) {
 #[must_use]
 pub fn read_key(secret: Option<&Secret>, uid: &str) -> (AdminKey, Option<SecretKey>) {
     let Some(secret) = secret else { return (AdminKey::Missing, None) };
-    let (owned, departing) = fate(&secret.metadata, uid);
-    if departing {
-        return (AdminKey::Departing, None);
+    let (owned, terminating) = fate(&secret.metadata, uid);
+    if terminating {
+        return (AdminKey::Terminating, None);
     }
     let seed = secret
         .data
@@ -57,8 +55,8 @@ pub fn read_key(secret: Option<&Secret>, uid: &str) -> (AdminKey, Option<SecretK
             Err(why) => return (AdminKey::Unreadable(why.to_string()), None),
         },
     };
-    let made_for = secret.annotations().get(CLUSTER_UID).cloned();
-    (AdminKey::Present { key: key.public_key().clone(), made_for, owned }, Some(key))
+    let created_for = secret.annotations().get(CLUSTER_UID).cloned();
+    (AdminKey::Present { key: key.public_key().clone(), created_for, owned }, Some(key))
 }
 
 /// Reads the admin key: the one that the user brings, or the operator's own. The seed of a key
@@ -68,7 +66,7 @@ pub(super) fn read_admin_key(
     cluster: &Cluster,
 ) -> (AdminKey, Option<SecretKey>) {
     let brought =
-        |key| AdminKey::Present { key, made_for: Some(cluster.uid.clone()), owned: false };
+        |key| AdminKey::Present { key, created_for: Some(cluster.uid.clone()), owned: false };
     if let Some(key) = &cluster.signer_key {
         return (brought(key.clone()), None);
     }
@@ -80,28 +78,28 @@ pub(super) fn read_admin_key(
 
 /// Reads the ConfigMap: a genesis that its own admin key signed, or a sentence.
 #[must_use]
-pub fn read_genesis(config_map: Option<&ConfigMap>, uid: &str) -> GenesisFound {
-    let Some(config_map) = config_map else { return GenesisFound::Missing };
-    let (owned, departing) = fate(&config_map.metadata, uid);
-    if departing {
-        return GenesisFound::Departing;
+pub fn read_genesis(config_map: Option<&ConfigMap>, uid: &str) -> GenesisConfigMap {
+    let Some(config_map) = config_map else { return GenesisConfigMap::Missing };
+    let (owned, terminating) = fate(&config_map.metadata, uid);
+    if terminating {
+        return GenesisConfigMap::Terminating;
     }
     let Some(bytes) = config_map.binary_data.as_ref().and_then(|data| data.get(GENESIS_KEY)) else {
-        return GenesisFound::Unreadable(format!("its binaryData has no key {GENESIS_KEY:?}"));
+        return GenesisConfigMap::Unreadable(format!("its binaryData has no key {GENESIS_KEY:?}"));
     };
     match SignedGenesis::decode(&bytes.0) {
-        Err(why) => GenesisFound::Unreadable(why.to_string()),
+        Err(why) => GenesisConfigMap::Unreadable(why.to_string()),
         Ok(genesis) => {
             match (genesis.verify(&MlDsa87), config_map.annotations().get(CLUSTER_UID)) {
-                (Err(why), _) => GenesisFound::Unreadable(why.to_string()),
-                (Ok(()), None) => GenesisFound::Unreadable(format!(
+                (Err(why), _) => GenesisConfigMap::Unreadable(why.to_string()),
+                (Ok(()), None) => GenesisConfigMap::Unreadable(format!(
                     "its annotation {CLUSTER_UID} is missing; the volumes have a label of that \
                     name, with the same value"
                 )),
-                (Ok(()), Some(uid)) => GenesisFound::Present {
+                (Ok(()), Some(uid)) => GenesisConfigMap::Present {
                     genesis: Arc::new(genesis),
                     stored: true,
-                    made_for: uid.clone(),
+                    created_for: uid.clone(),
                     owned,
                     validators: config_map
                         .annotations()
@@ -162,7 +160,7 @@ pub(super) fn read_volume(
     let name = claim.metadata.name.clone()?;
     let ordinal = cluster.names.volume_ordinal(&name)?;
     let owners = claim.metadata.owner_references.as_deref().unwrap_or_default();
-    let (owned, departing) = fate(&claim.metadata, &cluster.uid);
+    let (owned, terminating) = fate(&claim.metadata, &cluster.uid);
     // An earlier version let volumes belong to their StatefulSet.
     let of_an_earlier_set = owners
         .iter()
@@ -187,14 +185,16 @@ pub(super) fn read_volume(
             .and_then(|one| unix_ms(one.last_transition_time.as_ref()?)),
         class: claim.spec.as_ref().and_then(|spec| spec.storage_class_name.clone()),
         cluster_uid: claim.labels().get(CLUSTER_UID).cloned(),
-        ungrown: has.zip(quantity::thousandths(&size)).is_some_and(|(has, asks)| has < asks),
+        awaiting_expansion: has
+            .zip(quantity::thousandths(&size))
+            .is_some_and(|(has, asks)| has < asks),
         size,
         capacity,
         pending: claim.status.as_ref().and_then(|status| status.phase.as_deref())
             == Some("Pending"),
         provisioning_failure: None,
         owned,
-        departing: departing || of_an_earlier_set,
+        terminating: terminating || of_an_earlier_set,
         retired: claim.labels().contains_key(RETIRED),
         uid: claim.metadata.uid.clone().unwrap_or_default(),
         name,

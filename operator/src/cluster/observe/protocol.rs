@@ -6,7 +6,7 @@
 
 use super::labelled;
 use crate::{
-    cluster::{snapshot::running_ip, view::View},
+    cluster::{snapshot::running_ip, view::ClusterView},
     job::{CONTAINER, is_overdue},
     names::NODE_CONTAINER,
     nodes::Connector,
@@ -22,7 +22,7 @@ use kube::{Api, Client, ResourceExt};
 pub(super) async fn outdated(
     client: &Client,
     connector: &dyn Connector,
-    view: &View,
+    view: &ClusterView,
     validators: &[Pod],
     now: Timestamp,
 ) -> Result<Vec<String>, kube::Error> {
@@ -57,7 +57,7 @@ pub(super) async fn outdated(
 }
 
 /// Whether this owner or another one asks for protocol 4, and the chain does not run it yet.
-fn is_requested(view: &View) -> bool {
+fn is_requested(view: &ClusterView) -> bool {
     let mut changes = view.ceremony.orders.values().map(|order| &order.reconfig.change);
     let is_ordered = changes
         .any(|change| matches!(change, Change::Upgrade { protocol } if *protocol >= PROTOCOL_4));

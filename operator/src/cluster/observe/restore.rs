@@ -2,9 +2,10 @@
 
 use super::{Observation, jobs};
 use crate::{
-    cluster::{snapshot::RestoreSnapshot, validate::control_address, view::Report},
+    cluster::{snapshot::RestoreSnapshot, view::Report},
     nodes::Connector,
     resources::backup::jobs::{Source, restore_name},
+    spec::control_address,
 };
 use futures::future::join_all;
 use k8s_openapi::jiff::Timestamp;

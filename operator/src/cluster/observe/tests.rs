@@ -2,7 +2,7 @@
 
 use super::{objects::failure, *};
 use crate::{
-    cluster::view::{GenesisFound, Pod},
+    cluster::view::{GenesisConfigMap, Pod},
     names::{CLUSTER_UID, GENESIS_KEY, SEED_KEY, VALIDATORS},
     testing::{World, cluster, key},
 };
@@ -42,7 +42,7 @@ fn review() -> TokenReviewStatus {
     }
 }
 
-fn check(review: &TokenReviewStatus) -> Result<(), Unproven> {
+fn check(review: &TokenReviewStatus) -> Result<(), PodIdentityError> {
     check_token(review, "creto.cretoai.io/uid-1", &cluster(json!({"replicas": 4})), &pod())
 }
 
@@ -114,18 +114,18 @@ fn a_key_is_read_or_the_reason_told() {
     };
     let (found, admin) = read_key(Some(&secret(Some(vec![7; 32]))), "uid-1");
     let expected = key(7).public_key().clone();
-    assert_eq!(found, AdminKey::Present { key: expected, made_for: None, owned: false });
+    assert_eq!(found, AdminKey::Present { key: expected, created_for: None, owned: false });
     assert!(admin.is_some());
     for bad in [None, Some(vec![7; 31])] {
         assert!(matches!(read_key(Some(&secret(bad)), "uid-1"), (AdminKey::Unreadable(_), None)));
     }
     assert!(matches!(read_key(None, "uid-1"), (AdminKey::Missing, None)));
-    let mut departing = secret(Some(vec![7; 32]));
-    departing.metadata.owner_references =
+    let mut terminating = secret(Some(vec![7; 32]));
+    terminating.metadata.owner_references =
         Some(vec![crate::resources::parts::owned_by("CretoCluster", "prod", "uid-0")]);
-    assert!(matches!(read_key(Some(&departing), "uid-1"), (AdminKey::Departing, None)));
+    assert!(matches!(read_key(Some(&terminating), "uid-1"), (AdminKey::Terminating, None)));
     assert!(matches!(
-        read_key(Some(&departing), "uid-0"),
+        read_key(Some(&terminating), "uid-0"),
         (AdminKey::Present { owned: true, .. }, Some(_))
     ));
 }
@@ -144,17 +144,17 @@ fn only_a_genesis_that_its_admin_signed_is_read() {
     };
     let mut unnamed = config_map(genesis.encode());
     unnamed.metadata.annotations = None;
-    assert!(matches!(read_genesis(Some(&unnamed), "u"), GenesisFound::Unreadable(_)));
+    assert!(matches!(read_genesis(Some(&unnamed), "u"), GenesisConfigMap::Unreadable(_)));
     assert!(matches!(
         read_genesis(Some(&config_map(genesis.encode())), "u"),
-        GenesisFound::Present { owned: false, made_for, .. } if made_for == "uid-1"
+        GenesisConfigMap::Present { owned: false, created_for, .. } if created_for == "uid-1"
     ));
     let noted = |text: &str| {
         let mut noted = config_map(genesis.encode());
         let annotations = noted.metadata.annotations.get_or_insert_default();
         annotations.insert(VALIDATORS.to_string(), text.to_string());
         match read_genesis(Some(&noted), "u") {
-            GenesisFound::Present { validators, .. } => validators,
+            GenesisConfigMap::Present { validators, .. } => validators,
             other => panic!("{other:?}"),
         }
     };
@@ -164,13 +164,19 @@ fn only_a_genesis_that_its_admin_signed_is_read() {
     forged.genesis.created_ms += 1;
     assert!(matches!(
         read_genesis(Some(&config_map(forged.encode())), "u"),
-        GenesisFound::Unreadable(_)
+        GenesisConfigMap::Unreadable(_)
     ));
     let mut truncated = genesis.encode();
     truncated.pop();
-    assert!(matches!(read_genesis(Some(&config_map(truncated)), "u"), GenesisFound::Unreadable(_)));
-    assert!(matches!(read_genesis(Some(&ConfigMap::default()), "u"), GenesisFound::Unreadable(_)));
-    assert_eq!(read_genesis(None, "u"), GenesisFound::Missing);
+    assert!(matches!(
+        read_genesis(Some(&config_map(truncated)), "u"),
+        GenesisConfigMap::Unreadable(_)
+    ));
+    assert!(matches!(
+        read_genesis(Some(&ConfigMap::default()), "u"),
+        GenesisConfigMap::Unreadable(_)
+    ));
+    assert_eq!(read_genesis(None, "u"), GenesisConfigMap::Missing);
 }
 
 #[tokio::test]
@@ -329,13 +335,13 @@ fn the_newest_event_tells_why_no_pod_is_created() {
     let refused = event("FailedCreate", quota, "2026-01-01T00:00:02Z");
     let made = |time| event("SuccessfulCreate", "create Pod prod-1 successful", time);
     let claim = |time| event("SuccessfulCreate", "create Claim data-prod-2 successful", time);
-    assert_eq!(newest_refusal(&[]), None);
+    assert_eq!(newest_create_failure(&[]), None);
     let before = [made("2026-01-01T00:00:01Z"), refused.clone(), claim("2026-01-01T00:00:03Z")];
-    assert_eq!(newest_refusal(&before).as_deref(), Some(quota));
+    assert_eq!(newest_create_failure(&before).as_deref(), Some(quota));
     let of_job = event("SuccessfulCreate", "Created pod: b-upload-0-x", "2026-01-01T00:00:03Z");
     let capital = event("SuccessfulCreate", "Create Pod prod-2 successful", "2026-01-01T00:00:03Z");
     for made in [made("2026-01-01T00:00:03Z"), of_job, capital] {
-        assert_eq!(newest_refusal(&[refused.clone(), made]), None, "the cause is gone");
+        assert_eq!(newest_create_failure(&[refused.clone(), made]), None, "the cause is gone");
     }
 }
 

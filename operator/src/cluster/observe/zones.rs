@@ -1,13 +1,13 @@
 //! The zones of the validators' hosts, and whether the Kubernetes cluster has several.
 
-use crate::{cluster::view::View, names::ZONE};
+use crate::{cluster::view::ClusterView, names::ZONE};
 use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::Node;
 use kube::{Api, Client, ResourceExt, api::ListParams};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Reads the zones into the view. Without the permission to read Nodes, they stay unknown.
-pub(super) async fn observe(client: &Client, view: &mut View) -> Result<(), kube::Error> {
+pub(super) async fn observe(client: &Client, view: &mut ClusterView) -> Result<(), kube::Error> {
     let nodes: &Api<Node> = &Api::all(client.clone());
     let unknown = view.pods.values_mut().filter(|pod| pod.zone.is_none());
     let reads = unknown.map(|pod| async move {

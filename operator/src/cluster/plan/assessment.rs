@@ -2,20 +2,20 @@
 
 use super::{
     Membership,
-    downgrade::{held_image, refusal_of_running_image},
+    downgrade::{held_image, too_old_image_message},
     drain, owners, replacement, volumes,
 };
 use crate::{
+    chain_identity::{ChainIdentity, TerminalError},
     cluster::{
-        identity::{ChainIdentity, Refusal},
         members::{self, Participation},
         preflight::{Preflight, preflight},
         repair,
-        validate::Settings,
-        view::{Report, View},
+        view::{ClusterView, Report},
     },
     failure::Failure,
-    resources::{self, Key, Owner, Unready},
+    resources::{self, GatewayNotReady, Key, Owner},
+    spec::Settings,
 };
 use cretoai_control::report::StorageStatus;
 use cretoai_crds::{GatewayStatus, OwnerStatus, conditions::Rejection};
@@ -27,9 +27,9 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug, PartialEq)]
 pub enum Stage {
     /// Something of an earlier CretoCluster still has to go.
-    Departing(String),
+    Terminating(String),
     /// A person has to decide.
-    Refused(Refusal),
+    Refused(TerminalError),
     /// No genesis yet; the sentence says what it waits for.
     Bootstrapping(String),
     /// The chain exists.
@@ -44,7 +44,7 @@ pub enum Restore {
     /// The nodes receive records, or have all of them.
     Running,
     /// Something holds it up that may pass, such as an unscheduled pod.
-    Hindered,
+    Blocked,
     /// Its Job failed, or the spec names no usable backup.
     Failed,
 }
@@ -108,7 +108,7 @@ pub struct Assessment {
     pub rollout_waits: Option<Denial>,
     /// Whether the StatefulSet is not as wanted yet, or its controller has not seen its newest
     /// template.
-    pub unseen: bool,
+    pub stateful_set_pending: bool,
     /// When the first template since the last proven one was made, in Unix milliseconds.
     pub unproven_since: Option<u64>,
     /// Members that are about to take part again.
@@ -122,9 +122,9 @@ pub struct Assessment {
     /// Pods that were made from the newest template.
     pub updated: usize,
     /// Why objects of ours are not there, if somebody else's have their names.
-    pub taken: Option<Refusal>,
+    pub name_conflict: Option<TerminalError>,
     /// Objects of ours that are being deleted. They are made again afterwards.
-    pub going: Vec<String>,
+    pub terminating_objects: Vec<String>,
     /// Why the StatefulSet creates no pods.
     pub pods_refused: Option<Failure>,
     /// Members that share a host, so many that its loss takes the quorum.
@@ -160,7 +160,7 @@ pub struct Assessment {
     /// The gateway's pods, if there is to be a gateway.
     pub gateway: Option<GatewayStatus>,
     /// Why the gateway does not serve clients as the spec asks.
-    pub unready: Option<Unready>,
+    pub unready: Option<GatewayNotReady>,
     /// Whether the gateway's newest pod template refuses writes for an unsaved backup key.
     pub gateway_holds_writes: bool,
     /// How many OIDC entries of the gateway admit every customer of a shared issuer, if known.
@@ -174,7 +174,7 @@ pub struct Assessment {
     /// The size of the smallest volume of a validator.
     pub volume_size: Option<String>,
     /// Volume claims whose volumes have not grown yet.
-    pub ungrown: Vec<String>,
+    pub awaiting_expansion: Vec<String>,
     /// Claims of validators that have another class than the spec names.
     pub outdated_claims: Vec<String>,
     /// The validators' claims that are being deleted under running pods, with advice.
@@ -184,7 +184,7 @@ pub struct Assessment {
     /// The storage class that the spec names, if it does not exist.
     pub missing_class: Option<String>,
     /// Whether the nodes of a standby are attested, so that only a restore is missing.
-    pub is_standing_by: bool,
+    pub is_standby_ready: bool,
     /// A rejected request that keeps a node from being attested, or the restore from starting.
     pub bootstrap_rejection: Option<Rejection>,
 }
@@ -199,10 +199,10 @@ impl Assessment {
 
     /// The facts that do not depend on the steps. Planning adds the others.
     pub(super) fn new(
-        view: &View,
+        view: &ClusterView,
         settings: &Settings,
         identity: Option<ChainIdentity>,
-        taken: Option<Refusal>,
+        name_conflict: Option<TerminalError>,
         now_ms: u64,
     ) -> Self {
         let participation = members::evaluate_participation(view, now_ms);
@@ -225,20 +225,20 @@ impl Assessment {
             image_held: held_image(view)
                 .filter(|_| view.cluster.spec.image.is_some())
                 .map(|held| held.message)
-                .or_else(|| refusal_of_running_image(view)),
+                .or_else(|| too_old_image_message(view)),
             storage: view.storage.values().copied().collect(),
             full_volumes: (view.storage.iter())
                 .filter_map(|(ordinal, it)| (it.available_bytes == 0).then_some(*ordinal))
                 .collect(),
-            unseen: true,
+            stateful_set_pending: true,
             unproven_since: None,
             returning: Vec::new(),
             returning_restarted: false,
             min_ready_ms: settings.timing.min_ready_ms,
             behind: Vec::new(),
             updated: 0,
-            taken,
-            going: objects_of(view, Owner::Departing)
+            name_conflict,
+            terminating_objects: objects_of(view, Owner::Terminating)
                 .iter()
                 .map(|(key, _)| key.to_string())
                 .collect(),
@@ -262,7 +262,7 @@ impl Assessment {
             unready: resources::unready(
                 &view.cluster,
                 &view.live,
-                view.gateway_trouble.as_deref(),
+                view.gateway_failure.as_deref(),
                 now_ms,
             )
             .filter(|_| !view.cluster.is_being_replaced()),
@@ -272,12 +272,12 @@ impl Assessment {
             preflight: preflight(view),
             unavailable: repair::unavailable(view),
             volume_size: volumes::smallest(view),
-            ungrown: volumes::ungrown(view),
+            awaiting_expansion: volumes::awaiting_expansion(view),
             outdated_claims: volumes::of_another_class(view),
             deleted_claims: volumes::deleted(view),
             unbound_claim: volumes::unbound(view),
             missing_class: view.missing_class.clone(),
-            is_standing_by: false,
+            is_standby_ready: false,
             bootstrap_rejection: view.reports.values().find_map(|report| match report {
                 Report::Unreviewed(failure) => failure.rejection(),
                 _ => None,
@@ -299,16 +299,16 @@ impl Assessment {
 
     /// The refusal about which a person has to decide.
     #[must_use]
-    pub const fn refusal(&self) -> Option<&Refusal> {
+    pub const fn terminal_error(&self) -> Option<&TerminalError> {
         match &self.stage {
             Stage::Refused(refusal) => Some(refusal),
-            _ => self.taken.as_ref(),
+            _ => self.name_conflict.as_ref(),
         }
     }
 }
 
 /// The objects under our names that have this owner.
-pub(super) fn objects_of(view: &View, owner: Owner) -> Vec<(&Key, &Value)> {
+pub(super) fn objects_of(view: &ClusterView, owner: Owner) -> Vec<(&Key, &Value)> {
     // A name that only a gateway needs may be somebody else's while there is none.
     let optional = resources::gateway_keys(&view.cluster);
     let needed = |key: &Key| view.cluster.spec.api.is_some() || !optional.contains(key);

@@ -2,14 +2,14 @@
 
 use super::step::Step;
 use crate::{
+    chain_identity::ChainIdentity,
     cluster::{
-        identity::ChainIdentity,
         members::Participation,
         preflight::Preflight,
-        validate::control_address,
-        view::{AdminKey, Attested, Report, View},
+        view::{AdminKey, Attested, ClusterView, Report},
     },
     nodes::Contact,
+    spec::control_address,
 };
 use cretoai_crds::PreflightPolicy;
 use cretoai_types::{GenesisMember, PublicKey, SignedGenesis};
@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 /// The reason why there is no genesis yet.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Unborn {
+pub(super) enum BootstrapWait {
     /// The admin key signs it.
     #[error("waiting for the admin key")]
     AdminKey,
@@ -60,14 +60,14 @@ pub(super) enum Unborn {
 /// # Errors
 /// The reason why the chain does not begin yet.
 pub(super) fn attested(
-    view: &View,
+    view: &ClusterView,
     identity: &ChainIdentity,
     participation: &Participation,
     current: bool,
     preflight: Option<&Preflight>,
-) -> Result<(PublicKey, Vec<GenesisMember>), Unborn> {
+) -> Result<(PublicKey, Vec<GenesisMember>), BootstrapWait> {
     let AdminKey::Present { key: admin_key, .. } = &view.admin_key else {
-        return Err(Unborn::AdminKey);
+        return Err(BootstrapWait::AdminKey);
     };
     let mut members = Vec::new();
     let mut waits = Vec::new();
@@ -95,21 +95,25 @@ pub(super) fn attested(
     }
     if !waits.is_empty() {
         let (attested, of) = (members.len(), view.cluster.replicas);
-        return Err(Unborn::Nodes { attested, of, waits });
+        return Err(BootstrapWait::Nodes { attested, of, waits });
     }
     if view.cluster.awaits_destination() {
         let found = view.cluster.earlier_ledger().map(|condition| condition.message.as_str());
         let found = found.unwrap_or("searching for an earlier ledger").to_owned();
         let is_standby = view.cluster.is_standby();
-        return Err(if is_standby { Unborn::Standby(found) } else { Unborn::Destination(found) });
+        return Err(if is_standby {
+            BootstrapWait::Standby(found)
+        } else {
+            BootstrapWait::Destination(found)
+        });
     }
     if !current {
-        return Err(Unborn::Template);
+        return Err(BootstrapWait::Template);
     }
     if view.cluster.spec.preflight == PreflightPolicy::Require {
-        let found = preflight.ok_or(Unborn::Unmeasured)?;
+        let found = preflight.ok_or(BootstrapWait::Unmeasured)?;
         if !found.passed() {
-            return Err(Unborn::Preflight(found.message.clone()));
+            return Err(BootstrapWait::Preflight(found.message.clone()));
         }
     }
     Ok((admin_key.clone(), members))
@@ -118,7 +122,7 @@ pub(super) fn attested(
 /// Members that proved their key and have no chain yet. Not the one that this very plan replaces:
 /// with the genesis it would be a voter, and free to be taken away no more.
 pub(super) fn pushes(
-    view: &View,
+    view: &ClusterView,
     genesis: &Arc<SignedGenesis>,
     replaced: Option<&Step>,
 ) -> Vec<Step> {

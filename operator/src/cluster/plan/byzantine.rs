@@ -7,7 +7,7 @@
 //! learner, until an order gives it the validator's place.
 
 use super::step::{Removal, Step};
-use crate::cluster::view::{Report, View};
+use crate::cluster::view::{ClusterView, Report};
 use cretoai_crds::Byzantine;
 use cretoai_roster::{
     budget::{Allowance, Budget, Denial},
@@ -61,7 +61,7 @@ pub(super) struct Replacement {
 
 /// The next validator that is replaced because it broke the protocol.
 pub(super) fn replacement(
-    view: &View,
+    view: &ClusterView,
     epoch: &ProvenEpoch,
     budget: &Budget<'_>,
 ) -> Option<Replacement> {
@@ -93,7 +93,7 @@ pub(super) fn replacement(
 }
 
 /// Whether `w` nodes report proof against the very key that the member's node shows.
-fn is_proven(view: &View, epoch: &ProvenEpoch, member: &Member, w: usize) -> bool {
+fn is_proven(view: &ClusterView, epoch: &ProvenEpoch, member: &Member, w: usize) -> bool {
     let shown = member.ordinal.and_then(|ordinal| view.reports.get(&ordinal));
     let accuses = |report: &&Report| match report {
         Report::Status(status) => {
@@ -119,7 +119,7 @@ fn may_go(budget: &Budget<'_>, member: &Member) -> Result<(), Waits> {
     }
 }
 
-fn step(view: &View, member: &Member) -> Option<Step> {
+fn step(view: &ClusterView, member: &Member) -> Option<Step> {
     let ordinal = member.ordinal?;
     let pod = view.pods.get(&ordinal).filter(|pod| !pod.terminating)?;
     let volume = view.volumes.get(&ordinal)?;

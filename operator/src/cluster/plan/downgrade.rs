@@ -4,7 +4,7 @@
 //! It is not enough to stop the rollout, because every pod that is deleted or evicted would return
 //! with that image. An image that nothing is known about is rolled out like any other.
 
-use crate::{cluster::view::View, version};
+use crate::{cluster::view::ClusterView, version};
 use cretoai_roster::budget::ACCEPT_DISRUPTION;
 
 /// An image that is not rolled out.
@@ -17,11 +17,11 @@ pub struct HeldImage {
 }
 
 /// Returns the reason why the pods must not get `image`, as its tag or an earlier run shows it.
-fn objection(view: &View, image: &str, protocol: u32) -> Option<String> {
+fn objection(view: &ClusterView, image: &str, protocol: u32) -> Option<String> {
     let template = view.stateful_set().and_then(|set| set.image());
     let is_in_use = [template, view.running_image()].contains(&Some(image));
     if !is_in_use && has_old_tag(image) {
-        return Some(version::refusal(&format!("image {image}"), "spec.image"));
+        return Some(version::too_old_message(&format!("image {image}"), "spec.image"));
     }
 
     let seen = view.cluster.status.image_history.iter().find(|seen| seen.image == image)?;
@@ -42,17 +42,17 @@ fn has_old_tag(image: &str) -> bool {
 }
 
 /// Returns the message for nodes that run a release that is too old, unless they get another image.
-pub(crate) fn refusal_of_running_image(view: &View) -> Option<String> {
+pub(crate) fn too_old_image_message(view: &ClusterView) -> Option<String> {
     let cluster = &view.cluster;
     let is_upgrading = cluster.status.bootstrapped && cluster.is_changing_image();
-    version::refusal_of_nodes(&cluster.status).filter(|_| !is_upgrading)
+    version::too_old_nodes_message(&cluster.status).filter(|_| !is_upgrading)
 }
 
 /// The hold on the image that the pods would get, if it is too old.
-pub(crate) fn held_image(view: &View) -> Option<HeldImage> {
+pub(crate) fn held_image(view: &ClusterView) -> Option<HeldImage> {
     let (cluster, protocol) = (&view.cluster, view.protocol()?);
-    let wanted = cluster.spec.image.as_deref().or(view.running_image())?;
-    let reason = objection(view, wanted, protocol)?;
+    let desired = cluster.spec.image.as_deref().or(view.running_image())?;
+    let reason = objection(view, desired, protocol)?;
 
     let live = view.stateful_set().and_then(|set| set.image());
     let history = cluster.status.image_history.iter().rev().map(|seen| seen.image.as_str());

@@ -4,7 +4,7 @@
 //! `status.sequence` is merely a lower bound: if ten events are acknowledged while the operator is
 //! down, and then the validators fail, it is ten records short.
 
-use crate::cluster::view::{Report, View};
+use crate::cluster::view::{ClusterView, Report};
 use cretoai_archive_rules::status::ROLLBACK;
 use cretoai_control::api::NodeStatus;
 use cretoai_crds::conditions::kind;
@@ -22,12 +22,12 @@ pub enum Drain {
     /// The archive has all known records, but the silent validators may have more.
     Unconfirmed,
     /// The nodes must keep running.
-    Waiting(DrainObstacle),
+    Waiting(DrainWaitReason),
 }
 
 /// What a draining cluster waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DrainObstacle {
+pub enum DrainWaitReason {
     /// A gateway or a node may still accept writes.
     Clients,
     /// The archive has another history than the validators.
@@ -42,7 +42,7 @@ pub enum DrainObstacle {
 
 /// Returns the state of the drain, if there is one. `voters` names the participating validators.
 pub(super) fn assess<'a>(
-    view: &View,
+    view: &ClusterView,
     voters: impl Iterator<Item = &'a str>,
     now_ms: u64,
 ) -> Option<Drain> {
@@ -71,11 +71,11 @@ pub(super) fn assess<'a>(
     Some(if confirming >= quorum.q && !lacks_records {
         Drain::Confirmed
     } else if closed.len() >= quorum.q {
-        Drain::Waiting(DrainObstacle::Archiver)
+        Drain::Waiting(DrainWaitReason::Archiver)
     } else if is_quorum_lost && !lacks_records {
         Drain::Unconfirmed
     } else {
-        Drain::Waiting(DrainObstacle::Quorum)
+        Drain::Waiting(DrainWaitReason::Quorum)
     })
 }
 
@@ -86,25 +86,25 @@ fn status_of(report: &Report) -> Option<&NodeStatus> {
     }
 }
 
-fn responses(view: &View) -> impl Iterator<Item = &NodeStatus> {
+fn responses(view: &ClusterView) -> impl Iterator<Item = &NodeStatus> {
     view.reports.values().filter_map(status_of)
 }
 
 /// Returns what must happen before the archive's sequence can be compared with the validators'.
-fn unmet_precondition(view: &View) -> Option<DrainObstacle> {
+fn unmet_precondition(view: &ClusterView) -> Option<DrainWaitReason> {
     let cluster = &view.cluster;
     // Payloads that were pending get at least one pass to become final.
     let has_waited = cluster.hibernation_reason() == Some("WaitingForArchive");
     let open = responses(view).filter(|node| node.gateway.is_none()).count();
     if !has_waited || view.gateway_remains || open >= view.quorum().w {
-        return Some(DrainObstacle::Clients);
+        return Some(DrainWaitReason::Clients);
     }
     // After a rollback the archive's sequence belongs to another history.
     let problems = cluster.status.archive.as_ref().map_or(&[][..], |archive| &archive.problems);
     if problems.iter().any(|code| code == ROLLBACK) {
-        return Some(DrainObstacle::Rollback);
+        return Some(DrainWaitReason::Rollback);
     }
     // A revocation reaches the bucket only through a new archiver pod. If the old one sufficed, a
     // client that was revoked just before a switchover would be admitted again after it.
-    view.awaits_client_list.then_some(DrainObstacle::ClientList)
+    view.awaits_client_list.then_some(DrainWaitReason::ClientList)
 }

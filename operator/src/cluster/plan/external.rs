@@ -8,11 +8,11 @@
 //! the next machine joins only once the one before takes part. What keeps one from voting, such as
 //! a firewall, may keep them all.
 
-use super::step::{Order, Ordered};
+use super::step::{Reconfiguration, ReconfigurationKind};
 use crate::{
     cluster::{
         members::{Candidate, MemberState, Participation},
-        view::{Report, View},
+        view::{ClusterView, Report},
     },
     nodes::Contact,
 };
@@ -26,7 +26,7 @@ use cretoai_types::{Change, GenesisMember, Member, NodeId, PublicKey};
 #[derive(Default)]
 pub(super) struct Next {
     /// The order of that change, if it can be given now.
-    pub(super) order: Option<Order>,
+    pub(super) order: Option<Reconfiguration>,
     /// The reason why the first of the others waits, in one sentence; empty if none waits. Only a
     /// person, or the return of absent validators, lets it go on.
     pub(super) waits: String,
@@ -35,10 +35,10 @@ pub(super) struct Next {
 }
 
 /// A change that the spec asks for.
-struct Wanted {
+struct DesiredChange {
     change: Change,
     /// Its effect, for people.
-    told: String,
+    description: String,
     /// The reason why it waits, if it does.
     waits: Option<String>,
     /// The validators that take its order, those first that can pass it on.
@@ -46,17 +46,20 @@ struct Wanted {
 }
 
 /// The machines whose keys are no validators'.
-fn waiting<'a>(view: &'a View, epoch: &ProvenEpoch) -> impl Iterator<Item = &'a GenesisMember> {
+fn waiting<'a>(
+    view: &'a ClusterView,
+    epoch: &ProvenEpoch,
+) -> impl Iterator<Item = &'a GenesisMember> {
     view.cluster.external.iter().filter(move |one| epoch.validators.by_key(&one.key).is_none())
 }
 
 /// The keys of the machines that may copy the chain.
-pub(super) fn learners(view: &View, epoch: &ProvenEpoch) -> impl Iterator<Item = PublicKey> {
-    waiting(view, epoch).filter(move |one| !view.is_spent(&one.key)).map(|one| one.key.clone())
+pub(super) fn learners(view: &ClusterView, epoch: &ProvenEpoch) -> impl Iterator<Item = PublicKey> {
+    waiting(view, epoch).filter(move |one| !view.is_key_used(&one.key)).map(|one| one.key.clone())
 }
 
 /// Whether the node of a machine is connected to a validator, to copy the chain.
-fn hears(view: &View, validator: &Contact, machine: &GenesisMember) -> bool {
+fn hears(view: &ClusterView, validator: &Contact, machine: &GenesisMember) -> bool {
     let ordinal = view.cluster.names.ordinal(&validator.pod);
     let report = ordinal.and_then(|ordinal| view.reports.get(&ordinal));
     let key = machine.key.fingerprint().to_string();
@@ -65,14 +68,14 @@ fn hears(view: &View, validator: &Contact, machine: &GenesisMember) -> bool {
 
 /// The machine joins, or its new key takes the place of the one that the chain knows.
 fn joins(
-    view: &View,
+    view: &ClusterView,
     epoch: &ProvenEpoch,
     mut takers: Vec<Contact>,
     machine: &GenesisMember,
-) -> Wanted {
+) -> DesiredChange {
     let GenesisMember { name, key, .. } = machine;
     let mut members = epoch.validators.members.iter();
-    let (change, told) = match members.find(|member| member.name == *name) {
+    let (change, description) = match members.find(|member| member.name == *name) {
         Some(member) => (
             Change::Replace { id: member.id, key: key.clone() },
             format!("{name} gets another key, and its old one never votes again"),
@@ -84,7 +87,7 @@ fn joins(
     };
     takers.sort_by_key(|one| !hears(view, one, machine));
     let is_heard = takers.first().is_some_and(|one| hears(view, one, machine));
-    let waits = if view.is_spent(key) {
+    let waits = if view.is_key_used(key) {
         Some(
             "its key was a validator's before and never votes again; restart its node, which then \
              generates a new key, and put that into spec.members.external",
@@ -97,19 +100,19 @@ fn joins(
              genesis of this chain",
         )
     };
-    Wanted { change, told, waits: waits.map(str::to_string), takers }
+    DesiredChange { change, description, waits: waits.map(str::to_string), takers }
 }
 
 /// The validator leaves.
-fn leaves(takers: Vec<Contact>, member: &Member) -> Wanted {
-    let told = format!("{} leaves the validators", member.name);
-    Wanted { change: Change::Remove { id: member.id }, told, waits: None, takers }
+fn leaves(takers: Vec<Contact>, member: &Member) -> DesiredChange {
+    let description = format!("{} leaves the validators", member.name);
+    DesiredChange { change: Change::Remove { id: member.id }, description, waits: None, takers }
 }
 
 /// The next change that `spec.members.external` asks for. `takers` are the validators that answer,
 /// and `joined` is the one with whose joining the epoch began.
 pub(super) fn next(
-    view: &View,
+    view: &ClusterView,
     epoch: &ProvenEpoch,
     participation: &Participation,
     takers: &[Contact],
@@ -128,23 +131,23 @@ pub(super) fn next(
         .filter(|one| cluster.names.ordinal(&one.name).is_none() && !is_listed(&one.name))
         .map(|member| leaves(takers.to_vec(), member));
     let joining = waiting(view, epoch).map(|machine| {
-        let wanted = joins(view, epoch, takers.to_vec(), machine);
-        if matches!(wanted.change, Change::Add { .. }) {
-            let is_heard = wanted.waits.is_none();
+        let desired = joins(view, epoch, takers.to_vec(), machine);
+        if matches!(desired.change, Change::Add { .. }) {
+            let is_heard = desired.waits.is_none();
             let copies = || Some("its node is syncing the chain".to_string());
             next.candidates.push(Candidate {
                 name: machine.name.clone(),
                 state: if is_heard { MemberState::Learner } else { MemberState::Unreachable },
-                message: wanted.waits.clone().or_else(copies),
+                message: desired.waits.clone().or_else(copies),
                 fingerprint: Some(machine.key.fingerprint().to_string()),
                 sequence: None,
                 version: None,
             });
         }
-        wanted
+        desired
     });
-    let wanted: Vec<Wanted> = joining.chain(surplus).collect();
-    for Wanted { change, told, waits, takers } in wanted {
+    let desired: Vec<DesiredChange> = joining.chain(surplus).collect();
+    for DesiredChange { change, description, waits, takers } in desired {
         let (goes, joins) = match &change {
             Change::Replace { id, .. } => (Some(*id), 1),
             Change::Remove { id } => (Some(*id), 0),
@@ -163,15 +166,15 @@ pub(super) fn next(
         };
         if let Some(why) = waits.or_else(lacks) {
             if next.waits.is_empty() {
-                next.waits = format!("before {told}: {why}");
+                next.waits = format!("before {description}: {why}");
             }
             continue;
         }
-        next.order = Some(Order {
+        next.order = Some(Reconfiguration {
             epoch: epoch.validators.epoch,
-            change: Ordered::Change(change),
+            change: ReconfigurationKind::Change(change),
             validators: takers,
-            told,
+            description,
             signed: None,
         });
         break;

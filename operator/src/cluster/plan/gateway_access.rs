@@ -10,7 +10,7 @@
 
 use super::{membership::validators, step::Step};
 use crate::{
-    cluster::view::{Report, View},
+    cluster::view::{ClusterView, Report},
     nodes::Contact,
     resources::{self, Key, Kind, Owner},
 };
@@ -22,7 +22,7 @@ use cretoai_types::Hash;
 const NOBODY: Hash = Hash::ZERO;
 
 /// The validators that answer, each with the only key that it serves.
-fn served<'a>(view: &'a View, epoch: &ProvenEpoch) -> Vec<(Contact, Option<&'a str>)> {
+fn served<'a>(view: &'a ClusterView, epoch: &ProvenEpoch) -> Vec<(Contact, Option<&'a str>)> {
     let told = |node: Contact| {
         let report = view.reports.get(&view.cluster.names.ordinal(&node.pod)?)?;
         let Report::Status(status) = report else { return None };
@@ -32,7 +32,7 @@ fn served<'a>(view: &'a View, epoch: &ProvenEpoch) -> Vec<(Contact, Option<&'a s
 }
 
 /// The only key that a node may serve once it has the genesis, if the cluster is closed.
-pub(crate) fn initial_key(view: &View) -> Option<Hash> {
+pub(crate) fn initial_key(view: &ClusterView) -> Option<Hash> {
     if view.cluster.spec.api.is_none() {
         return view.cluster.holds_writes().then_some(NOBODY);
     }
@@ -42,15 +42,15 @@ pub(crate) fn initial_key(view: &View) -> Option<Hash> {
 }
 
 /// Whether a route leads clients from outside to the Service.
-fn is_routed(view: &View) -> bool {
+fn is_routed(view: &ClusterView) -> bool {
     let route = view.live.get(&Key { kind: Kind::HTTPRoute, name: view.cluster.names.api() });
     route.is_some_and(|live| resources::owner_of(live, &view.cluster) != Owner::Foreign)
 }
 
 /// Whether the gateway has to go on although it is disabled: clients have no other way in yet,
 /// or a route still leads clients from outside to the Service.
-pub(super) fn is_still_needed(view: &View) -> bool {
-    let is_led = resources::leads_to_gateway(&view.cluster, &view.live);
+pub(super) fn is_still_needed(view: &ClusterView) -> bool {
+    let is_led = resources::service_selects_gateway(&view.cluster, &view.live);
     let is_closed =
         |epoch: &ProvenEpoch| served(view, epoch).iter().any(|(_, only)| only.is_some());
     view.cluster.spec.api.is_none()
@@ -59,19 +59,19 @@ pub(super) fn is_still_needed(view: &View) -> bool {
 }
 
 /// Whether a step changes or removes the way through the gateway.
-pub(super) fn is_of_the_way(view: &View, step: &Step) -> bool {
+pub(super) fn affects_client_path(view: &ClusterView, step: &Step) -> bool {
     let key = match step {
-        Step::Apply { wanted, .. } => &wanted.key,
+        Step::Apply { desired, .. } => &desired.key,
         Step::Remove { key, .. } => key,
         _ => return false,
     };
-    resources::way_of_clients(&view.cluster).contains(key)
+    resources::client_path_keys(&view.cluster).contains(key)
 }
 
 /// Whether a step makes pods that ask for no tokens while clients from outside are still let in.
-pub(super) fn is_unguarded(view: &View, step: &Step) -> bool {
+pub(super) fn is_unguarded(view: &ClusterView, step: &Step) -> bool {
     let makes_pods =
-        matches!(step, Step::Apply { wanted, .. } if wanted.key.kind == Kind::Deployment);
+        matches!(step, Step::Apply { desired, .. } if desired.key.kind == Kind::Deployment);
     makes_pods
         && view.cluster.spec.api.as_ref().is_some_and(Gateway::admits_anonymous)
         && (is_routed(view) || resources::is_exposed(&view.cluster, &view.live))
@@ -82,7 +82,7 @@ pub(super) fn is_unguarded(view: &View, step: &Step) -> bool {
 /// Unless the cluster authenticates, a node that served another key serves everybody while the
 /// pods roll. So a gateway from before there was a key, or one that gets another key, is never cut
 /// off. A node that serves this key already goes on with it, whatever else changes at the pods.
-pub(super) fn steps(view: &View, epoch: &ProvenEpoch) -> Vec<Step> {
+pub(super) fn steps(view: &ClusterView, epoch: &ProvenEpoch) -> Vec<Step> {
     let wants_gateway = view.cluster.spec.api.is_some();
     if wants_gateway && view.gateway_key.is_none() {
         return vec![Step::CreateGatewayKey];
@@ -98,7 +98,7 @@ pub(super) fn steps(view: &View, epoch: &ProvenEpoch) -> Vec<Step> {
         let key = Some(view.gateway_key.unwrap_or(NOBODY));
         return open.map(|(to, _)| Step::AdmitGateway { to, key }).collect();
     }
-    let is_led = wants_gateway && resources::leads_to_gateway(&view.cluster, &view.live);
+    let is_led = wants_gateway && resources::service_selects_gateway(&view.cluster, &view.live);
     let key = view.gateway_key.filter(|_| is_led);
     let known = initial_key(view).is_some()
         || key.is_some_and(|key| resources::gateway_has(&view.cluster, &view.live, key));
@@ -171,7 +171,7 @@ mod tests {
         for _ in 0..5 {
             for step in world.plan().steps {
                 let kind = match &step {
-                    Step::Apply { wanted, .. } => Some(wanted.key.kind),
+                    Step::Apply { desired, .. } => Some(desired.key.kind),
                     Step::Remove { key, .. } => Some(key.kind),
                     _ => None,
                 };

@@ -11,17 +11,17 @@
 //! chain from the other owners' validators, and hands in the order by which it becomes one.
 
 use super::{
-    byzantine, external, orders, owners, protocol, rejoin, rotation,
-    step::{Order, Ordered, Removal, Step},
+    byzantine, external, owners, protocol, rejoin, rotation, signatures,
+    step::{Reconfiguration, ReconfigurationKind, Removal, Step},
     volumes,
 };
 use crate::{
     cluster::{
         members::{Candidate, MemberState, Participation, candidates},
-        validate::control_address,
-        view::{AdminKey, GenesisFound, Newcomer, Report, View},
+        view::{AdminKey, ClusterView, GenesisConfigMap, JoiningNode, Report},
     },
     nodes::Contact,
+    spec::control_address,
 };
 use cretoai_crds::{Byzantine, LostVolume};
 use cretoai_roster::{
@@ -47,7 +47,7 @@ pub struct Membership {
     /// Pods and machines outside of Kubernetes that are to become validators and are none yet.
     pub candidates: Vec<Candidate>,
     /// The request of another owner for this owner's signature, if there is one.
-    pub asked: Option<String>,
+    pub signature_request: Option<String>,
     /// The way to a higher protocol version, if all validators speak one.
     pub protocol: Option<String>,
 }
@@ -64,7 +64,7 @@ impl Membership {
 
 /// The steps towards the validators that the spec asks for.
 pub(super) fn steps(
-    view: &View,
+    view: &ClusterView,
     genesis: &Arc<SignedGenesis>,
     budget: &Budget<'_>,
 ) -> (Vec<Step>, Membership) {
@@ -82,13 +82,13 @@ pub(super) fn steps(
     let taught = joining_nodes.iter().filter(|(ordinal, (_, joining_node))| {
         let member = participation.at(**ordinal);
         replaces
-            || view.is_spent(&joining_node.key)
+            || view.is_key_used(&joining_node.key)
             || member.is_none_or(|member| replaces_suspects && member.suspected)
     });
     steps.extend(teach(view, epoch, genesis, taught.map(|(_, joining_node)| joining_node), now_ms));
     let number = epoch.validators.epoch;
     let fresh =
-        joining_nodes.iter().filter(|(_, (_, joining_node))| !view.is_spent(&joining_node.key));
+        joining_nodes.iter().filter(|(_, (_, joining_node))| !view.is_key_used(&joining_node.key));
     let facts = fresh.map(|(ordinal, (_, joining_node))| {
         let status = &joining_node.status;
         let facts = membership::JoinCandidate {
@@ -100,11 +100,11 @@ pub(super) fn steps(
     });
     let opened_for = epoch.validators.members.iter().find(|member| member.since == number);
     let joined = opened_for.filter(|_| number.0 > 0).map(|member| member.id);
-    let signing = orders::signing(view, epoch, now_ms);
+    let signing = signatures::signing(view, epoch, now_ms);
     let first = first_validator(view, epoch, &joining_nodes, replaces, signing);
     let is_first = first.is_some();
     let mut pending_changes = first.unwrap_or_else(|| {
-        let wanted = DesiredMembership {
+        let desired = DesiredMembership {
             count: view.cluster.replicas,
             epoch: number.0,
             joined,
@@ -116,13 +116,13 @@ pub(super) fn steps(
             is_shared: view.cluster.spec.members.is_some(),
             expels: owners::expelled(view, epoch),
         };
-        membership::pending_changes(participation, &wanted)
+        membership::pending_changes(participation, &desired)
     });
     // A volume of somebody else holds up only the pods that would get it, and no other change.
-    let places = view.places();
+    let pod_count = view.pod_count();
     pending_changes
         .waits
-        .retain(|(task, _)| !matches!(task, MembershipChange::Add(at) if *at >= places));
+        .retain(|(task, _)| !matches!(task, MembershipChange::Add(at) if *at >= pod_count));
     let candidates = candidates(view, participation, now_ms);
     let mut membership = Membership {
         progress: progress(view, epoch, &candidates, &pending_changes),
@@ -130,7 +130,7 @@ pub(super) fn steps(
             && pending_changes.waits.iter().any(|(_, why)| why.blocks()),
         lost: false,
         candidates,
-        asked: None,
+        signature_request: None,
         protocol: protocol::offer(view, epoch),
     };
     if let Some(why) = loss(view, participation) {
@@ -141,21 +141,22 @@ pub(super) fn steps(
     let renewal = renewal(view, number.0, participation, replaces);
     let lives = decides(participation, epoch);
     if let Some(order) = new_admin(view, epoch) {
-        membership.progress.clone_from(&order.told);
+        membership.progress.clone_from(&order.description);
         membership.blocked = false;
         if !lives {
             membership.progress.push_str(", once the chain decides");
         }
         let ordered = lives && marked;
         steps.extend(ordered.then(|| Step::Reconfigure(Box::new(order))));
-        steps.extend(renewal.filter(|_| !ordered || view.unordered));
+        steps.extend(renewal.filter(|_| !ordered || view.reconfiguration_failed));
         return (steps, membership);
     }
     // The volume of one that left is marked before the next one leaves.
     let mut ordered = false;
     if let Some(task) = pending_changes.order.filter(|_| marked && (lives || renewal.is_none())) {
         let order = order(view, epoch, &joining_nodes, task);
-        let (step, waits) = order.map_or((None, None), |it| orders::give(view, epoch, it, now_ms));
+        let (step, waits) =
+            order.map_or((None, None), |it| signatures::next_step(view, epoch, it, now_ms));
         ordered = waits.is_none();
         membership.wait(waits);
         // The others sign while the new node still copies the chain.
@@ -168,7 +169,7 @@ pub(super) fn steps(
             steps.extend(step);
         }
     }
-    steps.extend(renewal.filter(|_| !ordered || view.unordered));
+    steps.extend(renewal.filter(|_| !ordered || view.reconfiguration_failed));
     let quiet = |steps: &[Step]| !steps.iter().any(|it| matches!(it, Step::ReplacePod { .. }));
     // A pod that is to join may wait for weeks, for a host or a quota, and holds up nothing else.
     let joins =
@@ -182,7 +183,7 @@ pub(super) fn steps(
     // Pods come first. If these wait, perhaps a machine has to leave before they can go on.
     let is_next = pending_changes.order.is_none() && lives;
     if let Some(order) = outside.order.filter(|_| is_next) {
-        (membership.progress, membership.blocked) = (order.told.clone(), false);
+        (membership.progress, membership.blocked) = (order.description.clone(), false);
         if marked && quiet(&steps) {
             steps.push(Step::Reconfigure(Box::new(order)));
         }
@@ -196,29 +197,30 @@ pub(super) fn steps(
     // Rotate keys only while no other change is under way. If other owners are already signing the
     // rotation of one key, continue with that one.
     let mut due = rotation::due(view, budget);
-    let rotating = orders::rotating(view, epoch, now_ms).filter(|id| due.contains(id));
+    let rotating = signatures::rotating(view, epoch, now_ms).filter(|id| due.contains(id));
     if let Some(id) = rotating {
         due = vec![id];
     }
     // An owner who is to leave has no validator any more by now.
     // A mistake in the spec is reported last, so that it blocks no key rotation.
-    let wanted = owners::wanted(view, epoch);
-    let mistake = wanted.as_ref().err().cloned();
+    let desired = owners::desired(view, epoch);
+    let mistake = desired.as_ref().err().cloned();
     if membership.progress.is_empty() && rotating.is_none() && mistake.is_none() {
         let may_order = marked && quiet(&steps);
-        steps.extend(change(view, epoch, budget, may_order, wanted, &mut membership));
+        steps.extend(change(view, epoch, budget, may_order, desired, &mut membership));
     }
     if membership.progress.is_empty() && !due.is_empty() {
         let next = rotate(view, epoch, budget, &due);
         (membership.progress, membership.blocked) = (next.progress, next.blocked);
         let order = next.order.filter(|_| marked && quiet(&steps));
-        let (step, waits) = order.map_or((None, None), |it| orders::give(view, epoch, it, now_ms));
+        let (step, waits) =
+            order.map_or((None, None), |it| signatures::next_step(view, epoch, it, now_ms));
         membership.wait(waits);
         steps.extend(step);
     }
     if membership.progress.is_empty() {
-        let (may_order, wanted) = (marked && quiet(&steps), protocol::wanted(view, epoch, lives));
-        steps.extend(change(view, epoch, budget, may_order, wanted, &mut membership));
+        let (may_order, desired) = (marked && quiet(&steps), protocol::desired(view, epoch, lives));
+        steps.extend(change(view, epoch, budget, may_order, desired, &mut membership));
         membership.blocked &= !protocol::waits_only_for_pods(view, epoch);
     }
     // A machine may be away for weeks, and holds up nothing else.
@@ -237,37 +239,37 @@ pub(super) fn steps(
         membership.progress = format!("{pods}; {}", membership.progress);
         membership.blocked &= pods_blocked;
     }
-    let (step, asked) = orders::asked(view, epoch, now_ms);
+    let (step, asked) = signatures::handle_signature_request(view, epoch, now_ms);
     steps.extend(step);
-    membership.asked = asked;
+    membership.signature_request = asked;
     (steps, membership)
 }
 
 /// The order that exchanges the admin key, if the spec asks for that. It comes before all others,
 /// because the operator cannot sign for the chain with a key that the chain does not know.
-fn new_admin(view: &View, epoch: &ProvenEpoch) -> Option<Order> {
+fn new_admin(view: &ClusterView, epoch: &ProvenEpoch) -> Option<Reconfiguration> {
     let AdminKey::Present { key, .. } = &view.admin_key else { return None };
     let exchanged = epoch.validators.admins.holds(key);
-    (view.cluster.spec.keys.replaces_admin() && !exchanged).then(|| Order {
+    (view.cluster.spec.keys.replaces_admin() && !exchanged).then(|| Reconfiguration {
         epoch: epoch.validators.epoch,
-        change: Ordered::NewAdmin(key.clone()),
+        change: ReconfigurationKind::NewAdmin(key.clone()),
         validators: validators(view, epoch),
-        told: format!("{} becomes the admin key", key.fingerprint()),
+        description: format!("{} becomes the admin key", key.fingerprint()),
         signed: None,
     })
 }
 
 /// Notes a change of the owners or of the protocol version, and returns its next step.
 fn change(
-    view: &View,
+    view: &ClusterView,
     epoch: &ProvenEpoch,
     budget: &Budget<'_>,
     may_order: bool,
-    wanted: Result<Option<(String, Ordered)>, String>,
+    desired: Result<Option<(String, ReconfigurationKind)>, String>,
     membership: &mut Membership,
 ) -> Option<Step> {
-    let (told, change) = match wanted {
-        Ok(wanted) => wanted?,
+    let (told, change) = match desired {
+        Ok(desired) => desired?,
         Err(waits) => {
             (membership.progress, membership.blocked) = (waits, true);
             return None;
@@ -281,14 +283,14 @@ fn change(
     if !may_order {
         return None;
     }
-    let order = Order {
+    let order = Reconfiguration {
         epoch: epoch.validators.epoch,
-        told,
+        description: told,
         change,
         validators: validators(view, epoch),
         signed: None,
     };
-    let (step, waits) = orders::give(view, epoch, order, budget.now_ms);
+    let (step, waits) = signatures::next_step(view, epoch, order, budget.now_ms);
     membership.wait(waits);
     step
 }
@@ -305,9 +307,9 @@ fn decides(participation: &Participation, epoch: &ProvenEpoch) -> bool {
 
 /// The reason why no order can ever give new keys to the validators that lost theirs, if the others
 /// are no quorum.
-fn loss(view: &View, participation: &Participation) -> Option<String> {
+fn loss(view: &ClusterView, participation: &Participation) -> Option<String> {
     let is_lost = |ordinal: usize, state: MemberState| match view.reports.get(&ordinal) {
-        Some(Report::Newcomer(joining_node)) => !view.is_spent(&joining_node.key),
+        Some(Report::JoiningNode(joining_node)) => !view.is_key_used(&joining_node.key),
         _ => state == MemberState::Stale,
     };
     let lost =
@@ -340,9 +342,9 @@ fn loss(view: &View, participation: &Participation) -> Option<String> {
 /// sign the order do, and the chain carries it out only while the others are a quorum. They may
 /// sign one for days, and no other takes its place while its node is away.
 fn first_validator(
-    view: &View,
+    view: &ClusterView,
     epoch: &ProvenEpoch,
-    joining_nodes: &BTreeMap<usize, (Contact, &Newcomer)>,
+    joining_nodes: &BTreeMap<usize, (Contact, &JoiningNode)>,
     replaces: bool,
     signing: Option<MembershipChange>,
 ) -> Option<PendingChanges> {
@@ -352,7 +354,7 @@ fn first_validator(
     let members = &epoch.validators.members;
     let is_new = members.iter().all(|one| view.cluster.names.ordinal(&one.name).is_none());
     let fresh =
-        joining_nodes.iter().filter(|(_, (_, joining_node))| !view.is_spent(&joining_node.key));
+        joining_nodes.iter().filter(|(_, (_, joining_node))| !view.is_key_used(&joining_node.key));
     let tasks = fresh.filter_map(|(ordinal, (contact, _))| {
         let lost = members.iter().find(|member| member.name == contact.pod);
         let replaced = lost.map(|lost| MembershipChange::Replace(lost.id, *ordinal));
@@ -378,7 +380,7 @@ fn first_validator(
 
 /// What a new node lacks of the chain, as far as this owner knew it.
 fn behind(
-    joining_nodes: &BTreeMap<usize, (Contact, &Newcomer)>,
+    joining_nodes: &BTreeMap<usize, (Contact, &JoiningNode)>,
     epoch: &ProvenEpoch,
     head: u64,
     task: MembershipChange,
@@ -396,7 +398,7 @@ fn behind(
 /// How far the rotation of keys is.
 struct NextKey {
     /// The order that gives the next validator a new key, if it can have one now.
-    order: Option<Order>,
+    order: Option<Reconfiguration>,
     /// The sentence for the status.
     progress: String,
     /// Whether the rotation waits for a person.
@@ -404,7 +406,7 @@ struct NextKey {
 }
 
 /// Chooses the next validator that gets a new key.
-fn rotate(view: &View, epoch: &ProvenEpoch, budget: &Budget<'_>, due: &[NodeId]) -> NextKey {
+fn rotate(view: &ClusterView, epoch: &ProvenEpoch, budget: &Budget<'_>, due: &[NodeId]) -> NextKey {
     let left =
         format!("{} of {} keys are to be rotated", due.len(), budget.participation.ours().count());
     let waits = |progress, blocked| NextKey { order: None, progress, blocked };
@@ -420,23 +422,23 @@ fn rotate(view: &View, epoch: &ProvenEpoch, budget: &Budget<'_>, due: &[NodeId])
     let key = epoch.validators.member(id).map(|member| &member.key);
     let validators = validators(view, epoch);
     let contact = validators.iter().find(|contact| Some(&contact.key) == key).cloned();
-    let order = contact.map(|contact| Order {
+    let order = contact.map(|contact| Reconfiguration {
         epoch: epoch.validators.epoch,
-        told: format!("{} gets its next key", contact.pod),
-        change: Ordered::NewKey(id, contact),
+        description: format!("{} gets its next key", contact.pod),
+        change: ReconfigurationKind::NewKey(id, contact),
         validators,
         signed: None,
     });
-    let told = order.as_ref().map(|order| format!("; {}", order.told)).unwrap_or_default();
+    let told = order.as_ref().map(|order| format!("; {}", order.description)).unwrap_or_default();
     NextKey { order, progress: format!("{left}{told}"), blocked: false }
 }
 
 /// Attested nodes that are no validators, where the spec asks for one.
-fn joining_nodes(view: &View) -> BTreeMap<usize, (Contact, &Newcomer)> {
-    let wanted = view.reports.iter().filter(|(ordinal, _)| **ordinal < view.cluster.replicas);
-    wanted
+fn joining_nodes(view: &ClusterView) -> BTreeMap<usize, (Contact, &JoiningNode)> {
+    let desired = view.reports.iter().filter(|(ordinal, _)| **ordinal < view.cluster.replicas);
+    desired
         .filter_map(|(ordinal, report)| {
-            let Report::Newcomer(joining_node) = report else { return None };
+            let Report::JoiningNode(joining_node) = report else { return None };
             let pod = view.pods.get(ordinal).filter(|pod| !pod.terminating)?;
             let contact = Contact {
                 pod: pod.name.clone(),
@@ -449,7 +451,7 @@ fn joining_nodes(view: &View) -> BTreeMap<usize, (Contact, &Newcomer)> {
 }
 
 /// The validators that answer.
-pub(crate) fn validators(view: &View, epoch: &ProvenEpoch) -> Vec<Contact> {
+pub(crate) fn validators(view: &ClusterView, epoch: &ProvenEpoch) -> Vec<Contact> {
     let members = epoch.validators.members.iter();
     members
         .filter_map(|member| {
@@ -464,10 +466,10 @@ pub(crate) fn validators(view: &View, epoch: &ProvenEpoch) -> Vec<Contact> {
 /// Gives new nodes the genesis, and lets them and those that run elsewhere copy the chain. The
 /// validators forget after a while whom they let in, so they are told in every pass.
 fn teach<'a>(
-    view: &View,
+    view: &ClusterView,
     epoch: &ProvenEpoch,
     genesis: &Arc<SignedGenesis>,
-    joining_nodes: impl Iterator<Item = &'a (Contact, &'a Newcomer)>,
+    joining_nodes: impl Iterator<Item = &'a (Contact, &'a JoiningNode)>,
     now_ms: u64,
 ) -> Vec<Step> {
     let (mut steps, mut learners) = (Vec::new(), Vec::new());
@@ -481,7 +483,7 @@ fn teach<'a>(
         }
         learners.push(contact.key.clone());
     }
-    learners.extend(orders::learners(view, epoch, now_ms).into_iter().take(LEARNERS));
+    learners.extend(signatures::learners(view, epoch, now_ms).into_iter().take(LEARNERS));
     learners.extend(external::learners(view, epoch).take(LEARNERS));
     let members = validators(view, epoch);
     if !learners.is_empty() && !members.is_empty() {
@@ -492,13 +494,13 @@ fn teach<'a>(
 
 /// Notes which pods are validators, and marks the volumes of those that left. Only what `w`
 /// validators confirm is noted.
-fn marks(view: &View, epoch: &ProvenEpoch) -> Vec<Step> {
+fn marks(view: &ClusterView, epoch: &ProvenEpoch) -> Vec<Step> {
     if epoch.validators.epoch.0 == 0 || !view.confirms_epoch(false) {
         return Vec::new();
     }
     let members = view.validators();
     let mut steps = Vec::new();
-    if let GenesisFound::Present { genesis, validators, .. } = &view.genesis {
+    if let GenesisConfigMap::Present { genesis, validators, .. } = &view.genesis {
         // Without a note the members of the genesis count.
         let first = genesis.genesis.members.iter();
         let first = first.filter_map(|member| view.cluster.names.ordinal(&member.name));
@@ -523,17 +525,22 @@ fn marks(view: &View, epoch: &ProvenEpoch) -> Vec<Step> {
 
 /// The restart of the next node whose key can never vote again. The node takes its next key when it
 /// starts, or else a fresh one. It is free to be taken away, also if its validator is to leave.
-fn renewal(view: &View, epoch: u64, participation: &Participation, replaces: bool) -> Option<Step> {
+fn renewal(
+    view: &ClusterView,
+    epoch: u64,
+    participation: &Participation,
+    replaces: bool,
+) -> Option<Step> {
     if participation.agreement.divided_at.is_some() {
         return None;
     }
-    let is_spent = |report: &Report| match report {
-        Report::Newcomer(joining_node) => {
-            joining_node.status.epoch == epoch && view.is_spent(&joining_node.key)
+    let is_key_used = |report: &Report| match report {
+        Report::JoiningNode(joining_node) => {
+            joining_node.status.epoch == epoch && view.is_key_used(&joining_node.key)
         }
         _ => false,
     };
-    let spent = view.reports.iter().filter(|(_, report)| is_spent(report)).map(|(at, _)| *at);
+    let spent = view.reports.iter().filter(|(_, report)| is_key_used(report)).map(|(at, _)| *at);
     let stale =
         participation.members.iter().filter(|one| replaces && one.state == MemberState::Stale);
     let mut ordinals = spent.chain(stale.filter_map(|one| one.ordinal));
@@ -550,31 +557,34 @@ fn renewal(view: &View, epoch: u64, participation: &Participation, replaces: boo
 }
 
 fn order(
-    view: &View,
+    view: &ClusterView,
     epoch: &ProvenEpoch,
-    joining_nodes: &BTreeMap<usize, (Contact, &Newcomer)>,
+    joining_nodes: &BTreeMap<usize, (Contact, &JoiningNode)>,
     task: MembershipChange,
-) -> Option<Order> {
+) -> Option<Reconfiguration> {
     let change = match task {
         MembershipChange::Add(ordinal) => {
             let (contact, _) = joining_nodes.get(&ordinal)?;
             let change = Change::Add { name: contact.pod.clone(), key: contact.key.clone() };
-            Ordered::Joins(change, contact.clone())
+            ReconfigurationKind::Joins(change, contact.clone())
         }
         MembershipChange::Replace(id, ordinal) => {
             let (contact, _) = joining_nodes.get(&ordinal)?;
-            Ordered::Joins(Change::Replace { id, key: contact.key.clone() }, contact.clone())
+            ReconfigurationKind::Joins(
+                Change::Replace { id, key: contact.key.clone() },
+                contact.clone(),
+            )
         }
-        MembershipChange::Remove(id) => Ordered::Change(Change::Remove { id }),
+        MembershipChange::Remove(id) => ReconfigurationKind::Change(Change::Remove { id }),
     };
     let mut takers = validators(view, epoch);
     // An owner without a validator has the new node hand the order in.
-    if let (true, Ordered::Joins(_, node)) = (takers.is_empty(), &change) {
+    if let (true, ReconfigurationKind::Joins(_, node)) = (takers.is_empty(), &change) {
         takers.push(node.clone());
     }
-    Some(Order {
+    Some(Reconfiguration {
         epoch: epoch.validators.epoch,
-        told: told(view, epoch, task),
+        description: describe(view, epoch, task),
         change,
         validators: takers,
         signed: None,
@@ -582,7 +592,7 @@ fn order(
 }
 
 /// The effect of a change, for people.
-fn told(view: &View, epoch: &ProvenEpoch, task: MembershipChange) -> String {
+fn describe(view: &ClusterView, epoch: &ProvenEpoch, task: MembershipChange) -> String {
     let name =
         |id| epoch.validators.member(id).map_or("a validator", |member| member.name.as_str());
     match task {
@@ -598,7 +608,7 @@ fn told(view: &View, epoch: &ProvenEpoch, task: MembershipChange) -> String {
 
 /// The present change, or the reason why the first change waits. The others follow in their turn.
 fn progress(
-    view: &View,
+    view: &ClusterView,
     epoch: &ProvenEpoch,
     candidates: &[Candidate],
     pending_changes: &PendingChanges,
@@ -622,9 +632,9 @@ fn progress(
         format!("scaling from {now} to {asked} validators; ")
     };
     if let Some(task) = pending_changes.order {
-        return format!("{count}{}", told(view, epoch, task));
+        return format!("{count}{}", describe(view, epoch, task));
     }
-    // An obstacle that blocks is told before one that passes by itself.
+    // A wait reason that blocks is reported before one that passes by itself.
     let blocking = pending_changes.waits.iter().find(|(_, wait_reason)| wait_reason.blocks());
     let Some((task, wait_reason)) = blocking.or(pending_changes.waits.first()) else {
         return String::new();
@@ -640,5 +650,5 @@ fn progress(
         _ => None,
     };
     let why = why.unwrap_or_else(|| wait_reason.to_string());
-    format!("{count}before {}: {why}", told(view, epoch, *task))
+    format!("{count}before {}: {why}", describe(view, epoch, *task))
 }

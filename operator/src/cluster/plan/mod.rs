@@ -15,7 +15,6 @@ mod drain;
 mod external;
 mod gateway_access;
 mod membership;
-mod orders;
 mod owners;
 mod protocol;
 mod rejoin;
@@ -23,6 +22,7 @@ mod replacement;
 pub(crate) mod restore;
 mod rollout;
 mod rotation;
+mod signatures;
 pub(super) mod stateful_set;
 pub(super) mod step;
 pub(super) mod volumes;
@@ -30,33 +30,34 @@ mod window;
 pub(super) mod zone_spread;
 
 pub use assessment::{Assessment, Restore, RestoreWarning, Stage, WarningKind};
-pub use drain::{Drain, DrainObstacle};
+pub use drain::{Drain, DrainWaitReason};
 pub(crate) use gateway_access::initial_key;
 pub use membership::Membership;
 pub(crate) use membership::validators;
-pub(crate) use orders::{policy_with, share_of};
-pub use step::{Order, Ordered, Part, Removal, Step};
+pub(crate) use signatures::{policy_with, share_of};
+pub use step::{Part, Reconfiguration, ReconfigurationKind, Removal, Step};
 pub(crate) use volumes::WARNING_DAYS;
 
 use crate::{
+    chain_identity::{ChainIdentity, TerminalError, TerminalReason},
     cluster::{
-        identity::{self, Blocker, ChainIdentity, Refusal, RefusalReason},
+        identity::{self, Blocker},
         members, repair,
-        validate::Settings,
-        view::{GenesisFound, Report, View},
+        view::{ClusterView, GenesisConfigMap, Report},
     },
     resources::{self, Key, Kind, Owner},
+    spec::Settings,
     version,
 };
 use assessment::objects_of;
-use bootstrap::{Unborn, attested, pushes};
+use bootstrap::{BootstrapWait, attested, pushes};
 use cretoai_roster::budget::Budget;
 use cretoai_types::{AdminPolicy, Genesis};
 use rollout::{behind, next_replacement, returning, shared};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// The result of planning. Nothing changes it afterwards: [`super::apply::Applied`] has what came
+/// The result of planning. Nothing changes it afterwards: [`super::apply::ApplyResult`] has what came
 /// of the steps.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Plan {
@@ -68,19 +69,19 @@ pub struct Plan {
 
 /// Plans the next steps. `now_ms` is written into a genesis, and members are timed by it.
 #[must_use]
-pub fn plan(view: &View, settings: &Settings, now_ms: u64) -> Plan {
+pub fn plan(view: &ClusterView, settings: &Settings, now_ms: u64) -> Plan {
     let foreign = objects_of(view, Owner::Foreign);
-    let taken = taken(view, &foreign);
+    let name_conflict = name_conflict(view, &foreign);
     // A living chain goes on without one of its objects, but not without its pods.
     let has_pods = !foreign.iter().any(|(key, _)| key.kind == Kind::StatefulSet);
     let goes_on = view.cluster.status.bootstrapped && has_pods;
-    let decision = match (replacement::waits(view), &taken) {
-        (Some(waits), _) => Err(Blocker::Departing(waits)),
+    let decision = match (replacement::waits(view), &name_conflict) {
+        (Some(waits), _) => Err(Blocker::Terminating(waits)),
         (None, Some(refusal)) if !goes_on => Err(Blocker::Refused(refusal.clone())),
         _ => hindrance(view).map_or_else(|| identity::decide(view), Err),
     };
     let identity = decision.as_ref().ok().cloned();
-    let assessment = Assessment::new(view, settings, identity, taken, now_ms);
+    let assessment = Assessment::new(view, settings, identity, name_conflict, now_ms);
     let mut plan = Plan { assessment, steps: Vec::new() };
     match decision {
         Err(Blocker::NoAdminKey) => {
@@ -91,17 +92,17 @@ pub fn plan(view: &View, settings: &Settings, now_ms: u64) -> Plan {
                 plan.steps.push(Step::CreateControlKey);
             }
         }
-        Err(Blocker::Departing(what)) => plan.assessment.stage = Stage::Departing(what),
+        Err(Blocker::Terminating(what)) => plan.assessment.stage = Stage::Terminating(what),
         Err(Blocker::Refused(refusal)) => plan.assessment.stage = Stage::Refused(refusal),
-        Ok(identity) if identity.control.is_none() && view.control_key_departs => {
+        Ok(identity) if identity.control.is_none() && view.control_key_terminating => {
             let name = view.cluster.names.control_key();
             let waits = format!(
                 "waiting until Secret {name} is deleted, to generate a new control key; if it \
                  stays, whoever set its finalizers has to remove them: `kubectl get secret {name} \
                  -o jsonpath='{{.metadata.finalizers}}'`"
             );
-            if identity.born.is_none() {
-                plan.assessment.stage = Stage::Departing(waits);
+            if identity.genesis.is_none() {
+                plan.assessment.stage = Stage::Terminating(waits);
             } else {
                 plan.assessment.control_key_waits = Some(waits);
             }
@@ -109,7 +110,7 @@ pub fn plan(view: &View, settings: &Settings, now_ms: u64) -> Plan {
         // Pods are made for a control key, so it comes first.
         Ok(identity) if identity.control.is_none() => {
             plan.steps.push(Step::CreateControlKey);
-            if identity.born.is_none() {
+            if identity.genesis.is_none() {
                 plan.assessment.stage =
                     Stage::Bootstrapping("the control key is being generated".to_string());
             }
@@ -129,7 +130,7 @@ pub fn plan(view: &View, settings: &Settings, now_ms: u64) -> Plan {
 }
 
 /// Why objects of ours are not there, if somebody else's have their names.
-fn taken(view: &View, foreign: &[(&Key, &Value)]) -> Option<Refusal> {
+fn name_conflict(view: &ClusterView, foreign: &[(&Key, &Value)]) -> Option<TerminalError> {
     let told = foreign.iter().map(|(key, live)| match resources::holder(live) {
         Some(holder) => format!("{key} of {holder}"),
         None => key.to_string(),
@@ -146,44 +147,44 @@ fn taken(view: &View, foreign: &[(&Key, &Value)]) -> Option<Refusal> {
         "{} exists but does not belong to this CretoCluster; {ways_out}",
         told.collect::<Vec<_>>().join(", ")
     );
-    (!foreign.is_empty()).then_some(Refusal { reason: RefusalReason::NameTaken, message })
+    (!foreign.is_empty()).then_some(TerminalError { reason: TerminalReason::NameTaken, message })
 }
 
 /// Why no chain can be born yet, if objects or volumes stand in its way.
-fn hindrance(view: &View) -> Option<Blocker> {
+fn hindrance(view: &ClusterView) -> Option<Blocker> {
     // A living chain goes on while an object of it goes, which is made anew afterwards. And it goes
     // on without the pods that would get the volume of somebody else.
     if view.cluster.status.bootstrapped {
         return None;
     }
-    let departing = objects_of(view, Owner::Departing);
-    if !departing.is_empty() {
-        let told: Vec<String> = departing.iter().map(|(key, _)| key.to_string()).collect();
-        return Some(Blocker::Departing(format!("waiting until {} is deleted", told.join(", "))));
+    let terminating = objects_of(view, Owner::Terminating);
+    if !terminating.is_empty() {
+        let told: Vec<String> = terminating.iter().map(|(key, _)| key.to_string()).collect();
+        return Some(Blocker::Terminating(format!("waiting until {} is deleted", told.join(", "))));
     }
-    let message = volumes::foreign(view).filter(|_| view.genesis == GenesisFound::Missing)?;
-    Some(Blocker::Refused(Refusal { reason: RefusalReason::NameTaken, message }))
+    let message = volumes::foreign(view).filter(|_| view.genesis == GenesisConfigMap::Missing)?;
+    Some(Blocker::Refused(TerminalError { reason: TerminalReason::NameTaken, message }))
 }
 
 fn with_identity(
-    view: &View,
+    view: &ClusterView,
     settings: &Settings,
     identity: &ChainIdentity,
     now_ms: u64,
     plan: &mut Plan,
 ) {
-    if let GenesisFound::Present { genesis, made_for, stored: false, .. } = &view.genesis {
-        let (genesis, made_for) = (Arc::clone(genesis), made_for.clone());
-        plan.steps.push(Step::RestoreGenesis { genesis, made_for });
+    if let GenesisConfigMap::Present { genesis, created_for, stored: false, .. } = &view.genesis {
+        let (genesis, created_for) = (Arc::clone(genesis), created_for.clone());
+        plan.steps.push(Step::RestoreGenesis { genesis, created_for });
     }
-    if let GenesisFound::Present { image: noted, stored: true, .. } = &view.genesis
+    if let GenesisConfigMap::Present { image: noted, stored: true, .. } = &view.genesis
         && let Some(image) = &view.cluster.status.image
         && noted.as_ref() != Some(image)
     {
         plan.steps.push(Step::NoteImage(image.clone()));
     }
     let safeguards = json!(view.cluster.safeguards).to_string();
-    if matches!(view.genesis, GenesisFound::Present { stored: true, .. })
+    if matches!(view.genesis, GenesisConfigMap::Present { stored: true, .. })
         && view.noted_safeguards.as_ref() != Some(&safeguards)
     {
         plan.steps.push(Step::NoteSafeguards(safeguards));
@@ -210,7 +211,7 @@ fn with_identity(
     let mut applied = repair::objects(view, settings, identity, others, kept_gateway_image);
     applied.extend(repair::leftovers(view));
     if gateway_access::is_still_needed(view) {
-        applied.retain(|step| !gateway_access::is_of_the_way(view, step));
+        applied.retain(|step| !gateway_access::affects_client_path(view, step));
     }
     applied.retain(|step| !gateway_access::is_unguarded(view, step));
     if view.cluster.hibernates() {
@@ -227,13 +228,13 @@ fn with_identity(
         }
     }
     let settled = !applied.iter().any(|step| match step {
-        Step::Apply { wanted, .. } => wanted.key.kind == Kind::StatefulSet,
+        Step::Apply { desired, .. } => desired.key.kind == Kind::StatefulSet,
         other => matches!(other, Step::RecreateStatefulSet { .. } | Step::StampPod { .. }),
     });
     if let Some(epoch) = &view.epoch {
         plan.steps.extend(gateway_access::steps(view, epoch));
     }
-    if let Some(signed) = &identity.born {
+    if let Some(signed) = &identity.genesis {
         plan.steps.extend(ceremony::again(view, &signed.genesis));
     }
     plan.assessment.behind = behind(view, &applied);
@@ -264,16 +265,16 @@ fn with_identity(
     let known = view.cluster.status.sequence.unwrap_or_default();
     let budget = Budget {
         participation: &plan.assessment.participation,
-        bootstrapped: identity.born.is_some(),
+        bootstrapped: identity.genesis.is_some(),
         now_ms,
         known_head: u64::try_from(known).unwrap_or_default(),
         accepted: view.cluster.accepts_disruption,
         min_ready_ms: plan.assessment.min_ready_ms,
     };
-    plan.assessment.unseen = revision.is_none();
+    plan.assessment.stateful_set_pending = revision.is_none();
     plan.assessment.unproven_since = budget.unproven_since();
     plan.assessment.updated =
-        if plan.assessment.unseen { 0 } else { view.pods.len() - outdated.len() };
+        if plan.assessment.stateful_set_pending { 0 } else { view.pods.len() - outdated.len() };
     plan.assessment.returning = returning(view, &budget);
     plan.assessment.returning_restarted = view
         .pods
@@ -283,18 +284,19 @@ fn with_identity(
         shared(view, plan.assessment.participation.quorum, "on host", |pod| &pod.host);
     plan.assessment.shared_zones =
         shared(view, plan.assessment.participation.quorum, "in zone", |pod| &pod.zone);
-    let (mut changes, mut membership) = match &identity.born {
+    let (mut changes, mut membership) = match &identity.genesis {
         Some(genesis) if released => membership::steps(view, genesis, &budget),
         _ => Default::default(),
     };
     if let Some(lost) = &identity.admin_key_lost {
         // Without the admin key no order can be signed, so a rollout does not wait for one.
-        let ordered = |step: &Step| matches!(step, Step::Reconfigure(_) | Step::AskOwners(_));
+        let ordered =
+            |step: &Step| matches!(step, Step::Reconfigure(_) | Step::RequestSignatures(_));
         if changes.iter().any(ordered) {
             membership.progress = format!("{}; {}", membership.progress, lost.message);
             membership.blocked = true;
         }
-        changes.retain(|step| !ordered(step) && !matches!(step, Step::SignOrder(_)));
+        changes.retain(|step| !ordered(step) && !matches!(step, Step::SignReconfiguration(_)));
     }
     let due = if closed.is_some() { window::unhealthy(view, &outdated) } else { outdated.clone() };
     let resizing = volumes::awaiting_restart(view, now_ms);
@@ -316,13 +318,13 @@ fn with_identity(
     // An order moves the quorum, so no pod is taken away beside it. One that failed holds nothing up
     // until it is given again: it may need what the next template brings.
     let disturbs = |step: &Step| match step {
-        Step::Reconfigure(_) => !view.unordered,
+        Step::Reconfigure(_) => !view.reconfiguration_failed,
         other => matches!(other, Step::ReplacePod { .. }),
     };
     let replaced = replaced.filter(|_| !changes.iter().any(disturbs));
     plan.assessment.rollout_waits = waits;
     plan.assessment.membership = membership;
-    if let Some(genesis) = &identity.born {
+    if let Some(genesis) = &identity.genesis {
         if released {
             plan.steps.extend(pushes(view, genesis, replaced.as_ref()));
         }
@@ -331,7 +333,7 @@ fn with_identity(
         let preflight = plan.assessment.preflight.as_ref();
         // A genesis cannot be changed, so none is made for nodes that might not run it.
         let refusal = view.reports.values().find_map(|report| match report {
-            Report::Attested(node) => version::refusal_of_release(&node.version),
+            Report::Attested(node) => version::too_old_release_message(&node.version),
             _ => None,
         });
         if let Some(refusal) = refusal {
@@ -363,7 +365,7 @@ fn with_identity(
                     )
                 }
                 Err(waits) => {
-                    plan.assessment.is_standing_by = matches!(waits, Unborn::Standby(_));
+                    plan.assessment.is_standby_ready = matches!(waits, BootstrapWait::Standby(_));
                     Stage::Bootstrapping(waits.to_string())
                 }
             };

@@ -4,8 +4,8 @@
 //! compares the admin key of an owner who joins. Offers are unsigned, so an offer names a key only
 //! once: the name is then kept in `status.owners`, and later offers do not change it.
 
-use super::step::Ordered;
-use crate::cluster::view::{AdminKey, GenesisFound, View};
+use super::step::ReconfigurationKind;
+use crate::cluster::view::{AdminKey, ClusterView, GenesisConfigMap};
 use cretoai_crds::OwnerStatus;
 use cretoai_roster::epoch::ProvenEpoch;
 use cretoai_types::{AdminPolicy, Change, Hash, MAX_ADMINS, PublicKey, owner_of};
@@ -15,8 +15,8 @@ use std::collections::BTreeSet;
 const MAX_LISTED: usize = 64;
 
 /// The name that the genesis or the status has for an admin key.
-fn recorded<'a>(view: &'a View, key: &Hash) -> Option<&'a str> {
-    let GenesisFound::Present { genesis, .. } = &view.genesis else { return None };
+fn recorded<'a>(view: &'a ClusterView, key: &Hash) -> Option<&'a str> {
+    let GenesisConfigMap::Present { genesis, .. } = &view.genesis else { return None };
     let founder = genesis.genesis.founders().find(|(_, admin)| admin.fingerprint() == *key);
     founder.map(|(name, _)| name).or_else(|| {
         let key = key.to_string();
@@ -25,14 +25,14 @@ fn recorded<'a>(view: &'a View, key: &Hash) -> Option<&'a str> {
 }
 
 /// The names under which offers claim an admin key.
-fn claims<'a>(view: &'a View, key: &Hash) -> BTreeSet<&'a str> {
+fn claims<'a>(view: &'a ClusterView, key: &Hash) -> BTreeSet<&'a str> {
     let offers = view.ceremony.offers.iter().filter(|offer| offer.admin.fingerprint() == *key);
     offers.map(|offer| offer.owner()).collect()
 }
 
 /// The owner of an admin key. An offer counts only if no other offer claims the key, and if no
 /// other present admin key has or claims the name.
-fn name_of<'a>(view: &'a View, epoch: &ProvenEpoch, key: &Hash) -> Option<&'a str> {
+fn name_of<'a>(view: &'a ClusterView, epoch: &ProvenEpoch, key: &Hash) -> Option<&'a str> {
     recorded(view, key).or_else(|| {
         let mut names = claims(view, key);
         let name = names.pop_first().filter(|_| names.is_empty())?;
@@ -46,17 +46,21 @@ fn name_of<'a>(view: &'a View, epoch: &ProvenEpoch, key: &Hash) -> Option<&'a st
 }
 
 /// The owner of an admin key, if it is known.
-pub(super) fn owner<'a>(view: &'a View, epoch: &ProvenEpoch, key: &PublicKey) -> Option<&'a str> {
+pub(super) fn owner<'a>(
+    view: &'a ClusterView,
+    epoch: &ProvenEpoch,
+    key: &PublicKey,
+) -> Option<&'a str> {
     name_of(view, epoch, &key.fingerprint())
 }
 
 /// Whether an owner of this name has one of the present admin keys.
-fn is_owner(view: &View, epoch: &ProvenEpoch, name: &str) -> bool {
+fn is_owner(view: &ClusterView, epoch: &ProvenEpoch, name: &str) -> bool {
     epoch.validators.admins.keys.iter().any(|key| owner(view, epoch, key) == Some(name))
 }
 
 /// `status.owners`: the present owners, then the former ones.
-pub(super) fn listed(view: &View) -> Vec<OwnerStatus> {
+pub(super) fn listed(view: &ClusterView) -> Vec<OwnerStatus> {
     let is_current = view.cluster.spec.owners().is_some() && !view.lacks_epochs();
     let Some(epoch) = view.epoch.as_deref().filter(|_| is_current) else {
         return view.cluster.status.owners.clone();
@@ -79,7 +83,7 @@ fn by_fingerprint<'a>(epoch: &'a ProvenEpoch, text: &str) -> Option<&'a Hash> {
 }
 
 /// The name of the owner whose validators `spec.members.expels` removes.
-pub(super) fn expelled<'a>(view: &'a View, epoch: &ProvenEpoch) -> Option<&'a str> {
+pub(super) fn expelled<'a>(view: &'a ClusterView, epoch: &ProvenEpoch) -> Option<&'a str> {
     let text = view.cluster.spec.owners()?.expels.as_deref()?;
     let Some(key) = by_fingerprint(epoch, text) else { return Some(text) };
     // A former owner may have been admitted again with another key.
@@ -89,7 +93,7 @@ pub(super) fn expelled<'a>(view: &'a View, epoch: &ProvenEpoch) -> Option<&'a st
 
 /// Removes the admin key that `spec.members.expels` names from `keys`.
 fn expel(
-    view: &View,
+    view: &ClusterView,
     epoch: &ProvenEpoch,
     text: &str,
     keys: &mut Vec<PublicKey>,
@@ -146,10 +150,10 @@ pub(super) fn unsigned(epoch: &ProvenEpoch, change: &Change, signers: &[&str]) -
 ///
 /// # Errors
 /// The reason why the change waits.
-pub(super) fn wanted(
-    view: &View,
+pub(super) fn desired(
+    view: &ClusterView,
     epoch: &ProvenEpoch,
-) -> Result<Option<(String, Ordered)>, String> {
+) -> Result<Option<(String, ReconfigurationKind)>, String> {
     let Some(members) = view.cluster.spec.owners() else { return Ok(None) };
     let (present, map) = (&epoch.validators.admins, view.cluster.names.ceremony());
     let mut keys = present.keys.clone();
@@ -182,14 +186,14 @@ pub(super) fn wanted(
     }
     let next = AdminPolicy::of_owners(keys);
     if next.is_sound() {
-        Ok(Some((told(view, epoch, &next), Ordered::Owners(next))))
+        Ok(Some((describe(view, epoch, &next), ReconfigurationKind::Owners(next))))
     } else {
         Err(format!("a chain has at most {MAX_ADMINS} owners; one of them has to leave first"))
     }
 }
 
 /// The effect of other admins, for people.
-pub(super) fn told(view: &View, epoch: &ProvenEpoch, next: &AdminPolicy) -> String {
+pub(super) fn describe(view: &ClusterView, epoch: &ProvenEpoch, next: &AdminPolicy) -> String {
     let present = &epoch.validators.admins;
     let named = |key: &PublicKey| {
         let owner = owner(view, epoch, key).unwrap_or("an unknown party");
@@ -209,7 +213,7 @@ pub(super) fn told(view: &View, epoch: &ProvenEpoch, next: &AdminPolicy) -> Stri
 
 /// What the owners ask for who have sent an offer and are not admitted yet. An admin key that left
 /// the chain never comes back.
-pub(super) fn applicants(view: &View, epoch: &ProvenEpoch) -> Vec<String> {
+pub(super) fn applicants(view: &ClusterView, epoch: &ProvenEpoch) -> Vec<String> {
     let is_ordered = |key: &PublicKey| {
         let mut orders = view.ceremony.orders.values();
         orders.any(
@@ -217,7 +221,7 @@ pub(super) fn applicants(view: &View, epoch: &ProvenEpoch) -> Vec<String> {
         )
     };
     let new = view.ceremony.offers.iter().filter(|offer| {
-        let is_known = view.is_spent(&offer.admin) || is_ordered(&offer.admin);
+        let is_known = view.is_key_used(&offer.admin) || is_ordered(&offer.admin);
         !is_known && !is_owner(view, epoch, offer.owner())
     });
     let asks = new.map(|offer| {

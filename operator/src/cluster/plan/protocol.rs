@@ -5,21 +5,21 @@
 //! quorum of six validators, and cannot be undone, so only the owner asks for it. The annotation
 //! [`PROTOCOL_VERSION`] pins a chain, and raises it if it is below.
 
-use super::step::Ordered;
-use crate::cluster::view::{Pod, View};
+use super::step::ReconfigurationKind;
+use crate::cluster::view::{ClusterView, Pod};
 use cretoai_crds::PROTOCOL_VERSION;
 use cretoai_roster::epoch::ProvenEpoch;
 use cretoai_types::{Change, DEFAULT_PROTOCOL, GENESIS_PROTOCOL, PROTOCOL, PROTOCOL_4};
 
 /// Returns the version for the genesis of a new chain.
-pub(super) fn of_new_chain(view: &View) -> u32 {
+pub(super) fn of_new_chain(view: &ClusterView) -> u32 {
     view.cluster.protocol.map_or(PROTOCOL, |pinned| pinned.clamp(GENESIS_PROTOCOL, PROTOCOL))
 }
 
 /// The validators, and the newest protocol version that each speaks, if it answers. Other owners
 /// ask theirs.
 fn spoken<'a>(
-    view: &'a View,
+    view: &'a ClusterView,
     epoch: &'a ProvenEpoch,
 ) -> impl Iterator<Item = (&'a str, Option<u32>)> {
     let is_shared = view.cluster.spec.owners().is_some();
@@ -31,7 +31,11 @@ fn spoken<'a>(
 }
 
 /// The reason why the chain cannot adopt a protocol version yet.
-pub(super) fn wait_reason(view: &View, epoch: &ProvenEpoch, protocol: u32) -> Option<String> {
+pub(super) fn wait_reason(
+    view: &ClusterView,
+    epoch: &ProvenEpoch,
+    protocol: u32,
+) -> Option<String> {
     let missing = spoken(view, epoch).filter(|(_, newest)| *newest < Some(protocol));
     let missing: Vec<&str> = missing.map(|(name, _)| name).collect();
     if !missing.is_empty() {
@@ -53,14 +57,14 @@ pub(super) fn wait_reason(view: &View, epoch: &ProvenEpoch, protocol: u32) -> Op
 
 /// Whether only gateways or backup pods hold up the version that is asked for. That is no fault,
 /// because a rollout of these pods ends it.
-pub(super) fn waits_only_for_pods(view: &View, epoch: &ProvenEpoch) -> bool {
+pub(super) fn waits_only_for_pods(view: &ClusterView, epoch: &ProvenEpoch) -> bool {
     !view.before_protocol_4.is_empty()
         && view.cluster.protocol >= Some(PROTOCOL_4)
         && spoken(view, epoch).all(|(_, newest)| newest >= view.cluster.protocol)
 }
 
 /// The effect of a higher protocol version, for people.
-pub(super) fn told(protocol: u32) -> String {
+pub(super) fn describe(protocol: u32) -> String {
     let verifiers = if protocol >= PROTOCOL_4 {
         "; auditors, monitors and standbys need release 0.9 or later"
     } else {
@@ -76,17 +80,17 @@ pub(super) fn told(protocol: u32) -> String {
 ///
 /// # Errors
 /// The reason why a change that a user has asked for waits.
-pub(super) fn wanted(
-    view: &View,
+pub(super) fn desired(
+    view: &ClusterView,
     epoch: &ProvenEpoch,
     decides: bool,
-) -> Result<Option<(String, Ordered)>, String> {
+) -> Result<Option<(String, ReconfigurationKind)>, String> {
     // Nobody has asked for this raise, so a validator that is away or too old is no fault.
     let is_raised_unasked = decides
         && view.cluster.spec.owners().is_none()
         && wait_reason(view, epoch, DEFAULT_PROTOCOL).is_none();
-    let wanted = view.cluster.protocol.or(is_raised_unasked.then_some(DEFAULT_PROTOCOL));
-    let Some(protocol) = wanted.filter(|wanted| *wanted > epoch.validators.protocol) else {
+    let desired = view.cluster.protocol.or(is_raised_unasked.then_some(DEFAULT_PROTOCOL));
+    let Some(protocol) = desired.filter(|desired| *desired > epoch.validators.protocol) else {
         return Ok(None);
     };
 
@@ -98,11 +102,11 @@ pub(super) fn wanted(
     if let Some(why) = wait_reason(view, epoch, protocol) {
         return Err(format!("{why}, or remove the annotation {PROTOCOL_VERSION}"));
     }
-    Ok(Some((told(protocol), Ordered::Change(Change::Upgrade { protocol }))))
+    Ok(Some((describe(protocol), ReconfigurationKind::Change(Change::Upgrade { protocol }))))
 }
 
 /// The way to a higher protocol version for a chain that is pinned, or has several owners.
-pub(super) fn offer(view: &View, epoch: &ProvenEpoch) -> Option<String> {
+pub(super) fn offer(view: &ClusterView, epoch: &ProvenEpoch) -> Option<String> {
     let newest =
         spoken(view, epoch).map(|(_, newest)| newest).min().flatten()?.min(DEFAULT_PROTOCOL);
     let present = epoch.validators.protocol;

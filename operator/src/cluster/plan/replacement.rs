@@ -8,21 +8,21 @@
 //! 3. When they are gone, the operator clears the status. The plugin can then set `spec.bootstrap`,
 //!    and the restore runs as in a new cluster. No other chain starts meanwhile.
 
-use crate::cluster::view::{GenesisFound, View};
+use crate::cluster::view::{ClusterView, GenesisConfigMap};
 use cretoai_crds::replacement::{ANNOTATION, Replacement};
 
 /// The replacement, if the plugin has verified the bucket.
-fn verified(view: &View) -> Option<&Replacement> {
+fn verified(view: &ClusterView) -> Option<&Replacement> {
     view.cluster.replacement.as_ref().filter(|replacement| replacement.verified.is_some())
 }
 
-fn is_restore_requested(view: &View, replacement: &Replacement) -> bool {
+fn is_restore_requested(view: &ClusterView, replacement: &Replacement) -> bool {
     let recovery = view.cluster.spec.bootstrap.as_ref().map(|bootstrap| &bootstrap.recovery);
     recovery.is_some_and(|recovery| recovery.chain_id.as_ref() == Some(&replacement.chain_id))
 }
 
 /// Says why the operator takes no step, if it has to wait for the plugin.
-pub(super) fn waits(view: &View) -> Option<String> {
+pub(super) fn waits(view: &ClusterView) -> Option<String> {
     let (cluster, replacement) = (&view.cluster, verified(view)?);
     let (chain, name) = (&replacement.chain_id, &cluster.names.cluster);
     let command = format!("`kubectl creto restore {name} --lost-quorum`");
@@ -42,10 +42,10 @@ pub(super) fn waits(view: &View) -> Option<String> {
 }
 
 /// Whether nothing is left of the replaced chain.
-pub(super) fn is_discarded(view: &View) -> bool {
+pub(super) fn is_discarded(view: &ClusterView) -> bool {
     view.cluster.is_being_replaced()
         && verified(view).is_some()
-        && view.genesis == GenesisFound::Missing
+        && view.genesis == GenesisConfigMap::Missing
         && view.volumes.is_empty()
         && view.stateful_set().is_none()
 }

@@ -8,11 +8,7 @@
 
 use super::{Plan, Restore, RestoreWarning, Stage, Step, WarningKind};
 use crate::{
-    cluster::{
-        snapshot::RestoreSnapshot,
-        validate::{Cluster, Settings},
-        view::View,
-    },
+    cluster::{snapshot::RestoreSnapshot, view::ClusterView},
     failure::Failure,
     job::{ObservedJob, Run},
     quantity::thousandths,
@@ -20,6 +16,7 @@ use crate::{
         environment::UNTESTED,
         jobs::{JobBuilder, RESTORES, restore_name},
     },
+    spec::{Cluster, Settings},
     text::bytes,
 };
 use cretoai_control::{
@@ -71,7 +68,7 @@ pub(crate) struct Target {
 
 /// Why the bootstrap waits.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Pending {
+pub(crate) enum RestoreWait {
     /// The API server did not do what was asked.
     #[error("{}", Failure::of_request(.0))]
     Api(#[from] kube::Error),
@@ -132,7 +129,7 @@ pub(crate) fn pending<'a>(cluster: &'a Cluster, plan: &Plan) -> Option<&'a Recov
 }
 
 /// Returns a plan whose genesis continues the old chain, or one that withholds the genesis.
-pub(crate) fn gate_genesis(plan: Plan, result: Result<Complete, Pending>) -> Plan {
+pub(crate) fn gate_genesis(plan: Plan, result: Result<Complete, RestoreWait>) -> Plan {
     let Plan { mut assessment, mut steps } = plan;
     match result {
         Ok((origin, protocol, warning)) => {
@@ -148,19 +145,19 @@ pub(crate) fn gate_genesis(plan: Plan, result: Result<Complete, Pending>) -> Pla
         Err(waits) => {
             steps.retain(|step| !matches!(step, Step::CreateGenesis(_)));
             assessment.restore = Some(match waits {
-                Pending::Records { sequence: 0, .. } => Restore::Starting,
-                Pending::Records { .. } | Pending::Payloads(_) => Restore::Running,
-                Pending::Api(_)
-                | Pending::ControlKey(_)
-                | Pending::Key(_)
-                | Pending::Node { .. }
-                | Pending::Job { .. } => Restore::Hindered,
+                RestoreWait::Records { sequence: 0, .. } => Restore::Starting,
+                RestoreWait::Records { .. } | RestoreWait::Payloads(_) => Restore::Running,
+                RestoreWait::Api(_)
+                | RestoreWait::ControlKey(_)
+                | RestoreWait::Key(_)
+                | RestoreWait::Node { .. }
+                | RestoreWait::Job { .. } => Restore::Blocked,
                 _ => Restore::Failed,
             });
             let message = format!("restores the old chain: {waits}");
             let reason = match &waits {
-                Pending::Api(error) => Failure::of_request(error).reason,
-                Pending::Job { why, .. } => why.reason,
+                RestoreWait::Api(error) => Failure::of_request(error).reason,
+                RestoreWait::Job { why, .. } => why.reason,
                 _ => None,
             };
             assessment.stage = Stage::Bootstrapping(message.clone());
@@ -176,7 +173,7 @@ pub(crate) fn plan(
     settings: &Settings,
     target: &Target,
     snapshot: &RestoreSnapshot,
-) -> (Vec<RestoreStep>, Result<Complete, Pending>) {
+) -> (Vec<RestoreStep>, Result<Complete, RestoreWait>) {
     let (chain_id, mut steps) = (target.chain_id.to_string(), Vec::new());
     let builder = JobBuilder::new(cluster, settings, &target.destination, &chain_id);
     let result = advance(&builder, target, snapshot, &mut steps);
@@ -188,7 +185,7 @@ fn advance(
     target: &Target,
     snapshot: &RestoreSnapshot,
     steps: &mut Vec<RestoreStep>,
-) -> Result<Complete, Pending> {
+) -> Result<Complete, RestoreWait> {
     let (job, live, now) = (restore_name(builder.name), snapshot.job.as_ref(), snapshot.now);
     let sequences = snapshot
         .responses
@@ -198,11 +195,11 @@ fn advance(
     if let Some(live) = live {
         let Some(restores) = live.annotation(RESTORES) else {
             let why = "it exists but does not belong to this CretoCluster; delete or rename it";
-            return Err(Pending::Job { job, why: why.to_owned().into() });
+            return Err(RestoreWait::Job { job, why: why.to_owned().into() });
         };
         if *restores != builder.restores(&target.what) || live.is_outdated(&builder.revision()) {
             steps.push(RestoreStep::DeleteJob(Box::new(live.job.clone())));
-            return Err(Pending::Records { sequence, job });
+            return Err(RestoreWait::Records { sequence, job });
         }
         steps.extend(
             live.stop_sidecars().map(|_| RestoreStep::StopSidecars(Box::new(live.clone()))),
@@ -215,13 +212,13 @@ fn advance(
                 let warning = live.and_then(|live| with_untested_write(warning(run), &live.job));
                 Ok((origin, genesis_protocol(&snapshot.responses), warning))
             }
-            left => Err(Pending::Payloads(left.div_ceil(1000))),
+            left => Err(RestoreWait::Payloads(left.div_ceil(1000))),
         };
     }
     let Some(seed) = snapshot.key.as_ref().map_or(Some(snapshot.entropy), |key| builder.seed(key))
     else {
         let why = format!("Secret {job} is not of this CretoCluster; delete it, if it stays");
-        return Err(Pending::Job { job, why: why.into() });
+        return Err(RestoreWait::Job { job, why: why.into() });
     };
     if snapshot.key.is_none() {
         steps.push(RestoreStep::CreateKey(Box::new(builder.key(&job, &seed))));
@@ -231,16 +228,16 @@ fn advance(
     let Some(live) = live else {
         let nodes = Vec::from_iter(snapshot.nodes.iter().map(|(node, _)| node.clone()));
         steps.push(RestoreStep::CreateJob(Box::new(builder.restore(&target.what, &nodes))));
-        return Err(Pending::Records { sequence, job });
+        return Err(RestoreWait::Records { sequence, job });
     };
     if live.finished_at.is_some_and(|at| now.duration_since(at).unsigned_abs() > RETRY_DELAY) {
         steps.push(RestoreStep::DeleteJob(Box::new(live.job.clone())));
     }
     Err(
         match (&live.run, live.blocker.clone().or_else(|| live.last_failure().map(Failure::from))) {
-            (Run::Failed(why), _) => Pending::Failed { job, why: why.clone() },
-            (_, Some(why)) => Pending::Job { job, why },
-            (_, None) => Pending::Records { sequence, job },
+            (Run::Failed(why), _) => RestoreWait::Failed { job, why: why.clone() },
+            (_, Some(why)) => RestoreWait::Job { job, why },
+            (_, None) => RestoreWait::Records { sequence, job },
         },
     )
 }
@@ -299,7 +296,11 @@ fn agreed(ran: Option<&Run>, answers: &[Option<Restored>], chain_id: Hash) -> Op
 }
 
 /// Refuses volumes that are smaller than a whole backup. The Job checks the size of a partial one.
-fn check_size(cluster: &Cluster, recovery: &Recovery, needed: Option<i64>) -> Result<(), Pending> {
+fn check_size(
+    cluster: &Cluster,
+    recovery: &Recovery,
+    needed: Option<i64>,
+) -> Result<(), RestoreWait> {
     let storage = &cluster.spec.storage;
     let is_whole = storage.records.is_none()
         && recovery.newest_mb.is_none()
@@ -308,21 +309,21 @@ fn check_size(cluster: &Cluster, recovery: &Recovery, needed: Option<i64>) -> Re
     let size = thousandths(&storage.size).and_then(|size| i64::try_from(size / 1000).ok());
     match needed.zip(size).filter(|(needed, size)| is_whole && needed > size) {
         Some((needed, _)) => {
-            Err(Pending::TooSmall { needed: bytes(needed), size: storage.size.clone() })
+            Err(RestoreWait::TooSmall { needed: bytes(needed), size: storage.size.clone() })
         }
         None => Ok(()),
     }
 }
 
-pub(crate) fn target(view: &View, recovery: &Recovery) -> Result<Target, Pending> {
+pub(crate) fn target(view: &ClusterView, recovery: &Recovery) -> Result<Target, RestoreWait> {
     let target = locate(view, recovery)?;
     if recovery.newest_mb.is_some() && !view.cluster.spec.reads_history_from(&target.destination) {
-        return Err(Pending::NoReader);
+        return Err(RestoreWait::NoReader);
     }
     Ok(target)
 }
 
-fn locate(view: &View, recovery: &Recovery) -> Result<Target, Pending> {
+fn locate(view: &ClusterView, recovery: &Recovery) -> Result<Target, RestoreWait> {
     let cluster = &view.cluster;
     let own = cluster.spec.backup.as_ref().map(|backup| &backup.destination);
     let named = recovery.destination.clone();
@@ -332,26 +333,26 @@ fn locate(view: &View, recovery: &Recovery) -> Result<Target, Pending> {
     // An older image would ignore a variable, and lose records. It refuses this flag instead.
     what.extend(recovery.end.as_ref().map(|end| format!("--end={end}")));
     if let (Some(id), Some(chain_id)) = (&recovery.id, &recovery.chain_id) {
-        let destination = named.or_else(|| own.cloned()).ok_or(Pending::NoDestination)?;
+        let destination = named.or_else(|| own.cloned()).ok_or(RestoreWait::NoDestination)?;
         what.extend(recovery.chain_hash.iter().map(|hash| format!("--chain-hash={hash}")));
         what.push(id.clone());
         return Ok(Target { what, chain_id: chain_id.parse()?, destination });
     }
-    let name = recovery.backup.as_deref().ok_or(Pending::NoBackup)?;
+    let name = recovery.backup.as_deref().ok_or(RestoreWait::NoBackup)?;
     let status = view.recovery_backup.clone().unwrap_or_default();
     let destination = named.or_else(|| status.source(own));
     check_size(cluster, recovery, status.restore_bytes)?;
     match (status.id, status.chain_id, status.chain_hash, status.verified_at) {
         (Some(id), Some(chain_id), chain_hash, Some(_)) => {
             let destination = destination.ok_or_else(|| match status.place {
-                Some(place) => Pending::Elsewhere(place),
-                None => Pending::NoDestination,
+                Some(place) => RestoreWait::Elsewhere(place),
+                None => RestoreWait::NoDestination,
             })?;
             what.extend(chain_hash.map(|hash| format!("--chain-hash={hash}")));
             what.push(id);
             Ok(Target { what, chain_id: chain_id.parse()?, destination })
         }
-        _ => Err(Pending::Unverified(name.to_owned())),
+        _ => Err(RestoreWait::Unverified(name.to_owned())),
     }
 }
 
@@ -580,7 +581,7 @@ mod tests {
         };
         let small = serde_json::json!({ "size": "2Gi" });
         check(small.clone(), 2 << 30).unwrap();
-        assert!(matches!(check(small, 3 << 30), Err(Pending::TooSmall { .. })));
+        assert!(matches!(check(small, 3 << 30), Err(RestoreWait::TooSmall { .. })));
         let pruning = serde_json::json!({ "size": "2Gi", "records": { "maxAgeHours": 24 } });
         check(pruning, 3 << 30).unwrap();
     }

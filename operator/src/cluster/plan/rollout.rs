@@ -7,7 +7,7 @@ use super::{
 use crate::{
     cluster::{
         members::Member,
-        view::{Pod, Report, View},
+        view::{ClusterView, Pod, Report},
     },
     resources::{Key, Kind},
 };
@@ -26,7 +26,7 @@ pub(super) const RESIZE: &str = "its file system grows only when it restarts";
 
 /// The next outdated pod to replace.
 pub(super) fn next_replacement(
-    view: &View,
+    view: &ClusterView,
     outdated: &[usize],
     budget: &Budget<'_>,
     why: &'static str,
@@ -90,7 +90,7 @@ pub(super) fn next_replacement(
 /// A full node counts as absent already, so no quorum has to stay. For example, none would on a
 /// ledger whose four volumes are full. The pods still restart one at a time, so that reads go on.
 pub(super) fn next_full(
-    view: &View,
+    view: &ClusterView,
     resizing: &[usize],
     budget: &Budget<'_>,
     assessment: &Assessment,
@@ -111,7 +111,7 @@ pub(super) fn next_full(
 
 /// Members whose pod is not there, or was made a short while ago and has not taken part for long
 /// enough.
-pub(super) fn returning(view: &View, budget: &Budget<'_>) -> Vec<String> {
+pub(super) fn returning(view: &ClusterView, budget: &Budget<'_>) -> Vec<String> {
     let members = budget.participation.ours();
     let returns = |member: &&Member| {
         let pod = member.ordinal.and_then(|ordinal| view.pods.get(&ordinal));
@@ -122,13 +122,13 @@ pub(super) fn returning(view: &View, budget: &Budget<'_>) -> Vec<String> {
 
 /// The validators that report another configuration than the newest one. That is the one in
 /// `applied`, if the ConfigMap changes in this pass, or else the one in the live ConfigMap.
-pub(super) fn behind(view: &View, applied: &[Step]) -> Vec<String> {
+pub(super) fn behind(view: &ClusterView, applied: &[Step]) -> Vec<String> {
     let key = Key { kind: Kind::ConfigMap, name: view.cluster.names.config() };
-    let wanted = applied.iter().find_map(|step| match step {
-        Step::Apply { wanted, .. } if wanted.key == key => Some(&wanted.object),
+    let desired = applied.iter().find_map(|step| match step {
+        Step::Apply { desired, .. } if desired.key == key => Some(&desired.object),
         _ => None,
     });
-    let map = wanted.or_else(|| view.live.get(&key));
+    let map = desired.or_else(|| view.live.get(&key));
     let text = map.and_then(|map| map.pointer("/data/node.toml")?.as_str());
     let Some(newest) = text.map(|text| config_hash(text).to_string()) else { return Vec::new() };
     let other = |report: &Report| match report {
@@ -141,7 +141,7 @@ pub(super) fn behind(view: &View, applied: &[Step]) -> Vec<String> {
 
 /// Hosts or zones with so many members that the loss of one takes the quorum.
 pub(super) fn shared(
-    view: &View,
+    view: &ClusterView,
     quorum: Quorum,
     preposition: &str,
     domain: fn(&Pod) -> &Option<String>,

@@ -4,7 +4,7 @@
 //! node takes the next key for its own when it starts again, so a quorum has to stay without it.
 
 use super::window;
-use crate::{cluster::view::View, schedule};
+use crate::{cluster::view::ClusterView, schedule};
 use cretoai_crds::{MemberStatus, Rotation};
 use cretoai_roster::{
     budget::{Allowance, Budget, Denial},
@@ -40,7 +40,7 @@ fn is_due(rotation: &Rotation, pod: &str, since: &Time, now_ms: u64) -> bool {
 
 /// What is wrong with the rotation that the spec asks for: a pod that there never was, or a schedule
 /// that names no times.
-pub(super) fn fault(view: &View, epoch: &ProvenEpoch) -> Option<String> {
+pub(super) fn fault(view: &ClusterView, epoch: &ProvenEpoch) -> Option<String> {
     let (names, rotation) = (&view.cluster.names, &view.cluster.spec.keys.rotation);
     // A pod may have left since its key was replaced. A chain with fewer ids never had it.
     let ids = usize::try_from(epoch.validators.next_id.0).unwrap_or(usize::MAX);
@@ -57,7 +57,7 @@ pub(super) fn fault(view: &View, epoch: &ProvenEpoch) -> Option<String> {
 }
 
 /// The validators whose keys are to be replaced, the leader last.
-pub(super) fn due(view: &View, budget: &Budget<'_>) -> Vec<NodeId> {
+pub(super) fn due(view: &ClusterView, budget: &Budget<'_>) -> Vec<NodeId> {
     let mut rotation = view.cluster.spec.keys.rotation.clone();
     // A requested rotation may be urgent, so only a scheduled one waits for a window.
     if window::closed(&view.cluster.spec, budget.now_ms).is_some() {
@@ -83,7 +83,7 @@ pub(super) fn due(view: &View, budget: &Budget<'_>) -> Vec<NodeId> {
 /// # Errors
 /// Why none may.
 pub(super) fn next(
-    view: &View,
+    view: &ClusterView,
     budget: &Budget<'_>,
     due: &[NodeId],
 ) -> Result<Option<NodeId>, Denial> {

@@ -7,14 +7,14 @@
 
 use super::{components::metadata::inherited, step::Step, volumes};
 use crate::{
-    cluster::view::{StatefulSet, View},
+    cluster::view::{ClusterView, StatefulSet},
     names::{ADMITTED, BASE_TEMPLATE},
-    resources::{self, Blueprint, Key, Kind, Wanted, metadata_of, seal, wanted_hash},
+    resources::{self, DesiredObject, Key, Kind, RenderParams, desired_hash, metadata_of, seal},
 };
 use cretoai_crds::InheritedMetadata;
 use serde_json::{Value, json};
 
-fn live(view: &View) -> Option<&Value> {
+fn live(view: &ClusterView) -> Option<&Value> {
     view.live.get(&Key { kind: Kind::StatefulSet, name: view.cluster.names.cluster.clone() })
 }
 
@@ -26,30 +26,34 @@ fn claim_settings(set: &Value) -> (Option<&str>, InheritedMetadata) {
 
 /// The StatefulSet without inherited metadata or a required spread, and with the class and replicas
 /// of the live one.
-fn bare(view: &View, blueprint: &Blueprint<'_>) -> Value {
+fn bare(view: &ClusterView, params: &RenderParams<'_>) -> Value {
     let mut cluster = view.cluster.clone();
     cluster.spec.inherited_metadata = InheritedMetadata::default();
     cluster.spec.storage.storage_class_name =
         live(view).and_then(|live| claim_settings(live).0).map(str::to_owned);
-    let places = view.stateful_set().and_then(|set| set.replicas()).unwrap_or(blueprint.places);
-    let bare = Blueprint { cluster: &cluster, places, requires_zone_spread: false, ..*blueprint };
+    let pod_count = view.stateful_set().and_then(|set| set.replicas()).unwrap_or(params.pod_count);
+    let bare =
+        RenderParams { cluster: &cluster, pod_count, requires_zone_spread: false, ..*params };
     json!(resources::stateful_set(&bare))
 }
 
 /// The StatefulSet as it should be.
-pub(in crate::cluster) fn wanted(view: &View, blueprint: &Blueprint<'_>) -> Wanted {
-    let mut set = json!(resources::stateful_set(blueprint));
+pub(in crate::cluster) fn desired_object(
+    view: &ClusterView,
+    params: &RenderParams<'_>,
+) -> DesiredObject {
+    let mut set = json!(resources::stateful_set(params));
     if !view.cluster.spec.inherited_metadata.is_empty()
-        || blueprint.requires_zone_spread
+        || params.requires_zone_spread
         || view.pods.values().any(|pod| pod.stamp.is_some())
         || view.stateful_set().is_some_and(|set| set.annotation(BASE_TEMPLATE).is_some())
     {
-        let base = resources::short_hash(&bare(view, blueprint)["spec"]["template"].to_string());
+        let base = resources::short_hash(&bare(view, params)["spec"]["template"].to_string());
         set["metadata"]["annotations"][BASE_TEMPLATE] = json!(base);
     }
     // While a validator leaves, only the live StatefulSet records that its pod has to stay.
     if let Some(live) = live(view)
-        && blueprint.places > view.cluster.replicas
+        && params.pod_count > view.cluster.replicas
         && claim_settings(live) != claim_settings(&set)
     {
         set["spec"]["volumeClaimTemplates"] = live["spec"]["volumeClaimTemplates"].clone();
@@ -59,13 +63,14 @@ pub(in crate::cluster) fn wanted(view: &View, blueprint: &Blueprint<'_>) -> Want
 
 /// The steps that take the place of applying `desired`, if that would not do.
 pub(in crate::cluster) fn instead_of_apply(
-    view: &View,
-    blueprint: &Blueprint<'_>,
-    desired: &Wanted,
+    view: &ClusterView,
+    params: &RenderParams<'_>,
+    desired: &DesiredObject,
 ) -> Option<Vec<Step>> {
     let (live, set) = live(view).zip(view.stateful_set())?;
     // What differs although the spec has not changed is the work of a webhook, or an edit.
-    if desired.key.kind != Kind::StatefulSet || wanted_hash(live) == wanted_hash(&desired.object) {
+    if desired.key.kind != Kind::StatefulSet || desired_hash(live) == desired_hash(&desired.object)
+    {
         return None;
     }
     let of_pods = |set: &Value| {
@@ -79,8 +84,8 @@ pub(in crate::cluster) fn instead_of_apply(
         let has_same_base = match set.annotation(BASE_TEMPLATE) {
             Some(old) => old == base,
             None => {
-                wanted_hash(live)
-                    == wanted_hash(&seal(Kind::StatefulSet, bare(view, blueprint)).object)
+                desired_hash(live)
+                    == desired_hash(&seal(Kind::StatefulSet, bare(view, params)).object)
             }
         };
         let is_unedited = set
@@ -98,12 +103,13 @@ pub(in crate::cluster) fn instead_of_apply(
         return None;
     }
     // The new class may not allow expansion, so its claims start at the present size.
-    let size = volumes::wanted_size(view);
-    let wanted = Box::new(wanted(view, &Blueprint { claim_size: Some(&size), ..*blueprint }));
-    Some(vec![Step::RecreateStatefulSet { wanted, uid: set.uid()?.to_owned() }])
+    let size = volumes::desired_size(view);
+    let desired =
+        Box::new(desired_object(view, &RenderParams { claim_size: Some(&size), ..*params }));
+    Some(vec![Step::RecreateStatefulSet { desired, uid: set.uid()?.to_owned() }])
 }
 
-fn stamps(view: &View, base: &str, revision: &str) -> Vec<Step> {
+fn stamps(view: &ClusterView, base: &str, revision: &str) -> Vec<Step> {
     let current = view.pods.values().filter(|pod| pod.revision.as_deref() == Some(revision));
     let unstamped = current.filter(|pod| pod.stamp != Some(pod.stamp_for(base)));
     unstamped

@@ -2,7 +2,7 @@
 
 use crate::{
     nodes::Contact,
-    resources::{Key, Wanted},
+    resources::{DesiredObject, Key},
 };
 use cretoai_types::{
     AdminPolicy, Change, Epoch, Genesis, Hash, NodeId, Offer, PublicKey, Reconfig, SignedGenesis,
@@ -22,14 +22,14 @@ pub enum Step {
     /// Apply an object.
     Apply {
         /// The object.
-        wanted: Box<Wanted>,
+        desired: Box<DesiredObject>,
         /// The edit by hand that it undoes, if there was one.
         drift: Option<String>,
     },
     /// Replace the StatefulSet, whose claim template is immutable. Its pods keep running.
     RecreateStatefulSet {
         /// The new one.
-        wanted: Box<Wanted>,
+        desired: Box<DesiredObject>,
         /// The UID of the old one.
         uid: String,
     },
@@ -73,7 +73,7 @@ pub enum Step {
         /// The genesis, as a node gave it.
         genesis: Arc<SignedGenesis>,
         /// UID of the CretoCluster that it was made for.
-        made_for: String,
+        created_for: String,
     },
     /// Give a node the genesis.
     PushGenesis {
@@ -107,11 +107,11 @@ pub enum Step {
     },
     /// Order a change of the validators, and wait until the next epoch begins. Valid in one epoch
     /// alone, so that a second operator changes nothing twice.
-    Reconfigure(Box<Order>),
+    Reconfigure(Box<Reconfiguration>),
     /// Sign an order and write it into a file, so that the other owners can sign it as well.
-    AskOwners(Box<Order>),
+    RequestSignatures(Box<Reconfiguration>),
     /// Sign the order of another owner, and write the signature for that owner.
-    SignOrder(Box<Reconfig>),
+    SignReconfiguration(Box<Reconfig>),
     /// Note on the genesis which pods are validators now.
     NoteValidators(BTreeSet<usize>),
     /// Note on the genesis which image all nodes run.
@@ -151,7 +151,7 @@ pub enum Step {
 
 /// The change of an order, and the node that has to agree.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Ordered {
+pub enum ReconfigurationKind {
     /// The node's key becomes a validator's.
     Joins(Change, Contact),
     /// No single node is asked. A validator leaves. Or a machine outside of Kubernetes gets a
@@ -168,15 +168,15 @@ pub enum Ordered {
 
 /// An order that changes the validators or the admins.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Order {
+pub struct Reconfiguration {
     /// The epoch that it ends.
     pub epoch: Epoch,
     /// Its change.
-    pub change: Ordered,
+    pub change: ReconfigurationKind,
     /// The nodes that take it: the validators that answer, or the new node if there is none.
     pub validators: Vec<Contact>,
     /// Its effect, for people.
-    pub told: String,
+    pub description: String,
     /// In a chain of several owners, the order with the signatures of enough owners.
     pub signed: Option<SignedReconfig>,
 }
@@ -214,7 +214,7 @@ impl Step {
             | Self::RecreateStatefulSet { .. }
             | Self::StampPod { .. }
             | Self::CreateGenesis(_) => true,
-            Self::Apply { wanted, .. } => wanted.key.kind.precedes_replacement(),
+            Self::Apply { desired, .. } => desired.key.kind.precedes_replacement(),
             _ => false,
         }
     }
@@ -225,14 +225,14 @@ impl Step {
     pub fn restarts_a_node(&self) -> bool {
         match self {
             Self::ReplacePod { .. } => true,
-            Self::Reconfigure(order) => matches!(order.change, Ordered::NewKey(..)),
+            Self::Reconfigure(order) => matches!(order.change, ReconfigurationKind::NewKey(..)),
             _ => false,
         }
     }
 
     /// Whether nothing more is to be done in this pass because of it.
     #[must_use]
-    pub const fn ends_the_pass(&self) -> bool {
+    pub const fn ends_reconcile(&self) -> bool {
         matches!(
             self,
             Self::ReplacePod { .. }
@@ -265,8 +265,8 @@ impl Step {
             Self::Rejoin { .. } => "rejoin",
             Self::AdmitGateway { .. } => "admit_gateway",
             Self::Reconfigure(_) => "reconfigure",
-            Self::AskOwners(_) => "ask_owners",
-            Self::SignOrder(_) => "sign_order",
+            Self::RequestSignatures(_) => "ask_owners",
+            Self::SignReconfiguration(_) => "sign_order",
             Self::NoteValidators(_) => "note_validators",
             Self::NoteSafeguards(_) => "note_safeguards",
             Self::NoteImage(_) => "note_image",
@@ -282,7 +282,7 @@ impl Step {
     #[must_use]
     pub fn subject(&self) -> String {
         match self {
-            Self::Apply { wanted, .. } => format!("apply {}", wanted.key),
+            Self::Apply { desired, .. } => format!("apply {}", desired.key),
             other => other.to_string(),
         }
     }
@@ -292,9 +292,9 @@ impl std::fmt::Display for Step {
     /// For the log: what, and to which object.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Apply { wanted, drift: None } => write!(f, "apply {}", wanted.key),
-            Self::Apply { wanted, drift: Some(drift) } => {
-                write!(f, "revert {} ({drift})", wanted.key)
+            Self::Apply { desired, drift: None } => write!(f, "apply {}", desired.key),
+            Self::Apply { desired, drift: Some(drift) } => {
+                write!(f, "revert {} ({drift})", desired.key)
             }
             Self::PushGenesis { to, .. } => write!(f, "give {} the genesis", to.pod),
             Self::AdmitLearners { learners, .. } => {
@@ -308,9 +308,11 @@ impl std::fmt::Display for Step {
                 write!(f, "let port 8080 of {} serve everybody", to.pod)
             }
             Self::Reconfigure(order) => {
-                write!(f, "reconfiguration in epoch {}: {}", order.epoch, order.told)
+                write!(f, "reconfiguration in epoch {}: {}", order.epoch, order.description)
             }
-            Self::AskOwners(order) => write!(f, "ask the other owners: {}", order.told),
+            Self::RequestSignatures(order) => {
+                write!(f, "ask the other owners: {}", order.description)
+            }
             Self::NoteValidators(ordinals) => write!(f, "note {} validators", ordinals.len()),
             Self::NoteSafeguards(_) => write!(f, "record the safeguards on the genesis"),
             Self::NoteImage(image) => write!(f, "note that all nodes run {image}"),
@@ -318,7 +320,7 @@ impl std::fmt::Display for Step {
                 write!(f, "mark {claim} as retired in epoch {epoch}")
             }
             Self::MarkVolume { claim, retired: None } => write!(f, "{claim} is in use again"),
-            Self::RecreateStatefulSet { wanted, .. } => write!(f, "recreate {}", wanted.key),
+            Self::RecreateStatefulSet { desired, .. } => write!(f, "recreate {}", desired.key),
             Self::StampPod { pod, .. } => write!(f, "mark {pod} as up to date"),
             Self::Remove { key, .. } => write!(f, "remove {key}"),
             Self::ExpandVolume { claim, size } => write!(f, "grow {claim} to {size}"),
@@ -342,7 +344,7 @@ impl std::fmt::Display for Step {
             | Self::WriteOffer(_)
             | Self::SignGenesis(_)
             | Self::KeepGenesis(_)
-            | Self::SignOrder(_)
+            | Self::SignReconfiguration(_)
             | Self::RestoreGenesis { .. } => f.write_str(self.name()),
         }
     }

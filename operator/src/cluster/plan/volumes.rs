@@ -2,10 +2,8 @@
 
 use super::step::{Part, Step};
 use crate::{
-    cluster::{
-        identity::ChainIdentity,
-        view::{AdminKey, GenesisFound, View, Volume},
-    },
+    chain_identity::ChainIdentity,
+    cluster::view::{AdminKey, ClusterView, GenesisConfigMap, Volume},
     names::CLUSTER_UID,
     quantity,
     resources::{Key, Kind},
@@ -29,7 +27,7 @@ fn bytes(size: &str) -> u64 {
 
 /// The size that all volumes are to have. Under `autoExpand`, the largest claim records how far
 /// they have grown.
-pub(in crate::cluster) fn wanted_size(view: &View) -> String {
+pub(in crate::cluster) fn desired_size(view: &ClusterView) -> String {
     let storage = &view.cluster.spec.storage;
     let Some(auto) = &storage.auto_expand else { return storage.size.clone() };
     let claims = view.volumes.values().filter(|it| !it.retired).map(|volume| &volume.size);
@@ -62,14 +60,14 @@ pub(in crate::cluster) fn wanted_size(view: &View) -> String {
     if is_less(&storage.size, capped) { capped.clone() } else { storage.size.clone() }
 }
 
-fn has_another_class(view: &View, volume: &Volume) -> bool {
+fn has_another_class(view: &ClusterView, volume: &Volume) -> bool {
     let class = &view.cluster.spec.storage.storage_class_name;
     class.is_some() && volume.class != *class
 }
 
 /// The claims that follow the wanted size. An earlier class may not allow expansion, and a failed
 /// one would block the migration. `autoExpand` implies a class that does.
-fn resizable(view: &View) -> impl Iterator<Item = (&usize, &Volume)> {
+fn resizable(view: &ClusterView) -> impl Iterator<Item = (&usize, &Volume)> {
     let expands = view.cluster.spec.storage.auto_expand.is_some();
     view.volumes.iter().filter(move |(_, volume)| expands || !has_another_class(view, volume))
 }
@@ -77,12 +75,12 @@ fn resizable(view: &View) -> impl Iterator<Item = (&usize, &Volume)> {
 /// Claims to resize: those that request less than the spec, and those whose unfinished expansion
 /// can be lowered to it. This never waits for the chain's health. The API server refuses to resize
 /// an unbound claim, and to lower a request to the capacity or below.
-pub(super) fn expansions(view: &View) -> Vec<Step> {
-    let (size, places) = (&wanted_size(view), view.places());
+pub(super) fn expansions(view: &ClusterView) -> Vec<Step> {
+    let (size, pod_count) = (&desired_size(view), view.pod_count());
     let small = resizable(view).filter(|(ordinal, volume)| {
         let overshoots = is_less(size, &volume.size)
             && volume.capacity.as_ref().is_some_and(|capacity| is_less(capacity, size));
-        **ordinal < places && !volume.pending && (is_less(&volume.size, size) || overshoots)
+        **ordinal < pod_count && !volume.pending && (is_less(&volume.size, size) || overshoots)
     });
     small
         .map(|(_, volume)| Step::ExpandVolume { claim: volume.name.clone(), size: size.clone() })
@@ -98,7 +96,7 @@ enum FailingClass {
     Missing,
 }
 
-fn failing_class(view: &View, claim: &Volume) -> Option<FailingClass> {
+fn failing_class(view: &ClusterView, claim: &Volume) -> Option<FailingClass> {
     let failure = claim.provisioning_failure.as_ref()?;
     // Kubernetes reports a missing class only in the text of an Event.
     let not_found = |class: &String| format!("storage.k8s.io {class:?} not found");
@@ -112,12 +110,13 @@ fn failing_class(view: &View, claim: &Volume) -> Option<FailingClass> {
 }
 
 /// Describes the first claim of a validator that [`failed_claims`] leaves to a person.
-pub(super) fn unbound(view: &View) -> Option<String> {
+pub(super) fn unbound(view: &ClusterView) -> Option<String> {
     if !view.cluster.status.bootstrapped {
         return None;
     }
     view.validators().into_iter().find_map(|ordinal| {
-        let claim = view.volumes.get(&ordinal).filter(|claim| claim.pending && !claim.departing)?;
+        let claim =
+            view.volumes.get(&ordinal).filter(|claim| claim.pending && !claim.terminating)?;
         let first_step = match failing_class(view, claim)? {
             FailingClass::Outdated => "unless you are restoring its volume by hand,",
             FailingClass::Missing => {
@@ -135,7 +134,7 @@ pub(super) fn unbound(view: &View) -> Option<String> {
 }
 
 /// Describes the claims of validators that only their running pods keep from being deleted.
-pub(super) fn deleted(view: &View) -> Option<String> {
+pub(super) fn deleted(view: &ClusterView) -> Option<String> {
     let ordinals = view.validators().into_iter().filter(|ordinal| view.loses_volume(*ordinal));
     let names: Vec<&str> =
         ordinals.filter_map(|ordinal| Some(view.volumes.get(&ordinal)?.name.as_str())).collect();
@@ -153,13 +152,14 @@ pub(super) fn deleted(view: &View) -> Option<String> {
 
 /// Deletes the claims that an earlier class fails to provision; the StatefulSet recreates them.
 /// A validator's claim stays, because it may wait for a volume that is being restored by hand.
-pub(super) fn failed_claims(view: &View, identity: &ChainIdentity) -> Vec<Step> {
+pub(super) fn failed_claims(view: &ClusterView, identity: &ChainIdentity) -> Vec<Step> {
     let validators = view.validators();
     let steps = view.volumes.iter().filter_map(|(ordinal, claim)| {
         let is_outdated = failing_class(view, claim)? == FailingClass::Outdated;
-        let is_unused = claim.pending && (identity.born.is_none() || !validators.contains(ordinal));
+        let is_unused =
+            claim.pending && (identity.genesis.is_none() || !validators.contains(ordinal));
         let is_ours = claim.cluster_uid.as_ref() == Some(&identity.cluster_uid);
-        (is_outdated && is_unused && is_ours && !claim.departing).then(|| Step::Remove {
+        (is_outdated && is_unused && is_ours && !claim.terminating).then(|| Step::Remove {
             key: Key { kind: Kind::PersistentVolumeClaim, name: claim.name.clone() },
             uid: claim.uid.clone(),
         })
@@ -178,7 +178,7 @@ fn size_of(volume: &Volume) -> &String {
 }
 
 /// The size of the smallest volume of a validator.
-pub(super) fn smallest(view: &View) -> Option<String> {
+pub(super) fn smallest(view: &ClusterView) -> Option<String> {
     let validators = view.validators();
     let volumes = view.volumes.iter().filter(|(ordinal, _)| validators.contains(ordinal));
     let sizes = volumes.map(|(_, volume)| size_of(volume));
@@ -187,19 +187,19 @@ pub(super) fn smallest(view: &View) -> Option<String> {
 }
 
 /// The claims of validators that have another class than the spec names.
-pub(super) fn of_another_class(view: &View) -> Vec<String> {
+pub(super) fn of_another_class(view: &ClusterView) -> Vec<String> {
     let claims = view.validators().into_iter().filter_map(|ordinal| view.volumes.get(&ordinal));
     claims.filter(|claim| has_another_class(view, claim)).map(|claim| claim.name.clone()).collect()
 }
 
 /// The claims of pods whose volumes are smaller than the spec or the claim asks. A volume without a
 /// pod cannot grow.
-pub(super) fn ungrown(view: &View) -> Vec<String> {
-    let size = &wanted_size(view);
+pub(super) fn awaiting_expansion(view: &ClusterView) -> Vec<String> {
+    let size = &desired_size(view);
     let claims = resizable(view).filter(|(ordinal, volume)| {
         // A failed expansion no longer matters once the spec is back at the capacity.
         let is_abandoned = volume.capacity.as_ref().is_some_and(|has| !is_less(has, size));
-        let is_small = volume.ungrown && !is_abandoned || is_less(&volume.size, size);
+        let is_small = volume.awaiting_expansion && !is_abandoned || is_less(&volume.size, size);
         view.pods.contains_key(ordinal) && is_small
     });
     claims.map(|(_, volume)| volume.name.clone()).collect()
@@ -207,7 +207,7 @@ pub(super) fn ungrown(view: &View) -> Vec<String> {
 
 /// The pods whose file systems grow only when they restart. A pod that is newer than its claim's
 /// condition has had that restart, so a driver that fails causes no restart loop.
-pub(super) fn awaiting_restart(view: &View, now_ms: u64) -> Vec<usize> {
+pub(super) fn awaiting_restart(view: &ClusterView, now_ms: u64) -> Vec<usize> {
     let awaiting = view.pods.iter().filter_map(|(ordinal, pod)| {
         let since_ms = view.volumes.get(ordinal)?.resize_pending_ms?;
         let has_lasted = now_ms.saturating_sub(since_ms) >= ONLINE_RESIZE_MS;
@@ -217,10 +217,10 @@ pub(super) fn awaiting_restart(view: &View, now_ms: u64) -> Vec<usize> {
 }
 
 /// Why new pods are not made that would get the volumes of somebody else, with the ways out.
-pub(super) fn foreign(view: &View) -> Option<String> {
+pub(super) fn foreign(view: &ClusterView) -> Option<String> {
     let names: Vec<&str> = view.foreign_claims().into_values().collect();
     let (uid, instead) = match &view.genesis {
-        GenesisFound::Present { made_for, .. } => (made_for, "set spec.replicas back"),
+        GenesisConfigMap::Present { created_for, .. } => (created_for, "set spec.replicas back"),
         _ => (&view.cluster.uid, "choose another metadata.name"),
     };
     (!names.is_empty()).then(|| {
@@ -238,8 +238,8 @@ pub(super) fn foreign(view: &View) -> Option<String> {
 /// CretoCluster: all of them until the chain is born, so that a chain that never was leaves nothing
 /// behind, and from then on as the retention policy says. An admin key that the user brings is left
 /// alone.
-pub(super) fn retention(view: &View, identity: &ChainIdentity) -> Vec<Step> {
-    let goes = identity.born.is_none()
+pub(super) fn retention(view: &ClusterView, identity: &ChainIdentity) -> Vec<Step> {
+    let goes = identity.genesis.is_none()
         || view.cluster.spec.storage.retention_policy == RetentionPolicy::Delete;
     let mut parts = Vec::new();
     if !view.cluster.brings_admin_key()
@@ -247,16 +247,16 @@ pub(super) fn retention(view: &View, identity: &ChainIdentity) -> Vec<Step> {
     {
         parts.push(Part::AdminKey);
     }
-    if matches!(view.genesis, GenesisFound::Present { owned, .. } if owned != goes) {
+    if matches!(view.genesis, GenesisConfigMap::Present { owned, .. } if owned != goes) {
         parts.push(Part::Genesis);
     }
-    let places = view.places();
+    let pod_count = view.pod_count();
     // Also those of validators that left, and of pods that never became validators. A volume that
     // was put back by hand may lack the chain's label.
     let volumes = view.volumes.iter().filter(|(ordinal, volume)| {
         let of_chain = volume.cluster_uid.as_ref() == Some(&identity.cluster_uid);
-        let ours = **ordinal < places || volume.retired || of_chain;
-        ours && !volume.departing && volume.owned != goes
+        let ours = **ordinal < pod_count || volume.retired || of_chain;
+        ours && !volume.terminating && volume.owned != goes
     });
     parts.extend(volumes.map(|(_, volume)| Part::Volume(volume.name.clone())));
     parts.into_iter().map(|part| Step::SetRetention { part, goes }).collect()

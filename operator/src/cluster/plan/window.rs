@@ -1,11 +1,9 @@
 //! Maintenance windows: when healthy nodes and gateways may be restarted.
 
 use crate::{
-    cluster::{
-        validate::Settings,
-        view::{Report, View},
-    },
+    cluster::view::{ClusterView, Report},
     resources, schedule,
+    spec::Settings,
 };
 use cretoai_crds::{CretoClusterSpec, MaintenanceWindow};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -29,7 +27,7 @@ pub(super) fn closed(spec: &CretoClusterSpec, now_ms: u64) -> Option<String> {
 }
 
 /// The outdated pods that may be replaced outside of a window: replacing them is a repair.
-pub(super) fn unhealthy(view: &View, outdated: &[usize]) -> Vec<usize> {
+pub(super) fn unhealthy(view: &ClusterView, outdated: &[usize]) -> Vec<usize> {
     let is_healthy = |ordinal: &usize| {
         view.pods.get(ordinal).is_some_and(|pod| pod.ready)
             && matches!(view.reports.get(ordinal), Some(Report::Status(_)))
@@ -39,7 +37,10 @@ pub(super) fn unhealthy(view: &View, outdated: &[usize]) -> Vec<usize> {
 
 /// The image that a working gateway keeps outside of a window, although the operator has another
 /// default by now. Otherwise one upgrade would replace the gateways of all clusters at once.
-pub(super) fn kept_gateway_image<'a>(view: &'a View, settings: &Settings) -> Option<&'a str> {
+pub(super) fn kept_gateway_image<'a>(
+    view: &'a ClusterView,
+    settings: &Settings,
+) -> Option<&'a str> {
     let has_default = view.cluster.spec.api.as_ref()?.image.is_none();
     let image = resources::working_gateway_image(&view.cluster, &view.live)?;
     (has_default && image != settings.gateway_image).then_some(image)

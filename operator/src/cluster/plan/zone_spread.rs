@@ -13,9 +13,9 @@
 //! The scheduler counts only the zones that have a Node, so three and three validators in two zones
 //! are an even spread, and no autoscaler adds the third. [`min_zones`] prevents that.
 
-use crate::cluster::view::{StatefulSet, View};
+use crate::cluster::view::{ClusterView, StatefulSet};
 
-pub(in crate::cluster) fn is_required(view: &View) -> bool {
+pub(in crate::cluster) fn is_required(view: &ClusterView) -> bool {
     let is_required_now = view.stateful_set().is_none_or(StatefulSet::requires_zone_spread);
     // The requirement returns only once every such pod has a host. Otherwise it would return as
     // soon as the pending pod is deleted, and would apply to its replacement.
@@ -26,18 +26,18 @@ pub(in crate::cluster) fn is_required(view: &View) -> bool {
     };
     view.is_sized_for_zones()
         && (view.has_several_zones || min_zones(view).is_some())
-        && !(0..view.places()).filter(|ordinal| has_volume(view, *ordinal)).any(is_stranded)
+        && !(0..view.pod_count()).filter(|ordinal| has_volume(view, *ordinal)).any(is_stranded)
 }
 
 /// Returns `spec.zones` while a validator has no volume yet, for the constraint's `minDomains`.
 ///
 /// A volume then binds its pod to its zone. The minimum ends, because it would keep pods from
 /// restarting while a zone is down.
-pub(in crate::cluster) fn min_zones(view: &View) -> Option<i32> {
-    let lacks_volume = (0..view.places()).any(|ordinal| !has_volume(view, ordinal));
+pub(in crate::cluster) fn min_zones(view: &ClusterView) -> Option<i32> {
+    let lacks_volume = (0..view.pod_count()).any(|ordinal| !has_volume(view, ordinal));
     view.cluster.spec.zones.filter(|zones| *zones >= 2 && lacks_volume && !view.lacks_zones)
 }
 
-fn has_volume(view: &View, ordinal: usize) -> bool {
-    view.volumes.get(&ordinal).is_some_and(|volume| !volume.pending && !volume.departing)
+fn has_volume(view: &ClusterView, ordinal: usize) -> bool {
+    view.volumes.get(&ordinal).is_some_and(|volume| !volume.pending && !volume.terminating)
 }

@@ -5,11 +5,13 @@
 use crate::{
     cluster::{
         plan::components::{admin_record, ledger_search, schedule::is_first_backup_due},
-        snapshot::{Due, RecordedSettings},
-        status::{awaits_credentials, backups::Health, components::CheckResults, credentials},
-        validate::Cluster,
+        snapshot::{DueChecks, RecordedSettings},
+        status::{
+            archiving::backups::Health, awaits_credentials, components::CheckResults, credentials,
+        },
     },
     metrics::Metrics,
+    spec::Cluster,
     timing::Timing,
 };
 use cretoai_crds::CretoClusterStatus;
@@ -57,7 +59,7 @@ impl LastChecks {
         cluster: &Cluster,
         chain: &CretoClusterStatus,
         timing: &Timing,
-    ) -> Due {
+    ) -> DueChecks {
         let (spec, CheckResults { health, failed, lag, .. }) = (&cluster.spec, &self.results);
         let is_edited =
             self.generation != cluster.generation || self.key_was_pending != cluster.key_is_pending;
@@ -105,7 +107,7 @@ impl LastChecks {
         let has_failed = self.results.metadata_error.is_some();
         let metadata =
             backups && !spec.paused && start(&mut self.metadata_at, interval, has_failed);
-        Due {
+        DueChecks {
             credentials,
             archive,
             backups,

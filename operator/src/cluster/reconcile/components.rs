@@ -3,13 +3,13 @@
 use crate::{
     cluster::{
         apply::components::{apply, write_secrets},
+        context::Context,
         notice::Notice,
         observe::components::observe,
         plan::components::{Component, Plan, plan},
         status::{components::derive, credentials, outcome::Outcome},
-        validate::Cluster,
     },
-    context::Context,
+    spec::Cluster,
 };
 use cretoai_crds::CretoClusterStatus;
 use k8s_openapi::jiff::Timestamp;

@@ -7,10 +7,11 @@
 //! watch has reported a change since that one began, and all nodes respond as they did then. A
 //! periodic resync finds what no watch reports.
 
-use super::Place;
+use super::ClusterRef;
 use crate::{
-    cluster::{observe::Observation, validate::control_address, view::Report},
+    cluster::{observe::Observation, view::Report},
     nodes::NodeClient,
+    spec::control_address,
 };
 use cretoai_control::api::NodeStatus;
 use cretoai_roster::participation::CONNECTED_WITHIN_MS;
@@ -62,59 +63,60 @@ impl ChangeCounters {
     }
 
     /// Returns the number of changes that may have concerned a cluster.
-    pub(super) fn count(&self, place: &Place) -> u64 {
-        self.of(&place.namespace, &place.name).map_or(0, |count| count.load(Ordering::Relaxed))
+    pub(super) fn count(&self, cluster_ref: &ClusterRef) -> u64 {
+        self.of(&cluster_ref.namespace, &cluster_ref.name)
+            .map_or(0, |count| count.load(Ordering::Relaxed))
     }
 }
 
 /// The nodes of a cluster, and their answers to a whole pass.
-pub(super) struct Answers {
+pub(super) struct PolledNodes {
     nodes: Arc<dyn NodeClient>,
     addresses: Vec<SocketAddr>,
     digest: Hash,
 }
 
-impl Answers {
+impl PolledNodes {
     /// Those of a pass, if all pods are validators that answered.
     pub(super) fn of(seen: &Observation) -> Option<Self> {
         // The digest does not show the end of a backfill.
         if seen.view.histories.values().any(|it| it.backfill_percent.is_some()) {
             return None;
         }
-        let (mut addresses, mut answers) = (Vec::new(), Vec::new());
+        let (mut addresses, mut polled_nodes) = (Vec::new(), Vec::new());
         for (ordinal, pod) in &seen.view.pods {
             let Some(Report::Status(status)) = seen.view.reports.get(ordinal) else { return None };
             addresses.push(control_address(pod.ip?));
-            answers.push(status.as_ref().clone());
+            polled_nodes.push(status.as_ref().clone());
         }
-        Some(Self { nodes: seen.nodes.clone()?, addresses, digest: digest(answers)? })
+        Some(Self { nodes: seen.nodes.clone()?, addresses, digest: digest(polled_nodes)? })
     }
 
     /// Whether the nodes answer as they did.
-    pub(super) async fn stay(&self) -> bool {
+    pub(super) async fn are_unchanged(&self) -> bool {
         let asked = self.addresses.iter().map(|address| async {
             let (key, status) = self.nodes.identify(*address).await.ok()?;
             (key.fingerprint().to_string() == status.key_fingerprint).then_some(status)
         });
-        let answers: Option<Vec<NodeStatus>> = join_all(asked).await.into_iter().collect();
-        answers.and_then(digest) == Some(self.digest)
+        let polled_nodes: Option<Vec<NodeStatus>> = join_all(asked).await.into_iter().collect();
+        polled_nodes.and_then(digest) == Some(self.digest)
     }
 }
 
 /// A hash of answers, without what moves although nothing happens.
-fn digest(mut answers: Vec<NodeStatus>) -> Option<Hash> {
-    for answer in &mut answers {
+fn digest(mut polled_nodes: Vec<NodeStatus>) -> Option<Hash> {
+    for answer in &mut polled_nodes {
         answer.clock_ms = None;
         for peer in &mut answer.peers {
             peer.last_seen_ms = peer.last_seen_ms.filter(|ago| *ago > CONNECTED_WITHIN_MS);
         }
     }
-    Some(Hash::of_bytes(&serde_json::to_vec(&answers).ok()?))
+    Some(Hash::of_bytes(&serde_json::to_vec(&polled_nodes).ok()?))
 }
 
 /// The time after a full reconcile that found nothing to do.
 pub(super) struct IdlePeriod {
-    pub(super) answers: Answers,
+    pub(super) polled_nodes: PolledNodes,
     /// The version of the CretoCluster that the pass read.
     version: Option<String>,
     /// The number of changes when the reconcile began.
@@ -131,9 +133,9 @@ impl fmt::Debug for IdlePeriod {
 
 impl IdlePeriod {
     /// Returns the period that begins with the end of a reconcile.
-    pub(super) fn begin(answers: Answers, version: Option<String>, changes: u64) -> Self {
+    pub(super) fn begin(polled_nodes: PolledNodes, version: Option<String>, changes: u64) -> Self {
         let ends = Instant::now() + RESYNC_PERIOD + RESYNC_PERIOD.mul_f64(rand::random());
-        Self { answers, version, changes, ends }
+        Self { polled_nodes, version, changes, ends }
     }
 
     /// Whether nothing is known that could end it. A cluster without a version may be any.
@@ -153,13 +155,13 @@ mod tests {
 
     #[test]
     fn only_what_happens_changes_the_digest() {
-        let answers = || vec![report("prod-0", 5, "h"), report("prod-1", 5, "h")];
+        let polled_nodes = || vec![report("prod-0", 5, "h"), report("prod-1", 5, "h")];
         let with = |change: fn(&mut NodeStatus)| {
-            let mut answers = answers();
-            change(&mut answers[1]);
-            digest(answers).unwrap()
+            let mut polled_nodes = polled_nodes();
+            change(&mut polled_nodes[1]);
+            digest(polled_nodes).unwrap()
         };
-        let before = digest(answers()).unwrap();
+        let before = digest(polled_nodes()).unwrap();
         assert_eq!(with(|node| node.peers[0].last_seen_ms = Some(900)), before);
         assert_eq!(with(|node| node.clock_ms = Some(1)), before);
         assert_ne!(with(|node| node.peers[0].last_seen_ms = Some(1_100)), before);
@@ -171,16 +173,16 @@ mod tests {
     #[test]
     fn changes_of_a_cluster_are_counted_and_hardly_any_of_others() {
         let changes = ChangeCounters::default();
-        let place = |name: &str| Place {
+        let cluster_ref = |name: &str| ClusterRef {
             namespace: "apps".into(),
             name: name.into(),
             uid: String::new(),
             resource_version: None,
         };
         changes.record("apps", "prod");
-        assert_eq!(changes.count(&place("prod")), 1);
+        assert_eq!(changes.count(&cluster_ref("prod")), 1);
         let shared =
-            (0..100).filter(|one| changes.count(&place(&format!("other-{one}"))) > 0).count();
+            (0..100).filter(|one| changes.count(&cluster_ref(&format!("other-{one}"))) > 0).count();
         assert!(shared < 10, "{shared}");
     }
 }

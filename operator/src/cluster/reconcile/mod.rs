@@ -4,25 +4,25 @@
 pub(crate) mod checks;
 pub(crate) mod components;
 pub(crate) mod idle;
-pub(crate) mod memory;
+pub(crate) mod state;
 
 use self::{
-    idle::{Answers, IdlePeriod},
-    memory::{Memory, without_times},
+    idle::{IdlePeriod, PolledNodes},
+    state::{ClusterState, without_times},
 };
 use crate::{
+    chain_identity::TerminalReason,
     clock::to_ms,
     cluster::{
-        apply::{self, Applied, Notice, StepError},
-        identity::RefusalReason,
+        apply::{self, ApplyResult, Notice, StepError},
+        context::{Context, ReconcileError, catch_panic},
         observe::{self, Observation, observe},
         plan::{Assessment, Plan, Stage, Step, plan, restore},
         status::{self, Reason, condition},
-        validate::{Cluster, Invalid},
     },
-    context::{Context, ReconcileError, contained},
     failure::Failure,
-    health::PassEnd,
+    health::ReconcileOutcome,
+    spec::{Cluster, SpecError},
     subresource::apply_status,
     timing::Timing,
 };
@@ -61,10 +61,12 @@ where
 {
     let timer = context.metrics.seconds.start_timer();
     // Only where to look: the cache may be behind, and may not even be able to read it.
-    let place = Place::of(cached.meta());
-    context.checks.of(&place.uid, |_| ());
-    let look = async {
-        if is_idle(&context, &place, cached.meta().resource_version.as_deref()).await {
+    let cluster_ref = ClusterRef::of(cached.meta());
+    context.checks.of(&cluster_ref.uid, |_| ());
+    let attempt = async {
+        if can_skip_reconcile(&context, &cluster_ref, cached.meta().resource_version.as_deref())
+            .await
+        {
             return Ok(Done {
                 action: Action::requeue(context.settings.timing.poll_idle),
                 is_complete: true,
@@ -78,28 +80,34 @@ where
             });
         };
         // In a box, because hundreds may wait for a worker.
-        let work = Box::pin(reconcile_cluster(&place, &context));
-        tokio::time::timeout(context.pass_limit, work).await.unwrap_or(Err(ReconcileError::Late))
+        let work = Box::pin(reconcile_cluster(&cluster_ref, &context));
+        tokio::time::timeout(context.reconcile_timeout, work)
+            .await
+            .unwrap_or(Err(ReconcileError::Timeout))
     };
-    let result = contained(look).await;
+    let result = catch_panic(attempt).await;
     timer.observe_duration();
     let end = match &result {
-        Ok(done) if done.is_complete => PassEnd::Ok,
-        Ok(_) => PassEnd::Incomplete,
-        Err(_) => PassEnd::Error,
+        Ok(done) if done.is_complete => ReconcileOutcome::Ok,
+        Ok(_) => ReconcileOutcome::Incomplete,
+        Err(_) => ReconcileOutcome::Error,
     };
-    context.health.pass_ended(end, context.clock.now());
+    context.health.reconcile_ended(end, context.clock.now());
     result.map(|done| done.action)
 }
 
 /// Whether the cluster, whose newest known version this is, is still idle.
-async fn is_idle(context: &Context, place: &Place, version: Option<&str>) -> bool {
-    let idle = context.memories.of(&place.uid, |memory| memory.idle.clone());
-    let idle = idle.filter(|idle| idle.holds(version, context.changes.count(place)));
+async fn can_skip_reconcile(
+    context: &Context,
+    cluster_ref: &ClusterRef,
+    version: Option<&str>,
+) -> bool {
+    let idle = context.states.of(&cluster_ref.uid, |state| state.idle.clone());
+    let idle = idle.filter(|idle| idle.holds(version, context.changes.count(cluster_ref)));
     let Some(idle) = idle else { return false };
-    let stays = idle.answers.stay().await;
+    let stays = idle.polled_nodes.are_unchanged().await;
     if stays {
-        context.memories.of(&place.uid, |memory| memory.heard_all(context.clock.now()));
+        context.states.of(&cluster_ref.uid, |state| state.record_contact(context.clock.now()));
     }
     stays
 }
@@ -109,21 +117,21 @@ pub fn on_error<K>(cluster: Arc<K>, error: &ReconcileError, context: Arc<Context
 where
     K: Resource<DynamicType = ()>,
 {
-    let place = Place::of(cluster.meta());
-    warn!(cluster = place.name, namespace = place.namespace, %error, "reconcile failed");
+    let cluster_ref = ClusterRef::of(cluster.meta());
+    warn!(cluster = cluster_ref.name, namespace = cluster_ref.namespace, %error, "reconcile failed");
     Action::requeue(context.settings.timing.reconcile)
 }
 
 /// Where a CretoCluster is.
 #[derive(Clone, Debug)]
-struct Place {
+struct ClusterRef {
     namespace: String,
     name: String,
     uid: String,
     resource_version: Option<String>,
 }
 
-impl Place {
+impl ClusterRef {
     fn of(metadata: &ObjectMeta) -> Self {
         Self {
             namespace: metadata.namespace.clone().unwrap_or_default(),
@@ -170,8 +178,8 @@ enum Found {
     Here(Box<CretoCluster>),
 }
 
-async fn find(client: &Client, place: &Place) -> Result<Found, kube::Error> {
-    let Some(object) = place.api(client).get_opt(&place.name).await? else {
+async fn find(client: &Client, cluster_ref: &ClusterRef) -> Result<Found, kube::Error> {
+    let Some(object) = cluster_ref.api(client).get_opt(&cluster_ref.name).await? else {
         return Ok(Found::Gone);
     };
     if object.metadata.deletion_timestamp.is_some() {
@@ -202,18 +210,21 @@ struct Done {
     is_complete: bool,
 }
 
-async fn reconcile_cluster(place: &Place, context: &Context) -> Result<Done, ReconcileError> {
+async fn reconcile_cluster(
+    cluster_ref: &ClusterRef,
+    context: &Context,
+) -> Result<Done, ReconcileError> {
     // Count the changes before reading anything. This reconcile may miss whatever changes from now on.
-    let change_count = context.changes.count(place);
-    let resource = match find(&context.client, place).await? {
+    let change_count = context.changes.count(cluster_ref);
+    let resource = match find(&context.client, cluster_ref).await? {
         Found::Gone => {
-            context.memories.forget(&place.uid);
+            context.states.forget(&cluster_ref.uid);
             return Ok(Done { action: Action::requeue(SLOW_REQUEUE), is_complete: true });
         }
         Found::Unreadable { metadata, status, why } => {
             return report_invalid_spec(
                 context,
-                &Place::of(&metadata),
+                &ClusterRef::of(&metadata),
                 metadata.generation,
                 &status,
                 &why,
@@ -222,22 +233,22 @@ async fn reconcile_cluster(place: &Place, context: &Context) -> Result<Done, Rec
         }
         Found::Here(resource) => resource,
     };
-    let place = &Place::of(&resource.metadata);
+    let cluster_ref = &ClusterRef::of(&resource.metadata);
     let previous = resource.status.clone().unwrap_or_default();
     let cluster = match validate(&context.client, &resource).await? {
         Ok(cluster) => cluster,
         Err(invalid) => {
             let (generation, why) = (resource.metadata.generation, invalid.to_string());
-            return report_invalid_spec(context, place, generation, &previous, &why).await;
+            return report_invalid_spec(context, cluster_ref, generation, &previous, &why).await;
         }
     };
-    context.memories.of(&place.uid, |memory| {
-        memory.generation(cluster.generation);
-        memory.hibernating = cluster.hibernates().then(|| cluster.names.clone());
+    context.states.of(&cluster_ref.uid, |state| {
+        state.generation(cluster.generation);
+        state.hibernating = cluster.hibernates().then(|| cluster.names.clone());
     });
-    let mut outcome = reconcile_chain(context, place, cluster).await;
+    let mut outcome = reconcile_chain(context, cluster_ref, cluster).await;
     if outcome.as_ref().is_ok_and(|round| round.plan.assessment.is_discarded) {
-        return forget_chain(context, place, &previous).await;
+        return forget_chain(context, cluster_ref, &previous).await;
     }
     let now = context.clock.now();
     let (mut status, mut done) = match &outcome {
@@ -254,8 +265,9 @@ async fn reconcile_cluster(place: &Place, context: &Context) -> Result<Done, Rec
                 "the operator cannot read its objects from the API server: {message}; retrying"
             );
             let mut known = previous.clone();
-            context.memories.of(&place.uid, |memory| memory.recall(&mut known));
-            let status = status::without_look(&known, &Failure { message, reason }, now);
+            context.states.of(&cluster_ref.uid, |state| state.refresh_times(&mut known));
+            let status =
+                status::after_failed_observation(&known, &Failure { message, reason }, now);
             (
                 status,
                 Done {
@@ -282,24 +294,28 @@ async fn reconcile_cluster(place: &Place, context: &Context) -> Result<Done, Rec
         done.action = Action::requeue(Duration::ZERO);
     }
     let assessment = outcome.as_ref().ok().map(|round| &round.plan.assessment);
-    let told = context.memories.of(&place.uid, |memory| memory.told(&previous));
-    let changes = status::transitions(&place.uid, &told, &status, assessment);
+    let told = context.states.of(&cluster_ref.uid, |state| state.last_published(&previous));
+    let changes = status::transitions(&cluster_ref.uid, &told, &status, assessment);
     for notice in notices.into_iter().chain(changes) {
-        publish(context, place, notice).await;
+        publish(context, cluster_ref, notice).await;
     }
-    let stands = write_status(context, place, &previous, &status).await?;
-    let answers = outcome.as_mut().ok().and_then(|round| round.answers.take());
-    let idle = answers
-        .filter(|_| stands && status::is_well(&status) && !status::awaits_credentials(&status))
+    let stands = write_status(context, cluster_ref, &previous, &status).await?;
+    let polled_nodes = outcome.as_mut().ok().and_then(|round| round.polled_nodes.take());
+    let idle = polled_nodes
+        .filter(|_| {
+            stands
+                && status::is_healthy_and_settled(&status)
+                && !status::awaits_credentials(&status)
+        })
         .filter(|_| !status::components::is_searching(&status))
-        .map(|answers| {
+        .map(|polled_nodes| {
             Arc::new(IdlePeriod::begin(
-                answers,
+                polled_nodes,
                 resource.metadata.resource_version.clone(),
                 change_count,
             ))
         });
-    context.memories.of(&place.uid, |memory| memory.idle = idle);
+    context.states.of(&cluster_ref.uid, |state| state.idle = idle);
     outcome.map(|_| done).map_err(ReconcileError::from)
 }
 
@@ -308,45 +324,55 @@ async fn reconcile_cluster(place: &Place, context: &Context) -> Result<Done, Rec
 /// The safeguards stay, because the clients and the bucket do.
 async fn forget_chain(
     context: &Context,
-    place: &Place,
+    cluster_ref: &ClusterRef,
     previous: &CretoClusterStatus,
 ) -> Result<Done, ReconcileError> {
-    context.memories.forget(&place.uid);
-    context.checks.of(&place.uid, |last| *last = checks::LastChecks::default());
+    context.states.forget(&cluster_ref.uid);
+    context.checks.of(&cluster_ref.uid, |last| *last = checks::LastChecks::default());
     let safeguards = previous.safeguards.clone();
     let status = CretoClusterStatus { safeguards, ..CretoClusterStatus::default() };
-    let written = apply_status::<CretoCluster>(&context.client, &place.metadata(), &status).await;
+    let written =
+        apply_status::<CretoCluster>(&context.client, &cluster_ref.metadata(), &status).await;
     written.map_err(ReconcileError::of_status)?;
-    info!(cluster = place.name, namespace = place.namespace, "the replaced chain is gone");
+    info!(
+        cluster = cluster_ref.name,
+        namespace = cluster_ref.namespace,
+        "the replaced chain is gone"
+    );
     Ok(Done { action: Action::requeue(Duration::ZERO), is_complete: true })
 }
 
 /// Reports an invalid spec in the status, and does nothing else.
 async fn report_invalid_spec(
     context: &Context,
-    place: &Place,
+    cluster_ref: &ClusterRef,
     generation: Option<i64>,
     previous: &CretoClusterStatus,
     why: &str,
 ) -> Result<Done, ReconcileError> {
-    let reason = Reason::Refused(RefusalReason::InvalidSpec);
+    let reason = Reason::Refused(TerminalReason::InvalidSpec);
     let generation = generation.unwrap_or_default();
     let status = status::without_view(previous, generation, reason, why, context.clock.now());
-    let told = context.memories.of(&place.uid, |memory| memory.told(previous));
+    let told = context.states.of(&cluster_ref.uid, |state| state.last_published(previous));
     let known = status::find(&told.conditions, condition::DEGRADED)
         .is_some_and(|old| old.reason == reason.as_str() && old.message == why);
     if !known {
-        warn!(cluster = place.name, namespace = place.namespace, why, "cannot act on the spec");
+        warn!(
+            cluster = cluster_ref.name,
+            namespace = cluster_ref.namespace,
+            why,
+            "cannot act on the spec"
+        );
         let notice = Notice {
-            reason: RefusalReason::InvalidSpec.as_str(),
+            reason: TerminalReason::InvalidSpec.as_str(),
             action: "Refuse",
             note: why.to_string(),
             warning: true,
             related: None,
         };
-        publish(context, place, notice).await;
+        publish(context, cluster_ref, notice).await;
     }
-    write_status(context, place, previous, &status).await?;
+    write_status(context, cluster_ref, previous, &status).await?;
     Ok(Done { action: Action::requeue(SLOW_REQUEUE), is_complete: true })
 }
 
@@ -354,9 +380,9 @@ async fn report_invalid_spec(
 struct Round {
     cluster: Cluster,
     plan: Plan,
-    applied: Applied,
+    applied: ApplyResult,
     /// The nodes' answers, if there was nothing to do at all.
-    answers: Option<Answers>,
+    polled_nodes: Option<PolledNodes>,
 }
 
 impl Round {
@@ -365,11 +391,11 @@ impl Round {
         let Plan { assessment, steps } = &self.plan;
         let is_changing = !self.applied.errors.is_empty()
             || !steps.is_empty()
-            || (assessment.stage != Stage::Bootstrapped && !assessment.is_standing_by);
+            || (assessment.stage != Stage::Bootstrapped && !assessment.is_standby_ready);
         match &assessment.stage {
             Stage::Refused(_) => Action::requeue(timing.reconcile),
             _ if !is_changing && assessment.hibernation == Some(0) => Action::requeue(SLOW_REQUEUE),
-            _ if !is_changing && assessment.is_standing_by => Action::requeue(timing.reconcile),
+            _ if !is_changing && assessment.is_standby_ready => Action::requeue(timing.reconcile),
             _ if is_changing
                 || assessment.participation.participating() < assessment.participation.quorum.n =>
             {
@@ -384,36 +410,37 @@ impl Round {
 /// the CretoCluster anew: it may have been changed or paused meanwhile.
 async fn reconcile_chain(
     context: &Context,
-    place: &Place,
+    cluster_ref: &ClusterRef,
     mut cluster: Cluster,
 ) -> Result<Round, kube::Error> {
     let (mut round, mut earlier) = (0, None);
     loop {
         round += 1;
-        context.memories.of(&place.uid, |memory| memory.recall(&mut cluster.status));
-        let known = context.memories.epoch(&place.uid);
+        context.states.of(&cluster_ref.uid, |state| state.refresh_times(&mut cluster.status));
+        let known = context.states.epoch(&cluster_ref.uid);
         let (connector, clock) = (context.connector.as_ref(), &context.clock);
         let mut seen = observe(&context.client, connector, clock, cluster, &known).await?;
-        seen.view.unordered =
-            context.memories.of(&place.uid, |memory| memory.unordered(Instant::now()));
+        seen.view.reconfiguration_failed = context
+            .states
+            .of(&cluster_ref.uid, |state| state.reconfiguration_failed(Instant::now()));
         seen.view.awaits_client_list = seen.view.cluster.spec.backup.is_some()
-            && !context.checks.of(&place.uid, |last| last.results.has_current_archiver);
+            && !context.checks.of(&cluster_ref.uid, |last| last.results.has_current_archiver);
         let plan = plan_round(context, &seen, earlier.take()).await;
-        let applied = apply_steps(context, place, &seen, &plan).await?;
-        let opens_the_way = plan.steps.iter().any(|step| !step.ends_the_pass())
+        let applied = apply_steps(context, cluster_ref, &seen, &plan).await?;
+        let opens_the_way = plan.steps.iter().any(|step| !step.ends_reconcile())
             && !plan.steps.iter().any(|step| matches!(step, Step::Reconfigure(_)));
         let idle = round == 1 && plan.steps.is_empty() && plan.assessment.unavailable.is_empty();
-        let answers = if idle { Answers::of(&seen) } else { None };
+        let polled_nodes = if idle { PolledNodes::of(&seen) } else { None };
         cluster = seen.view.cluster;
         if opens_the_way
             && applied.errors.is_empty()
             && round < MAX_ROUNDS
-            && let Some(newest) = newest(context, place).await?
+            && let Some(newest) = newest(context, cluster_ref).await?
         {
             (cluster, earlier) = (newest, Some(plan.assessment));
             continue;
         }
-        return Ok(Round { cluster, plan, applied, answers });
+        return Ok(Round { cluster, plan, applied, polled_nodes });
     }
 }
 
@@ -440,7 +467,7 @@ async fn reconcile_restore(
     seen: &Observation,
     recovery: &cretoai_crds::Recovery,
     now: Timestamp,
-) -> Result<restore::Complete, restore::Pending> {
+) -> Result<restore::Complete, restore::RestoreWait> {
     let target = restore::target(&seen.view, recovery)?;
     let connector = context.connector.as_ref();
     let observed = observe::restore::observe(&context.client, connector, seen, now).await?;
@@ -452,17 +479,20 @@ async fn reconcile_restore(
 }
 
 /// The CretoCluster as it is now, if it is still this one and still valid.
-async fn newest(context: &Context, place: &Place) -> Result<Option<Cluster>, kube::Error> {
-    let Found::Here(resource) = find(&context.client, place).await? else { return Ok(None) };
+async fn newest(
+    context: &Context,
+    cluster_ref: &ClusterRef,
+) -> Result<Option<Cluster>, kube::Error> {
+    let Found::Here(resource) = find(&context.client, cluster_ref).await? else { return Ok(None) };
     let cluster = validate(&context.client, &resource).await?;
-    Ok(cluster.ok().filter(|cluster| cluster.uid == place.uid))
+    Ok(cluster.ok().filter(|cluster| cluster.uid == cluster_ref.uid))
 }
 
 /// Validates `resource`. A new one that adopts a retained chain is bound by that chain's safeguards.
 async fn validate(
     client: &Client,
     resource: &CretoCluster,
-) -> Result<Result<Cluster, Invalid>, kube::Error> {
+) -> Result<Result<Cluster, SpecError>, kube::Error> {
     let status = resource.status.as_ref();
     if status.is_some_and(|status| status.bootstrapped || status.safeguards.is_some()) {
         return Ok(Cluster::new(resource));
@@ -485,8 +515,8 @@ const fn is_irreversible(step: &Step) -> bool {
         Step::CreateGenesis(_)
             | Step::SignGenesis(_)
             | Step::KeepGenesis(_)
-            | Step::AskOwners(_)
-            | Step::SignOrder(_)
+            | Step::RequestSignatures(_)
+            | Step::SignReconfiguration(_)
             | Step::SetRetention { goes: true, .. }
             | Step::ExpandVolume { .. }
             | Step::ReplacePod { .. }
@@ -497,11 +527,11 @@ const fn is_irreversible(step: &Step) -> bool {
 /// Takes the steps of a plan.
 async fn apply_steps(
     context: &Context,
-    place: &Place,
+    cluster_ref: &ClusterRef,
     seen: &Observation,
     plan: &Plan,
-) -> Result<Applied, kube::Error> {
-    let (cluster, namespace) = (place.name.as_str(), place.namespace.as_str());
+) -> Result<ApplyResult, kube::Error> {
+    let (cluster, namespace) = (cluster_ref.name.as_str(), cluster_ref.namespace.as_str());
     let mut errors = Vec::new();
     let (mut unprepared, mut ordered, mut fenced) = (false, false, None);
     for step in &plan.steps {
@@ -512,7 +542,7 @@ async fn apply_steps(
         }
         let subject = step.subject();
         let waits =
-            context.memories.of(&place.uid, |memory| memory.waits(&subject, Instant::now()));
+            context.states.of(&cluster_ref.uid, |state| state.waits(&subject, Instant::now()));
         if let Some(error) = waits {
             unprepared |= step.precedes_replacement();
             errors.push(error);
@@ -520,9 +550,9 @@ async fn apply_steps(
         }
         ordered |= matches!(step, Step::Reconfigure(_));
         if is_irreversible(step) {
-            let newest = newest(context, place).await?;
-            let wanted = |cluster: &Cluster| (cluster.generation, cluster.protocol);
-            if newest.is_none_or(|newest| wanted(&newest) != wanted(&seen.view.cluster)) {
+            let newest = newest(context, cluster_ref).await?;
+            let desired = |cluster: &Cluster| (cluster.generation, cluster.protocol);
+            if newest.is_none_or(|newest| desired(&newest) != desired(&seen.view.cluster)) {
                 info!(cluster, namespace, %step, "the CretoCluster changed; observing again");
                 break;
             }
@@ -538,15 +568,15 @@ async fn apply_steps(
                 } else {
                     info!(cluster, namespace, %step, "done");
                 }
-                context.memories.of(&place.uid, |memory| memory.succeeded(&subject));
+                context.states.of(&cluster_ref.uid, |state| state.succeeded(&subject));
                 // At once, because the rest of the reconcile may fail.
                 if let Some(notice) = notice {
                     if notice.reason == Reason::OperatorConflict.as_str() {
                         context
-                            .memories
-                            .of(&place.uid, |memory| memory.record_conflict(&notice.note));
+                            .states
+                            .of(&cluster_ref.uid, |state| state.record_conflict(&notice.note));
                     }
-                    publish(context, place, notice).await;
+                    publish(context, cluster_ref, notice).await;
                 }
             }
             Err(error @ StepError::Fenced { .. }) => {
@@ -556,8 +586,8 @@ async fn apply_steps(
             Err(error) => {
                 unprepared |= step.precedes_replacement();
                 let error = Arc::new(error);
-                let news = context.memories.of(&place.uid, |memory| {
-                    memory.failed(&subject, Arc::clone(&error), Instant::now())
+                let news = context.states.of(&cluster_ref.uid, |state| {
+                    state.failed(&subject, Arc::clone(&error), Instant::now())
                 });
                 if news {
                     warn!(cluster, namespace, %step, %error, "step failed; retrying");
@@ -566,14 +596,17 @@ async fn apply_steps(
             }
         }
     }
-    let (retries, operator_conflict) = context.memories.of(&place.uid, |memory| {
+    let (retries, operator_conflict) = context.states.of(&cluster_ref.uid, |state| {
         let now = Instant::now();
-        (!plan.steps.iter().any(|step| memory.lasts(&step.subject(), now)), memory.conflict())
+        (
+            !plan.steps.iter().any(|step| state.has_failed_for_long(&step.subject(), now)),
+            state.conflict(),
+        )
     });
-    Ok(Applied { errors, retries, eviction_waits: fenced, operator_conflict })
+    Ok(ApplyResult { errors, retries, eviction_waits: fenced, operator_conflict })
 }
 
-async fn publish(context: &Context, place: &Place, notice: Notice) {
+async fn publish(context: &Context, cluster_ref: &ClusterRef, notice: Notice) {
     let event = Event {
         type_: if notice.warning { EventType::Warning } else { EventType::Normal },
         reason: notice.reason.into(),
@@ -589,7 +622,7 @@ async fn publish(context: &Context, place: &Place, notice: Notice) {
     } else {
         Recorder::new(context.client.clone(), context.reporter.clone())
     };
-    if let Err(error) = recorder.publish(&event, &place.reference()).await {
+    if let Err(error) = recorder.publish(&event, &cluster_ref.reference()).await {
         warn!(reason = notice.reason, %error, "the Event was not written");
     }
 }
@@ -598,14 +631,14 @@ async fn publish(context: &Context, place: &Place, notice: Notice) {
 /// no news: they are remembered, and written with what is. Says whether there was nothing to write.
 async fn write_status(
     context: &Context,
-    place: &Place,
+    cluster_ref: &ClusterRef,
     before: &CretoClusterStatus,
     after: &CretoClusterStatus,
 ) -> Result<bool, ReconcileError> {
     let same = without_times(before) == without_times(after);
-    let aged = context.memories.of(&place.uid, |memory| {
-        memory.derived(after, same);
-        memory.aged(context.settings.timing.status_write)
+    let aged = context.states.of(&cluster_ref.uid, |state| {
+        state.derived(after, same);
+        state.is_status_older_than(context.settings.timing.status_write)
     });
     if same {
         return Ok(true);
@@ -613,10 +646,10 @@ async fn write_status(
     if !aged && status::without_noise(before) == status::without_noise(after) {
         return Ok(false);
     }
-    let is_news = context.memories.of(&place.uid, Memory::writes);
-    match apply_status::<CretoCluster>(&context.client, &place.metadata(), after).await {
+    let is_news = context.states.of(&cluster_ref.uid, ClusterState::writes);
+    match apply_status::<CretoCluster>(&context.client, &cluster_ref.metadata(), after).await {
         Ok(_) => {
-            context.memories.of(&place.uid, Memory::wrote);
+            context.states.of(&cluster_ref.uid, ClusterState::wrote);
             Ok(false)
         }
         Err(error) => {
@@ -629,7 +662,7 @@ async fn write_status(
                     warning: true,
                     related: None,
                 };
-                publish(context, place, notice).await;
+                publish(context, cluster_ref, notice).await;
             }
             Err(error)
         }

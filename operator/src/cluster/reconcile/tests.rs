@@ -1,15 +1,15 @@
 //! Whole passes against an API server in memory.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-mod birth;
+mod bootstrap;
 mod changes;
+mod crash_injector;
 mod crashes;
 mod decade;
 mod defaults;
 mod edits;
 mod failover;
 mod faults;
-mod fuse;
 mod neighbours;
 mod nodes;
 mod optional;
@@ -23,7 +23,7 @@ mod recovery;
 mod signer;
 mod zones;
 
-use self::{fuse::Fuse, nodes::Nodes};
+use self::{crash_injector::CrashInjector, nodes::Nodes};
 use super::*;
 use crate::{
     health::Health,
@@ -62,12 +62,12 @@ struct Server {
     has_defaults: bool,
     version: u64,
     /// Kills the operator after one of its writes.
-    fuse: Arc<Fuse>,
+    crash_injector: Arc<CrashInjector>,
 }
 
 type Shared = Arc<Mutex<Server>>;
 
-fn answer(status: StatusCode, body: &Value) -> Response<Body> {
+fn json_response(status: StatusCode, body: &Value) -> Response<Body> {
     Response::builder().status(status).body(Body::from(serde_json::to_vec(body).unwrap())).unwrap()
 }
 
@@ -76,7 +76,7 @@ fn failure(status: StatusCode, reason: &str, message: &str) -> Response<Body> {
         "kind": "Status", "apiVersion": "v1", "status": "Failure", "reason": reason,
         "code": status.as_u16(), "message": message,
     });
-    answer(status, &body)
+    json_response(status, &body)
 }
 
 /// Applies [`opted_out`] to a CretoCluster, unless a test has made it unreadable.
@@ -170,7 +170,7 @@ impl Server {
             let zone = node["metadata"]["labels"][crate::names::ZONE].as_str();
             zone.is_some_and(|zone| !query.contains(&format!("%21%3D{zone}")))
         });
-        answer(StatusCode::OK, &json!({ "metadata": {}, "items": Vec::from_iter(selected) }))
+        json_response(StatusCode::OK, &json!({ "metadata": {}, "items": Vec::from_iter(selected) }))
     }
 
     /// A tiny API server: get, list, create, replace, patch, and token reviews that trust tokens
@@ -202,7 +202,7 @@ impl Server {
             }});
             let audiences = &body["spec"]["audiences"];
             let status = json!({"authenticated": true, "audiences": audiences, "user": user});
-            return answer(
+            return json_response(
                 StatusCode::CREATED,
                 &json!({"metadata": {}, "spec": body["spec"], "status": status}),
             );
@@ -231,9 +231,9 @@ impl Server {
         match *method {
             Method::GET => match self.objects.get(path) {
                 Some(object) if path == CLUSTER && !self.has_defaults => {
-                    answer(StatusCode::OK, &with_opt_outs(object))
+                    json_response(StatusCode::OK, &with_opt_outs(object))
                 }
-                Some(object) => answer(StatusCode::OK, object),
+                Some(object) => json_response(StatusCode::OK, object),
                 None if collection
                     || path.ends_with("/pods")
                     || path.ends_with("/events")
@@ -251,7 +251,7 @@ impl Server {
                     let list = json!({
                         "apiVersion": "v1", "kind": "List", "metadata": {}, "items": items,
                     });
-                    answer(StatusCode::OK, &list)
+                    json_response(StatusCode::OK, &list)
                 }
                 None => failure(StatusCode::NOT_FOUND, "NotFound", "not found"),
             },
@@ -262,7 +262,7 @@ impl Server {
                     return failure(StatusCode::CONFLICT, "AlreadyExists", "already exists");
                 }
                 let object = self.store(&path, body.clone());
-                answer(StatusCode::CREATED, &object)
+                json_response(StatusCode::CREATED, &object)
             }
             Method::PUT => {
                 let Some(before) = self.objects.get(path) else {
@@ -273,7 +273,7 @@ impl Server {
                     return failure(StatusCode::CONFLICT, "Conflict", "it has been modified");
                 }
                 let object = self.store(path, body.clone());
-                answer(StatusCode::OK, &object)
+                json_response(StatusCode::OK, &object)
             }
             Method::PATCH => {
                 let is_status = path.ends_with("/status");
@@ -290,10 +290,10 @@ impl Server {
                 }
                 merge(&mut object, body);
                 let object = self.store(&path, object);
-                answer(StatusCode::OK, &object)
+                json_response(StatusCode::OK, &object)
             }
             Method::DELETE => match self.objects.remove(path) {
-                Some(object) => answer(StatusCode::OK, &object),
+                Some(object) => json_response(StatusCode::OK, &object),
                 None => failure(StatusCode::NOT_FOUND, "NotFound", "not found"),
             },
             _ => failure(StatusCode::METHOD_NOT_ALLOWED, "MethodNotAllowed", "not here"),
@@ -304,7 +304,7 @@ impl Server {
 fn serve(server: &Shared) -> Client {
     let (service, mut handle) = tower_test::mock::pair::<Request<Body>, Response<Body>>();
     let server = Arc::clone(server);
-    let fuse = Arc::clone(&server.lock().unwrap().fuse);
+    let crash_injector = Arc::clone(&server.lock().unwrap().crash_injector);
     tokio::spawn(async move {
         let mut unheard = Vec::new();
         while let Some((request, send)) = handle.next_request().await {
@@ -316,12 +316,12 @@ fn serve(server: &Shared) -> Client {
                 && parts.uri.query().is_some_and(|selector| selector.contains("cretoai-api"));
             let response = match &mut *server.lock().unwrap() {
                 server if lists_gateways && server.has_no_gateway => {
-                    answer(StatusCode::OK, &json!({ "metadata": {}, "items": [] }))
+                    json_response(StatusCode::OK, &json!({ "metadata": {}, "items": [] }))
                 }
                 server if path == "/api/v1/nodes" => server.list_nodes(parts.uri.query().unwrap()),
                 server => server.handle(&method, path, &body),
             };
-            if method != Method::GET && !path.ends_with("/tokenreviews") && fuse.wrote() {
+            if method != Method::GET && !path.ends_with("/tokenreviews") && crash_injector.wrote() {
                 unheard.push(send);
             } else {
                 send.send_response(response);

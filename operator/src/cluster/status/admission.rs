@@ -1,15 +1,20 @@
 //! The condition Admitted: the first request that the API server rejects for good.
 
-use super::{archive::replica_failure, backups, condition, outcome::Outcome, set, since};
+use super::{
+    archiving::{archive::replica_failure, backups},
+    condition,
+    outcome::Outcome,
+    set, since,
+};
 use crate::{
     cluster::{
-        apply::Applied,
+        apply::ApplyResult,
         plan::{Assessment, components::Component},
         snapshot::Snapshot,
-        validate::Cluster,
     },
     failure::Failure,
     job::Run,
+    spec::Cluster,
 };
 use cretoai_crds::{CretoClusterStatus, conditions::Rejection};
 use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Condition, jiff::Timestamp};
@@ -30,13 +35,14 @@ pub(super) fn report(
 
 /// The rejection of the validators' pods, unless it is of an earlier template or no pod is wanted.
 pub(super) fn of_pods(assessment: &Assessment) -> Option<Rejection> {
-    let is_current =
-        assessment.refusal().is_none() && !assessment.unseen && assessment.hibernation.is_none();
+    let is_current = assessment.terminal_error().is_none()
+        && !assessment.stateful_set_pending
+        && assessment.hibernation.is_none();
     assessment.pods_refused.as_ref().filter(|_| is_current)?.rejection()
 }
 
 /// The first rejection that concerns the validators or the gateway.
-pub(super) fn of_chain(assessment: &Assessment, applied: &Applied) -> Option<Rejection> {
+pub(super) fn of_chain(assessment: &Assessment, applied: &ApplyResult) -> Option<Rejection> {
     let mut steps = applied.errors.iter().map(|error| Failure::from(error.as_ref()));
     steps
         .find_map(|failure| failure.rejection())

@@ -2,26 +2,28 @@
 
 use super::{
     admission::{self, Rejections},
-    archive,
-    backups::{Health, rejection},
+    archiving::{
+        archive,
+        backups::{Health, rejection},
+        lag::Lag,
+        missed_backup, pruning, successors,
+    },
     condition, credentials, find,
-    lag::Lag,
-    missed_backup,
     outcome::Outcome,
-    pruning, safeguards, set, successors,
+    safeguards, set,
 };
 use crate::{
     cluster::{
         Finding, destinations,
         plan::components::{
-            Component, Permanent,
+            Component, PermanentError,
             ledger_search::{self, Phase},
         },
         snapshot::Snapshot,
-        validate::{Cluster, never_comes},
     },
     failure::Failure,
     resources::backup::schedule,
+    spec::{Cluster, never_comes},
     text::shorten,
 };
 use anyhow::{Result, ensure};
@@ -138,7 +140,7 @@ fn backup_health(cluster: &Cluster, snapshot: &Snapshot, outcome: &Outcome<'_>) 
     let mut refusals = Vec::new();
     for error in outcome.errors(Component::Schedule) {
         // After a refused Role, its RoleBinding fails with NotFound.
-        let is_lasting = error.is::<Permanent>() || Failure::of_error(error).reason.is_some();
+        let is_lasting = error.is::<PermanentError>() || Failure::of_error(error).reason.is_some();
         ensure!(is_lasting || !refusals.is_empty(), "{error:#}");
         refusals.push(error.to_string());
     }
@@ -186,7 +188,7 @@ fn earlier_ledger(
                 // The last result stands while the search is repeated.
                 return;
             }
-            let why = format!("searching {} for an earlier ledger", backup.destination.place());
+            let why = format!("searching {} for an earlier ledger", backup.destination.location());
             result.or(Some(("Unknown", CHECKING, why)))
         }
     };

@@ -2,12 +2,14 @@
 //!
 //! One about the gateway is True only if every running gateway pod confirms it.
 
-use super::{Reason, condition, find, outcome::Outcome, recovery_file, set};
-use crate::cluster::{
-    Finding,
-    plan::components::{Component, TokenFiles},
-    snapshot::{LostHosts, Snapshot},
-    validate::Cluster,
+use super::{Reason, archiving::recovery_file, condition, find, outcome::Outcome, set};
+use crate::{
+    cluster::{
+        Finding,
+        plan::components::{Component, TokenFiles},
+        snapshot::{LostHosts, Snapshot},
+    },
+    spec::Cluster,
 };
 use cretoai_crds::{
     CretoClusterStatus,

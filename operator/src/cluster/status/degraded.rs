@@ -7,14 +7,14 @@ use super::{
     reason::{Finding, Reason, condition},
 };
 use crate::{
+    chain_identity::TerminalReason,
     cluster::{
-        apply::Applied,
-        identity::RefusalReason,
+        apply::ApplyResult,
         members::MemberState,
         plan::{Assessment, Stage},
     },
     names::CLUSTER,
-    resources::Unready,
+    resources::GatewayNotReady,
 };
 
 /// The lead of chain time from which payloads begin to expire early.
@@ -47,7 +47,7 @@ pub(super) fn suspicion(assessment: &Assessment, suspected: &[String]) -> Findin
 
 pub(super) fn degraded(
     assessment: &Assessment,
-    applied: &Applied,
+    applied: &ApplyResult,
     suspicion: &Finding,
     progressing: &Finding,
 ) -> Finding {
@@ -88,8 +88,12 @@ pub(super) fn degraded(
     {
         return finding("True", Reason::Refused(lost.reason), lost.message.clone());
     }
-    if let Some(taken) = &assessment.taken {
-        return finding("True", Reason::Refused(taken.reason), taken.message.clone());
+    if let Some(name_conflict) = &assessment.name_conflict {
+        return finding(
+            "True",
+            Reason::Refused(name_conflict.reason),
+            name_conflict.message.clone(),
+        );
     }
     if let Some(advice) = &assessment.deleted_claims {
         return finding("True", Reason::VolumeDeleted, advice.clone());
@@ -113,7 +117,7 @@ pub(super) fn degraded(
     // Without a quorum the gateway has nothing to follow, and is not the cause.
     let decides = assessment.stage == Stage::Bootstrapped
         && participation.participating() >= participation.quorum.q;
-    if let Some(Unready { why, .. }) = gateway.filter(|_| decides) {
+    if let Some(GatewayNotReady { message: why, .. }) = gateway.filter(|_| decides) {
         return finding("True", Reason::GatewayNotReady, why.clone());
     }
     let absent = participation.absent();
@@ -147,7 +151,7 @@ pub(super) fn degraded(
             | Reason::RestoreFailed
             | Reason::WaitingForRestore
             | Reason::ImageTooOld
-            | Reason::Refused(RefusalReason::InvalidSpec)
+            | Reason::Refused(TerminalReason::InvalidSpec)
     );
     if may_stall && progressing.status == "False" {
         return finding("True", progressing.reason, progressing.message.clone());

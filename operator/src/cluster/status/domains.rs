@@ -1,9 +1,9 @@
 //! The condition FailureDomains.
 
 use super::reason::{Finding, Reason, condition};
-use crate::cluster::{
-    plan::{Assessment, Stage},
-    validate::Cluster,
+use crate::{
+    cluster::plan::{Assessment, Stage},
+    spec::Cluster,
 };
 
 /// Whether one host, zone or owner has more members than the chain can lose.
@@ -19,7 +19,7 @@ pub(super) fn failure_domains(cluster: &Cluster, assessment: &Assessment) -> Fin
         Stage::Refused(refusal) => {
             return finding("Unknown", Reason::Refused(refusal.reason), refusal.message.clone());
         }
-        Stage::Departing(_) | Stage::Bootstrapping(_) => {
+        Stage::Terminating(_) | Stage::Bootstrapping(_) => {
             let message = "the chain is not bootstrapped yet".to_string();
             return finding("Unknown", Reason::NotBorn, message);
         }

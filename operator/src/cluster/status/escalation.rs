@@ -6,7 +6,7 @@ use super::{
     conditions::{MAX_MESSAGE, sentence},
     find, since,
 };
-use crate::cluster::validate::Cluster;
+use crate::spec::Cluster;
 use cretoai_crds::{
     CretoClusterStatus,
     conditions::{Severity, problems, rule},

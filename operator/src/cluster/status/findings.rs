@@ -9,12 +9,13 @@ use super::{
     progressing::{for_tools, progressing},
     quorum::quorum,
     ready::{fenced, ready, steady},
-    reason::{Finding, Reason, condition, truth},
+    reason::{Finding, Reason, condition, condition_status},
     safeguards, spec,
 };
 use crate::{
-    cluster::{apply::Applied, plan::Assessment, preflight::Preflight, validate::Cluster},
+    cluster::{apply::ApplyResult, plan::Assessment, preflight::Preflight},
     resources::{self, GATEWAY_API, MONITORING_API},
+    spec::Cluster,
 };
 use cretoai_crds::CretoClusterStatus;
 use k8s_openapi::jiff::Timestamp;
@@ -23,7 +24,7 @@ use k8s_openapi::jiff::Timestamp;
 pub(super) fn findings(
     cluster: &Cluster,
     assessment: &Assessment,
-    applied: &Applied,
+    applied: &ApplyResult,
     after: &CretoClusterStatus,
     now: Timestamp,
 ) -> Vec<Finding> {
@@ -33,7 +34,7 @@ pub(super) fn findings(
     let ready = safeguards::hold_ready(cluster, assessment, ready);
     let paused = Finding {
         kind: condition::PAUSED,
-        status: truth(cluster.spec.paused),
+        status: condition_status(cluster.spec.paused),
         reason: if cluster.spec.paused { Reason::PausedBySpec } else { Reason::Running },
         message: if cluster.spec.paused {
             "spec.paused is true: the operator only reports status, and backups are suspended"
@@ -52,7 +53,7 @@ pub(super) fn findings(
     let [reconciling, stalled] = for_tools(&progressing);
     let preflight = assessment.preflight.as_ref().map(|found| Finding {
         kind: condition::PREFLIGHT,
-        status: truth(found.passed()),
+        status: condition_status(found.passed()),
         reason: match found {
             // This one can stop the chain, so it comes first.
             Preflight { lost: true, .. } => Reason::DatagramsLost,

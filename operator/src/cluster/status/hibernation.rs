@@ -1,10 +1,12 @@
 //! The conditions of a hibernating cluster: it is not ready, and nothing is wrong with it.
 
-use super::reason::{Finding, Reason, condition, truth};
-use crate::cluster::{
-    apply::StepError,
-    plan::{Assessment, Drain, DrainObstacle},
-    validate::Cluster,
+use super::reason::{Finding, Reason, condition, condition_status};
+use crate::{
+    cluster::{
+        apply::StepError,
+        plan::{Assessment, Drain, DrainWaitReason},
+    },
+    spec::Cluster,
 };
 use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::{Condition, Time},
@@ -53,18 +55,20 @@ fn is_overdue(cluster: &Cluster, now: Timestamp) -> bool {
 }
 
 /// Says what the drain waits for, with the command that shows why.
-fn describe(cluster: &Cluster, wait_reason: DrainObstacle) -> String {
+fn describe(cluster: &Cluster, wait_reason: DrainWaitReason) -> String {
     let (name, namespace) = (&cluster.names.cluster, &cluster.names.namespace);
     let status = format!("kubectl creto status {name}");
     let archiver = format!("kubectl logs deployment/{}", cluster.names.archiver());
     let (cause, command) = match wait_reason {
-        DrainObstacle::Clients => {
+        DrainWaitReason::Clients => {
             ("the gateways have stopped and the nodes refuse clients", status)
         }
-        DrainObstacle::Rollback => ("the archive and the validators have the same history", status),
-        DrainObstacle::ClientList => ("a new archiver has stored the client list", archiver),
-        DrainObstacle::Archiver => ("the archiver has stored the last records", archiver),
-        DrainObstacle::Quorum => ("a quorum of validators confirms the last record", status),
+        DrainWaitReason::Rollback => {
+            ("the archive and the validators have the same history", status)
+        }
+        DrainWaitReason::ClientList => ("a new archiver has stored the client list", archiver),
+        DrainWaitReason::Archiver => ("the archiver has stored the last records", archiver),
+        DrainWaitReason::Quorum => ("a quorum of validators confirms the last record", status),
     };
     format!(
         "hibernation waits until {cause}; see `{command} -n {namespace}`. Set spec.hibernate to \
@@ -80,7 +84,7 @@ pub(super) fn chain_end(cluster: &Cluster, assessment: &Assessment) -> Option<St
     let is_stopped =
         assessment.hibernation == Some(0) && spec.members.is_none() && !lacks_end(cluster);
     let backup = spec.backup.as_ref().filter(|backup| is_stopped && backup.continuous.is_some())?;
-    let archive = status.archive.as_ref().filter(|it| it.place == backup.destination.place())?;
+    let archive = status.archive.as_ref().filter(|it| it.place == backup.destination.location())?;
     let sequence = archive.sequence.filter(|archived| Some(*archived) >= status.sequence)?;
     Some(format!("{}:{sequence}", status.chain_id.as_ref()?))
 }
@@ -122,7 +126,7 @@ pub(super) fn finding(cluster: &Cluster, assessment: &Assessment) -> Finding {
         ),
         (None, None) => (Reason::Running, "spec.hibernate is false".to_owned()),
     };
-    let status = truth(reason == Reason::Hibernated);
+    let status = condition_status(reason == Reason::Hibernated);
     Finding { kind: condition::HIBERNATED, status, reason, message }
 }
 
@@ -147,9 +151,9 @@ pub(super) fn adjust(
             matches!(assessment.drain, Some(Drain::Waiting(_))) && is_overdue(cluster, now);
         let status = match found.kind {
             condition::READY => "False",
-            condition::STALLED => truth(is_stalled),
+            condition::STALLED => condition_status(is_stalled),
             condition::DEGRADED if found.reason == Reason::GatewayNotReady => "False",
-            condition::PROGRESSING | condition::RECONCILING => truth(!is_stalled),
+            condition::PROGRESSING | condition::RECONCILING => condition_status(!is_stalled),
             _ => return Some(found),
         };
         return Some(explained(found.kind, status));
@@ -161,7 +165,7 @@ pub(super) fn adjust(
         // While a step fails, the pods may still be serving.
         _ if !errors.is_empty() => return Some(found),
         condition::READY | condition::QUORUM | condition::DEGRADED | condition::STALLED => "False",
-        condition::PROGRESSING | condition::RECONCILING => truth(pods > 0),
+        condition::PROGRESSING | condition::RECONCILING => condition_status(pods > 0),
         _ => return Some(found),
     };
     Some(explained(found.kind, status))

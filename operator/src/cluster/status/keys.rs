@@ -1,12 +1,14 @@
 //! The condition KeysValid: whether the genesis, the admin key and the nodes' keys match.
 
 use super::reason::{Finding, Reason, condition};
-use crate::cluster::{
-    apply::StepError,
-    identity::RefusalReason,
-    members::MemberState,
-    plan::{Assessment, Stage},
-    validate::Cluster,
+use crate::{
+    chain_identity::TerminalReason,
+    cluster::{
+        apply::StepError,
+        members::MemberState,
+        plan::{Assessment, Stage},
+    },
+    spec::Cluster,
 };
 use std::sync::Arc;
 
@@ -24,7 +26,7 @@ pub(super) fn keys(
         Stage::Refused(refusal) => {
             return finding("Unknown", Reason::Refused(refusal.reason), refusal.message.clone());
         }
-        Stage::Departing(what) => {
+        Stage::Terminating(what) => {
             return finding("Unknown", Reason::WaitingForDeletion, what.clone());
         }
         Stage::Bootstrapping(waits) => {
@@ -44,7 +46,7 @@ pub(super) fn keys(
     // The chain only knows the new admin key once the present one has signed the exchange.
     let unreplaced = |error: &&Arc<StepError>| matches!(***error, StepError::FormerAdmin { .. });
     if let Some(error) = errors.iter().find(unreplaced) {
-        let reason = Reason::Refused(RefusalReason::AdminKeyWrong);
+        let reason = Reason::Refused(TerminalReason::AdminKeyWrong);
         return finding("False", reason, error.to_string());
     }
     let is_listed = |name: &str| cluster.external.iter().any(|one| one.name == name);

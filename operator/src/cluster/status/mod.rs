@@ -6,9 +6,7 @@
 //! derived from the conditions alone.
 
 mod admission;
-mod anchors;
-mod archive;
-pub(crate) mod backups;
+pub(crate) mod archiving;
 mod columns;
 pub(crate) mod components;
 mod conditions;
@@ -20,38 +18,31 @@ mod facts;
 mod findings;
 mod hibernation;
 mod keys;
-mod lag;
-pub(crate) mod missed_backup;
 pub(crate) mod outcome;
 mod progressing;
-mod pruning;
 mod quorum;
 mod ready;
 mod reason;
-mod recovery_file;
-pub(crate) mod rereads;
 mod safeguards;
 mod spec;
 mod storage;
-mod successors;
 mod transitions;
 
 pub use conditions::{find, has, since};
 pub use escalation::{awaits_credentials, escalate};
-pub use reason::truth;
+pub use reason::condition_status;
 pub use reason::{Reason, condition};
 pub use transitions::transitions;
 
 use crate::{
     cluster::{
-        apply::Applied,
+        apply::ApplyResult,
         members::MemberState,
-        placement,
         plan::{Assessment, Stage},
-        validate::Cluster,
     },
     failure::Failure,
     names::label_selector,
+    spec::{Cluster, placement},
 };
 use columns::quorum_column;
 use conditions::{conditions, sentence};
@@ -100,12 +91,12 @@ const EVALUATED_FROM_SPEC: [&str; 16] = [
 pub fn derive(
     cluster: &Cluster,
     assessment: &Assessment,
-    applied: &Applied,
+    applied: &ApplyResult,
     now: Timestamp,
 ) -> CretoClusterStatus {
     let previous = &cluster.status;
     let participation = &assessment.participation;
-    let born = assessment.identity.as_ref().and_then(|identity| identity.born.as_deref());
+    let born = assessment.identity.as_ref().and_then(|identity| identity.genesis.as_deref());
     let mut status = previous.clone();
     status.observed_generation = Some(cluster.generation);
     if let Some(genesis) = born {
@@ -179,13 +170,13 @@ pub fn derive(
     status.protocol_version = assessment.protocol.map(i64::from);
     status.storage = storage::summarise(&assessment.storage, previous.storage.as_ref());
     status.updated_replicas = Some(count(assessment.updated));
-    if !assessment.unseen {
+    if !assessment.stateful_set_pending {
         status.unproven_since = assessment.unproven_since.and_then(time);
     }
     status.storage_size.clone_from(&assessment.volume_size);
     status.outdated_claims.clone_from(&assessment.outdated_claims);
     status.accepted_affinities = placement::accepted(&cluster.spec);
-    status.ungrown_since = (!assessment.ungrown.is_empty()).then(|| {
+    status.ungrown_since = (!assessment.awaiting_expansion.is_empty()).then(|| {
         // The next generation of the spec waits anew.
         let is_known = previous.observed_generation == Some(cluster.generation);
         previous.ungrown_since.clone().filter(|_| is_known).unwrap_or(Time(now))
@@ -196,7 +187,7 @@ pub fn derive(
     status.conditions = conditions(&previous.conditions, findings, cluster.generation, now);
     hibernation::start_deadline(cluster, &mut status.conditions, now);
     let is_hibernated = assessment.hibernation == Some(0) && applied.errors.is_empty();
-    if assessment.is_standing_by || is_hibernated {
+    if assessment.is_standby_ready || is_hibernated {
         // Helm and Flux take a resource for unfinished unless Ready is True or absent.
         set(&mut status, condition::READY, None, now);
     }
@@ -258,7 +249,7 @@ pub fn without_view(
 /// The status when the API server did not let us look. What was known stays, and is called unknown
 /// only when it is old: that we cannot look is no news about the chain.
 #[must_use]
-pub fn without_look(
+pub fn after_failed_observation(
     previous: &CretoClusterStatus,
     failure: &Failure,
     now: Timestamp,
@@ -271,7 +262,7 @@ pub fn without_look(
         message: failure.message.clone(),
     };
     let progresses = has(&previous.conditions, condition::PROGRESSING, "True");
-    let mut findings = vec![finding(condition::PROGRESSING, truth(progresses))];
+    let mut findings = vec![finding(condition::PROGRESSING, condition_status(progresses))];
     let fresh = |Time(time): &Time| now.duration_since(*time) < FACTS_STAY;
     if !previous.agreed_at.as_ref().is_some_and(fresh) {
         findings.push(finding(condition::READY, "Unknown"));
@@ -327,14 +318,14 @@ fn cut(text: &str, limit: usize) -> String {
 
 /// Whether the chain takes payloads, and nothing is being changed or not as it should be.
 #[must_use]
-pub fn is_well(status: &CretoClusterStatus) -> bool {
-    let wanted = [
+pub fn is_healthy_and_settled(status: &CretoClusterStatus) -> bool {
+    let desired = [
         (condition::READY, "True"),
         (condition::RECONCILING, "False"),
         (condition::STALLED, "False"),
         (condition::DEGRADED, "False"),
     ];
-    wanted.iter().all(|(kind, wanted)| has(&status.conditions, kind, wanted))
+    desired.iter().all(|(kind, desired)| has(&status.conditions, kind, desired))
 }
 
 /// Whether the operator cannot go on by itself: a change has stopped, its steps or looks fail, or a

@@ -1,14 +1,14 @@
 //! What a reconcile of the components has found and done.
 
 use crate::cluster::{
-    apply::components::Applied,
+    apply::components::ApplyResult,
     plan::components::{Assessment, Component},
 };
 
 /// The input of the components' status, besides the snapshot.
 pub(crate) struct Outcome<'a> {
     pub(crate) assessment: &'a Assessment,
-    pub(crate) applied: &'a Applied,
+    pub(crate) applied: &'a ApplyResult,
 }
 
 impl Outcome<'_> {

@@ -3,18 +3,18 @@
 use super::{
     admission,
     conditions::find,
-    ready::ungrown,
-    reason::{Finding, Reason, condition, truth},
+    ready::awaiting_expansion,
+    reason::{Finding, Reason, condition, condition_status},
     spec, time,
 };
 use crate::{
+    chain_identity::TerminalReason,
     cluster::{
-        apply::Applied,
-        identity::RefusalReason,
+        apply::ApplyResult,
         plan::{Assessment, Restore, Stage},
-        validate::Cluster,
     },
-    resources::Unready,
+    resources::GatewayNotReady,
+    spec::Cluster,
 };
 use cretoai_crds::CretoClusterStatus;
 use cretoai_roster::budget::Denial;
@@ -29,7 +29,7 @@ const VOLUMES_GROW: SignedDuration = SignedDuration::from_hours(1);
 
 /// Nodes that are not all attested so long after the newest pod was made hardly will be by
 /// themselves. A Deployment gives its pods as much time.
-const BIRTH: SignedDuration = SignedDuration::from_mins(10);
+const BOOTSTRAP_DEADLINE: SignedDuration = SignedDuration::from_mins(10);
 
 /// Whether something has been so since a time that is so long ago.
 fn lasts(since: &Time, limit: SignedDuration, now: Timestamp) -> bool {
@@ -56,9 +56,9 @@ fn is_birth_late(cluster: &Cluster, assessment: &Assessment, now: Timestamp) -> 
             && before.observed_generation == Some(cluster.generation)
     });
     let was_late = before.is_some_and(|before| {
-        before.status == "False" || lasts(&before.last_transition_time, BIRTH, now)
+        before.status == "False" || lasts(&before.last_transition_time, BOOTSTRAP_DEADLINE, now)
     });
-    was_late && newest.is_none_or(|newest| lasts(&newest, BIRTH, now))
+    was_late && newest.is_none_or(|newest| lasts(&newest, BOOTSTRAP_DEADLINE, now))
 }
 
 /// The condition Progressing in the words of kstatus.
@@ -75,7 +75,7 @@ pub(super) fn for_tools(progressing: &Finding) -> [Finding; 2] {
     [(condition::RECONCILING, at_work), (condition::STALLED, !at_work && !fine)].map(
         |(kind, holds)| Finding {
             kind,
-            status: truth(holds),
+            status: condition_status(holds),
             reason: progressing.reason,
             message: progressing.message.clone(),
         },
@@ -86,7 +86,7 @@ pub(super) fn for_tools(progressing: &Finding) -> [Finding; 2] {
 pub(super) fn progressing(
     cluster: &Cluster,
     assessment: &Assessment,
-    applied: &Applied,
+    applied: &ApplyResult,
     after: &CretoClusterStatus,
     now: Timestamp,
 ) -> Finding {
@@ -101,7 +101,7 @@ pub(super) fn progressing(
     if stalls { Finding { status: "False", ..progressing } } else { progressing }
 }
 
-fn current_change(cluster: &Cluster, assessment: &Assessment, applied: &Applied) -> Finding {
+fn current_change(cluster: &Cluster, assessment: &Assessment, applied: &ApplyResult) -> Finding {
     let finding =
         |status, reason, message| Finding { kind: condition::PROGRESSING, status, reason, message };
     if cluster.spec.paused {
@@ -113,7 +113,7 @@ fn current_change(cluster: &Cluster, assessment: &Assessment, applied: &Applied)
     }
     if let Some(failures) = applied.failures() {
         let message = format!("retrying: {failures}");
-        return finding(truth(applied.retries), Reason::ReconcileFailed, message);
+        return finding(condition_status(applied.retries), Reason::ReconcileFailed, message);
     }
     if let Some(rejection) = admission::of_pods(assessment) {
         return finding("False", Reason::PodsRefused, rejection.message);
@@ -122,11 +122,11 @@ fn current_change(cluster: &Cluster, assessment: &Assessment, applied: &Applied)
         Stage::Refused(refusal) => {
             finding("False", Reason::Refused(refusal.reason), refusal.message.clone())
         }
-        Stage::Departing(what) => finding("True", Reason::WaitingForDeletion, what.clone()),
+        Stage::Terminating(what) => finding("True", Reason::WaitingForDeletion, what.clone()),
         Stage::Bootstrapping(waits) if assessment.image_held.as_ref() == Some(waits) => {
             finding("False", Reason::ImageTooOld, waits.clone())
         }
-        Stage::Bootstrapping(waits) if assessment.is_standing_by => {
+        Stage::Bootstrapping(waits) if assessment.is_standby_ready => {
             finding("False", Reason::Standby, waits.clone())
         }
         Stage::Bootstrapping(waits) => {
@@ -155,9 +155,9 @@ fn current_change(cluster: &Cluster, assessment: &Assessment, applied: &Applied)
             let fault = cluster.placement_fault.clone().filter(|_| is_idle || status == "True");
             let fault = fault.or_else(|| spec::schedule_fault(cluster).filter(|_| is_idle));
             if let Some(fault) = fault {
-                return finding("False", Reason::Refused(RefusalReason::InvalidSpec), fault);
+                return finding("False", Reason::Refused(TerminalReason::InvalidSpec), fault);
             }
-            match (&assessment.membership.asked, &assessment.membership.protocol) {
+            match (&assessment.membership.signature_request, &assessment.membership.protocol) {
                 (Some(asked), _) if is_idle => {
                     finding("True", Reason::SignatureAsked, asked.clone())
                 }
@@ -176,7 +176,7 @@ fn restore_failure(cluster: &Cluster, assessment: &Assessment, waits: &str) -> O
     match assessment.restore? {
         Restore::Failed => Some(format!("{waits}; check spec.bootstrap.recovery")),
         Restore::Running => None,
-        Restore::Starting | Restore::Hindered => {
+        Restore::Starting | Restore::Blocked => {
             let before = find(&cluster.status.conditions, condition::PROGRESSING)?;
             let stands = before.reason == Reason::RestoreFailed.as_str()
                 && before.observed_generation == Some(cluster.generation);
@@ -188,7 +188,7 @@ fn restore_failure(cluster: &Cluster, assessment: &Assessment, waits: &str) -> O
 /// The progress of a change of the validators and of a rollout, if there is one.
 pub(super) fn changes(
     assessment: &Assessment,
-    applied: &Applied,
+    applied: &ApplyResult,
 ) -> Option<(&'static str, Reason, String)> {
     let told = &assessment.membership.progress;
     if told.is_empty() {
@@ -209,18 +209,18 @@ pub(super) fn changes(
 /// How far the pods of a living chain are.
 pub(super) fn rollout(
     assessment: &Assessment,
-    applied: &Applied,
+    applied: &ApplyResult,
 ) -> (&'static str, Reason, String) {
     if let Some(waits) = &assessment.control_key_waits {
         return ("True", Reason::WaitingForDeletion, waits.clone());
     }
-    if let Some(taken) = &assessment.taken {
-        return ("False", Reason::Refused(taken.reason), taken.message.clone());
+    if let Some(name_conflict) = &assessment.name_conflict {
+        return ("False", Reason::Refused(name_conflict.reason), name_conflict.message.clone());
     }
     if let Some(held) = &assessment.image_held {
         return ("False", Reason::ImageTooOld, held.clone());
     }
-    if assessment.unseen {
+    if assessment.stateful_set_pending {
         let message = "waiting until the StatefulSet controller has seen the newest template";
         return ("True", Reason::RollingOut, message.to_string());
     }
@@ -263,24 +263,24 @@ pub(super) fn rollout(
         return ("True", Reason::RollingOut, message);
     }
     let (service, gateway) = (assessment.service_waits.as_deref(), assessment.unready.as_ref());
-    let waits = [service, gateway.map(|gateway| gateway.why.as_str())];
+    let waits = [service, gateway.map(|gateway| gateway.message.as_str())];
     let waits: Vec<&str> = waits.into_iter().flatten().collect();
     if !waits.is_empty() {
         let (status, reason) = match gateway {
-            Some(Unready { stalls: true, .. }) => ("False", Reason::GatewayNotReady),
+            Some(GatewayNotReady { stalls: true, .. }) => ("False", Reason::GatewayNotReady),
             _ => ("True", Reason::RollingOut),
         };
         return (status, reason, waits.join("; "));
     }
-    if !assessment.going.is_empty() {
+    if !assessment.terminating_objects.is_empty() {
         let message = format!(
             "waiting until {} is deleted, to recreate it; if it stays, whoever set its finalizers \
             has to remove them",
-            assessment.going.join(", ")
+            assessment.terminating_objects.join(", ")
         );
         return ("True", Reason::WaitingForDeletion, message);
     }
-    if let Some(waits) = ungrown(assessment) {
+    if let Some(waits) = awaiting_expansion(assessment) {
         return ("True", Reason::VolumesTooSmall, waits);
     }
     if let Some(window) = &assessment.window_waits {

@@ -62,10 +62,10 @@ pub(super) fn quorum(assessment: &Assessment) -> Finding {
         Stage::Refused(refusal) if participation.participating() < participation.quorum.q => {
             return finding("Unknown", Reason::Refused(refusal.reason), refusal.message.clone());
         }
-        Stage::Departing(what) => {
+        Stage::Terminating(what) => {
             return finding("False", Reason::WaitingForDeletion, what.clone());
         }
-        Stage::Bootstrapping(waits) if assessment.is_standing_by => {
+        Stage::Bootstrapping(waits) if assessment.is_standby_ready => {
             return finding("False", Reason::Standby, waits.clone());
         }
         Stage::Bootstrapping(waits) => {

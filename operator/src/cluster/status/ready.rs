@@ -5,10 +5,12 @@ use super::{
     facts::LAST_SEEN_STEP,
     reason::{Finding, Reason, condition},
 };
-use crate::cluster::{
-    members::{Member, MemberState, Participation},
-    plan::{Assessment, Stage},
-    validate::Cluster,
+use crate::{
+    cluster::{
+        members::{Member, MemberState, Participation},
+        plan::{Assessment, Stage},
+    },
+    spec::Cluster,
 };
 use cretoai_crds::{
     CretoClusterStatus,
@@ -43,7 +45,7 @@ pub(super) fn ready(assessment: &Assessment, quorum: &Finding) -> Finding {
         {
             ("False", Reason::StorageLow, low)
         }
-        (_, Some(gateway)) => ("False", Reason::GatewayNotReady, gateway.why.clone()),
+        (_, Some(gateway)) => ("False", Reason::GatewayNotReady, gateway.message.clone()),
         _ => (quorum.status, quorum.reason, quorum.message.clone()),
     };
     Finding { kind: condition::READY, status, reason, message }
@@ -106,7 +108,8 @@ pub(super) fn storage_low(assessment: &Assessment) -> Option<String> {
     let low = assessment.participation.members.iter().filter(|member| assessment.is_full(member));
     let names: Vec<&str> = low.map(|member| member.name.as_str()).collect();
     // They may have been asked to grow already.
-    let fix = ungrown(assessment).unwrap_or_else(|| "raise spec.storage.size".to_string());
+    let fix =
+        awaiting_expansion(assessment).unwrap_or_else(|| "raise spec.storage.size".to_string());
     (!names.is_empty()).then(|| {
         format!(
             "little space is left on the disks of {}: they store no payloads, and the ledger needs \
@@ -119,7 +122,7 @@ pub(super) fn storage_low(assessment: &Assessment) -> Option<String> {
 }
 
 /// The volumes that are smaller than they should be, if there are any.
-pub(super) fn ungrown(assessment: &Assessment) -> Option<String> {
+pub(super) fn awaiting_expansion(assessment: &Assessment) -> Option<String> {
     if !assessment.awaiting_restart.is_empty() {
         return Some(format!(
             "the file systems of {} grow only when these pods restart; the operator restarts one \
@@ -127,11 +130,11 @@ pub(super) fn ungrown(assessment: &Assessment) -> Option<String> {
             assessment.awaiting_restart.join(", ")
         ));
     }
-    let first = assessment.ungrown.first()?;
+    let first = assessment.awaiting_expansion.first()?;
     Some(format!(
         "the volumes of {} have not been expanded to the requested size yet, and `kubectl describe \
          pvc {first}` says why",
-        assessment.ungrown.join(", ")
+        assessment.awaiting_expansion.join(", ")
     ))
 }
 

@@ -1,6 +1,6 @@
 //! The types of conditions, and why one is as it is.
 
-use crate::cluster::identity::RefusalReason;
+use crate::chain_identity::TerminalReason;
 pub use cretoai_crds::conditions::kind as condition;
 
 /// Why a condition is as it is.
@@ -159,7 +159,7 @@ pub enum Reason {
     /// Another operator reconciles the same cluster.
     OperatorConflict,
     /// A person has to decide.
-    Refused(RefusalReason),
+    Refused(TerminalReason),
 }
 
 impl Reason {
@@ -259,6 +259,6 @@ pub(super) struct Finding {
 
 /// The status of a condition that holds, or of one that does not.
 #[must_use]
-pub const fn truth(value: bool) -> &'static str {
+pub const fn condition_status(value: bool) -> &'static str {
     if value { "True" } else { "False" }
 }

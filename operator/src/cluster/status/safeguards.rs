@@ -5,7 +5,7 @@ use super::{
     outcome::Outcome,
     reason::{Finding, Reason, condition},
 };
-use crate::cluster::{plan::Assessment, validate::Cluster};
+use crate::{cluster::plan::Assessment, spec::Cluster};
 use cretoai_crds::{CretoClusterStatus, conditions::KEY_NOT_SAVED, safeguards::BackupEncryption};
 
 /// Returns `ready`, unless the ledger has a quorum and refuses writes for an unsaved key.

@@ -6,11 +6,11 @@ use super::{
 };
 use crate::{
     cluster::{
-        apply::Applied,
+        apply::ApplyResult,
         plan::{Assessment, WarningKind},
-        validate::Cluster,
     },
     resources, schedule,
+    spec::Cluster,
 };
 use cretoai_crds::CretoClusterStatus;
 
@@ -89,7 +89,7 @@ fn failover_warnings(cluster: &Cluster, status: &CretoClusterStatus) -> Vec<(Rea
 pub(super) fn warning(
     cluster: &Cluster,
     assessment: &Assessment,
-    applied: &Applied,
+    applied: &ApplyResult,
     status: &CretoClusterStatus,
 ) -> Finding {
     let mut warnings = Vec::new();

@@ -1,6 +1,6 @@
 //! `status.storage`: the forecast of the volume that is full first.
 
-use crate::cluster::{plan::WARNING_DAYS, validate::Cluster};
+use crate::{cluster::plan::WARNING_DAYS, spec::Cluster};
 use cretoai_control::report::StorageStatus as Reported;
 use cretoai_crds::{MemberStatus, StorageStatus};
 

@@ -70,7 +70,7 @@ pub fn transitions(
     if let (None, Some((_, _, note))) = (superseded(before), superseded(after)) {
         notices.push(observed(condition::SUPERSEDED, note, true));
     }
-    if let Some(refusal) = assessment.and_then(Assessment::refusal) {
+    if let Some(refusal) = assessment.and_then(Assessment::terminal_error) {
         let tells = |status: &CretoClusterStatus| {
             of(status, condition::DEGRADED)
                 .is_some_and(|(_, reason, _)| reason == refusal.reason.as_str())
@@ -89,7 +89,7 @@ pub fn transitions(
         assessment.and_then(|assessment| assessment.identity.as_ref()).filter(|identity| {
             !before.bootstrapped && after.bootstrapped && identity.cluster_uid != uid
         });
-    if let Some((identity, genesis)) = adopted.and_then(|it| Some((it, it.born.as_ref()?))) {
+    if let Some((identity, genesis)) = adopted.and_then(|it| Some((it, it.genesis.as_ref()?))) {
         let note = format!(
             "the cluster runs chain {}, bootstrapped by CretoCluster {}",
             genesis.genesis.chain_id(),

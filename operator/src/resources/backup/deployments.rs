@@ -6,20 +6,20 @@
 use super::{
     Desired, desired,
     environment::{anchoring_variables, attach_source, variables},
-    jobs::{ABANDONED_CHAINS, JobBuilder, PLACE, abandoned_chains},
+    jobs::{ABANDONED_CHAINS, JobBuilder, LOCATION, abandoned_chains},
     labels,
 };
 use crate::{
-    cluster::validate::Cluster,
     names::{API_PORT, CONTROL_PORT, METRICS_PORT, Names, SEED_KEY},
     resources::{
         Key, Kind, gateway, metadata,
         parts::{
-            all_pods, container_port, one_at_a_time, pods, policy, probe, selecting, spread,
-            variable, way_in,
+            all_pods, container_port, ingress_rule, one_at_a_time, pods, policy, probe, selecting,
+            spread, variable,
         },
         pod::{Workload, annotate},
     },
+    spec::Cluster,
 };
 use cretoai_control::archiver::ARCHIVER_STATUS_PATH;
 use cretoai_crds::{Continuous, Destination, History};
@@ -117,7 +117,7 @@ pub(crate) fn archiver(
         format!("--listen={}", SocketAddr::new(builder.settings.listen_ip, METRICS_PORT)),
     ];
     let mut template = builder.pod(Workload::Archiver, selector.clone(), arguments, Some(&name));
-    annotate(&mut template, PLACE, builder.destination.place());
+    annotate(&mut template, LOCATION, builder.destination.location());
     annotate(&mut template, READER, reader);
     annotate(&mut template, INPUTS, inputs);
     // Admission policies may require both probes.
@@ -150,7 +150,7 @@ pub(crate) fn archiver(
         let spec = Some(ServiceSpec { cluster_ip: Some("None".into()), ..spec });
         Service { metadata: metadata(), spec, status: None }
     });
-    let ingress = vec![way_in(Some(all_pods()), METRICS_PORT, "TCP")];
+    let ingress = vec![ingress_rule(Some(all_pods()), METRICS_PORT, "TCP")];
     [
         desired(Kind::Deployment, &name, deployment),
         desired(Kind::NetworkPolicy, &name, Some(policy(metadata(), selector.clone(), ingress))),
@@ -200,8 +200,8 @@ pub(crate) fn history(builder: &JobBuilder<'_>, spec: &History, inputs: Hash) ->
     let service = service_spec(&selector, "history", API_PORT);
     let service = Service { metadata: metadata(), spec: Some(service), status: None };
     let ingress = vec![
-        way_in(Some(pods(selecting(gateway::selector(names)))), API_PORT, "TCP"),
-        way_in(Some(all_pods()), METRICS_PORT, "TCP"),
+        ingress_rule(Some(pods(selecting(gateway::selector(names)))), API_PORT, "TCP"),
+        ingress_rule(Some(all_pods()), METRICS_PORT, "TCP"),
     ];
     [
         desired(Kind::NetworkPolicy, &name, Some(policy(metadata(), selector.clone(), ingress))),

@@ -169,7 +169,7 @@ fn optional_ca(volume: &str, config_map: &str) -> Volume {
 /// Makes an archiver's pod receive the history of `source`. The pod also starts if the Secret or
 /// the CA of that destination is gone. Variables of `spec.backup.env` take precedence.
 pub(crate) fn attach_source(template: &mut PodTemplateSpec, source: &Destination) {
-    annotate(template, SOURCE, source.place());
+    annotate(template, SOURCE, source.location());
     let (store, s3) = (source.store(), source.s3.as_ref());
     let ca = store.ca_config_map.map(|_| format!("{SOURCE_CA_DIRECTORY}/ca.crt"));
     let is_virtual_hosted = s3.is_some_and(|s3| s3.virtual_hosted).to_string();

@@ -10,7 +10,6 @@ use super::{
     image, labels,
 };
 use crate::{
-    cluster::validate::{Cluster, Settings},
     job::{CONTAINER, REVISION},
     names::SEED_KEY,
     quantity::thousandths,
@@ -19,6 +18,7 @@ use crate::{
         parts::{self, filled, owned_by, read_only, secret_volume, variable},
         pod::{self, Workload},
     },
+    spec::{Cluster, Settings},
 };
 use cretoai_crds::{
     Destination, Retention,
@@ -54,7 +54,7 @@ pub const NODE: &str = "cretoai.io/node";
 /// Annotation on a Job that uploads: the sequence up to which its backup has to go at the least.
 pub const REACHES: &str = "cretoai.io/reaches";
 /// Annotation on the Jobs of a backup: its place, as in the spec.
-pub const PLACE: &str = "cretoai.io/place";
+pub const LOCATION: &str = "cretoai.io/place";
 /// Annotation on a Job that uploads: what the live validators reported when the archive was opened.
 pub const WITNESS: &str = "cretoai.io/witness";
 /// Annotation on a verification: the result of its upload, whose Job and pod may go before it ends.
@@ -326,7 +326,7 @@ impl<'a> JobBuilder<'a> {
 
     /// Tells a place of backups from another one.
     #[must_use]
-    pub fn place(&self) -> String {
+    pub fn location(&self) -> String {
         json!(self.destination).to_string()
     }
 
@@ -349,7 +349,7 @@ impl<'a> JobBuilder<'a> {
     pub fn restores(&self, what: &[String]) -> String {
         let variables = self.restore_variables();
         let variables = variables.map(|(name, value)| format!(" {name}={value}"));
-        format!("{} from {}{}", what.join(" "), self.place(), String::from_iter(variables))
+        format!("{} from {}{}", what.join(" "), self.location(), String::from_iter(variables))
     }
 
     /// The settings of a restore that older images ignore.
@@ -456,7 +456,7 @@ impl<'a> JobBuilder<'a> {
     fn job(&self, name: &str, mut arguments: Vec<String>, retries: i32, key: Option<&str>) -> Job {
         arguments.push(format!("--result={RESULT}"));
         let mut metadata = self.metadata(name);
-        metadata.annotations.get_or_insert_default().insert(PLACE.into(), self.place());
+        metadata.annotations.get_or_insert_default().insert(LOCATION.into(), self.location());
         let template = self.pod(Workload::Job, self.labels(), arguments, key);
         Job {
             metadata,

@@ -7,8 +7,8 @@ pub(crate) mod schedule;
 
 use super::{Key, Kind};
 use crate::{
-    cluster::validate::{Cluster, Settings},
     names::Names,
+    spec::{Cluster, Settings},
 };
 use serde::Serialize;
 use serde_json::{Value, json};

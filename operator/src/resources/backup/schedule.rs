@@ -4,14 +4,14 @@
 
 use super::{BACKUP, Desired, PROGRAM, desired, jobs::resources, labels};
 use crate::{
-    cluster::validate::{self, Cluster, Settings},
     job::{REQUEST_CONTAINER, REVISION},
     names::{CLUSTER, CONTROL_PORT},
     resources::{
         Key, Kind, metadata,
-        parts::{field, pods, policy, selecting, variable, way_in},
+        parts::{field, ingress_rule, pods, policy, selecting, variable},
         pod::{self, Workload},
     },
+    spec::{self, Cluster, Settings},
 };
 use cretoai_crds::Backup;
 use cronexpr::MakeTimestamp;
@@ -116,7 +116,7 @@ pub fn due(cron_job: &Value, verified: Option<Timestamp>) -> Option<Timestamp> {
         if let Some(interval) = schedule.strip_prefix("@every ") {
             return since.checked_add(interval.parse::<SignedDuration>().ok()?).ok();
         }
-        let schedule = validate::schedule(schedule).ok()?;
+        let schedule = spec::schedule(schedule).ok()?;
         let in_zone = |quarters: i64| {
             let offset = quarters * 15 * 60;
             let local = MakeTimestamp::from_second(since.as_second() + offset).ok()?;
@@ -131,7 +131,7 @@ pub fn due(cron_job: &Value, verified: Option<Timestamp>) -> Option<Timestamp> {
 fn way_to_archives(cluster: &Cluster, metadata: ObjectMeta) -> NetworkPolicy {
     let readers = [("app.kubernetes.io/name", BACKUP), (CLUSTER, cluster.names.cluster.as_str())];
     let readers = readers.map(|(key, value)| (key.to_string(), value.to_string()));
-    let way = way_in(Some(pods(selecting(readers.into()))), CONTROL_PORT, "TCP");
+    let way = ingress_rule(Some(pods(selecting(readers.into()))), CONTROL_PORT, "TCP");
     policy(metadata, cluster.names.selector(), vec![way])
 }
 

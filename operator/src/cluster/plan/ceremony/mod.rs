@@ -8,7 +8,7 @@
 //! written its id into the spec.
 
 use super::step::Step;
-use crate::cluster::view::{AdminKey, View};
+use crate::cluster::view::{AdminKey, ClusterView};
 use cretoai_control::keys::MlDsa87;
 use cretoai_crds::ceremony::{GENESIS, SIGNATURE};
 use cretoai_roster::{participation, roster::Roster};
@@ -23,7 +23,7 @@ use std::{
 /// The next step of this owner, and the reason why the chain does not begin yet. `members` are our
 /// own validators, which this pass attested.
 pub(super) fn next(
-    view: &View,
+    view: &ClusterView,
     admin: PublicKey,
     members: Vec<GenesisMember>,
     now_ms: u64,
@@ -82,7 +82,7 @@ pub(super) fn next(
 }
 
 /// The next step of an owner who joins a living chain, if a file has the genesis of one.
-fn living(view: &View) -> Option<(Option<Step>, String)> {
+fn living(view: &ClusterView) -> Option<(Option<Step>, String)> {
     let chain_name = view.cluster.chain();
     let geneses = view.ceremony.geneses.iter().filter(|signed| {
         signed.genesis.chain_name == chain_name && signed.verify(&MlDsa87).is_ok()
@@ -106,13 +106,13 @@ fn living(view: &View) -> Option<(Option<Step>, String)> {
 }
 
 /// The names of the owners, in alphabetical order.
-fn owners(view: &View) -> Vec<&str> {
+fn owners(view: &ClusterView) -> Vec<&str> {
     let owners: BTreeSet<&str> = view.ceremony.offers.iter().map(Offer::owner).collect();
     owners.into_iter().collect()
 }
 
 /// The warning about owners who could stop a chain of these validators alone.
-pub(super) fn warning(view: &View, chain: Hash, validators: &Validators) -> String {
+pub(super) fn warning(view: &ClusterView, chain: Hash, validators: &Validators) -> String {
     let roster = Roster::of_epoch(chain, validators, |name| view.cluster.names.ordinal(name));
     let dominant = participation::evaluate(&roster, &BTreeMap::new()).dominant();
     if dominant.is_empty() {
@@ -127,7 +127,7 @@ pub(super) fn warning(view: &View, chain: Hash, validators: &Validators) -> Stri
 }
 
 /// The status before the approval: everything that a person has to compare.
-fn proposal(view: &View, genesis: &Genesis, approved: Option<&str>) -> String {
+fn proposal(view: &ClusterView, genesis: &Genesis, approved: Option<&str>) -> String {
     let other = approved.map_or("", |_| "spec.members.sign names another chain; ");
     format!(
         "{other}the offers of {} make chain {} with {} validators{}; compare the id with all \
@@ -140,7 +140,7 @@ fn proposal(view: &View, genesis: &Genesis, approved: Option<&str>) -> String {
 }
 
 /// Signs the genesis, or creates its ConfigMap once enough owners have signed.
-fn signing(view: &View, admin: &PublicKey, genesis: Genesis) -> (Option<Step>, String) {
+fn signing(view: &ClusterView, admin: &PublicKey, genesis: Genesis) -> (Option<Step>, String) {
     let message = genesis.signing_message();
     let signatures = genesis.admins.valid(&message, &view.ceremony.signatures, &MlDsa87);
     let is_signed =
@@ -171,7 +171,7 @@ fn signing(view: &View, admin: &PublicKey, genesis: Genesis) -> (Option<Step>, S
 
 /// Writes this owner's offer again if it is missing. Its ConfigMap is deleted with the
 /// CretoCluster, and a new CretoCluster of the same name needs the offer to exchange orders.
-pub(super) fn again(view: &View, genesis: &Genesis) -> Option<Step> {
+pub(super) fn again(view: &ClusterView, genesis: &Genesis) -> Option<Step> {
     let AdminKey::Present { key, .. } = &view.admin_key else { return None };
     let names = &view.cluster.names;
     let is_there = view.ceremony.offers.iter().any(|offer| offer.owner() == names.cluster);

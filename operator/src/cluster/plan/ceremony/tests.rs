@@ -116,13 +116,13 @@ fn the_admin_key_signs_only_the_chain_that_its_owner_approved() {
     sign(&mut world, &genesis, 200);
     sign(&mut world, &genesis, 200);
     world.settle(5);
-    assert_eq!(world.births, 0, "a key counts once");
+    assert_eq!(world.bootstraps, 0, "a key counts once");
     let told = waits(&world);
     assert!(told.contains("2 of 4 owners") && told.contains("carol.signature"), "{told}");
     assert!(!told.contains("bob.signature"), "{told}");
     sign(&mut world, &genesis, 210);
     world.settle(5);
-    assert_eq!(world.births, 1, "three of four have signed");
+    assert_eq!(world.bootstraps, 1, "three of four have signed");
     assert_eq!(world.genesis.as_ref().unwrap().0.genesis.chain_id(), genesis.chain_id());
 }
 
@@ -279,8 +279,8 @@ fn the_order_of_another_owner_is_signed_only_if_a_person_approved_it() {
     let count = world.ceremony.signatures.len();
     world.settle(3);
     assert_eq!(world.ceremony.signatures.len(), count, "nobody approved it");
-    let (truth, reason, told) = condition(&world, "Progressing");
-    assert_eq!((truth.as_str(), reason.as_str()), ("True", "SignatureAsked"));
+    let (condition_status, reason, told) = condition(&world, "Progressing");
+    assert_eq!((condition_status.as_str(), reason.as_str()), ("True", "SignatureAsked"));
     for words in ["bob-1 becomes a validator", "bob with 2", id.as_str()] {
         assert!(told.contains(words), "{words} is not in {told}");
     }
@@ -357,7 +357,7 @@ fn an_owner_comes_back_with_nothing_but_its_admin_key_and_the_genesis() {
     world.disks.clear();
     world.settle(20);
     assert!(world.ceremony.orders["prod.order"].reconfig.change.joins());
-    assert_eq!(world.births, 1);
+    assert_eq!(world.bootstraps, 1);
 }
 
 #[test]

@@ -5,7 +5,10 @@
 //! A change that could not be stored stays due, and is tried again at the next check.
 
 use super::{Component, Planner, Write};
-use crate::cluster::{backups::is_held, snapshot::RecordedSettings as Settings, validate::Cluster};
+use crate::{
+    cluster::{backups::is_held, snapshot::RecordedSettings as Settings},
+    spec::Cluster,
+};
 use anyhow::Result;
 use aws_lc_rs::digest::{SHA256, digest};
 use cretoai_crds::CretoBackup;

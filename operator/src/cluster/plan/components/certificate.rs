@@ -1,7 +1,7 @@
 //! Decides when the gateway gets a CA and a new certificate.
 
 use super::{Planner, secrets::SecretWrite};
-use crate::cluster::{snapshot::text, validate::Cluster};
+use crate::{cluster::snapshot::text, spec::Cluster};
 use anyhow::Result;
 use cretoai_crds::GatewayTls;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};

@@ -11,9 +11,9 @@ use crate::{
     cluster::{
         protection::{MissingRules, has_no_topic},
         snapshot::text,
-        validate::Cluster,
     },
     resources::api_port,
+    spec::Cluster,
 };
 use anyhow::{Context, Result, ensure};
 use aws_lc_rs::digest::{SHA256, digest};

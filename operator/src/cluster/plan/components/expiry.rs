@@ -1,8 +1,9 @@
 //! `spec.backup.records.maxAgeDays`: whether the archiver may expire records.
 
 use crate::{
-    cluster::{backups::is_held, validate::Cluster},
+    cluster::backups::is_held,
     resources::{backup::jobs::HELD, parts::variable},
+    spec::Cluster,
 };
 use cretoai_crds::CretoBackup;
 use k8s_openapi::api::core::v1::{EnvVar, Pod};

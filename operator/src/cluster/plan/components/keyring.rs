@@ -8,8 +8,9 @@ use super::{
     secrets::{SecretWrite, Secrets},
 };
 use crate::{
-    cluster::{snapshot::text, validate::Cluster},
+    cluster::snapshot::text,
     resources::backup::environment::{KEY, OLD_KEYS},
+    spec::Cluster,
 };
 use anyhow::Result;
 use cretoai_control::archiver::backup_key_id;

@@ -5,12 +5,13 @@
 
 use super::{Component, Planner, Write, standby};
 use crate::{
-    cluster::{Finding, snapshot::require, validate::Cluster},
+    cluster::{Finding, snapshot::require},
     job::Run,
     resources::{
         Key, Kind,
-        backup::jobs::{JobBuilder, PLACE, SEARCHES},
+        backup::jobs::{JobBuilder, LOCATION, SEARCHES},
     },
+    spec::Cluster,
 };
 use anyhow::{Result, ensure};
 use cretoai_crds::{Backup, CretoClusterStatus, Destination, conditions::kind::EARLIER_LEDGER};
@@ -45,17 +46,22 @@ pub(crate) fn clear(backup: &Backup) -> Finding {
         [] => String::new(),
         chains => format!(", except the abandoned chains {}", chains.join(", ")),
     };
-    let place = backup.destination.place();
+    let place = backup.destination.location();
     ("False", "NoneFound", format!("{place} had no other ledger of this cluster{except}"))
 }
 
 pub(crate) fn failed(backup: &Backup, why: &str) -> Finding {
-    let place = backup.destination.place();
+    let place = backup.destination.location();
     let message = format!("cannot search {place} for an earlier ledger: {}", why.trim_end());
     ("Unknown", FAILED, message)
 }
 
-fn judge(cluster: &Cluster, backup: &Backup, status: &CretoClusterStatus, result: &str) -> Finding {
+fn evaluate(
+    cluster: &Cluster,
+    backup: &Backup,
+    status: &CretoClusterStatus,
+    result: &str,
+) -> Finding {
     let Ok(Found { mut ledgers, omitted }) = serde_json::from_str(result) else {
         return failed(backup, RESULT_GONE);
     };
@@ -67,7 +73,7 @@ fn judge(cluster: &Cluster, backup: &Backup, status: &CretoClusterStatus, result
         !status.successors.iter().any(|next| next.authentic && next.chain_id == ledger.chain_id)
     });
     if ledgers.is_empty() && omitted == 0 {
-        let place = backup.destination.place();
+        let place = backup.destination.location();
         return ("True", "Continued", format!("{place} has a chain that continues this one"));
     }
     let chains = ledgers.iter().map(|Ledger { chain_id, sequence, made_at, .. }| {
@@ -83,7 +89,7 @@ fn judge(cluster: &Cluster, backup: &Backup, status: &CretoClusterStatus, result
         "{} has {which} ledger of this cluster; continue it with `kubectl creto restore \
          --recovery-file {}.recovery.age`, or give it up by listing its chains in \
          spec.backup.abandonedChains: {}",
-        backup.destination.place(),
+        backup.destination.location(),
         cluster.names.cluster,
         chains.chain(more).collect::<Vec<_>>().join(", ")
     );
@@ -153,19 +159,19 @@ pub(super) fn plan(planner: &mut Planner<'_>, chain: &CretoClusterStatus) -> Res
     let chain_id = chain.chain_id.as_deref().unwrap_or_default();
     let builder =
         JobBuilder { name: &name, ..JobBuilder::new(cluster, settings, &destination, chain_id) };
-    let wanted = builder.ledgers(chain.chain_id.iter().chain(&backup.abandoned_chains));
+    let desired = builder.ledgers(chain.chain_id.iter().chain(&backup.abandoned_chains));
     let Some(live) = live else {
-        planner.write(Component::LedgerSearch, Write::CreateJob(Box::new(wanted)));
+        planner.write(Component::LedgerSearch, Write::CreateJob(Box::new(desired)));
         return Ok(());
     };
     ensure!(live.annotation(SEARCHES).is_some(), "Job {name} has another owner; delete it");
     if live.job.metadata.deletion_timestamp.is_some() {
         return Ok(());
     }
-    let differs = |key| live.annotation(key) != wanted.annotations().get(key);
+    let differs = |key| live.annotation(key) != desired.annotations().get(key);
     if !is_owned(&live.job, cluster)
         || differs(SEARCHES)
-        || differs(PLACE)
+        || differs(LOCATION)
         || live.is_outdated(&builder.revision())
     {
         planner.write(Component::LedgerSearch, delete(&live.job));
@@ -173,12 +179,12 @@ pub(super) fn plan(planner: &mut Planner<'_>, chain: &CretoClusterStatus) -> Res
     }
     let finding = match (&live.run, &live.blocker) {
         (Run::Succeeded(result), _) if cluster.is_standby() => {
-            let (replica, finding) = standby::judge(backup, result)
+            let (replica, finding) = standby::evaluate(backup, result)
                 .unwrap_or_else(|| (None, failed(backup, RESULT_GONE)));
             planner.plan.assessment.replica = replica;
             finding
         }
-        (Run::Succeeded(result), _) => judge(cluster, backup, chain, result),
+        (Run::Succeeded(result), _) => evaluate(cluster, backup, chain, result),
         (Run::Failed(why), _) => failed(backup, why),
         (Run::Active, Some(blocker)) => failed(backup, &blocker.message),
         (Run::Active, None) => return Ok(()),

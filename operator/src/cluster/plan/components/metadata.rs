@@ -2,9 +2,10 @@
 
 use super::{Component, Planner, Write};
 use crate::{
-    cluster::{snapshot::require, validate::Cluster},
+    cluster::snapshot::require,
     names::retained_annotations,
     resources::{Key, Kind},
+    spec::Cluster,
 };
 use anyhow::Result;
 use cretoai_crds::{ApiClient, InheritedMetadata};
@@ -46,17 +47,17 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
 }
 
 /// Users create CretoBackups too, and a different value that they set takes precedence.
-fn backup_patch(wanted: &InheritedMetadata, live: &ObjectMeta) -> Option<Value> {
+fn backup_patch(desired: &InheritedMetadata, live: &ObjectMeta) -> Option<Value> {
     let old = InheritedMetadata::of(live);
     let mut labels = live.labels.clone().unwrap_or_default();
     labels.retain(|key, value| {
-        !old.labels.contains_key(key) && wanted.labels.get(key) != Some(&*value)
+        !old.labels.contains_key(key) && desired.labels.get(key) != Some(&*value)
     });
     let mut annotations = live.annotations.clone().unwrap_or_default();
     annotations.retain(|key, value| {
-        !old.annotations.contains_key(key) && wanted.annotations.get(key) != Some(&*value)
+        !old.annotations.contains_key(key) && desired.annotations.get(key) != Some(&*value)
     });
-    wanted.except(&labels, &annotations).patch(live)
+    desired.except(&labels, &annotations).patch(live)
 }
 
 #[cfg(test)]

@@ -21,10 +21,10 @@ use crate::{
         Finding,
         notice::Notice,
         snapshot::{RecordedSettings, Snapshot},
-        validate::{Cluster, Settings},
     },
     failure::Failure,
-    resources::{self, Key, Kind, Owner, Wanted, backup::Desired},
+    resources::{self, DesiredObject, Key, Kind, Owner, backup::Desired},
+    spec::{Cluster, Settings},
     version,
 };
 use anyhow::{Result, anyhow};
@@ -57,7 +57,7 @@ pub(crate) enum Component {
 /// A write to the API server or to the validators. Each is safe to repeat.
 pub(crate) enum Write {
     Apply {
-        wanted: Wanted,
+        desired: DesiredObject,
         live: Option<Value>,
     },
     Delete {
@@ -78,7 +78,7 @@ pub(crate) enum Write {
 /// A failure that a retry will not fix.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct Permanent(pub(crate) String);
+pub(crate) struct PermanentError(pub(crate) String);
 
 /// The errors of the components, in the order in which they arose.
 pub(crate) type Errors = Vec<(Component, anyhow::Error)>;
@@ -136,9 +136,11 @@ pub(crate) fn plan(
         planner.run(Component::Metadata, metadata::plan);
     }
     if due.ledger_search {
-        planner.run(Component::LedgerSearch, |planner| match version::refusal_of_nodes(chain) {
-            Some(refusal) => Err(Permanent(refusal).into()),
-            None => ledger_search::plan(planner, chain),
+        planner.run(Component::LedgerSearch, |planner| {
+            match version::too_old_nodes_message(chain) {
+                Some(refusal) => Err(PermanentError(refusal).into()),
+                None => ledger_search::plan(planner, chain),
+            }
         });
     }
     // A restore brings its own credentials.
@@ -190,12 +192,12 @@ impl Planner<'_> {
         match (object, live.map(|live| resources::owner_of(live, self.cluster))) {
             (Some(_), Some(Owner::Foreign)) => {
                 let why = "exists but does not belong to this CretoCluster; delete or rename it";
-                return Err(anyhow!(Permanent(format!("{key} {why}"))));
+                return Err(anyhow!(PermanentError(format!("{key} {why}"))));
             }
             (Some(object), None | Some(Owner::Ours)) => {
-                let wanted = resources::seal(key.kind, object);
-                if !live.is_some_and(|live| resources::as_wanted(&wanted, live)) {
-                    self.write(component, Write::Apply { wanted, live: live.cloned() });
+                let desired = resources::seal(key.kind, object);
+                if !live.is_some_and(|live| resources::is_up_to_date(&desired, live)) {
+                    self.write(component, Write::Apply { desired, live: live.cloned() });
                 }
             }
             (None, Some(Owner::Ours)) => {

@@ -1,14 +1,14 @@
 //! Plans the CronJob with its rights, and the backup that a new chain takes at once.
 
-use super::{Component, Permanent, Planner, Write};
+use super::{Component, PermanentError, Planner, Write};
 use crate::{
-    cluster::validate::Cluster,
     job::{REVISION, Run},
     resources::{
         Kind,
         backup::{image, schedule},
         metadata,
     },
+    spec::Cluster,
 };
 use anyhow::Result;
 use cretoai_crds::{CretoBackup, CretoBackupSpec};
@@ -37,7 +37,7 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
             unblock(planner, &cron_job["spec"]);
         }
         match planner.converge(Component::Schedule, desired) {
-            Err(error) if error.is::<Permanent>() => {
+            Err(error) if error.is::<PermanentError>() => {
                 has_foreign_rights |= kind != Kind::NetworkPolicy;
                 planner.plan.assessment.errors.push((Component::Schedule, error));
             }

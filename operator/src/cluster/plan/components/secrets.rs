@@ -11,10 +11,10 @@ use crate::{
     cluster::{
         notice::Notice,
         snapshot::{Snapshot, text},
-        validate::Cluster,
     },
     names::{CLUSTER, MANAGER, copy_of},
     resources::{Kind, metadata},
+    spec::Cluster,
 };
 use anyhow::{Result, bail, ensure};
 use cretoai_crds::recovery_file::{ORIGINAL_UID, original_uid};

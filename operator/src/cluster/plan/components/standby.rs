@@ -38,9 +38,9 @@ struct AnchorLog {
 
 /// Returns the new status, unless the check has failed, and the condition. Returns `None` if the
 /// Job's result is gone.
-pub(super) fn judge(backup: &Backup, result: &str) -> Option<(Option<StandbyStatus>, Finding)> {
+pub(super) fn evaluate(backup: &Backup, result: &str) -> Option<(Option<StandbyStatus>, Finding)> {
     let Found { restore, anchor_log } = serde_json::from_str(result).ok()?;
-    let (place, log) = (backup.destination.place(), anchor_log.unwrap_or_default());
+    let (place, log) = (backup.destination.location(), anchor_log.unwrap_or_default());
     let mut status = StandbyStatus { anchor_key: log.key, ..StandbyStatus::default() };
     let Some(restore) = restore else {
         let message = format!(

@@ -1,8 +1,9 @@
 //! Collects the settings that the bucket keeps for a restore.
 
 use crate::{
-    cluster::{snapshot::Snapshot, validate::Cluster},
+    cluster::snapshot::Snapshot,
     resources::{Key, Kind},
+    spec::Cluster,
 };
 use anyhow::{Result, anyhow};
 use cretoai_crds::{
@@ -17,7 +18,7 @@ use kube::{Resource, ResourceExt, api::ObjectMeta};
 const MAX_BYTES: usize = 600 << 10;
 
 /// The encrypted settings for the next revision of the client list.
-pub(super) struct Collected {
+pub(super) struct EncryptedSettings {
     pub(super) encrypted: ByteString,
     /// Why an object is missing from them, or is not current.
     pub(super) problem: Option<anyhow::Error>,
@@ -32,7 +33,7 @@ pub(super) fn collect(
     snapshot: &Snapshot,
     before: &ClientList,
     seed: &[u8],
-) -> Result<Collected> {
+) -> Result<EncryptedSettings> {
     let spec = lasting(&cluster.portable_spec);
     let references = References::stored(&cluster.names.cluster, &spec);
     let mut settings = StoredSettings { spec, secrets: Vec::new(), config_maps: Vec::new() };
@@ -61,7 +62,7 @@ pub(super) fn collect(
         settings.config_maps.clear();
         encrypted = settings.encrypt(seed)?;
     }
-    Ok(Collected { encrypted, problem })
+    Ok(EncryptedSettings { encrypted, problem })
 }
 
 fn config_map(snapshot: &Snapshot, name: &str) -> Result<Option<ConfigMap>> {

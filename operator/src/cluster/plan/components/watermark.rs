@@ -2,10 +2,12 @@
 //! them. The archiver sends a watermark of its own.
 
 use super::{Component, Planner, Write};
-use crate::cluster::{
-    backups::{FAILED, newest_verified},
-    destinations,
-    validate::Cluster,
+use crate::{
+    cluster::{
+        backups::{FAILED, newest_verified},
+        destinations,
+    },
+    spec::Cluster,
 };
 use anyhow::Result;
 use cretoai_archive_rules::watermark::is_renewed;
@@ -87,7 +89,7 @@ mod tests {
         };
         let verified = json!({
             "id": "a", "firstSequence": 3, "sequence": 9, "chainHash": "h", "keyId": "k1",
-            "place": destination.place(), "destination": destination,
+            "place": destination.location(), "destination": destination,
             "verifiedAt": "2026-01-01T01:00:00Z",
         });
         let backups = [backup(1, verified), backup(2, json!({ "phase": FAILED }))];

@@ -61,7 +61,7 @@ fn live_on(mut world: World, fatal: Option<usize>) -> (usize, (u32, Epoch, Vec<S
         calm = if rests { calm + 1 } else { 0 };
         if calm > 3 {
             let epoch = world.epoch().unwrap().validators.epoch;
-            return (taken, (world.births, epoch, members(&world)));
+            return (taken, (world.bootstraps, epoch, members(&world)));
         }
         let mut lives = true;
         for step in &plan.steps {

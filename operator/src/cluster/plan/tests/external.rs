@@ -46,7 +46,7 @@ fn a_chain_begins_with_a_machine_outside_and_names_it_until_it_is_heard() {
     let mut world = World::new(json!({ "replicas": 3, "members": listed(&[("vm-1", 200)]) }));
     world.settle(60);
     assert_eq!(members(&world), ["prod-0", "prod-1", "prod-2", "vm-1"]);
-    assert_eq!((world.births, world.participating()), (1, 3));
+    assert_eq!((world.bootstraps, world.participating()), (1, 3));
     let (reason, message) = told(&world, condition::DEGRADED);
     assert_eq!(reason, "MembersAbsent");
     assert!(message.contains("vm-1 (Unreachable: it runs elsewhere"), "{message}");

@@ -86,7 +86,7 @@ fn live_through(seed: u64, mut replicas: usize) {
             }
         }
         world.tick();
-        assert!(world.births <= 1, "seed {seed}: a second genesis");
+        assert!(world.bootstraps <= 1, "seed {seed}: a second genesis");
     }
     world.accused.clear();
     for pod in world.pods.values_mut() {
@@ -106,7 +106,7 @@ fn live_through(seed: u64, mut replicas: usize) {
     }
     // And it stays so.
     world.settle(20);
-    assert_eq!((world.births, world.participating()), (1, replicas), "seed {seed}");
+    assert_eq!((world.bootstraps, world.participating()), (1, replicas), "seed {seed}");
     assert!(at_rest(&world), "seed {seed}: {:?}", world.plan());
 }
 

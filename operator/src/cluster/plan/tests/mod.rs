@@ -1,7 +1,7 @@
 //! Plans for worlds in memory, and what becomes of these worlds when the steps are taken.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-mod birth;
+mod bootstrap;
 mod crashes;
 mod external;
 mod histories;

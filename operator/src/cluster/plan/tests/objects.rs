@@ -9,10 +9,10 @@ fn drift_is_put_back_and_told_from_our_own_change() {
     let key = crate::resources::Key { kind: Kind::Service, name: "prod-api".into() };
     world.live.get_mut(&key).unwrap()["spec"]["ports"][0]["port"] = json!(81);
     let plan = world.plan();
-    let [Step::Apply { wanted, drift: Some(drift) }] = plan.steps.as_slice() else {
+    let [Step::Apply { desired, drift: Some(drift) }] = plan.steps.as_slice() else {
         panic!("{:?}", plan.steps)
     };
-    assert_eq!(wanted.key, key);
+    assert_eq!(desired.key, key);
     assert!(drift.contains("spec.ports[0].port is 81 instead of 8080"), "{drift}");
     world.take(&plan.steps[0]);
     assert!(world.plan().steps.is_empty());
@@ -28,7 +28,7 @@ fn an_object_of_somebody_else_is_never_touched() {
     let plan = world.plan();
     assert!(plan.steps.is_empty());
     let Stage::Refused(refusal) = plan.assessment.stage else { panic!() };
-    assert_eq!(refusal.reason, RefusalReason::NameTaken);
+    assert_eq!(refusal.reason, TerminalReason::NameTaken);
     assert!(refusal.message.contains("Service prod-api"), "{}", refusal.message);
 }
 
@@ -48,7 +48,7 @@ fn a_name_that_another_cluster_needs_is_told_with_that_cluster() {
     );
     world.resource.spec.api = Some(serde_json::from_value(json!({})).unwrap());
     let Stage::Refused(refusal) = world.plan().assessment.stage else { panic!() };
-    assert_eq!(refusal.reason, RefusalReason::NameTaken);
+    assert_eq!(refusal.reason, TerminalReason::NameTaken);
     let told = "PodDisruptionBudget prod-api of CretoCluster prod-api exists";
     assert!(refusal.message.starts_with(told), "{}", refusal.message);
     assert!(refusal.message.contains("set spec.api.disabled"), "{}", refusal.message);
@@ -67,7 +67,7 @@ fn a_living_chain_is_looked_after_although_a_name_is_taken() {
         change_template(&mut world, "1");
         world.settle(300);
         let plan = world.plan();
-        assert_eq!(plan.assessment.refusal().unwrap().reason, RefusalReason::NameTaken);
+        assert_eq!(plan.assessment.terminal_error().unwrap().reason, TerminalReason::NameTaken);
         assert_eq!((world.participating(), &world.live[&key]), (5, &theirs));
         assert_eq!(
             plan.assessment.outdated.is_empty(),
@@ -89,7 +89,7 @@ fn a_gateway_whose_name_is_taken_takes_no_clients_from_a_living_chain() {
     world.settle(300);
     let plan = world.plan();
     assert!(plan.assessment.outdated.is_empty());
-    let told = &plan.assessment.refusal().unwrap().message;
+    let told = &plan.assessment.terminal_error().unwrap().message;
     assert!(
         told.contains("Deployment prod-api") && told.contains("set spec.api.disabled"),
         "{told}"
@@ -108,7 +108,7 @@ fn no_pod_gets_the_volume_of_somebody_else() {
     let Stage::Refused(refusal) = plan.assessment.stage else {
         panic!("{:?}", plan.assessment.stage)
     };
-    assert_eq!(refusal.reason, RefusalReason::NameTaken);
+    assert_eq!(refusal.reason, TerminalReason::NameTaken);
     let (told, label) = (refusal.message, "kubectl label pvc data-prod-2 cretoai.io/cluster-uid=");
     assert!(told.contains(label) && told.contains("metadata.name"), "{told}");
 }
@@ -150,13 +150,13 @@ fn a_number_of_pods_that_somebody_wrote_is_bounded() {
     world.pods.values_mut().for_each(|pod| pod.reachable = false);
     let key = crate::resources::Key { kind: Kind::StatefulSet, name: "prod".into() };
     world.live.get_mut(&key).unwrap()["spec"]["replicas"] = json!(2_000_000_000);
-    assert_eq!(world.view().places(), 31);
+    assert_eq!(world.view().pod_count(), 31);
 }
 
 /// The image that the pods are to have, if the StatefulSet changes.
 fn image(plan: &Plan) -> Option<String> {
     plan.steps.iter().find_map(|step| match step {
-        Step::Apply { wanted, .. } if wanted.key.kind == Kind::StatefulSet => wanted
+        Step::Apply { desired, .. } if desired.key.kind == Kind::StatefulSet => desired
             .object
             .pointer("/spec/template/spec/containers/0/image")
             .and_then(serde_json::Value::as_str)
@@ -229,7 +229,7 @@ fn a_retained_chain_goes_on_with_the_image_that_its_nodes_ran() {
 #[test]
 fn pods_that_the_api_server_refused_are_asked_for_again_at_a_pace() {
     let world = World::alive(4);
-    let retries = |view: &View, now_ms: u64| {
+    let retries = |view: &ClusterView, now_ms: u64| {
         let plan = super::plan(view, &settings(), now_ms);
         plan.steps.into_iter().filter(|step| matches!(step, Step::RetryPods { .. })).count()
     };

@@ -22,9 +22,9 @@ fn a_setting_that_running_nodes_take_up_restarts_nobody() {
     };
     world.resource.spec.storage.records = Some(kept);
     let plan = world.plan();
-    let [Step::Apply { wanted, .. }] = plan.steps.as_slice() else { panic!("{:?}", plan.steps) };
-    assert_eq!(wanted.key.kind, Kind::ConfigMap);
-    let toml = wanted.object["data"]["node.toml"].as_str().unwrap();
+    let [Step::Apply { desired, .. }] = plan.steps.as_slice() else { panic!("{:?}", plan.steps) };
+    assert_eq!(desired.key.kind, Kind::ConfigMap);
+    let toml = desired.object["data"]["node.toml"].as_str().unwrap();
     assert!(toml.contains("\nretention_hours = 720\nretention_mb = 50000\n\n[crypto]"), "{toml}");
     assert_eq!(plan.assessment.behind.len(), 4, "none has it yet");
     world.take(&plan.steps[0]);

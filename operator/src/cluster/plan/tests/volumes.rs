@@ -12,12 +12,12 @@ fn no_pod_goes_whose_volume_would_be_gone_with_it() {
     }
     let mut view = world.view();
     // Without one of these volumes the chain of three would stop for good.
-    view.volumes.values_mut().for_each(|volume| volume.departing = true);
+    view.volumes.values_mut().for_each(|volume| volume.terminating = true);
     let told = plan(&view, &settings(), world.now_ms);
     assert_eq!((replaced(&told), told.assessment.outdated.len()), (vec![], 3));
     let why = told.assessment.rollout_waits.unwrap();
     assert!(why.blocks() && why.to_string().contains("volume claim is being deleted"), "{why}");
-    view.volumes.get_mut(&1).unwrap().departing = false;
+    view.volumes.get_mut(&1).unwrap().terminating = false;
     assert_eq!(replaced(&plan(&view, &settings(), world.now_ms)), [1]);
 
     // Nor does a validator get its next key on such a volume.
@@ -26,12 +26,12 @@ fn no_pod_goes_whose_volume_would_be_gone_with_it() {
     let now = k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(world.now());
     world.resource.spec.keys.rotation.requested_at = Some(now);
     let mut view = world.view();
-    let orders = |view: &crate::cluster::view::View| {
+    let orders = |view: &crate::cluster::view::ClusterView| {
         let steps = plan(view, &settings(), world.now_ms).steps;
         steps.iter().filter(|step| matches!(step, Step::Reconfigure(_))).count()
     };
     assert_eq!(orders(&view), 1);
-    view.volumes.values_mut().for_each(|volume| volume.departing = true);
+    view.volumes.values_mut().for_each(|volume| volume.terminating = true);
     assert_eq!(orders(&view), 0);
 }
 
@@ -149,7 +149,7 @@ fn mistyped_size_is_lowered_as_far_as_kubernetes_allows() {
         let mut view = world.view();
         view.cluster.spec.storage.size = size.into();
         for volume in view.volumes.values_mut() {
-            (volume.size, volume.ungrown) = ("100Ti".into(), true);
+            (volume.size, volume.awaiting_expansion) = ("100Ti".into(), true);
             volume.capacity = Some("50Gi".into());
         }
         plan(&view, &settings(), world.now_ms)
@@ -162,7 +162,7 @@ fn mistyped_size_is_lowered_as_far_as_kubernetes_allows() {
     let lowered = Step::ExpandVolume { claim: "data-prod-0".into(), size: "100Gi".into() };
     assert!(planned("100Gi").steps.contains(&lowered));
     let abandoned = planned("50Gi");
-    assert_eq!((abandoned.steps.len(), abandoned.assessment.ungrown.len()), (0, 0));
+    assert_eq!((abandoned.steps.len(), abandoned.assessment.awaiting_expansion.len()), (0, 0));
 }
 
 #[test]
@@ -246,7 +246,10 @@ fn claims_of_an_earlier_class_grow_only_under_auto_expansion() {
         view.volumes.get_mut(&0).unwrap().class = Some("new".into());
         let plan = plan(&view, &settings(), world.now_ms);
         let expansions = plan.steps.iter().filter(|step| matches!(step, Step::ExpandVolume { .. }));
-        assert_eq!((expansions.count(), plan.assessment.ungrown.len()), (expected, expected));
+        assert_eq!(
+            (expansions.count(), plan.assessment.awaiting_expansion.len()),
+            (expected, expected)
+        );
     }
 }
 
@@ -260,14 +263,14 @@ fn missing_stateful_set_is_created_with_the_expanded_size() {
     view.live.retain(|key, _| key.kind != crate::resources::Kind::StatefulSet);
     let steps = plan(&view, &settings(), world.now_ms).steps;
     let size = steps.iter().find_map(|step| {
-        let Step::Apply { wanted, .. } = step else { return None };
-        wanted.object.pointer("/spec/volumeClaimTemplates/0/spec/resources/requests/storage")
+        let Step::Apply { desired, .. } = step else { return None };
+        desired.object.pointer("/spec/volumeClaimTemplates/0/spec/resources/requests/storage")
     });
     assert_eq!(size.unwrap(), "15Gi");
 }
 
 /// Whether a claim that asks for a missing class is deleted, once `edit` has changed the view.
-fn deletes_unbound_claim(world: &World, ordinal: usize, edit: fn(&mut View)) -> bool {
+fn deletes_unbound_claim(world: &World, ordinal: usize, edit: fn(&mut ClusterView)) -> bool {
     let mut view = world.view();
     let (claim, pod) =
         (view.volumes.get_mut(&ordinal).unwrap(), view.pods.get_mut(&ordinal).unwrap());
@@ -305,7 +308,7 @@ fn unbound_claim_of_a_running_chain_is_deleted_only_for_a_new_pod() {
     world.settle(1);
     assert!(deletes_unbound_claim(&world, 4, |_| {}));
     assert!(!deletes_unbound_claim(&world, 0, |_| {}), "its volume may be being reattached");
-    let exceptions: [fn(&mut View); 4] = [
+    let exceptions: [fn(&mut ClusterView); 4] = [
         |view| view.volumes.get_mut(&4).unwrap().pending = false,
         |view| view.volumes.get_mut(&4).unwrap().cluster_uid = None,
         |view| view.volumes.get_mut(&4).unwrap().provisioning_failure = None,

@@ -116,11 +116,11 @@ async fn protocol_4_is_never_offered_and_waits_for_every_gateway_and_backup_pod(
 
 #[tokio::test]
 async fn a_pod_that_waits_for_its_volume_is_told_with_the_reason() {
-    const FOLDER: &str = "/api/v1/namespaces/apps";
+    const NAMESPACE_PATH: &str = "/api/v1/namespaces/apps";
     let (server, _, resource, context) = settled().await;
     {
         let objects = &mut server.lock().unwrap().objects;
-        let pod = objects.get_mut(&format!("{FOLDER}/pods/prod-2")).unwrap();
+        let pod = objects.get_mut(&format!("{NAMESPACE_PATH}/pods/prod-2")).unwrap();
         pod["metadata"]["creationTimestamp"] = json!("2026-01-01T00:00:00Z");
         pod["spec"] = json!({ "containers": [], "nodeName": "host-2" });
         pod["status"] = json!({ "phase": "Pending" });
@@ -133,7 +133,7 @@ async fn a_pod_that_waits_for_its_volume_is_told_with_the_reason() {
                 "metadata": { "name": name }, "involvedObject": { "kind": "Pod", "uid": "pod-2" },
                 "type": kind, "message": message, "lastTimestamp": time,
             });
-            objects.insert(format!("{FOLDER}/events/{name}"), event);
+            objects.insert(format!("{NAMESPACE_PATH}/events/{name}"), event);
         }
     }
     reconcile(resource, context).await.unwrap();
@@ -145,21 +145,22 @@ async fn a_pod_that_waits_for_its_volume_is_told_with_the_reason() {
 
 #[tokio::test]
 async fn a_pod_that_gets_no_volume_is_told_with_the_reason() {
-    const FOLDER: &str = "/api/v1/namespaces/apps";
+    const NAMESPACE_PATH: &str = "/api/v1/namespaces/apps";
     let (server, _, resource, context) = settled().await;
     {
         let objects = &mut server.lock().unwrap().objects;
         let unscheduled =
             json!({ "type": "PodScheduled", "status": "False", "message": "unbound claims" });
-        objects.get_mut(&format!("{FOLDER}/pods/prod-2")).unwrap()["status"] =
+        objects.get_mut(&format!("{NAMESPACE_PATH}/pods/prod-2")).unwrap()["status"] =
             json!({ "phase": "Pending", "conditions": [unscheduled] });
-        let claim = format!("{FOLDER}/persistentvolumeclaims/data-prod-2");
+        let claim = format!("{NAMESPACE_PATH}/persistentvolumeclaims/data-prod-2");
         let claim = objects.get_mut(&claim).unwrap();
         claim["metadata"]["uid"] = json!("claim-2");
         claim["status"] = json!({ "phase": "Pending" });
         // This one got its volume after a while, and its pod runs out of the operator's reach.
-        objects.get_mut(&format!("{FOLDER}/pods/prod-1")).unwrap()["status"]["podIP"] = Value::Null;
-        let claim = format!("{FOLDER}/persistentvolumeclaims/data-prod-1");
+        objects.get_mut(&format!("{NAMESPACE_PATH}/pods/prod-1")).unwrap()["status"]["podIP"] =
+            Value::Null;
+        let claim = format!("{NAMESPACE_PATH}/persistentvolumeclaims/data-prod-1");
         objects.get_mut(&claim).unwrap()["metadata"]["uid"] = json!("claim-1");
         for (name, uid, kind, message, time) in [
             ("a", "claim-2", "Warning", "quota of disks exceeded", "2026-01-01T00:00:01Z"),
@@ -171,7 +172,7 @@ async fn a_pod_that_gets_no_volume_is_told_with_the_reason() {
                 "metadata": { "name": name }, "involvedObject": about,
                 "type": kind, "message": message, "lastTimestamp": time,
             });
-            objects.insert(format!("{FOLDER}/events/{name}"), event);
+            objects.insert(format!("{NAMESPACE_PATH}/events/{name}"), event);
         }
     }
     reconcile(resource, context).await.unwrap();
@@ -280,15 +281,15 @@ async fn a_claim_grows_once_it_has_a_volume() {
     reconcile(Arc::clone(&resource), Arc::clone(&context)).await.unwrap();
     assert_eq!(size(1), "20Gi");
     let (_, seen, _) = planned(&context, &resource).await;
-    assert!(seen.view.volumes[&1].ungrown, "the claim asks for more than it has");
+    assert!(seen.view.volumes[&1].awaiting_expansion, "the claim asks for more than it has");
 }
 
 /// What a pass would do now.
-async fn planned(context: &Context, resource: &CretoCluster) -> (Place, Observation, Plan) {
-    let place = Place::of(&resource.metadata);
+async fn planned(context: &Context, resource: &CretoCluster) -> (ClusterRef, Observation, Plan) {
+    let place = ClusterRef::of(&resource.metadata);
     let Found::Here(read) = find(&context.client, &place).await.unwrap() else { panic!() };
     let cluster = Cluster::new(&read).unwrap();
-    let known = context.memories.epoch(&place.uid);
+    let known = context.states.epoch(&place.uid);
     let seen =
         observe(&context.client, context.connector.as_ref(), &context.clock, cluster, &known)
             .await
@@ -391,7 +392,7 @@ async fn one_look_follows_all_epochs_since_the_genesis_and_the_next_goes_on_ther
     let context = context(&server, &nodes);
     let (place, seen, _) = planned(&context, &resource).await;
     assert_eq!(seen.view.epoch.unwrap().validators.epoch.0, 40);
-    let known = context.memories.epoch(&place.uid).lock().unwrap().clone();
+    let known = context.states.epoch(&place.uid).lock().unwrap().clone();
     assert_eq!(known.unwrap().validators.epoch.0, 40);
 }
 
@@ -455,7 +456,7 @@ async fn take_away(
         let body = serde_json::from_slice(&body.collect().await.unwrap().to_bytes()).unwrap();
         if status.is_success() {
             let done = json!({"kind": "Status", "apiVersion": "v1", "status": "Success"});
-            send.send_response(answer(status, &done));
+            send.send_response(json_response(status, &done));
         } else {
             send.send_response(failure(status, reason, "it would violate the disruption budget"));
         }

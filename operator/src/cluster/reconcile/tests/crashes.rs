@@ -1,12 +1,12 @@
 //! The operator is killed after each of its writes in turn, and the next one finishes the work.
 
-use super::{fuse::Fuse, nodes::Nodes, *};
+use super::{crash_injector::CrashInjector, nodes::Nodes, *};
 use futures::{StreamExt, stream};
 
 /// A cluster that is born with four validators, grows by one and shrinks again.
 struct Life {
     server: Shared,
-    fuse: Arc<Fuse>,
+    crash_injector: Arc<CrashInjector>,
     nodes: Nodes,
     resource: Arc<CretoCluster>,
     context: Arc<Context>,
@@ -15,11 +15,11 @@ struct Life {
 impl Life {
     fn begin(fatal: Option<usize>) -> Self {
         let (server, resource) = begin();
-        let fuse = Arc::clone(&server.lock().unwrap().fuse);
-        *fuse.fatal.lock().unwrap() = fatal;
-        let nodes = Nodes { fuse: Arc::clone(&fuse), ..Nodes::new() };
+        let crash_injector = Arc::clone(&server.lock().unwrap().crash_injector);
+        *crash_injector.fatal.lock().unwrap() = fatal;
+        let nodes = Nodes { crash_injector: Arc::clone(&crash_injector), ..Nodes::new() };
         let context = context(&server, &nodes);
-        Self { server, fuse, nodes, resource: Arc::new(resource), context }
+        Self { server, crash_injector, nodes, resource: Arc::new(resource), context }
     }
 
     async fn passes(&mut self, count: usize) {
@@ -28,7 +28,7 @@ impl Life {
                 result = reconcile(Arc::clone(&self.resource), Arc::clone(&self.context)) => {
                     result.unwrap();
                 }
-                () = self.fuse.blown.notified() => {
+                () = self.crash_injector.blown.notified() => {
                     self.context = context(&self.server, &self.nodes);
                 }
             }
@@ -72,9 +72,9 @@ impl Life {
 #[tokio::test]
 async fn an_operator_that_dies_after_any_write_is_followed_by_one_that_finishes_the_work() {
     let life = Life::begin(None);
-    let fuse = Arc::clone(&life.fuse);
+    let crash_injector = Arc::clone(&life.crash_injector);
     let expected = life.live().await;
-    let writes = *fuse.writes.lock().unwrap();
+    let writes = *crash_injector.writes.lock().unwrap();
     assert!(writes > 50, "{writes}");
     let lives = (1..=writes).map(|fatal| Life::begin(Some(fatal)).live());
     // A reconcile has a deadline, which also counts the time that the other runs take.

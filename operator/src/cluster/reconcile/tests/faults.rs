@@ -30,7 +30,8 @@ async fn status_reaches_an_edited_resource_but_not_a_recreated_one() {
         let mut current = serde_json::to_value(&resource).unwrap();
         current["metadata"]["uid"] = json!(uid);
         server.lock().unwrap().store(CLUSTER, current);
-        let (context, place) = (context(&server, &Nodes::new()), Place::of(&resource.metadata));
+        let (context, place) =
+            (context(&server, &Nodes::new()), ClusterRef::of(&resource.metadata));
         let before = CretoClusterStatus::default();
         let after = CretoClusterStatus { bootstrapped: true, ..before.clone() };
         write_status(&context, &place, &before, &after).await.unwrap();
@@ -97,9 +98,13 @@ async fn a_step_that_failed_just_now_ends_nobody_s_wait_for_a_change() {
     reconcile(resource, context).await.unwrap();
     let server = server.lock().unwrap();
     let conditions = server.objects[CLUSTER]["status"]["conditions"].as_array().unwrap();
-    for (kind, wanted) in [("Progressing", "True"), ("Reconciling", "True"), ("Stalled", "False")] {
+    for (kind, desired) in [("Progressing", "True"), ("Reconciling", "True"), ("Stalled", "False")]
+    {
         let told = conditions.iter().find(|one| one["type"] == kind).unwrap();
-        assert_eq!((&told["status"], &told["reason"]), (&json!(wanted), &json!("ReconcileFailed")));
+        assert_eq!(
+            (&told["status"], &told["reason"]),
+            (&json!(desired), &json!("ReconcileFailed"))
+        );
     }
 }
 
@@ -108,7 +113,7 @@ async fn clusters_at_which_the_operator_fails_are_counted() {
     let (server, _, resource, context) = settled().await;
     let counted = async || {
         let ended = reconcile(Arc::clone(&resource), Arc::clone(&context)).await;
-        context.memories.count(&context.metrics);
+        context.states.count(&context.metrics);
         (ended.is_ok(), context.metrics.clusters_stuck.get())
     };
     assert_eq!(counted().await, (true, 0));
@@ -127,9 +132,9 @@ async fn a_pass_that_hangs_ends() {
     let metrics = Metrics::new().unwrap();
     let health = Health::new(metrics.clone());
     let context = Context::new(client, settings(), Arc::new(nodes), reporter, metrics, health);
-    let context = Context { pass_limit: Duration::from_millis(20), ..context };
+    let context = Context { reconcile_timeout: Duration::from_millis(20), ..context };
     let ended = reconcile(Arc::new(begin().1), Arc::new(context)).await;
-    assert!(matches!(ended, Err(ReconcileError::Late)), "{ended:?}");
+    assert!(matches!(ended, Err(ReconcileError::Timeout)), "{ended:?}");
 }
 
 #[tokio::test]
@@ -176,7 +181,7 @@ async fn a_write_in_between_is_no_failure() {
     let step = plan
         .steps
         .iter()
-        .find(|step| matches!(step, Step::Apply { wanted, .. } if wanted.key == key))
+        .find(|step| matches!(step, Step::Apply { desired, .. } if desired.key == key))
         .unwrap();
     let mut view = world.view();
     let mut stale = live;

@@ -1,7 +1,7 @@
 //! What else runs in the Kubernetes cluster: foreign pods, hosts and other operators.
 
 use super::*;
-use crate::cluster::view::GenesisFound;
+use crate::cluster::view::GenesisConfigMap;
 
 fn condition_of(server: &Shared, kind: &str) -> (String, String) {
     let status = server.lock().unwrap().objects[CLUSTER]["status"].clone();
@@ -77,7 +77,7 @@ async fn hibernating_cluster_is_exported_for_the_alert_rules() {
         server.lock().unwrap().objects.get_mut(CLUSTER).unwrap()["spec"]["hibernate"] =
             json!(hibernate);
         look(&resource, &context).await;
-        context.memories.count(&context.metrics);
+        context.states.count(&context.metrics);
         let series =
             r#"creto_operator_cluster_hibernated{cluster_name="prod",cluster_namespace="apps"} 1"#;
         assert_eq!(context.metrics.text().unwrap().contains(series), hibernate);
@@ -87,7 +87,7 @@ async fn hibernating_cluster_is_exported_for_the_alert_rules() {
 #[tokio::test]
 async fn restored_genesis_records_the_request() {
     let (server, _, resource, context) = settled().await;
-    let place = Place::of(&resource.metadata);
+    let place = ClusterRef::of(&resource.metadata);
     let mut cluster = newest(&context, &place).await.unwrap().unwrap();
     let recovery = json!({ "recovery": { "backup": "nightly", "sequence": 9 } });
     cluster.spec.bootstrap = serde_json::from_value(recovery).unwrap();
@@ -98,7 +98,7 @@ async fn restored_genesis_records_the_request() {
     });
     let path = "/apis/cretoai.io/v1alpha1/namespaces/apps/cretobackups/nightly";
     server.lock().unwrap().objects.insert(path.into(), backup);
-    let known = context.memories.epoch(&place.uid);
+    let known = context.states.epoch(&place.uid);
     let see = || {
         observe(
             &context.client,
@@ -109,8 +109,8 @@ async fn restored_genesis_records_the_request() {
         )
     };
     let mut seen = see().await.unwrap();
-    let found = std::mem::replace(&mut seen.view.genesis, GenesisFound::Missing);
-    let GenesisFound::Present { genesis, .. } = found else { panic!("{found:?}") };
+    let found = std::mem::replace(&mut seen.view.genesis, GenesisConfigMap::Missing);
+    let GenesisConfigMap::Present { genesis, .. } = found else { panic!("{found:?}") };
     server.lock().unwrap().objects.remove(GENESIS);
     let step = Step::CreateGenesis(Box::new(genesis.genesis.clone()));
     apply::apply(&context.client, &seen, &step).await.unwrap();

@@ -1,6 +1,6 @@
 //! Nodes in memory with real keys, and a chain that judges orders as the real one does.
 
-use super::fuse::Fuse;
+use super::crash_injector::CrashInjector;
 use crate::nodes::{Connector, Contact, NodeClient, NodeError};
 use async_trait::async_trait;
 use cretoai_control::{
@@ -58,7 +58,7 @@ pub(super) struct Nodes {
     /// How far all clocks are ahead of the operator's.
     pub(super) clock_ahead_ms: i64,
     /// Kills the operator after one of its calls.
-    pub(super) fuse: Arc<Fuse>,
+    pub(super) crash_injector: Arc<CrashInjector>,
     /// The responses of the other pods, by path.
     pub(super) pod_reports: Arc<Mutex<BTreeMap<&'static str, Value>>>,
 }
@@ -86,7 +86,7 @@ impl Nodes {
             busy: false,
             are_closed: false,
             clock_ahead_ms: 0,
-            fuse: Arc::default(),
+            crash_injector: Arc::default(),
             pod_reports: Arc::default(),
         }
     }
@@ -253,7 +253,7 @@ impl NodeClient for Nodes {
             validators: genesis.validators(),
             ends: Vec::new(),
         });
-        self.fuse.burn().await;
+        self.crash_injector.burn().await;
         Ok(())
     }
 
@@ -347,7 +347,7 @@ impl NodeClient for Nodes {
 
     async fn reconfigure(&self, _: &Contact, order: &SignedReconfig) -> Result<(), NodeError> {
         self.carry_out(order)?;
-        self.fuse.burn().await;
+        self.crash_injector.burn().await;
         Ok(())
     }
 }

@@ -147,7 +147,7 @@ async fn a_gateway_whose_pods_do_not_start_is_not_called_rolled_out() {
 #[tokio::test]
 async fn no_pod_of_a_schedule_gets_the_rights_of_somebody_else() {
     const JOB: &str = "/apis/batch/v1/namespaces/apps/cronjobs/prod-backup";
-    const RIGHTS: &str = "/apis/rbac.authorization.k8s.io/v1/namespaces/apps";
+    const RBAC_PATH: &str = "/apis/rbac.authorization.k8s.io/v1/namespaces/apps";
     let (server, _, resource, context) = settled().await;
     let folder = CLUSTER.replace("cretoclusters/prod", "cretobackups");
     let other = json!({ "metadata": { "name": "other" } });
@@ -162,8 +162,8 @@ async fn no_pod_of_a_schedule_gets_the_rights_of_somebody_else() {
     };
     for (kind, path) in [
         ("ServiceAccount", "/api/v1/namespaces/apps/serviceaccounts/prod-backup".to_owned()),
-        ("Role", format!("{RIGHTS}/roles/prod-backup")),
-        ("RoleBinding", format!("{RIGHTS}/rolebindings/prod-backup")),
+        ("Role", format!("{RBAC_PATH}/roles/prod-backup")),
+        ("RoleBinding", format!("{RBAC_PATH}/rolebindings/prod-backup")),
     ] {
         assert_eq!(pass().await["reason"], "NotDueYet");
         assert!(server.lock().unwrap().objects.contains_key(JOB));

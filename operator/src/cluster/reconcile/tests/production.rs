@@ -56,8 +56,8 @@ impl Production {
         let (server, resource) = (Shared::default(), Arc::new(resource(spec)));
         server.lock().unwrap().has_defaults = true;
         server.lock().unwrap().objects.insert(CLUSTER.into(), json!(*resource));
-        let fuse = Arc::clone(&server.lock().unwrap().fuse);
-        let nodes = Nodes { version: "0.9.0", fuse, ..Nodes::new() };
+        let crash_injector = Arc::clone(&server.lock().unwrap().crash_injector);
+        let nodes = Nodes { version: "0.9.0", crash_injector, ..Nodes::new() };
         let setup = Setup { context: context(&server, &nodes), server, resource };
         Self {
             setup,
@@ -127,8 +127,8 @@ impl Production {
                     result.unwrap();
                     count -= 1;
                 }
-                () = self.nodes.fuse.blown.notified() => {
-                    let mut fatal = self.nodes.fuse.fatal.lock().unwrap();
+                () = self.nodes.crash_injector.blown.notified() => {
+                    let mut fatal = self.nodes.crash_injector.fatal.lock().unwrap();
                     *fatal = fatal.zip(self.period).map(|(last, period)| last + period);
                 }
             }
@@ -189,12 +189,12 @@ async fn no_single_kill_changes_a_published_token_or_key() {
 async fn kill_after_each_write(period: Option<usize>) {
     let mut undisturbed = Production::new();
     let expected = undisturbed.install_and_change().await;
-    let writes = *undisturbed.nodes.fuse.writes.lock().unwrap();
+    let writes = *undisturbed.nodes.crash_injector.writes.lock().unwrap();
     assert!(writes > 90, "{writes}");
     for fatal in 1..=period.unwrap_or(writes) {
         println!("killed after write {fatal} of {writes}");
         let mut run = Production { period, ..Production::new() };
-        *run.nodes.fuse.fatal.lock().unwrap() = Some(fatal);
+        *run.nodes.crash_injector.fatal.lock().unwrap() = Some(fatal);
         assert_eq!(run.install_and_change().await, expected);
     }
 }

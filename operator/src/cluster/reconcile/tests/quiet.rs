@@ -1,7 +1,7 @@
 //! Clusters at which nothing happens: what is read, written and told again.
 
 use super::*;
-use crate::context::WORKERS;
+use crate::cluster::context::WORKERS;
 
 #[tokio::test]
 async fn a_suspected_member_is_told_once() {

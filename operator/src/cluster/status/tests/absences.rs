@@ -104,7 +104,7 @@ fn quorum_follows_the_nodes_under_any_mix_of_absences_explored() {
 }
 
 /// Returns the view in which no node is ready, and each hears its peers as `hear` says.
-fn unready(world: &World, hear: impl Fn(usize, usize) -> Option<u64>) -> View {
+fn unready(world: &World, hear: impl Fn(usize, usize) -> Option<u64>) -> ClusterView {
     let mut view = world.view();
     for (ordinal, report) in &mut view.reports {
         let Report::Status(status) = report else { continue };
@@ -153,5 +153,5 @@ fn planned_changes_show_no_lost_quorum() {
         assert_eq!(is(world.resource.status.as_ref().unwrap(), condition::QUORUM).0, "True");
     }
     let status = status_now(&world);
-    assert!(is_well(&status) && status.epoch > Some(4), "{status:?}");
+    assert!(is_healthy_and_settled(&status) && status.epoch > Some(4), "{status:?}");
 }

@@ -1,7 +1,7 @@
 //! Facts and conditions of the whole chain, and how they pass from one status to the next.
 
 use super::*;
-use crate::cluster::identity::RefusalReason;
+use crate::chain_identity::TerminalReason;
 use cretoai_types::{CheckpointCertificate, CheckpointState, Epoch, Hash, Sequence};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
@@ -90,8 +90,8 @@ fn before_birth_the_status_says_whom_it_waits_for() {
     let status = status(&world);
     assert!(!status.bootstrapped);
     assert_eq!(status.sequence, None);
-    let (truth, reason, message) = is(&status, condition::PROGRESSING);
-    assert_eq!((truth, reason), ("True", "Attesting"));
+    let (condition_status, reason, message) = is(&status, condition::PROGRESSING);
+    assert_eq!((condition_status, reason), ("True", "Attesting"));
     assert!(
         message.contains("3 of 4") && message.contains("prod-2") && !message.contains("prod-1"),
         "{message}"
@@ -136,8 +136,8 @@ fn errors_and_refusals_reach_the_status() {
     let world = World::alive(4);
     let error = StepError::AdminKeyChanged;
     let status = status_of(&world.view(), &[Arc::new(error)], at(0));
-    let (truth, reason, message) = is(&status, condition::PROGRESSING);
-    assert_eq!((truth, reason), ("False", "ReconcileFailed"));
+    let (condition_status, reason, message) = is(&status, condition::PROGRESSING);
+    assert_eq!((condition_status, reason), ("False", "ReconcileFailed"));
     assert!(message.contains("retrying"), "{message}");
     assert_eq!(is(&status, condition::READY).0, "True", "the chain itself is well");
 
@@ -145,8 +145,8 @@ fn errors_and_refusals_reach_the_status() {
     world.recreate();
     world.disks.remove(&0);
     let status = self::status(&world);
-    let (truth, reason, message) = is(&status, condition::DEGRADED);
-    assert_eq!((truth, reason), ("True", "PartsMissing"));
+    let (condition_status, reason, message) = is(&status, condition::DEGRADED);
+    assert_eq!((condition_status, reason), ("True", "PartsMissing"));
     assert!(message.contains("data-prod-0"), "{message}");
     assert!(status.summary.as_ref().unwrap().status.contains("data-prod-0"));
     assert!(!status.bootstrapped);
@@ -234,7 +234,7 @@ fn a_spec_that_makes_no_chain_is_never_called_settled() {
     world.resource.spec.paused = true;
     let before = status(&world);
     assert_eq!(is(&before, condition::STALLED).0, "False");
-    let (reason, why) = (Reason::Refused(RefusalReason::InvalidSpec), "no schedule");
+    let (reason, why) = (Reason::Refused(TerminalReason::InvalidSpec), "no schedule");
     let told = without_view(&before, 2, reason, why, at(1));
     assert_eq!(is(&told, condition::RECONCILING).0, "False");
     assert_eq!(is(&told, condition::STALLED), ("True", "InvalidSpec", why));
@@ -245,7 +245,7 @@ fn a_spec_that_makes_no_chain_is_never_called_settled() {
 fn backups_are_not_called_healthy_while_none_is_made() {
     let mut before = status(&World::alive(4));
     let told = |before: &CretoClusterStatus| {
-        let reason = Reason::Refused(RefusalReason::InvalidSpec);
+        let reason = Reason::Refused(TerminalReason::InvalidSpec);
         let told = without_view(before, 2, reason, "no schedule", at(1));
         find(&told.conditions, condition::BACKUP).map(|backups| backups.status.clone())
     };

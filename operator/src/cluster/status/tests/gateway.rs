@@ -9,8 +9,8 @@ fn a_service_that_stays_closed_is_told_until_it_opens() {
     let api = json!({ "tokens": { "secretName": "tokens" }, "service": { "type": "NodePort" } });
     world.resource.spec.api = serde_json::from_value(api).unwrap();
     let told = status_now(&world);
-    let (truth, reason, message) = is(&told, condition::PROGRESSING);
-    assert_eq!((truth, reason), ("True", "RollingOut"));
+    let (condition_status, reason, message) = is(&told, condition::PROGRESSING);
+    assert_eq!((condition_status, reason), ("True", "RollingOut"));
     assert!(message.contains("Service prod-api stays ClusterIP until all pods"), "{message}");
     world.settle(6);
     assert_eq!(is(&status_now(&world), condition::PROGRESSING).1, "Settled");
@@ -28,7 +28,7 @@ fn a_gateway_that_is_not_ready_is_told_with_the_reason() {
         let status = &mut view.live.get_mut(&key).unwrap()["status"];
         (status["updatedReplicas"], status["readyReplicas"]) = (json!(updated), json!(ready));
         status["conditions"] = json!([{ "type": "Progressing", "status": progresses }]);
-        view.gateway_trouble = Some("prod-api-x: its container is waiting: ErrImagePull".into());
+        view.gateway_failure = Some("prod-api-x: its container is waiting: ErrImagePull".into());
         status_of(&view, &[], world.now())
     };
     let status = told(1, 2, "True");
@@ -36,11 +36,11 @@ fn a_gateway_that_is_not_ready_is_told_with_the_reason() {
     assert_eq!(is(&status, condition::READY).0, "True");
     // The nodes serve nobody but the gateway.
     let status = told(2, 0, "False");
-    for (kind, wanted) in
+    for (kind, desired) in
         [(condition::READY, "False"), (condition::DEGRADED, "True"), (condition::STALLED, "True")]
     {
-        let (truth, reason, message) = is(&status, kind);
-        assert_eq!((truth, reason), (wanted, "GatewayNotReady"));
+        let (condition_status, reason, message) = is(&status, kind);
+        assert_eq!((condition_status, reason), (desired, "GatewayNotReady"));
         assert!(
             message.starts_with("0 of 2 pods") && message.contains("ErrImagePull"),
             "{message}"
@@ -107,8 +107,8 @@ fn service_and_route_take_class_port_and_timeout_from_the_spec() {
     assert_eq!(rule["timeouts"]["request"], "0s");
     let mut live = service.clone();
     live["spec"]["loadBalancerClass"] = json!("example.com/public");
-    let wanted = crate::resources::seal(Kind::Service, service.clone());
-    let replaced = crate::resources::replacement(&wanted, &live);
+    let desired = crate::resources::seal(Kind::Service, service.clone());
+    let replaced = crate::resources::replacement(&desired, &live);
     assert_eq!(replaced["spec"]["loadBalancerClass"], "example.com/lb");
 }
 
@@ -159,7 +159,7 @@ fn shared_issuer_is_a_warning_until_a_gateway_reports_otherwise() {
     for (reported, expected) in
         [(Some(1), "SharedIssuer"), (None, "SharedIssuer"), (Some(0), "AsExpected")]
     {
-        let view = View { gateway_warnings: reported, ..world.view() };
+        let view = ClusterView { gateway_warnings: reported, ..world.view() };
         let status = status_of(&view, &[], world.now());
         assert_eq!(is(&status, condition::CONFIG_WARNING).1, expected);
         world.resource.status = Some(status);

@@ -10,14 +10,14 @@ fn a_control_key_that_does_not_go_is_named() {
     let mut world = World::alive(4);
     world.control = None;
     let of = |world: &World| {
-        let view = View { control_key_departs: true, ..world.view() };
+        let view = ClusterView { control_key_terminating: true, ..world.view() };
         let plan = crate::cluster::plan::plan(&view, &settings(), world.now_ms);
         assert!(plan.steps.is_empty(), "it cannot be created: {:?}", plan.steps);
         status_of(&view, &[], at(0))
     };
     let status = of(&world);
-    let (truth, reason, message) = is(&status, condition::PROGRESSING);
-    assert_eq!((truth, reason), ("True", "WaitingForDeletion"));
+    let (condition_status, reason, message) = is(&status, condition::PROGRESSING);
+    assert_eq!((condition_status, reason), ("True", "WaitingForDeletion"));
     assert!(message.contains("Secret prod-control-key"), "{message}");
     // Before the birth, too.
     let mut world = World::new(json!({"replicas": 4}));
@@ -33,8 +33,8 @@ fn a_member_with_another_key_makes_the_keys_invalid() {
     let mut view = World::alive(4).view();
     view.reports.insert(1, Report::Refused("it holds the key of prod-2".into()));
     let status = status_of(&view, &[], at(0));
-    let (truth, reason, message) = is(&status, condition::KEYS);
-    assert_eq!((truth, reason), ("False", "MemberForeign"));
+    let (condition_status, reason, message) = is(&status, condition::KEYS);
+    assert_eq!((condition_status, reason), ("False", "MemberForeign"));
     assert!(message.contains("prod-1"), "{message}");
 }
 
@@ -51,8 +51,8 @@ fn a_validator_that_somebody_else_added_is_told_and_leaves_again() {
     world.others.insert("mallory-0".into());
 
     let told = status_now(&world);
-    let (truth, reason, message) = is(&told, condition::KEYS);
-    assert_eq!((truth, reason), ("False", "MemberUnknown"));
+    let (condition_status, reason, message) = is(&told, condition::KEYS);
+    assert_eq!((condition_status, reason), ("False", "MemberUnknown"));
     assert!(message.contains("mallory-0") && message.contains("admin.replaces"), "{message}");
     let events = |before, after| transitions("uid-1", before, after, None).len();
     assert_eq!((events(&before, &told), events(&told, &told)), (1, 0));
@@ -68,15 +68,19 @@ fn a_lost_admin_key_is_told() {
     world.admin = None;
     let status = status(&world);
     assert!(is_stuck(&status), "only a person can bring it back");
-    let (truth, reason, message) = is(&status, condition::KEYS);
-    assert_eq!((truth, reason), ("False", "AdminKeyMissing"));
+    let (condition_status, reason, message) = is(&status, condition::KEYS);
+    assert_eq!((condition_status, reason), ("False", "AdminKeyMissing"));
     assert!(message.contains("prod-admin-key"), "{message}");
     assert_eq!(is(&status, condition::QUORUM).0, "True", "the nodes answer to the control key");
 
     world.resource.spec.replicas = 3;
     let told = status_now(&world);
-    let (truth, reason, message) = is(&told, condition::PROGRESSING);
-    assert_eq!((truth, reason), ("False", "ValidatorsBlocked"), "nobody signs that one leaves");
+    let (condition_status, reason, message) = is(&told, condition::PROGRESSING);
+    assert_eq!(
+        (condition_status, reason),
+        ("False", "ValidatorsBlocked"),
+        "nobody signs that one leaves"
+    );
     assert!(message.contains("prod-3 leaves") && message.contains("admin key"), "{message}");
 }
 
@@ -86,8 +90,8 @@ fn an_admin_key_that_cannot_take_the_place_of_another_is_not_called_the_chains()
     let (holder, needed, why) = ("Secret former".into(), "a1".into(), "it is missing".into());
     let error = Arc::new(StepError::FormerAdmin { holder, needed, why });
     let status = status_of(&world.view(), &[error], at(0));
-    let (truth, reason, message) = is(&status, condition::KEYS);
-    assert_eq!((truth, reason), ("False", "AdminKeyWrong"));
+    let (condition_status, reason, message) = is(&status, condition::KEYS);
+    assert_eq!((condition_status, reason), ("False", "AdminKeyWrong"));
     assert!(message.contains("Secret former"), "{message}");
 }
 
@@ -98,8 +102,8 @@ fn a_next_admin_key_is_called_the_chains_once_the_chain_knows_it() {
     world.resource.spec.keys.admin = serde_json::from_value(admin).unwrap();
     world.admin = Some((key(99), Some("uid-1".into()), false));
     let told = status_now(&world);
-    let (truth, reason, message) = is(&told, condition::KEYS);
-    assert_eq!((truth, reason), ("Unknown", "AdminKeyChanging"));
+    let (condition_status, reason, message) = is(&told, condition::KEYS);
+    assert_eq!((condition_status, reason), ("Unknown", "AdminKeyChanging"));
     assert!(message.contains(&key(99).public_key().fingerprint().to_string()), "{message}");
     assert!(!is_stuck(&told), "nobody has to do anything");
     world.settle(20);
@@ -120,8 +124,8 @@ fn an_admin_key_is_judged_by_the_newest_epoch_alone() {
     let keys = |world: &World| {
         let told = status_now(world);
         assert_ne!(is(&told, condition::DEGRADED).1, "AdminKeyWrong");
-        let (truth, reason, _) = is(&told, condition::KEYS);
-        (truth.to_string(), reason.to_string())
+        let (condition_status, reason, _) = is(&told, condition::KEYS);
+        (condition_status.to_string(), reason.to_string())
     };
     assert_eq!(keys(&world), ("True".into(), "Valid".into()));
     // An operator that was started again knows the genesis alone, which names the key before.

@@ -41,7 +41,7 @@ fn hibernation_stops_all_pods_quietly_and_resumes_the_same_chain() {
         assert!(!is_stuck(&status_now(&world)), "{:?}", status_now(&world).conditions);
     }
     let after = status_now(&world);
-    assert!(is_well(&after), "{:?}", after.conditions);
+    assert!(is_healthy_and_settled(&after), "{:?}", after.conditions);
     assert_eq!((&after.chain_id, after.epoch), (&before.chain_id, before.epoch));
     let keys = |status: CretoClusterStatus| -> Vec<_> {
         status.members.into_iter().map(|one| (one.key_fingerprint, one.key_since)).collect()
@@ -73,7 +73,7 @@ fn rolling_update_waits_for_the_window_except_for_unhealthy_pods() {
     let waiting = status_now(&world);
     let (_, reason, message) = is(&waiting, condition::PROGRESSING);
     assert!(reason == "WaitingForWindow" && message.contains("T09:00:00Z"), "{message}");
-    assert!(is_well(&waiting) && waiting.updated_replicas == Some(0));
+    assert!(is_healthy_and_settled(&waiting) && waiting.updated_replicas == Some(0));
     world.pods.get_mut(&2).unwrap().up = false;
     run(&mut world, 30);
     assert_eq!(status_now(&world).updated_replicas, Some(1));
@@ -97,7 +97,7 @@ fn new_default_image_of_a_working_gateway_waits_for_the_window() {
         let plan = crate::cluster::plan::plan(&view, &upgraded, world.now_ms);
         plan.steps.iter().for_each(|step| world.take(step));
         let image = world.live[&gateway].pointer("/spec/template/spec/containers/0/image");
-        let status = derive(&view.cluster, &plan.assessment, &Applied::default(), world.now());
+        let status = derive(&view.cluster, &plan.assessment, &ApplyResult::default(), world.now());
         (image.unwrap().clone(), is(&status, condition::PROGRESSING).1 == "WaitingForWindow")
     };
     let (kept, replaced) = ((json!(settings().gateway_image), true), (json!("api:2"), false));

@@ -15,8 +15,8 @@ fn a_conflicting_minority_never_wins_and_is_named() {
     let status = status_of(&view, &[], at(0));
     assert_eq!(status.sequence, Some(i64::try_from(head).unwrap()));
     assert_eq!((status.view, status.leader.as_deref()), (Some(0), Some("prod-0")));
-    let (truth, reason, message) = is(&status, condition::DEGRADED);
-    assert_eq!((truth, reason), ("True", "MemberDissents"));
+    let (condition_status, reason, message) = is(&status, condition::DEGRADED);
+    assert_eq!((condition_status, reason), ("True", "MemberDissents"));
     assert!(message.contains("prod-2"), "{message}");
     assert_eq!(is(&status, condition::READY).0, "True", "three agree");
     assert_eq!(status.members[2].role, "Dissenting");
@@ -27,7 +27,7 @@ fn a_conflicting_minority_never_wins_and_is_named() {
 }
 
 /// Lets nodes accuse `suspect`.
-fn accuse(view: &mut View, accusers: &[usize], suspect: &str) {
+fn accuse(view: &mut ClusterView, accusers: &[usize], suspect: &str) {
     for accuser in accusers {
         let Some(Report::Status(status)) = view.reports.get_mut(accuser) else { panic!() };
         status.suspected.push(suspect.into());
@@ -47,8 +47,8 @@ fn a_member_that_w_nodes_suspect_is_named() {
     let status = status_of(&view, &[], at(0));
     assert_eq!(status.suspected, ["prod-3"]);
     assert_eq!(status.summary.as_ref().unwrap().suspected, "prod-3");
-    let (truth, reason, message) = is(&status, condition::BYZANTINE);
-    assert_eq!((truth, reason), ("True", "MemberSuspected"));
+    let (condition_status, reason, message) = is(&status, condition::BYZANTINE);
+    assert_eq!((condition_status, reason), ("True", "MemberSuspected"));
     assert!(
         message.contains("prod-3")
             && message.contains("/v1/evidence")
@@ -98,8 +98,8 @@ fn one_absent_member_degrades_and_stays_named() {
     world.pods.get_mut(&2).unwrap().up = false;
     let status = status(&world);
     assert_eq!(is(&status, condition::READY).0, "True");
-    let (truth, reason, message) = is(&status, condition::DEGRADED);
-    assert_eq!((truth, reason), ("True", "MembersAbsent"));
+    let (condition_status, reason, message) = is(&status, condition::DEGRADED);
+    assert_eq!((condition_status, reason), ("True", "MembersAbsent"));
     assert!(message.contains("prod-2"), "{message}");
     assert!(status.summary.unwrap().status.contains("prod-2"));
     assert!(status.members[2].last_seen.is_none() || status.members[2].role == "Down");
@@ -130,7 +130,7 @@ fn a_finalizer_that_keeps_a_pod_or_its_claim_is_told_and_no_host_is_blamed() {
     pod.finalizers = vec!["example.com/audit".into()];
     view.pods.remove(&1);
     view.reports.remove(&1);
-    view.volumes.get_mut(&1).unwrap().departing = true;
+    view.volumes.get_mut(&1).unwrap().terminating = true;
     let members = status_of(&view, &[], world.now()).members;
     let told = |ordinal: usize| members[ordinal].message.clone().unwrap();
     assert!(told(2).contains("example.com/audit") && !told(2).contains("--force"), "{}", told(2));
@@ -147,8 +147,8 @@ fn a_pod_that_is_to_join_is_shown_with_what_it_does() {
     let joining = status.members.last().unwrap();
     assert_eq!((joining.name.as_str(), joining.node_id), ("prod-4", None));
     assert_eq!(joining.role, "Learner");
-    let (truth, reason, message) = is(&status, condition::PROGRESSING);
-    assert_eq!((truth, reason), ("True", "ValidatorsChanging"));
+    let (condition_status, reason, message) = is(&status, condition::PROGRESSING);
+    assert_eq!((condition_status, reason), ("True", "ValidatorsChanging"));
     assert_eq!(message, "scaling from 4 to 5 validators; prod-4 becomes a validator");
     let summary = status.summary.clone().unwrap();
     assert_eq!((summary.nodes.as_str(), summary.status), ("4/4", message.to_string()));
@@ -181,7 +181,7 @@ fn a_status_has_no_more_members_than_the_api_server_takes() {
     };
     plan.assessment.membership.candidates = vec![candidate; 28];
     assert_eq!(
-        derive(&view.cluster, &plan.assessment, &Applied::default(), world.now()).members.len(),
+        derive(&view.cluster, &plan.assessment, &ApplyResult::default(), world.now()).members.len(),
         31
     );
 }

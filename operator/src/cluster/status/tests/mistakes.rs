@@ -16,7 +16,8 @@ fn fence_without_a_key_and_standby_with_a_chain_are_warnings() {
         let assessment = world.plan().assessment;
         world.resource.spec.api = serde_json::from_value(json!({})).unwrap();
         world.resource.spec.backup = serde_json::from_value(backup).unwrap();
-        let status = derive(&world.view().cluster, &assessment, &Applied::default(), world.now());
+        let status =
+            derive(&world.view().cluster, &assessment, &ApplyResult::default(), world.now());
         assert_eq!(is(&status, condition::CONFIG_WARNING).1, expected);
     }
 }
@@ -30,8 +31,8 @@ fn zone_whose_loss_takes_the_quorum_is_named() {
         status_of(&view, &[], world.now())
     };
     let three = in_zones(["a", "b", "c", "a"]);
-    let (truth, reason, message) = is(&three, condition::FAILURE_DOMAINS);
-    assert_eq!((truth, reason), ("False", "ZonesShared"));
+    let (condition_status, reason, message) = is(&three, condition::FAILURE_DOMAINS);
+    assert_eq!((condition_status, reason), ("False", "ZonesShared"));
     assert!(message.contains("prod-0, prod-3 in zone a"), "{message}");
     assert_eq!(is(&in_zones(["a", "b", "c", "d"]), condition::FAILURE_DOMAINS).0, "True");
 }
@@ -44,7 +45,7 @@ fn invalid_backup_schedule_stalls_the_cluster() {
         let backup = json!({ "schedule": schedule, "destination": { "s3": s3 } });
         world.resource.spec.backup = serde_json::from_value(backup).unwrap();
         let status = status_now(&world);
-        assert_eq!(is(&status, condition::STALLED).0, truth(stalls), "{schedule}");
+        assert_eq!(is(&status, condition::STALLED).0, condition_status(stalls), "{schedule}");
         assert_eq!(status.summary.unwrap().status.contains("spec.backup.schedule"), stalls);
     }
 }
@@ -57,18 +58,19 @@ fn failed_restore_is_stalled_until_it_makes_progress() {
         world.now_ms += minutes * 60_000;
         let stage = Stage::Bootstrapping(format!("{restore:?}"));
         let assessment = Assessment { restore: Some(restore), stage, ..world.plan().assessment };
-        let status = derive(&world.view().cluster, &assessment, &Applied::default(), world.now());
-        let (truth, _, message) = is(&status, condition::STALLED);
-        let why = (truth == "True").then(|| message.to_owned());
+        let status =
+            derive(&world.view().cluster, &assessment, &ApplyResult::default(), world.now());
+        let (condition_status, _, message) = is(&status, condition::STALLED);
+        let why = (condition_status == "True").then(|| message.to_owned());
         world.resource.status = Some(status);
         why.unwrap_or_default()
     };
-    assert_eq!(stalled(Restore::Hindered, 0), "");
+    assert_eq!(stalled(Restore::Blocked, 0), "");
     assert!(stalled(Restore::Failed, 1).starts_with("Failed"));
     assert!(stalled(Restore::Starting, 1).starts_with("Failed"), "the Job is only retried");
     assert_eq!(stalled(Restore::Running, 1), "");
     assert_eq!(stalled(Restore::Running, 600), "");
-    assert_eq!(stalled(Restore::Hindered, 11), "Hindered");
+    assert_eq!(stalled(Restore::Blocked, 11), "Hindered");
 }
 
 #[test]
@@ -82,7 +84,7 @@ fn bootstrap_left_in_the_spec_is_a_warning_and_its_removal_changes_no_object() {
     let warning = spec::warning(
         &world.view().cluster,
         &world.plan().assessment,
-        &Applied::default(),
+        &ApplyResult::default(),
         &status,
     );
     assert_eq!((warning.status, warning.reason), ("True", Reason::BootstrapLeft));
@@ -93,7 +95,7 @@ fn bootstrap_left_in_the_spec_is_a_warning_and_its_removal_changes_no_object() {
         spec::warning(
             &world.view().cluster,
             &world.plan().assessment,
-            &Applied::default(),
+            &ApplyResult::default(),
             &status
         )
         .status,
@@ -110,7 +112,7 @@ fn rollback_is_a_warning_until_bootstrap_is_removed() {
     let warning = RestoreWarning { message: "newer backup".into(), kind: WarningKind::RolledBack };
     let assessment = Assessment { restore_warning: Some(warning), ..world.plan().assessment };
     world.resource.status =
-        Some(derive(&world.view().cluster, &assessment, &Applied::default(), world.now()));
+        Some(derive(&world.view().cluster, &assessment, &ApplyResult::default(), world.now()));
     let status = status_now(&world);
     assert_eq!(is(&status, condition::CONFIG_WARNING), ("True", "RolledBack", "newer backup"));
     world.resource.spec.bootstrap = None;
@@ -125,7 +127,8 @@ fn chain_of_several_owners_reports_that_it_is_open_until_the_spec_accepts_that()
     {
         let spec = json!({ "replicas": 4, "members": { "chain": "trade" }, "api": api });
         let cluster = Cluster::new(&crate::testing::resource(spec)).unwrap();
-        let status = derive(&cluster, &world.plan().assessment, &Applied::default(), world.now());
+        let status =
+            derive(&cluster, &world.plan().assessment, &ApplyResult::default(), world.now());
         assert_eq!(is(&status, condition::CONFIG_WARNING).1, expected);
     }
 }
@@ -144,7 +147,7 @@ fn short_restore_is_called_a_rollback_only_if_it_omits_something_else() {
         let restore_warning = Some(RestoreWarning { message: "why".into(), kind });
         let assessment = Assessment { restore_warning, ..world.plan().assessment };
         world.resource.status =
-            Some(derive(&world.view().cluster, &assessment, &Applied::default(), world.now()));
+            Some(derive(&world.view().cluster, &assessment, &ApplyResult::default(), world.now()));
         assert_eq!(is(&status_now(&world), condition::CONFIG_WARNING), ("True", reason, "why"));
     }
 }
@@ -158,7 +161,7 @@ fn backup_ends_the_warning_of_an_untested_destination_but_not_of_a_rollback() {
         let restore_warning = Some(RestoreWarning { message: "why".into(), kind });
         let assessment = Assessment { restore_warning, ..world.plan().assessment };
         let mut status =
-            derive(&world.view().cluster, &assessment, &Applied::default(), world.now());
+            derive(&world.view().cluster, &assessment, &ApplyResult::default(), world.now());
         assert_eq!(is(&status, condition::CONFIG_WARNING).0, "True", "{kind:?}");
 
         let backup =
@@ -179,7 +182,8 @@ fn tail_is_named_for_as_long_as_a_node_reports_it() {
             StorageStatus { pending_tail, ..StorageStatus::default() },
         ];
         let assessment = Assessment { storage, ..world.plan().assessment };
-        let status = derive(&world.view().cluster, &assessment, &Applied::default(), world.now());
+        let status =
+            derive(&world.view().cluster, &assessment, &ApplyResult::default(), world.now());
         let (_, reason, message) = is(&status, condition::CONFIG_WARNING);
         let is_named = (reason == "TailPending", message.contains("65 to 94"));
         assert_eq!(is_named, (pending_tail.is_some(), pending_tail.is_some()));
@@ -198,7 +202,8 @@ fn warning_of_the_restore_neither_masks_the_reminder_of_a_tail_nor_ends_with_it(
         let storage = vec![StorageStatus { pending_tail, ..StorageStatus::default() }];
         let assessment =
             Assessment { storage, restore_warning: warning.take(), ..world.plan().assessment };
-        let status = derive(&world.view().cluster, &assessment, &Applied::default(), world.now());
+        let status =
+            derive(&world.view().cluster, &assessment, &ApplyResult::default(), world.now());
         let (_, reason, message) = is(&status, condition::CONFIG_WARNING);
         assert!(reason == "ShortRestore" && message.ends_with("why"), "{message}");
         assert_eq!(message.matches("65 to 94").count(), usize::from(pending_tail.is_some()));

@@ -17,7 +17,7 @@ use super::*;
 use crate::{
     cluster::{
         apply::StepError,
-        view::{Report, View},
+        view::{ClusterView, Report},
     },
     testing::{World, settings},
 };
@@ -28,9 +28,9 @@ fn at(seconds: i64) -> Timestamp {
     Timestamp::from_second(1_800_100_000 + seconds).unwrap()
 }
 
-fn status_of(view: &View, errors: &[Arc<StepError>], now: Timestamp) -> CretoClusterStatus {
+fn status_of(view: &ClusterView, errors: &[Arc<StepError>], now: Timestamp) -> CretoClusterStatus {
     let now_ms = u64::try_from(now.as_millisecond()).unwrap();
-    let applied = Applied { errors: errors.to_vec(), ..Applied::default() };
+    let applied = ApplyResult { errors: errors.to_vec(), ..ApplyResult::default() };
     derive(
         &view.cluster,
         &crate::cluster::plan::plan(view, &settings(), now_ms).assessment,

@@ -12,8 +12,8 @@ fn a_lost_quorum_names_the_missing_and_keeps_the_facts() {
         world.pods.get_mut(&ordinal).unwrap().up = false;
     }
     let status = status(&world);
-    let (truth, reason, message) = is(&status, condition::QUORUM);
-    assert_eq!((truth, reason), ("False", "QuorumLost"));
+    let (condition_status, reason, message) = is(&status, condition::QUORUM);
+    assert_eq!((condition_status, reason), ("False", "QuorumLost"));
     assert!(
         message.contains("prod-1") && message.contains("prod-3") && !message.contains("prod-0 ("),
         "{message}"
@@ -34,8 +34,8 @@ fn a_quorum_of_lost_volumes_is_told_with_the_way_out_and_nobody_waits_for_it() {
     }
     world.settle(10);
     let status = status_now(&world);
-    let (truth, reason, message) = is(&status, condition::READY);
-    assert_eq!((truth, reason), ("False", "QuorumLost"));
+    let (condition_status, reason, message) = is(&status, condition::READY);
+    assert_eq!((condition_status, reason), ("False", "QuorumLost"));
     assert!(message.contains("2 of 4 validators are participating"), "{message}");
     let summary = status.summary.as_ref().unwrap().status.as_str();
     for words in ["prod-1, prod-2", "restore the original volumes", "kubectl creto restore"] {
@@ -53,8 +53,8 @@ fn nodes_that_we_cannot_reach_make_the_quorum_unknown_and_the_facts_stale() {
         pod.reachable = false;
     }
     let status = status_of(&world.view(), &[], at(600));
-    let (truth, reason, message) = is(&status, condition::QUORUM);
-    assert_eq!((truth, reason), ("Unknown", "NodesUnreachable"));
+    let (condition_status, reason, message) = is(&status, condition::QUORUM);
+    assert_eq!((condition_status, reason), ("Unknown", "NodesUnreachable"));
     assert!(message.contains("prod-0") && message.contains("prod-3"), "{message}");
     assert_eq!(is(&status, condition::READY).0, "Unknown");
     assert_eq!(
@@ -73,8 +73,8 @@ fn nodes_that_answer_but_are_not_connected_are_no_quorum() {
         status.waiting_for = "waiting for connections to 2 more validators".into();
     }
     let status = status_of(&view, &[], at(0));
-    let (truth, reason, message) = is(&status, condition::QUORUM);
-    assert_eq!((truth, reason), ("False", "NotConnected"));
+    let (condition_status, reason, message) = is(&status, condition::QUORUM);
+    assert_eq!((condition_status, reason), ("False", "NotConnected"));
     assert!(message.contains("waiting for connections"), "{message}");
 }
 
@@ -93,8 +93,8 @@ fn a_quorum_that_decides_nothing_is_told_once_payloads_wait_at_w_nodes() {
         assert_eq!(is(&after(nodes, waiting_ms), condition::READY).0, "True", "{nodes}");
     }
     let told = after(2, 150_000);
-    let (truth, reason, message) = is(&told, condition::READY);
-    assert_eq!((truth, reason), ("False", "ConsensusStalled"));
+    let (condition_status, reason, message) = is(&told, condition::READY);
+    assert_eq!((condition_status, reason), ("False", "ConsensusStalled"));
     assert!(message.contains("2 min") && message.contains("kubectl creto report"), "{message}");
     assert_eq!(is(&told, condition::DEGRADED).1, "ConsensusStalled");
     assert_eq!(is(&told, condition::QUORUM).0, "True");
@@ -112,8 +112,8 @@ fn nodes_without_space_are_no_lost_quorum_and_are_told_with_the_fix() {
         let status = status_of(&view, &[], at(0));
         assert_eq!(is(&status, condition::QUORUM).0, "True", "they vote");
         assert_eq!(is(&status, condition::READY).0, ready);
-        let (truth, reason, message) = is(&status, condition::DEGRADED);
-        assert_eq!((truth, reason), ("True", "StorageLow"));
+        let (condition_status, reason, message) = is(&status, condition::DEGRADED);
+        assert_eq!((condition_status, reason), ("True", "StorageLow"));
         assert!(message.contains("disks of prod-0") && message.contains("spec.storage.size"));
         assert_eq!(message.contains("prod-0, prod-1"), full > 1);
         // A restored chain deletes nothing before it has one, and another one would lose records.
@@ -121,7 +121,7 @@ fn nodes_without_space_are_no_lost_quorum_and_are_told_with_the_fix() {
         assert_eq!(status.summary.as_ref().unwrap().status, message);
     }
     // A person raised the size already.
-    view.volumes.get_mut(&1).unwrap().ungrown = true;
+    view.volumes.get_mut(&1).unwrap().awaiting_expansion = true;
     let status = status_of(&view, &[], at(0));
     let message = is(&status, condition::DEGRADED).2;
     assert!(message.contains("`kubectl describe pvc data-prod-1` says why"), "{message}");
@@ -214,8 +214,8 @@ fn a_host_whose_loss_takes_the_quorum_is_named() {
     let mut view = world.view();
     view.pods.get_mut(&1).unwrap().host = Some("host-0".into());
     let told = status_of(&view, &[], at(0));
-    let (truth, reason, message) = is(&told, condition::FAILURE_DOMAINS);
-    assert_eq!((truth, reason), ("False", "HostsShared"));
+    let (condition_status, reason, message) = is(&told, condition::FAILURE_DOMAINS);
+    assert_eq!((condition_status, reason), ("False", "HostsShared"));
     assert!(message.contains("prod-0, prod-1 on host host-0"), "{message}");
 }
 

@@ -10,8 +10,8 @@ fn a_change_is_settled_once_all_nodes_run_the_newest_settings() {
     let Some(Report::Status(behind)) = view.reports.get_mut(&2) else { panic!() };
     behind.config = Some(Hash::ZERO.to_string());
     let status = status_of(&view, &[], at(0));
-    let (truth, reason, message) = is(&status, condition::PROGRESSING);
-    assert_eq!((truth, reason), ("True", "RollingOut"));
+    let (condition_status, reason, message) = is(&status, condition::PROGRESSING);
+    assert_eq!((condition_status, reason), ("True", "RollingOut"));
     assert!(message.starts_with("prod-2 still run older settings"), "{message}");
 }
 
@@ -23,8 +23,8 @@ fn an_object_that_is_being_deleted_is_told_until_it_is_made_again() {
     let metadata = &mut world.live.get_mut(&key).unwrap()["metadata"];
     metadata["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
     let told = status_now(&world);
-    let (truth, reason, message) = is(&told, condition::PROGRESSING);
-    assert_eq!((truth, reason), ("True", "WaitingForDeletion"));
+    let (condition_status, reason, message) = is(&told, condition::PROGRESSING);
+    assert_eq!((condition_status, reason), ("True", "WaitingForDeletion"));
     assert!(message.contains("Service prod-api") && message.contains("finalizers"), "{message}");
     assert_eq!(is(&told, condition::READY).0, "True", "the chain keeps running");
     world.live.remove(&key);
@@ -43,28 +43,28 @@ fn another_number_of_validators_is_not_settled_while_no_node_tells_who_they_are(
     assert_eq!(is(&status_now(&world), condition::PROGRESSING).1, "Settled");
     world.resource.spec.replicas = 4;
     let told = status_now(&world);
-    let (truth, reason, message) = is(&told, condition::PROGRESSING);
-    assert_eq!((truth, reason), ("True", "ValidatorsChanging"));
+    let (condition_status, reason, message) = is(&told, condition::PROGRESSING);
+    assert_eq!((condition_status, reason), ("True", "ValidatorsChanging"));
     assert_eq!(message, "scaling from 5 to 4 validators; waiting for a node to prove the epoch");
 }
 
 #[test]
 fn a_larger_size_is_settled_once_the_volumes_have_grown() {
     let mut world = World::alive(4);
-    let progressing = |view: &View| {
+    let progressing = |view: &ClusterView| {
         let status = status_of(view, &[], at(0));
         let (_, reason, message) = is(&status, condition::PROGRESSING);
         (reason.to_string(), message.to_string())
     };
     let mut view = world.view();
-    view.volumes.get_mut(&1).unwrap().ungrown = true;
+    view.volumes.get_mut(&1).unwrap().awaiting_expansion = true;
     let (reason, message) = progressing(&view);
     assert_eq!(reason, "VolumesTooSmall");
     assert!(message.starts_with("the volumes of data-prod-1 have not been expanded"), "{message}");
     // That of a validator that left has no pod, and so never grows.
     let mut left = view.volumes[&1].clone();
     (left.name, left.retired) = ("data-prod-9".into(), true);
-    view.volumes.get_mut(&1).unwrap().ungrown = false;
+    view.volumes.get_mut(&1).unwrap().awaiting_expansion = false;
     view.volumes.insert(9, left);
     assert_eq!(progressing(&view).0, "Settled");
     // The claims are asked to grow in the pass that writes this.
@@ -75,7 +75,7 @@ fn a_larger_size_is_settled_once_the_volumes_have_grown() {
 #[test]
 fn nobody_waits_for_ever_for_volumes_that_never_grow() {
     let mut view = World::alive(4).view();
-    view.volumes.get_mut(&1).unwrap().ungrown = true;
+    view.volumes.get_mut(&1).unwrap().awaiting_expansion = true;
     let mut told = |minutes: i64, generation: i64| {
         view.cluster.generation = generation;
         view.cluster.status = status_of(&view, &[], at(minutes * 60));
@@ -93,11 +93,11 @@ fn volumes_have_an_hour_to_grow_although_a_longer_rollout_came_before() {
     let mut told = |minutes: i64, generation: i64, is_behind: bool, is_small: bool| {
         let Some(Report::Status(node)) = view.reports.get_mut(&2) else { panic!() };
         node.config = is_behind.then(|| Hash::ZERO.to_string());
-        view.volumes.get_mut(&1).unwrap().ungrown = is_small;
+        view.volumes.get_mut(&1).unwrap().awaiting_expansion = is_small;
         view.cluster.generation = generation;
         view.cluster.status = status_of(&view, &[], at(minutes * 60));
-        let (truth, reason, _) = is(&view.cluster.status, condition::PROGRESSING);
-        format!("{reason} {truth}")
+        let (condition_status, reason, _) = is(&view.cluster.status, condition::PROGRESSING);
+        format!("{reason} {condition_status}")
     };
     assert_eq!(told(0, 1, true, false), "RollingOut True");
     assert_eq!(told(90, 2, true, true), "RollingOut True");
@@ -127,7 +127,7 @@ fn a_change_that_is_blocked_hides_no_rollout() {
         "prod-4 becomes a validator; waiting for signatures".into();
     plan.assessment.membership.blocked = true;
     plan.assessment.outdated = vec!["prod-1".into()];
-    let told = derive(&view.cluster, &plan.assessment, &Applied::default(), world.now());
+    let told = derive(&view.cluster, &plan.assessment, &ApplyResult::default(), world.now());
     for kind in [condition::PROGRESSING, condition::DEGRADED] {
         let (_, reason, message) = is(&told, kind);
         assert_eq!(reason, "ValidatorsBlocked");
@@ -203,8 +203,8 @@ fn a_rollout_that_stalls_is_told_with_the_pod_and_the_way_out() {
         }
     }
     let told = status_now(&world);
-    let (truth, reason, message) = is(&told, condition::PROGRESSING);
-    assert_eq!((truth, reason), ("False", "RolloutStalled"));
+    let (condition_status, reason, message) = is(&told, condition::PROGRESSING);
+    assert_eq!((condition_status, reason), ("False", "RolloutStalled"));
     assert!(message.contains("prod-6 is to run the newest template"), "{message}");
     assert!(message.contains("set it back to what ran before"), "{message}");
     assert_eq!(is(&told, condition::DEGRADED).1, "RolloutStalled");
@@ -234,7 +234,7 @@ fn a_pod_that_stays_because_of_its_volume_is_told_apart_from_what_a_person_may_a
         world.take(&step);
     }
     let mut view = world.view();
-    view.volumes.values_mut().for_each(|volume| volume.departing = true);
+    view.volumes.values_mut().for_each(|volume| volume.terminating = true);
     let told = status_of(&view, &[], world.now());
     for kind in [condition::PROGRESSING, condition::STALLED, condition::DEGRADED] {
         assert_eq!(is(&told, kind).1, "VolumeDeleted");
@@ -245,7 +245,7 @@ fn a_pod_that_stays_because_of_its_volume_is_told_apart_from_what_a_person_may_a
 fn deleted_claim_of_a_running_validator_is_reported_without_a_rollout() {
     let world = World::alive(4);
     let mut view = world.view();
-    view.volumes.get_mut(&2).unwrap().departing = true;
+    view.volumes.get_mut(&2).unwrap().terminating = true;
     let status = status_of(&view, &[], world.now());
     let (value, reason, message) = is(&status, condition::DEGRADED);
     assert_eq!((value, reason), ("True", "VolumeDeleted"));

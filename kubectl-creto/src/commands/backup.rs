@@ -1,0 +1,93 @@
+//! `kubectl creto backup`: makes a CretoBackup, and the operator does the rest.
+
+use super::{WriteOptions, tell_pause};
+use crate::{
+    access::{Scope, limited},
+    error::Error,
+    times::age,
+};
+use cretoai_crds::{CretoBackup, CretoBackupSpec};
+use k8s_openapi::jiff::SignedDuration;
+use std::time::{Duration, Instant};
+
+/// How often a backup is looked at.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Which cluster.
+#[derive(clap::Args, Clone, Debug)]
+pub struct Backup {
+    /// The CretoCluster.
+    pub name: String,
+    /// Wait until the backup is verified.
+    #[arg(long, conflicts_with = "dry_run")]
+    pub wait: bool,
+    /// How long to wait, such as 10m.
+    #[arg(long, value_name = "AGE", value_parser = age, default_value = "30m")]
+    pub timeout: SignedDuration,
+    #[command(flatten)]
+    pub write_options: WriteOptions,
+}
+
+/// Asks for a backup.
+pub async fn backup(scope: &Scope, args: &Backup) -> Result<(), Error> {
+    let (now, cluster) = tokio::join!(scope.now(), scope.cluster(&args.name));
+    let cluster = cluster?;
+    if cluster.spec.backup.is_none() {
+        return Err(Error::NoDestination(args.name.clone()));
+    }
+    tell_pause(&cluster);
+    let name = format!("{}-{}", args.name, now?.strftime("%Y%m%dt%H%M%Sz"));
+    let mut backup = CretoBackup::new(&name, CretoBackupSpec { cluster: args.name.clone() });
+    cluster.spec.inherited_metadata.add_to(&mut backup.metadata);
+    let api = scope.api::<CretoBackup>();
+    let parameters = args.write_options.post();
+    let created = api.create(&parameters, &backup);
+    limited(&format!("creating CretoBackup {name}"), created).await?;
+    let watch = format!("kubectl get cretobackup {name}{} -w", scope.flags());
+    args.write_options.done(&format!("cretobackup/{name} created"), &watch)?;
+    if args.wait { wait(scope, &name, args.timeout).await } else { Ok(()) }
+}
+
+async fn wait(scope: &Scope, name: &str, limit: SignedDuration) -> Result<(), Error> {
+    let api = scope.api::<CretoBackup>();
+    let end = Instant::now() + limit.unsigned_abs();
+    let mut shown = String::new();
+    loop {
+        let backup = limited("reading the CretoBackup", api.get(name)).await;
+        let status = match backup {
+            Ok(backup) => backup.status.unwrap_or_default(),
+            // The backup goes on without us.
+            Err(error) if error.is_passing() && Instant::now() < end => {
+                tokio::time::sleep(POLL_INTERVAL).await;
+                continue;
+            }
+            Err(error) => return Err(error),
+        };
+        let phase = status.phase.unwrap_or_else(|| "Pending".into());
+        // Progress messages change all the time; only causes and warnings are printed.
+        let is_notable = status.blocked_since.is_some() || phase == "Completed";
+        let state = match status.message.as_ref().filter(|_| is_notable) {
+            Some(why) => format!("{name} is {phase}: {why}"),
+            None => format!("{name} is {phase}"),
+        };
+        if state != shown {
+            eprintln!("{state}");
+            shown = state;
+        }
+        match phase.as_str() {
+            "Completed" => return Ok(()),
+            "Failed" => {
+                let why = status.message.unwrap_or_else(|| "no reason was given".into());
+                return Err(Error::BackupFailed { name: name.into(), why });
+            }
+            _ if Instant::now() >= end => {
+                let name = name.to_owned();
+                return Err(match status.message.filter(|_| is_notable) {
+                    Some(why) => Error::BackupBlocked { name, why },
+                    None => Error::BackupGoesOn { name, phase },
+                });
+            }
+            _ => tokio::time::sleep(POLL_INTERVAL).await,
+        }
+    }
+}

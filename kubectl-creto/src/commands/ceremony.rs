@@ -1,0 +1,187 @@
+//! `kubectl creto ceremony`: copies files between a folder that the owners of a chain share and the
+//! ConfigMap in which this owner's operator looks for them.
+//!
+//! The rule: only the genesis and this owner's own files leave the cluster. They hold no secret.
+
+use super::{WriteOptions, status_of};
+use crate::{
+    access::{Scope, limited},
+    error::Error,
+    verify::of_cluster,
+};
+use cretoai_control::api::{decode_base64, encode_base64};
+use cretoai_crds::{
+    CretoCluster,
+    ceremony::{APPROVAL, GENESIS, OFFER, ORDER, SIGNATURE},
+};
+use cretoai_types::{Offer, PublicKey, decode};
+use k8s_openapi::api::core::v1::ConfigMap;
+use kube::api::Patch;
+use serde_json::{Map, Value, json};
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+};
+
+/// The extensions of the files, in the order in which an owner makes them.
+const ENDS: [&str; 5] = [OFFER, SIGNATURE, GENESIS, ORDER, APPROVAL];
+
+/// The directory that the owners share.
+#[derive(clap::Args, Clone, Debug)]
+pub struct Ceremony {
+    /// The CretoCluster of this owner.
+    pub name: String,
+    /// The directory with the files of all owners, such as a clone of a shared repository.
+    #[arg(value_name = "DIRECTORY")]
+    pub directory: PathBuf,
+    /// Approve the chain, or later the reconfiguration, with this id, so that the admin key signs
+    /// it. The status shows the id; compare it with the other owners first.
+    #[arg(long, value_name = "ID")]
+    pub sign: Option<String>,
+    /// Ask the other owners to admit the one with this admin key to the running chain. The status
+    /// shows the key; compare it with the new owner first.
+    #[arg(long, value_name = "KEY", conflicts_with = "expel")]
+    pub admit: Option<String>,
+    /// Propose to expel an owner, by its admin key fingerprint or its name in `status.owners`. Its
+    /// validators are removed first, and then its admin key.
+    #[arg(long, value_name = "OWNER")]
+    pub expel: Option<String>,
+    #[command(flatten)]
+    pub write_options: WriteOptions,
+}
+
+impl Ceremony {
+    /// The fields of `spec.members` that a person wants to change. One owner joins or leaves at a
+    /// time.
+    fn wishes(&self) -> Value {
+        let mut wishes = Map::new();
+        if let Some(id) = &self.sign {
+            wishes.insert("sign".into(), json!(id));
+        }
+        if self.admit.is_some() || self.expel.is_some() {
+            wishes.insert("admits".into(), json!(self.admit));
+            wishes.insert("expels".into(), json!(self.expel));
+        }
+        Value::Object(wishes)
+    }
+}
+
+/// Writes this owner's files into the directory, and takes the others' files from there.
+pub async fn ceremony(scope: &Scope, args: &Ceremony) -> Result<(), Error> {
+    let (name, write_options) = (&args.name, args.write_options);
+    let parameters = write_options.patch();
+    let cluster = scope.cluster(name).await?;
+    if cluster.spec.owners().is_none() {
+        return Err(Error::OneOwner(name.clone()));
+    }
+    let wishes = args.wishes();
+    if wishes != json!({}) {
+        let patch = Patch::Merge(json!({ "spec": { "members": wishes } }));
+        let api = scope.api::<CretoCluster>();
+        let patched = api.patch(name, &parameters, &patch);
+        let patched = limited("setting spec.members", patched).await?;
+        super::ownership::disown(scope, write_options, patched).await?;
+    }
+    let map = format!("{name}-ceremony");
+    let api = scope.api::<ConfigMap>();
+    let found = limited(&format!("reading ConfigMap {map}"), api.get_opt(&map)).await?;
+    let there = found.and_then(|found| found.data).unwrap_or_default();
+    let own = ENDS.map(|end| format!("{name}{end}"));
+    let status = cluster.status.unwrap_or_default();
+    if !there.contains_key(&own[0]) {
+        let why =
+            status.summary.map_or_else(|| "no operator has seen it".into(), |told| told.status);
+        return Err(Error::NoOffer { name: name.clone(), why });
+    }
+    let (mut ours, mut others) = (there.clone(), files(&args.directory)?);
+    let admins =
+        [&there, &others].map(|files| files.get(&own[0]).and_then(|offer| admin_of(offer)));
+    if let [Some(admin), Some(found)] = admins
+        && admin != found
+    {
+        return Err(Error::OtherOwner { name: name.clone(), path: args.directory.join(&own[0]) });
+    }
+    ours.retain(|file, _| own.contains(file));
+    if status.bootstrapped {
+        // Only an owner who joins needs the genesis, and one copy is enough for all of them.
+        if !others.keys().any(|file| file.ends_with(GENESIS)) {
+            let genesis = encode_base64(&of_cluster(scope, name).await?);
+            ours.insert(format!("{name}{GENESIS}"), genesis);
+        }
+        others.retain(|file, _| !file.ends_with(GENESIS));
+    }
+    for (file, text) in ours.iter().filter(|_| !write_options.dry_run) {
+        let path = args.directory.join(file);
+        fs::write(&path, text).map_err(Error::file(path))?;
+    }
+    others.retain(|file, _| !own.contains(file));
+    let changes = changes(&there, &own, &others);
+    if !changes.is_empty() {
+        let patch = Patch::Merge(json!({ "data": changes }));
+        let patched = api.patch(&map, &parameters, &patch);
+        limited(&format!("writing ConfigMap {map}"), patched).await?;
+    }
+    let taken: Vec<&str> = others.keys().map(String::as_str).collect();
+    let what = format!(
+        "{}: written {}; of the other owners there {}",
+        args.directory.display(),
+        ours.into_keys().collect::<Vec<_>>().join(", "),
+        if taken.is_empty() {
+            "is nothing yet".into()
+        } else {
+            format!("are {}", taken.join(", "))
+        }
+    );
+    write_options.done(&what, &status_of(scope, name))
+}
+
+/// The admin key in an offer.
+fn admin_of(offer: &str) -> Option<PublicKey> {
+    let offer: Offer = decode(&decode_base64(offer.trim())?).ok()?;
+    Some(offer.admin)
+}
+
+/// The owners' files in a directory.
+fn files(directory: &Path) -> Result<BTreeMap<String, String>, Error> {
+    let mut files = BTreeMap::new();
+    for entry in fs::read_dir(directory).map_err(Error::file(directory))? {
+        let path = entry.map_err(Error::file(directory))?.path();
+        let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+        if ENDS.iter().any(|end| name.ends_with(end)) {
+            let text = fs::read_to_string(&path).map_err(Error::file(&path))?;
+            files.insert(name.to_owned(), text);
+        }
+    }
+    Ok(files)
+}
+
+/// The changes that make the ConfigMap hold the other owners' files exactly as the directory does.
+fn changes(
+    there: &BTreeMap<String, String>,
+    own: &[String],
+    others: &BTreeMap<String, String>,
+) -> BTreeMap<String, Value> {
+    let gone = there.keys().filter(|file| !own.contains(file) && !others.contains_key(*file));
+    let gone = gone.map(|file| (file.clone(), Value::Null));
+    let news = others.iter().filter(|(file, text)| there.get(*file) != Some(text));
+    gone.chain(news.map(|(file, text)| (file.clone(), json!(text)))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_folder_decides_about_the_files_of_the_others_and_the_cluster_about_its_own() {
+        let map = |files: &[(&str, &str)]| -> BTreeMap<String, String> {
+            files.iter().map(|(name, text)| ((*name).into(), (*text).into())).collect()
+        };
+        let there = map(&[("a.offer", "1"), ("b.offer", "2"), ("c.offer", "3"), ("d.offer", "4")]);
+        let others = map(&[("b.offer", "2"), ("c.offer", "new"), ("e.offer", "5")]);
+        let changes = changes(&there, &["a.offer".into()], &others);
+        let expected =
+            [("c.offer", json!("new")), ("d.offer", Value::Null), ("e.offer", json!("5"))];
+        assert_eq!(changes, expected.map(|(name, value)| (name.to_string(), value)).into());
+    }
+}

@@ -1,0 +1,141 @@
+//! The verdict of `kubectl creto restore --drill`.
+//!
+//! The copy proves that the newest records restore. It may hold only those that its retention
+//! keeps, so this machine reads the whole ledger from the bucket.
+
+use super::{Restore, status_of};
+use crate::{access::Scope, error::Error, status::condition};
+use cretoai_bucket::{
+    commands::drill::{Drilled, drill},
+    repository::Repository,
+};
+use cretoai_crds::{CretoClusterStatus, conditions::kind};
+use std::{
+    io::Write,
+    time::{Duration, Instant},
+};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A statement about one part of the drill, or the reason why that part failed.
+type Finding = Result<String, String>;
+
+/// Checks the bucket, waits for the copy `name`, and prints the verdict.
+///
+/// # Errors
+/// [`Error::Check`] if a part of the drill has failed.
+pub(super) async fn evaluate(
+    scope: &Scope,
+    args: &Restore,
+    name: &str,
+    repository: &Repository,
+) -> Result<(), Error> {
+    eprintln!("reading the whole ledger from the bucket");
+    let directory = tempfile::tempdir().map_err(Error::file(std::env::temp_dir()))?;
+    let path = directory.path().join("drill.extract");
+    let mut findings = match drill(repository, args.topic.clone(), &path).await {
+        Ok(drilled) => of_bucket(drilled),
+        Err(error) => vec![Err(format!("the bucket: {error}"))],
+    };
+    // The extract is not encrypted.
+    drop(directory);
+    eprintln!("waiting for the copy");
+    findings.push(await_copy(scope, name, args.timeout.unsigned_abs()).await);
+    let mut out = std::io::stdout().lock();
+    let printed = findings.iter().try_for_each(|finding| match finding {
+        Ok(fact) => writeln!(out, "ok      {}", fact.trim_end().replace('\n', "\n        ")),
+        Err(problem) => writeln!(out, "FAILED  {problem}"),
+    });
+    eprintln!(
+        "Anchor logs were not read; `cretoai-backup check` reads them. The copy stays until you \
+         delete it from namespace {}.",
+        scope.namespace
+    );
+    if let Some(problem) = findings.into_iter().find_map(Result::err) {
+        return Err(Error::Check(format!("the drill failed: {problem}")));
+    }
+    printed?;
+    Ok(writeln!(out, "the drill passed")?)
+}
+
+fn of_bucket(Drilled { checked, extract, problems }: Drilled) -> Vec<Finding> {
+    let mut findings: Vec<Finding> = problems.into_iter().map(Err).collect();
+    if findings.is_empty() {
+        let (first, last) = (checked.first, checked.sequence);
+        let start = match (first, checked.starts_at_cutoff) {
+            (1, _) => "",
+            (_, true) => "; earlier ones have expired",
+            (_, false) => "; earlier ones were pruned before the first backup here",
+        };
+        let losses = checked.holes.iter().map(|hole| {
+            format!("; the loss of records {} to {} was accepted", hole.first, hole.last)
+        });
+        findings.push(Ok(format!(
+            "the backups have records {first} to {last} in {} objects{start}{}",
+            checked.objects,
+            String::from_iter(losses)
+        )));
+        if extract.is_none() {
+            findings.push(Ok("the ledger has no events, so there is no extract to verify".into()));
+        }
+    }
+    findings.extend(extract.map(|summary| Ok(format!("an extract verifies:\n{summary}"))));
+    findings
+}
+
+async fn await_copy(scope: &Scope, name: &str, limit: Duration) -> Finding {
+    let (started, see) = (Instant::now(), status_of(scope, name));
+    loop {
+        match scope.cluster(name).await {
+            Ok(cluster) => {
+                if let Some(finding) = cluster.status.as_ref().and_then(of_copy) {
+                    return finding.map_err(|problem| format!("{problem}; see `{see}`"));
+                }
+            }
+            Err(error) if error.is_passing() => {}
+            Err(error) => return Err(format!("the copy: {error}")),
+        }
+        if started.elapsed() >= limit {
+            return Err(format!("the copy is not ready within --timeout; see `{see}`"));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Returns the finding about a copy, unless it is still being restored.
+fn of_copy(status: &CretoClusterStatus) -> Option<Finding> {
+    let holding = |kind: &str| condition(status, kind).filter(|found| found.status == "True");
+    if let Some(restored) = holding(kind::READY).and(status.restored.as_ref()) {
+        let (sequence, time) = (restored.sequence, restored.time.0);
+        return Some(Ok(format!("the copy is ready, and continues record {sequence} of {time}")));
+    }
+    holding(kind::STALLED).map(|stalled| Err(format!("the copy is stalled: {}", stalled.message)))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn copy_passes_only_if_it_is_ready_and_restored_and_fails_once_it_stalls() {
+        let time = "2026-01-01T00:00:00Z";
+        let restored = json!({ "chainId": "old", "sequence": 9, "time": time });
+        for (kind, restored, passes) in [
+            ("Ready", &restored, Some(true)),
+            ("Ready", &json!(null), None),
+            ("Progressing", &restored, None),
+            ("Stalled", &json!(null), Some(false)),
+        ] {
+            let condition = json!({
+                "type": kind, "status": "True", "reason": "Any", "message": "",
+                "lastTransitionTime": time,
+            });
+            let status = json!({ "conditions": [condition], "restored": restored });
+            let finding = of_copy(&serde_json::from_value(status).unwrap());
+            assert_eq!(finding.map(|finding| finding.is_ok()), passes, "{kind}");
+        }
+    }
+}

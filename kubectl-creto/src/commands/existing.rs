@@ -1,0 +1,190 @@
+//! The Secrets that a restore from a recovery file finds in its namespace.
+//!
+//! They take precedence, so that new bucket credentials work. But a manifest that was applied again
+//! after the disaster leaves a new seed, CA and backup key behind, which must not displace the saved
+//! ones.
+
+use super::WriteOptions;
+use crate::{
+    access::{Scope, limited},
+    error::Error,
+};
+use cretoai_bucket::format::key::OLD_KEYS;
+use cretoai_crds::{
+    CretoCluster,
+    client_list::{ClientList, LIST_KEY, SEED_KEY, list_secret, seed_secret},
+};
+use k8s_openapi::{ByteString, api::core::v1::Secret};
+use kube::{
+    Resource, ResourceExt,
+    api::{ObjectMeta, Patch},
+    core::NamespaceResourceScope,
+};
+use serde::{Serialize, de::DeserializeOwned};
+use serde_json::json;
+use std::{collections::BTreeSet, fmt::Debug, slice::from_ref};
+
+/// Whether the operator generated a Secret.
+pub(super) fn is_generated(secret: &Secret) -> bool {
+    let manager = secret.labels().get("app.kubernetes.io/managed-by");
+    manager.is_some_and(|manager| manager == "creto-operator")
+}
+
+/// Whether the operator generated a Secret for `cluster`, which does not run the lost ledger.
+pub(super) fn is_regenerated(secret: &Secret, cluster: &CretoCluster) -> bool {
+    is_generated(secret) && secret.creation_timestamp() >= cluster.creation_timestamp()
+}
+
+/// Creates `object` unless it exists, and gives it the UID that it has now. Returns the existing
+/// one.
+pub(super) async fn create_missing<K>(
+    scope: &Scope,
+    write_options: WriteOptions,
+    object: &mut K,
+) -> Result<Option<K>, Error>
+where
+    K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
+        + Clone
+        + Debug
+        + Serialize
+        + DeserializeOwned,
+{
+    let (api, what) = (scope.api::<K>(), format!("{} {}", K::kind(&()), object.name_any()));
+    let ObjectMeta { name, labels, annotations, .. } = object.meta().clone();
+    *object.meta_mut() = ObjectMeta { name, labels, annotations, ..ObjectMeta::default() };
+    let (name, reading) = (object.name_any(), format!("reading {what}"));
+    let live = match limited(&reading, api.get_opt(&name)).await? {
+        Some(live) => live,
+        None => {
+            match limited(&format!("creating {what}"), api.create(&write_options.post(), object))
+                .await
+            {
+                Err(error) if error.is_conflict() => limited(&reading, api.get(&name)).await?,
+                created => {
+                    object.meta_mut().uid = created?.uid();
+                    return Ok(None);
+                }
+            }
+        }
+    };
+    object.meta_mut().uid = live.uid();
+    Ok(Some(live))
+}
+
+/// Writes the `saved` Secrets. Generated ones are overwritten unless they are among the `kept`. The
+/// key `ring` only ever grows.
+pub(super) async fn write_secrets(
+    scope: &Scope,
+    write_options: WriteOptions,
+    saved: &mut [Secret],
+    (kept, ring): (&[Secret], &str),
+) -> Result<(), Error> {
+    for secret in saved {
+        let Some(live) = create_missing(scope, write_options, secret).await? else { continue };
+        let name = live.name_any();
+        let is_kept = !is_generated(&live) || kept.iter().any(|kept| kept.name_any() == name);
+        let mut data = if is_kept { live.data.clone() } else { secret.data.clone() };
+        if name == ring {
+            let own = value(from_ref(&live), ring, OLD_KEYS).to_vec();
+            let merged = merged_ring(from_ref(&live), from_ref(secret), ring).into_bytes();
+            let keys = if merged.len() > own.len() { merged } else { own };
+            data.get_or_insert_default().insert(OLD_KEYS.into(), ByteString(keys));
+        }
+        if is_kept {
+            eprintln!("Secret {name} exists, and is kept");
+        } else {
+            // The keys of an accidental chain do not outdate the recovery file.
+            secret.data.clone_from(&data);
+        }
+        if data != live.data {
+            let (api, patch) = (scope.api::<Secret>(), Patch::Merge(json!({ "data": data })));
+            limited(
+                &format!("writing Secret {name}"),
+                api.patch(&name, &write_options.patch(), &patch),
+            )
+            .await?;
+        }
+    }
+    Ok(())
+}
+
+/// A value of the first Secret with this name.
+pub(super) fn value<'a>(secrets: &'a [Secret], name: &str, key: &str) -> &'a [u8] {
+    let secret = secrets.iter().find(|secret| secret.name_any() == name);
+    secret.and_then(|secret| secret.data.as_ref()?.get(key)).map_or(&[], |value| &value.0)
+}
+
+/// Fails if a live Secret has another value than the saved one, for a pair of name and key.
+pub(super) fn check_unchanged(
+    live: &[Secret],
+    saved: &[Secret],
+    values: impl IntoIterator<Item = (String, String)>,
+) -> Result<(), String> {
+    let differs = |(name, key): &(String, String)| {
+        live.iter().any(|it| it.name_any() == *name)
+            && value(live, name, key) != value(saved, name, key)
+    };
+    let names: Vec<_> = values.into_iter().filter(differs).map(|(name, _)| name).collect();
+    if names.is_empty() {
+        return Ok(());
+    }
+    Err(format!(
+        "these Secrets differ from the saved ones, and would change who can connect: {}; delete \
+         them if they were created after the disaster, or else pass --keep-secrets",
+        names.join(", ")
+    ))
+}
+
+/// The keys of both key rings.
+fn merged_ring(live: &[Secret], saved: &[Secret], name: &str) -> String {
+    let rings = [live, saved].map(|it| String::from_utf8_lossy(value(it, name, OLD_KEYS)));
+    let keys: BTreeSet<&str> = rings.iter().flat_map(|ring| ring.split_whitespace()).collect();
+    Vec::from_iter(keys).join("\n")
+}
+
+/// The live client list if it belongs to the seed in use, and otherwise the saved one.
+pub(super) fn client_list(
+    live: &[Secret],
+    saved: &[Secret],
+    cluster: &str,
+) -> Result<ClientList, String> {
+    let [ours, theirs] =
+        [saved, live].map(|it| String::from_utf8_lossy(value(it, &list_secret(cluster), LIST_KEY)));
+    ClientList::verify(&theirs, value(&[live, saved].concat(), &seed_secret(cluster), SEED_KEY))
+        .or_else(|_| ClientList::decode(&ours))
+        .map_err(|error| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    /// The seed, list and key ring that the operator generates.
+    fn generated(seed: &str, revision: i64) -> [Secret; 3] {
+        let list = ClientList { revision, ..ClientList::default() }.encode(seed.as_bytes());
+        [
+            ("p-api-seed", SEED_KEY, seed),
+            ("p-api-clients", LIST_KEY, &list),
+            ("ring", OLD_KEYS, seed),
+        ]
+        .map(|(name, key, value)| {
+            let data = Some([(key.into(), ByteString(value.into()))].into());
+            let mut secret = Secret { data, ..Secret::default() };
+            secret.metadata.name = Some(name.into());
+            secret
+        })
+    }
+
+    #[test]
+    fn secrets_generated_after_the_disaster_do_not_displace_the_saved_ones() {
+        let (saved, live) = (generated("a", 1), generated("b", 2));
+        let check = |live| check_unchanged(live, &saved, [("p-api-seed".into(), SEED_KEY.into())]);
+        assert!(check(&live).unwrap_err().contains("p-api-seed"));
+        assert_eq!((check(&live[1..]), check(&saved)), (Ok(()), Ok(())));
+        assert_eq!(client_list(&live[1..], &saved, "p").unwrap().revision, 1);
+        assert_eq!(client_list(&generated("a", 3), &saved, "p").unwrap().revision, 3);
+        assert_eq!(merged_ring(&live, &saved, "ring"), "a\nb");
+    }
+}

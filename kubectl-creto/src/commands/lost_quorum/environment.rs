@@ -1,0 +1,91 @@
+//! Everything that a recovery reads or changes outside of its process.
+
+use crate::{error::Error, snapshot::Snapshot};
+use age::secrecy::SecretString;
+use cretoai_crds::{CretoCluster, Restored};
+use k8s_openapi::{
+    api::{
+        apps::v1::StatefulSet,
+        core::v1::{ConfigMap, PersistentVolumeClaim, Pod},
+    },
+    jiff::Timestamp,
+};
+use serde_json::Value;
+use std::{ops::RangeInclusive, time::Duration};
+
+/// The objects that make up a chain.
+#[derive(Default)]
+pub(super) struct Objects {
+    pub(super) stateful_set: Option<StatefulSet>,
+    pub(super) pods: Vec<Pod>,
+    pub(super) claims: Vec<PersistentVolumeClaim>,
+    pub(super) genesis: Option<ConfigMap>,
+}
+
+/// What the bucket has been verified to have.
+pub(super) struct Proof {
+    /// The chain to restore.
+    pub(super) chain_id: String,
+    /// The records that were verified. The restored ledger ends with the last of them.
+    pub(super) records: RangeInclusive<u64>,
+    /// The time of the last one.
+    pub(super) time: Option<Timestamp>,
+    /// The first record of a tail that stays in the bucket, and is not resubmitted.
+    pub(super) withheld_from: Option<u64>,
+    /// What the user has to confirm about the restore.
+    pub(super) questions: Vec<String>,
+}
+
+/// The API server, the nodes, the bucket, the user and the clock.
+pub(super) trait Environment {
+    /// A connection to the cluster's bucket.
+    type Bucket;
+
+    /// Reads the CretoCluster.
+    async fn cluster(&self) -> Result<CretoCluster, Error>;
+    /// Reads the CretoCluster and its pods, and asks the nodes. Also returns all claims of the
+    /// namespace, because one that was put back by hand has no labels.
+    async fn observe(&self) -> Result<(Snapshot, Vec<PersistentVolumeClaim>), Error>;
+    /// Reads the objects of the chain, with all claims of the namespace.
+    async fn objects(&self) -> Result<Objects, Error>;
+    /// Applies a merge patch to the CretoCluster.
+    async fn patch(&self, patch: Value) -> Result<(), Error>;
+
+    /// Fails unless the user agrees.
+    fn confirm(&self, question: &str) -> Result<(), Error>;
+    /// Asks for the passphrase of the new recovery file.
+    fn passphrase(&self) -> Result<SecretString, Error>;
+
+    /// Saves the keys in the recovery file, and connects to the bucket with them.
+    async fn open_bucket(
+        &self,
+        cluster: &CretoCluster,
+        passphrase: &SecretString,
+    ) -> Result<Self::Bucket, Error>;
+    /// Deletes any pod through which the bucket was read.
+    async fn close_bucket(&self);
+    /// Has the survivors backed up, and waits for the result.
+    async fn back_up(&self) -> Result<(), Error>;
+    /// Verifies the records of `chain_id` from `first` on. If the bucket has nothing to restore of
+    /// that chain, and `origin` is given, it verifies that chain up to the restore point instead.
+    /// `first` is `u64::MAX` if no volume has a record.
+    async fn prove(
+        &self,
+        bucket: &Self::Bucket,
+        cluster: &CretoCluster,
+        chain_id: &str,
+        origin: Option<&Restored>,
+        first: u64,
+    ) -> Result<Proof, Error>;
+
+    /// Makes the objects that outlive the chain fit for the next one.
+    async fn prepare_restore(&self) -> Result<(), Error>;
+    /// Deletes these objects, in the order of their fields.
+    async fn delete(&self, objects: &Objects) -> Result<(), Error>;
+    /// Writes the pending tails into the running chain.
+    async fn resubmit(&self) -> Result<(), Error>;
+
+    /// Returns the time since the command started.
+    fn elapsed(&self) -> Duration;
+    async fn sleep(&self, duration: Duration);
+}

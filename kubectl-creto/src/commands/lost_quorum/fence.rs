@@ -1,0 +1,61 @@
+//! Decides whether a chain can still acknowledge a write.
+
+use super::volumes::{Content, Volume};
+use crate::{snapshot::Snapshot, status::condition};
+use cretoai_control::api::Role;
+use cretoai_crds::{CretoCluster, conditions::kind, replacement::FENCED};
+use cretoai_types::Hash;
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt;
+
+fn is_unready_for(cluster: &CretoCluster, reason: &str) -> bool {
+    let ready = cluster.status.as_ref().and_then(|status| condition(status, kind::READY));
+    ready.is_some_and(|ready| ready.reason == reason)
+}
+
+/// Whether the operator reports that it keeps clients away from the chain.
+pub(super) fn is_fenced(cluster: &CretoCluster) -> bool {
+    is_unready_for(cluster, FENCED)
+}
+
+/// Whether a pod may serve. A terminating pod has left the Service. On a lost Node it never goes,
+/// so it is not waited for beyond its grace period.
+fn is_running(snapshot: &Snapshot, pod: &Pod) -> bool {
+    pod.status.iter().any(|status| status.phase.as_deref() == Some("Running"))
+        && pod.metadata.deletion_timestamp.as_ref().is_none_or(|due| due.0 >= snapshot.now)
+}
+
+/// Says what has to happen before the chain can acknowledge nothing more, if anything.
+pub(super) fn opening(snapshot: &Snapshot, volumes: &[Volume]) -> Option<String> {
+    let pods = match &snapshot.pods {
+        Ok(pods) => pods,
+        Err(why) => return Some(format!("the pods can be listed: {why}")),
+    };
+    let may_run_chain = |(name, pod): (&String, &Pod)| match snapshot.node_statuses.get(name) {
+        Some(Ok(node)) => node.chain_id.is_some(),
+        _ => is_running(snapshot, pod),
+    };
+    // Without a genesis, the operator neither fences the chain nor starts a node. That is how a
+    // run leaves it whose annotation was removed during the deletion.
+    if is_unready_for(&snapshot.cluster, "GenesisMissing") && !pods.iter().any(may_run_chain) {
+        return None;
+    }
+    if !is_fenced(&snapshot.cluster) {
+        return Some("the operator fences the chain".into());
+    }
+    let gateway = snapshot.other_pods.iter().find(|pod| {
+        pod.labels().get("app.kubernetes.io/name").is_some_and(|name| name == "cretoai-api")
+            && is_running(snapshot, pod)
+    });
+    if let Some(gateway) = gateway {
+        return Some(format!("the gateway {} has stopped", gateway.name_any()));
+    }
+    let nobody = Hash::ZERO.to_string();
+    let open = volumes.iter().filter(|volume| volume.content != Content::Lost).find(|volume| {
+        snapshot.node_statuses.get(&volume.pod).into_iter().flatten().any(|node| {
+            matches!(node.role, Role::Validator | Role::Checking)
+                && node.gateway.as_ref() != Some(&nobody)
+        })
+    });
+    open.map(|volume| format!("{} refuses clients", volume.pod))
+}

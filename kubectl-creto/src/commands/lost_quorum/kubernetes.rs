@@ -1,0 +1,332 @@
+//! The [`Environment`] of a real cluster.
+
+use super::environment::{Environment, Objects, Proof};
+use crate::{
+    access::{Scope, limited},
+    commands::{
+        accidental::delete,
+        backup::{Backup, backup},
+        bucket_access::{
+            bucket::Reader,
+            source::{ConnectOptions, Connector, Pods},
+        },
+        confirm,
+        existing::is_generated,
+        inspect::inspect,
+        restore::{Restore, latest_of, volume_size},
+    },
+    error::Error,
+    recovery_file::{RecoveryFile, failed, new_passphrase},
+    snapshot::{self, CLUSTER, Snapshot},
+    times::to_kubernetes,
+};
+use age::secrecy::SecretString;
+use cretoai_bucket::{
+    BackupError,
+    commands::restore::{Form, Intent, Request, run_preflight},
+    replay::forks::LATEST,
+};
+use cretoai_crds::{CretoCluster, Restored};
+use k8s_openapi::api::{
+    apps::v1::StatefulSet,
+    core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Secret},
+};
+use kube::{
+    ResourceExt,
+    api::{ListParams, Patch},
+};
+use serde_json::{Value, json};
+use std::{
+    cell::Cell,
+    time::{Duration, Instant},
+};
+
+/// The annotation that names the CretoCluster for which a key was generated.
+const CLUSTER_UID: &str = "cretoai.io/cluster-uid";
+/// The least time between two lines about the progress of a verification.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+
+pub(super) struct Kubernetes<'a, R> {
+    scope: &'a Scope,
+    args: &'a Restore,
+    /// The name and the UID of the CretoCluster.
+    name: &'a str,
+    uid: Option<String>,
+    resubmit: R,
+    /// The pods through which the bucket is read.
+    relays: Cell<Pods>,
+    started: Instant,
+}
+
+impl<'a, R> Kubernetes<'a, R> {
+    pub(super) fn new(
+        scope: &'a Scope,
+        args: &'a Restore,
+        (name, uid): (&'a str, Option<String>),
+        resubmit: R,
+    ) -> Self {
+        Self { scope, args, name, uid, resubmit, relays: Cell::default(), started: Instant::now() }
+    }
+
+    async fn claims(&self) -> Result<Vec<PersistentVolumeClaim>, Error> {
+        let (api, all) = (self.scope.api(), ListParams::default());
+        Ok(limited("listing volume claims", api.list(&all)).await?.items)
+    }
+
+    /// Lists the cluster's pods of one program.
+    async fn pods(&self, program: &str) -> Result<Vec<Pod>, Error> {
+        let labels = format!("{CLUSTER}={},app.kubernetes.io/name={program}", self.name);
+        let (api, parameters) = (self.scope.api(), ListParams::default().labels(&labels));
+        Ok(limited("listing pods", api.list(&parameters)).await?.items)
+    }
+
+    /// Checks the restore of a chain as its Job will, and verifies its records from `first` on.
+    /// Also returns the checkpoint from which the new chain would continue.
+    async fn prove_chain(
+        &self,
+        reader: &Reader,
+        cluster: &CretoCluster,
+        chain_id: &str,
+        first: u64,
+    ) -> Result<(Proof, u64), BackupError> {
+        let invalid = |why: &dyn std::fmt::Display| BackupError::Settings(why.to_string());
+        let recovery = latest_of(self.args, cluster, chain_id).map_err(|why| invalid(&why))?;
+        let chain = chain_id.parse().map_err(|why| invalid(&why))?;
+        let request = self.args.request(Intent { form: Form::RecoveryFile, ..Intent::default() });
+        let request = Request { keeps_newest_object: true, ..request };
+        let inspection =
+            inspect(reader, &recovery, &cluster.spec, request, "kubectl creto resubmit");
+        let inspection = Box::pin(inspection).await?;
+        if volume_size(Some(cluster.spec.storage.size.clone()), inspection.bytes, false).is_err() {
+            return Err(BackupError::Settings(format!(
+                "the backup needs at least {} MiB on each volume; raise spec.storage.size",
+                inspection.bytes >> 20
+            )));
+        }
+        let found = match inspection.contents {
+            Some(found) => *found,
+            // The inspection only warns of a backup that it cannot read.
+            None => {
+                let request = Request { id: LATEST.into(), ..Request::default() };
+                let open = async || reader.repository(chain);
+                Box::pin(run_preflight(open, &request, |_| ())).await?.contents?
+            }
+        };
+        let (checkpoint, questions) = (*found.records.end(), inspection.questions);
+        let withheld_from = (found.has_tail() && found.may_hide_tail).then_some(checkpoint + 1);
+        let shown = Cell::new(Instant::now());
+        let show_progress = |sequence: u64| {
+            if shown.get().elapsed() >= PROGRESS_INTERVAL {
+                eprintln!("verifying the bucket: at record {sequence} of {checkpoint}");
+                shown.set(Instant::now());
+            }
+        };
+        let proved = found.prove(first, show_progress).await?;
+        let (chain_id, records) = (chain_id.into(), proved.records);
+        let time = proved.time.map(to_kubernetes).transpose()?;
+        Ok((Proof { chain_id, records, time, withheld_from, questions }, checkpoint))
+    }
+
+    async fn force_delete(&self, pod: &Pod) -> Result<(), Error> {
+        let (api, name) = (self.scope.api::<Pod>(), pod.name_any());
+        let parameters = self.args.write_options.delete(pod.uid()).grace_period(0);
+        let request = async {
+            match api.delete(&name, &parameters).await {
+                Err(kube::Error::Api(status)) if status.is_not_found() => Ok(()),
+                result => result.map(drop),
+            }
+        };
+        limited(&format!("deleting Pod {name}"), request).await
+    }
+
+    /// Lets the new chain have the generated admin key. If the old chain was adopted, the key names
+    /// an earlier CretoCluster, and the operator would refuse it as a leftover.
+    async fn keep_admin_key(&self) -> Result<(), Error> {
+        let (api, name) = (self.scope.api::<Secret>(), format!("{}-admin-key", self.name));
+        let key = limited("reading the admin key", api.get_opt(&name)).await?.filter(is_generated);
+        if key.is_some_and(|key| key.annotations().get(CLUSTER_UID) != self.uid.as_ref()) {
+            let patch =
+                Patch::Merge(json!({ "metadata": { "annotations": { CLUSTER_UID: self.uid } } }));
+            let parameters = self.args.write_options.restore_patch();
+            limited("annotating the admin key", api.patch(&name, &parameters, &patch)).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Whether the bucket has no backup of the chain that a new one could continue. `error` is the
+/// reason why its restore has failed.
+async fn has_no_backup(
+    reader: &Reader,
+    chain_id: &str,
+    error: &BackupError,
+) -> Result<bool, Error> {
+    if matches!(error, BackupError::Early { .. }) {
+        return Ok(true);
+    }
+    let repository = reader.repository(chain_id.parse().map_err(failed)?).map_err(failed)?;
+    Ok(!error.is_outage() && repository.backups().list().await.map_err(failed)?.is_empty())
+}
+
+impl<R: AsyncFn(&str) -> Result<(), Error>> Environment for Kubernetes<'_, R> {
+    type Bucket = Reader;
+
+    async fn cluster(&self) -> Result<CretoCluster, Error> {
+        self.scope.cluster(self.name).await
+    }
+
+    async fn observe(&self) -> Result<(Snapshot, Vec<PersistentVolumeClaim>), Error> {
+        let claims = self.claims().await?;
+        Ok((Box::pin(snapshot::observe(self.scope, self.name)).await?, claims))
+    }
+
+    async fn objects(&self) -> Result<Objects, Error> {
+        let (sets, maps) = (self.scope.api::<StatefulSet>(), self.scope.api::<ConfigMap>());
+        let genesis = format!("{}-genesis", self.name);
+        Ok(Objects {
+            stateful_set: limited("reading the StatefulSet", sets.get_opt(self.name)).await?,
+            genesis: limited("reading the genesis", maps.get_opt(&genesis)).await?,
+            pods: self.pods("cretoai-node").await?,
+            claims: self.claims().await?,
+        })
+    }
+
+    async fn patch(&self, patch: Value) -> Result<(), Error> {
+        let (api, parameters) =
+            (self.scope.api::<CretoCluster>(), self.args.write_options.restore_patch());
+        let what = format!("patching CretoCluster {}", self.name);
+        limited(&what, api.patch(self.name, &parameters, &Patch::Merge(patch))).await.map(drop)
+    }
+
+    /// With --yes or --dry-run, this only prints the question.
+    fn confirm(&self, question: &str) -> Result<(), Error> {
+        confirm(self.args.yes, self.args.write_options, question)?;
+        if self.args.yes || self.args.write_options.dry_run {
+            eprintln!("{question}");
+        }
+        Ok(())
+    }
+
+    fn passphrase(&self) -> Result<SecretString, Error> {
+        new_passphrase()
+    }
+
+    async fn open_bucket(
+        &self,
+        cluster: &CretoCluster,
+        passphrase: &SecretString,
+    ) -> Result<Reader, Error> {
+        let backup = cluster.spec.backup.as_ref();
+        let backup = backup.ok_or_else(|| Error::NoDestination(self.name.into()))?;
+        let file = RecoveryFile::collect_remains(self.scope, cluster.clone()).await?;
+        let path = self.args.new_recovery_file(self.name);
+        file.store(self.scope, self.uid.clone(), (&path, passphrase), true).await?;
+        eprintln!("saved {}", path.display());
+        let options = ConnectOptions {
+            has_recovery_file: true,
+            may_create_namespace: false,
+            ..self.args.connect_options()
+        };
+        let mut relays = self.relays.take();
+        let mut connector = Connector::new(self.scope, options, &cluster.spec, &mut relays);
+        // The saved Secrets include the key ring, which older backups may need.
+        connector.secrets = file.secrets;
+        let reader = Box::pin(connector.connect(&backup.destination)).await;
+        self.relays.set(relays);
+        Ok(reader?.with_long_timeout())
+    }
+
+    async fn close_bucket(&self) {
+        self.relays.take().delete().await;
+    }
+
+    async fn back_up(&self) -> Result<(), Error> {
+        let (name, timeout, write_options) =
+            (self.name.into(), self.args.timeout, self.args.write_options);
+        backup(self.scope, &Backup { name, wait: true, timeout, write_options }).await
+    }
+
+    async fn prove(
+        &self,
+        reader: &Reader,
+        cluster: &CretoCluster,
+        chain_id: &str,
+        origin: Option<&Restored>,
+        first: u64,
+    ) -> Result<Proof, Error> {
+        let error = match Box::pin(self.prove_chain(reader, cluster, chain_id, first)).await {
+            Ok((proof, _)) => return Ok(proof),
+            Err(error) => error,
+        };
+        let origin = match origin {
+            Some(origin) if has_no_backup(reader, chain_id, &error).await? => origin,
+            None if first == u64::MAX && has_no_backup(reader, chain_id, &error).await? => {
+                return Err(failed(format!(
+                    "{error}; no volume has a record either, so bring back a volume or the \
+                     backups, or start a new ledger under another name"
+                )));
+            }
+            _ => return Err(failed(error)),
+        };
+        eprintln!("chain {chain_id} has no backup yet, so its origin is restored once more");
+        let proved = Box::pin(self.prove_chain(reader, cluster, &origin.chain_id, first)).await;
+        let (proof, checkpoint) = proved.map_err(failed)?;
+        // Otherwise this would bring back the records that the earlier restore left out on purpose.
+        if checkpoint != origin.sequence.unsigned_abs() {
+            return Err(failed(format!(
+                "chain {} was restored to sequence {1}, and its backups end at {checkpoint}; \
+                 restore it under another name with --chain-id {0} --sequence {1} --roll-back",
+                origin.chain_id, origin.sequence
+            )));
+        }
+        // The origin's tail has other records than those that followed in the lost chain.
+        let records = *proof.records.start()..=checkpoint;
+        Ok(Proof { records, time: Some(origin.time.0), withheld_from: None, ..proof })
+    }
+
+    async fn prepare_restore(&self) -> Result<(), Error> {
+        self.keep_admin_key().await?;
+        // A gateway that no fence has stopped would go on with the old genesis.
+        for pod in self.pods("cretoai-api").await? {
+            if pod.metadata.deletion_timestamp.is_none() {
+                delete(self.scope, self.args.write_options, &pod).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn delete(&self, objects: &Objects) -> Result<(), Error> {
+        let (scope, write_options, now) =
+            (self.scope, self.args.write_options, self.scope.now().await?);
+        if let Some(set) = &objects.stateful_set {
+            delete(scope, write_options, set).await?;
+        }
+        for pod in &objects.pods {
+            match &pod.metadata.deletion_timestamp {
+                None => delete(scope, write_options, pod).await?,
+                // No kubelet confirms the end of a pod on a lost Node.
+                Some(due) if due.0 < now => self.force_delete(pod).await?,
+                Some(_) => {}
+            }
+        }
+        for claim in &objects.claims {
+            delete(scope, write_options, claim).await?;
+        }
+        if let Some(genesis) = &objects.genesis {
+            delete(scope, write_options, genesis).await?;
+        }
+        Ok(())
+    }
+
+    async fn resubmit(&self) -> Result<(), Error> {
+        (self.resubmit)(self.name).await
+    }
+
+    fn elapsed(&self) -> Duration {
+        self.started.elapsed()
+    }
+
+    async fn sleep(&self, duration: Duration) {
+        tokio::time::sleep(duration).await;
+    }
+}

@@ -1,0 +1,78 @@
+//! Decides whether a chain is kept because it has a quorum.
+
+use crate::{
+    error::Error,
+    recovery_file::failed,
+    snapshot::Snapshot,
+    status::condition,
+    survivors::{has_quorum_of_keys, quorum_size, responds_with_key},
+};
+use cretoai_crds::conditions::kind;
+use kube::ResourceExt;
+
+/// Watches for the return of the quorum during one run.
+pub(super) struct Watch<'a> {
+    /// The nodes whose claim to be ready does not count.
+    lost: &'a [String],
+    /// Whether a quorum that merely responds with its keys has returned.
+    counts_keys: bool,
+}
+
+impl<'a> Watch<'a> {
+    /// `first` is what the run has seen first, and `is_fenced` says that an earlier run had fenced
+    /// the chain.
+    ///
+    /// Validators that responded without forming a quorum before there was any fence prove nothing
+    /// by responding. One of them may be Byzantine, for example. If they counted, such a chain could
+    /// never be replaced.
+    pub(super) fn new(first: &Snapshot, is_fenced: bool, lost: &'a [String]) -> Self {
+        Self { lost, counts_keys: is_fenced || !has_quorum_of_keys(first) }
+    }
+
+    /// Says why the chain has a quorum, if it has one.
+    pub(super) fn evidence(&self, snapshot: &Snapshot) -> Option<String> {
+        let quorum = snapshot.cluster.status.as_ref().and_then(|it| condition(it, kind::QUORUM));
+        let mut nodes = snapshot.node_statuses.iter().filter(|(pod, _)| !self.lost.contains(pod));
+        let ready = nodes.find(|(_, node)| node.iter().any(|node| node.ready || node.storage_low));
+        if let Some((pod, _)) = ready {
+            Some(format!("{pod} reports a quorum"))
+        } else if quorum.is_some_and(|quorum| quorum.status == "True") {
+            Some("the operator reports a quorum".into())
+        } else {
+            (self.counts_keys && has_quorum_of_keys(snapshot))
+                .then(|| "a quorum of the validators responds again".into())
+        }
+    }
+
+    /// Fails if the chain has a quorum, or if its validators have conflicting records.
+    pub(super) fn check(&self, snapshot: &Snapshot) -> Result<(), Error> {
+        let quorum = snapshot.cluster.status.as_ref().and_then(|it| condition(it, kind::QUORUM));
+        let divided = quorum.filter(|quorum| quorum.reason == "ChainDivided");
+        let why = self.evidence(snapshot).or(divided.map(|quorum| quorum.message.clone()));
+        let (Some(why), name) = (why, snapshot.cluster.name_any()) else { return Ok(()) };
+        Err(failed(format!(
+            "CretoCluster {name} keeps its chain: {why}; see `kubectl creto status {name}{}`",
+            snapshot.flags
+        )))
+    }
+}
+
+/// Returns the question to ask if some validators are named as `lost`, and they are a quorum
+/// together with the others that are gone. The process of a force-deleted pod may still run.
+///
+/// They may only be cut off from here, for example if this command runs in the zone that is cut
+/// off. They would then go on deciding beside the new chain, and no fence reaches them.
+pub(super) fn power_off_question(snapshot: &Snapshot, lost: &[String]) -> Option<String> {
+    let members = snapshot.cluster.status.iter().flat_map(|status| &status.members);
+    let validators = members.filter(|member| member.node_id.is_some());
+    let is_gone = |name: &String| lost.contains(name) || !responds_with_key(snapshot, name);
+    let named = Vec::from_iter(validators.map(|it| it.name.clone()).filter(is_gone));
+    (!lost.is_empty() && named.len() >= quorum_size(snapshot).unwrap_or(1)).then(|| {
+        format!(
+            "The validators {} are a quorum by themselves. If they still run, they go on \
+             acknowledging events, and the ledger forks. Go on only if their machines are POWERED \
+             OFF.",
+            named.join(", ")
+        )
+    })
+}

@@ -1,0 +1,162 @@
+//! Secures the records of a fenced chain in the bucket, and its keys in a recovery file.
+
+use super::{
+    environment::Environment,
+    fence::opening,
+    loss::{Loss, describe, highest_reported},
+    quorum::Watch,
+    run::{POLL_INTERVAL, Run, Verification},
+    volumes::{Volume, inspect_volumes, unproved},
+};
+use crate::{error::Error, recovery_file::failed, snapshot::Snapshot};
+use age::secrecy::SecretString;
+use cretoai_control::api::Role;
+use cretoai_crds::replacement::Replacement;
+use std::time::Duration;
+
+const FENCE_TIMEOUT: Duration = Duration::from_secs(180);
+/// How often the nodes are asked during a long step.
+const WATCH_INTERVAL: Duration = Duration::from_secs(5);
+/// A validator that returns may have further records, so one backup may not do.
+const BACKUP_ATTEMPTS: usize = 3;
+
+/// Returns the volumes with records that the chain itself has decided. A restored chain's nodes may
+/// have only those of its origin.
+fn with_own_records<'a>(snapshot: &Snapshot, volumes: &'a [Volume]) -> Vec<&'a Volume> {
+    let restored = snapshot.cluster.status.as_ref().and_then(|status| status.restored.as_ref());
+    let start = restored.map_or(0, |restored| restored.sequence.unsigned_abs());
+    volumes.iter().filter(|volume| volume.records().is_some_and(|it| *it.end() > start)).collect()
+}
+
+/// Whether a backup could read this volume. It reads only nodes that have a validator's key, and
+/// would time out if there were none.
+fn is_backup_source(snapshot: &Snapshot, volume: &Volume) -> bool {
+    snapshot
+        .node_statuses
+        .get(&volume.pod)
+        .into_iter()
+        .flatten()
+        .any(|node| node.role != Role::Learner)
+}
+
+impl<E: Environment> Run<'_, E> {
+    /// Waits until the chain can acknowledge nothing more. Returns its volumes at that moment.
+    async fn fenced_volumes(
+        &self,
+        fenced: &Replacement,
+        watch: &Watch<'_>,
+    ) -> Result<(Snapshot, Vec<Volume>), Error> {
+        let (deadline, mut shown) = (self.environment.elapsed() + FENCE_TIMEOUT, String::new());
+        loop {
+            let (snapshot, claims) = self.environment.observe().await?;
+            self.check_unchanged(&snapshot.cluster, fenced)?;
+            watch.check(&snapshot)?;
+            let volumes = inspect_volumes(&snapshot, &claims, &self.args.lost)?;
+            let Some(awaited) = opening(&snapshot, &volumes) else {
+                return Ok((snapshot, volumes));
+            };
+            if self.environment.elapsed() > deadline {
+                return Err(failed(format!("gave up waiting until {awaited}")));
+            }
+            if awaited != shown {
+                eprintln!("waiting until {awaited}");
+                shown = awaited;
+            }
+            self.environment.sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Runs a long step, and fails as soon as the quorum returns. Clients would otherwise be
+    /// refused for as long as a backup waits for its bucket.
+    async fn while_lost<T>(
+        &self,
+        watch: &Watch<'_>,
+        step: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
+        let returned = async {
+            loop {
+                self.environment.sleep(WATCH_INTERVAL).await;
+                // The survey after the step reports an API server that does not respond.
+                if let Ok((snapshot, _)) = self.environment.observe().await {
+                    watch.check(&snapshot)?;
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            result = step => result,
+            result = returned => result,
+        }
+    }
+
+    /// Backs up the survivors until the bucket proves all their records, and has the user accept
+    /// the loss of any later ones. `reported` is the highest sequence that this run has seen.
+    pub(super) async fn secure(
+        &self,
+        fenced: &Replacement,
+        watch: &Watch<'_>,
+        passphrase: &SecretString,
+        mut reported: u64,
+    ) -> Result<Verification, Error> {
+        let environment = self.environment;
+        let (mut snapshot, mut volumes) = self.fenced_volumes(fenced, watch).await?;
+        let bucket = environment.open_bucket(&snapshot.cluster, passphrase).await?;
+        let mut obstacle = String::new();
+        for _ in 0..BACKUP_ATTEMPTS {
+            reported = reported.max(highest_reported(&snapshot));
+            let own = with_own_records(&snapshot, &volumes);
+            if own.iter().any(|volume| is_backup_source(&snapshot, volume)) {
+                self.while_lost(watch, environment.back_up()).await?;
+            }
+            let origin =
+                snapshot.cluster.status.as_ref().and_then(|status| status.restored.as_ref());
+            let origin = origin.filter(|_| own.is_empty());
+            let first = volumes.iter().filter_map(|it| Some(*it.records()?.start())).min();
+            let proof = environment.prove(
+                &bucket,
+                &snapshot.cluster,
+                &fenced.chain_id,
+                origin,
+                first.unwrap_or(u64::MAX),
+            );
+            let proof = self.while_lost(watch, proof).await?;
+            let (loss, was_proved) =
+                (Loss::beyond(&proof, reported), unproved(&volumes, &proof.records).is_none());
+            let mut questions = proof.questions.clone();
+            let description = describe(&proof, loss.as_ref());
+            questions.extend(description.clone());
+            questions.extend(loss.is_some().then(|| {
+                "They were reported as final, but neither the bucket nor a readable volume has \
+                 them. If a lost volume was retained, stop, and bring it back."
+                    .to_owned()
+            }));
+            if was_proved && !questions.is_empty() {
+                environment.confirm(&questions.join("\n"))?;
+            }
+            // This comes last, because the nodes may have moved on during all of the above.
+            let earlier = volumes;
+            (snapshot, volumes) = self.fenced_volumes(fenced, watch).await?;
+            let is_accepted = was_proved
+                && Loss::beyond(&proof, reported.max(highest_reported(&snapshot))) == loss;
+            let Some(lack) = unproved(&volumes, &proof.records) else {
+                if is_accepted {
+                    let (first, last) = proof.records.into_inner();
+                    eprintln!("verified records {first} to {last} in the bucket");
+                    let claims = volumes.into_iter().filter_map(|volume| volume.uid).collect();
+                    let source = proof.chain_id;
+                    return Ok(Verification { source, last, claims, loss: description });
+                }
+                obstacle = "the nodes keep reporting later records".into();
+                continue;
+            };
+            obstacle = format!(
+                "{lack}; `kubectl creto repair` may fill the gap, or else keep these volumes and \
+                 restore under another name"
+            );
+            if volumes == earlier {
+                break;
+            }
+        }
+        Err(failed(obstacle))
+    }
+}

@@ -1,0 +1,38 @@
+//! Recreates the namespace of a restore.
+
+use super::WriteOptions;
+use crate::{
+    access::{Scope, limited},
+    error::Error,
+};
+use k8s_openapi::api::core::v1::{Namespace, Secret};
+use kube::{
+    Api, ResourceExt,
+    api::{ObjectMeta, Patch},
+};
+
+/// Creates the namespace if it is gone, and applies the Secret. Returns whether the namespace
+/// exists now, which it does not after a dry run.
+pub(super) async fn prepare_namespace(
+    scope: &Scope,
+    write_options: WriteOptions,
+    secret: Option<Secret>,
+) -> Result<bool, Error> {
+    let (api, name) = (Api::<Namespace>::all(scope.client.clone()), &scope.namespace);
+    // A user may lack the right to read namespaces.
+    if matches!(limited("reading the namespace", api.get_opt(name)).await, Ok(None)) {
+        let metadata = ObjectMeta { name: Some(name.clone()), ..ObjectMeta::default() };
+        let namespace = Namespace { metadata, ..Namespace::default() };
+        limited("creating the namespace", api.create(&write_options.post(), &namespace)).await?;
+        if write_options.dry_run {
+            return Ok(false);
+        }
+        eprintln!("namespace/{name} created");
+    }
+    if let Some(secret) = secret {
+        let (api, name) = (scope.api::<Secret>(), secret.name_any());
+        let (parameters, patch) = (write_options.patch(), Patch::Apply(&secret));
+        limited(&format!("applying Secret {name}"), api.patch(&name, &parameters, &patch)).await?;
+    }
+    Ok(true)
+}

@@ -1,0 +1,57 @@
+//! `kubectl creto protocol`: asks for a higher protocol version, and the operator does the rest.
+
+use super::{WriteOptions, confirm, status_of, tell_pause};
+use crate::{
+    access::{Scope, limited},
+    error::Error,
+};
+use cretoai_crds::{CretoCluster, PROTOCOL_VERSION};
+use cretoai_types::PROTOCOL_4;
+use kube::api::Patch;
+use serde_json::json;
+
+/// The protocol version that is asked for.
+#[derive(clap::Args, Clone, Debug)]
+pub struct Protocol {
+    /// The CretoCluster.
+    pub name: String,
+    /// The version, as `kubectl creto status` names it once all validators support it.
+    #[arg(value_name = "VERSION")]
+    pub protocol: u32,
+    /// Skip the confirmation prompt.
+    #[arg(long, short)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub write_options: WriteOptions,
+}
+
+/// Asks for a higher protocol version.
+pub async fn protocol(scope: &Scope, args: &Protocol) -> Result<(), Error> {
+    let (name, protocol, write_options) = (&args.name, args.protocol, args.write_options);
+    let cluster = scope.cluster(name).await?;
+    let current = cluster.status.as_ref().and_then(|status| status.protocol_version).unwrap_or(1);
+    if current > i64::from(protocol) {
+        let what = format!("cretocluster/{name} already runs protocol version {current}");
+        return write_options.done(&what, &status_of(scope, name));
+    }
+    tell_pause(&cluster);
+    let risk = format!(
+        "There is no way back: once protocol version {protocol} is in force, releases that do not \
+         support it cannot run the chain of {name} any more."
+    );
+    if protocol >= PROTOCOL_4 && current < i64::from(PROTOCOL_4) {
+        eprintln!(
+            "Upgrade all auditors, monitors and standbys to 0.9 first. Under protocol 4, six \
+             validators decide with four, and verifiers without that protocol call such receipts invalid."
+        );
+    }
+    confirm(args.yes, write_options, &risk)?;
+    let annotations = json!({ PROTOCOL_VERSION: protocol.to_string() });
+    let patch = Patch::Merge(json!({ "metadata": { "annotations": annotations } }));
+    let api = scope.api::<CretoCluster>();
+    let parameters = write_options.patch();
+    let patched = api.patch(name, &parameters, &patch);
+    limited(&format!("setting the annotation {PROTOCOL_VERSION}"), patched).await?;
+    let what = format!("cretocluster/{name} asks for protocol version {protocol}");
+    write_options.done(&what, &status_of(scope, name))
+}

@@ -1,0 +1,57 @@
+//! `kubectl creto rejoin POD`: annotates the pod, and the operator tells its node.
+
+use super::{WriteOptions, confirm, node, replace::check_backfills, status_of, tell_pause};
+use crate::{
+    access::{Scope, limited},
+    error::Error,
+};
+use cretoai_crds::REJOIN_AT;
+use k8s_openapi::api::core::v1::Pod;
+use kube::{ResourceExt, api::Patch};
+use serde_json::json;
+
+/// Which node.
+#[derive(clap::Args, Clone, Debug)]
+pub struct Rejoin {
+    /// The pod of the node that cannot catch up.
+    pub pod: String,
+    /// Proceed although it may hold the last copy of older records.
+    #[arg(long)]
+    pub force: bool,
+    /// Skip the confirmation prompt.
+    #[arg(long, short)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub write_options: WriteOptions,
+}
+
+/// Allows a node to take one snapshot in place of its records.
+pub async fn rejoin(scope: &Scope, args: &Rejoin) -> Result<(), Error> {
+    let (pod, snapshot, status_report) = node(scope, &args.pod).await?;
+    let (name, write_options) = (pod.name_any(), args.write_options);
+    let refuse = |why| Err(Error::CannotRejoin { pod: name.clone(), why });
+    let (first, sequence) = match snapshot.node_statuses.get(&name) {
+        Some(Ok(status)) if status.ready || status.storage_low => {
+            return refuse("it has caught up");
+        }
+        Some(Ok(status)) => (status.first, status.sequence),
+        _ => return refuse("its node does not respond; see `kubectl creto status`"),
+    };
+    if !args.force {
+        check_backfills(&snapshot.cluster, &name)?;
+    }
+    let risk = format!(
+        "{name} deletes its records {first} to {sequence} and continues from a snapshot, with the \
+         same key. Records that neither another validator nor a backup has are lost."
+    );
+    tell_pause(&snapshot.cluster);
+    confirm(args.yes, write_options, &risk)?;
+    let metadata = json!({ "uid": pod.uid(), "annotations": { REJOIN_AT: sequence.to_string() } });
+    let (pods, patch) = (scope.api::<Pod>(), Patch::Merge(json!({ "metadata": metadata })));
+    limited(&format!("annotating pod {name}"), pods.patch(&name, &write_options.patch(), &patch))
+        .await?;
+    write_options.done(
+        &format!("pod/{name} may rejoin from a snapshot"),
+        &status_of(scope, &status_report.name),
+    )
+}

@@ -1,0 +1,184 @@
+//! Assesses the pods of the archiver and of the history reader.
+
+use super::lag::{ArchiverObservation, Lag, Report};
+use crate::{
+    cluster::{
+        Finding, destinations,
+        plan::components::Component,
+        snapshot::{Snapshot, running_ip},
+        status::{condition, outcome::Outcome},
+    },
+    failure::Failure,
+    job::start_failure,
+    resources::{
+        Key, Kind,
+        backup::{
+            deployments::{ANCHORS_STATUS_PATH, HISTORY_STATUS_PATH, INPUTS, selector},
+            environment::SOURCE,
+            jobs::LOCATION,
+        },
+    },
+    spec::Cluster,
+};
+use anyhow::Context;
+use cretoai_client::api::NodeStatus;
+use cretoai_control::archiver::ARCHIVER_STATUS_PATH;
+use cretoai_crds::{Backup, Destination};
+use kube::ResourceExt;
+
+/// The state of continuous archiving after a check, if the spec asks for it.
+pub(in crate::cluster::status) fn assess(
+    cluster: &Cluster,
+    snapshot: &Snapshot,
+    outcome: &Outcome<'_>,
+    before: Option<&Lag>,
+) -> Option<Lag> {
+    let (backup, spec) = cluster.spec.backup.as_ref().zip(cluster.continuous())?;
+    let observed =
+        cluster.status.chain_id.as_ref().map(|_| archivers(cluster, backup, snapshot, outcome));
+    let observed = observed.unwrap_or_default();
+    let (has_history, place) = (observed.has_history, backup.destination.location());
+    let mut lag = Lag::new(cluster, (spec, place), before, observed, snapshot.now);
+    let is_archived = lag.status.sequence.is_some();
+    let list = destinations::updated(&snapshot.due.destinations, backup, is_archived, has_history);
+    if let Some(source) = destinations::source(&list, backup) {
+        lag.await_history(&source.location());
+    }
+    lag.status.destinations = list;
+    Some(lag)
+}
+
+/// Why the Deployment `name` gets no pod, such as a quota.
+pub(in crate::cluster::status) fn replica_failure(
+    snapshot: &Snapshot,
+    name: String,
+) -> Option<Failure> {
+    let deployment = snapshot.object(&Key { kind: Kind::Deployment, name }).ok()??;
+    let mut conditions = deployment.pointer("/status/conditions")?.as_array()?.iter();
+    let failure =
+        conditions.find(|found| found["type"] == "ReplicaFailure" && found["status"] == "True")?;
+    Some(Failure::of_creation("the pod", failure["message"].as_str()?))
+}
+
+fn archivers(
+    cluster: &Cluster,
+    backup: &Backup,
+    snapshot: &Snapshot,
+    outcome: &Outcome<'_>,
+) -> ArchiverObservation {
+    // The plan has the error if the pods are unknown.
+    let mut pods = snapshot.pods(&selector(&cluster.names, "archiver")).unwrap_or_default();
+    // A pod with outdated Secrets must not hide that its successor fails.
+    let inputs = outcome.assessment.archiver_inputs.as_ref().filter(|_| !cluster.spec.paused);
+    pods.retain(|pod| {
+        pod.metadata.deletion_timestamp.is_none()
+            && (inputs.is_none() || pod.annotations().get(INPUTS) == inputs)
+            && pod.annotations().get(LOCATION) == Some(&backup.destination.location())
+    });
+    let cause = outcome
+        .error(Component::Archiver)
+        .or_else(|| outcome.error(Component::ArchiverKey))
+        .or_else(|| replica_failure(snapshot, cluster.names.archiver()).map(|it| it.message))
+        .or_else(|| pods.iter().copied().find_map(start_failure));
+    let (note, history) =
+        (outcome.assessment.expiry_note.clone(), history(cluster, snapshot, outcome));
+    let mut observed =
+        ArchiverObservation { cause, note, history, ..ArchiverObservation::default() };
+    let known = &snapshot.due.destinations;
+    let source = destinations::source(known, backup).map(Destination::location);
+    for pod in pods.into_iter().filter(|pod| running_ip(pod).is_some()) {
+        let report = snapshot.report::<Report>(pod, ARCHIVER_STATUS_PATH);
+        match report.and_then(|report| report.context("404 Not Found")) {
+            Ok(report) => {
+                // A pod that is being replaced reports on the previous source.
+                observed.has_history |=
+                    report.history_received && pod.annotations().get(SOURCE) == source.as_ref();
+                observed.reports.push(report);
+            }
+            Err(error) => {
+                observed.cause.get_or_insert(format!("the archiver does not respond: {error}"));
+            }
+        }
+        if let Ok(report) = snapshot.report(pod, ANCHORS_STATUS_PATH)
+            && !destinations::has_later_source(known, backup)
+        {
+            observed.anchors.extend(report);
+        }
+    }
+    observed
+}
+
+/// The condition HistoryAvailable. It stays until a reader that was switched off is gone.
+fn history(cluster: &Cluster, snapshot: &Snapshot, outcome: &Outcome<'_>) -> Option<Finding> {
+    let is_desired = cluster.continuous()?.history.is_some();
+    if !is_desired {
+        cluster.condition(condition::HISTORY)?;
+    }
+    let pods = snapshot.pods(&selector(&cluster.names, "history"));
+    Some(match (outcome.error(Component::History), pods) {
+        (Some(error), _) => evaluate(&[], Some(error)),
+        _ if !is_desired && cluster.spec.paused => {
+            ("Unknown", "Paused", "the reader stays while spec.paused is set".into())
+        }
+        _ if !is_desired => return None,
+        _ if cluster.spec.api.is_none() => {
+            ("False", "NoGateway", "only a gateway serves history; remove spec.api.disabled".into())
+        }
+        _ if !cluster.serves_history() => {
+            ("Unknown", "NotRunning", "no node has reported its image yet".into())
+        }
+        _ if cluster.hibernates() => ("Unknown", "NotRunning", "the cluster hibernates".into()),
+        (_, Err(error)) => evaluate(&[], Some(error.to_string())),
+        (_, Ok(mut pods)) => {
+            pods.retain(|pod| {
+                pod.annotations().get(INPUTS) == outcome.assessment.history_inputs.as_ref()
+            });
+            let reports =
+                pods.iter().filter_map(|pod| snapshot.report(pod, HISTORY_STATUS_PATH).ok()?);
+            let cause = replica_failure(snapshot, cluster.names.history()).map(|it| it.message);
+            let cause = cause.or_else(|| pods.iter().copied().find_map(start_failure));
+            evaluate(&Vec::from_iter(reports), cause)
+        }
+    })
+}
+
+fn evaluate(reports: &[NodeStatus], cause: Option<String>) -> Finding {
+    if let Some(report) = reports.iter().find(|report| report.ready) {
+        // A ready reader names a hole in place of what it waits for.
+        let mut ready = reports.iter().filter(|report| report.ready);
+        if let Some(report) = ready.find(|report| !report.waiting_for.is_empty()) {
+            return ("False", "RecordsMissing", report.waiting_for.clone());
+        }
+        return (
+            "True",
+            "ReaderReady",
+            format!("the reader has the archive from sequence {} on", report.first),
+        );
+    }
+    let cause = reports.first().map(|report| report.waiting_for.clone()).or(cause);
+    ("False", "ReaderUnavailable", cause.unwrap_or_else(|| "no reader responds".into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_ready_reader_suffices_and_otherwise_its_error_is_shown() {
+        let failing = NodeStatus { waiting_for: "no backup".into(), ..NodeStatus::default() };
+        let reports = [failing, NodeStatus { ready: true, ..NodeStatus::default() }];
+        assert_eq!(evaluate(&reports, None).0, "True");
+        assert_eq!(
+            evaluate(&reports[..1], None),
+            ("False", "ReaderUnavailable", "no backup".into())
+        );
+        assert_eq!(evaluate(&[], Some("quota".into())).2, "quota");
+    }
+
+    #[test]
+    fn hole_that_a_ready_reader_reports_makes_history_unavailable() {
+        let ready = NodeStatus { ready: true, ..NodeStatus::default() };
+        let reports = [ready.clone(), NodeStatus { waiting_for: "records 3 to 5".into(), ..ready }];
+        assert_eq!(evaluate(&reports, None), ("False", "RecordsMissing", "records 3 to 5".into()));
+    }
+}

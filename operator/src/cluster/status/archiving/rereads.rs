@@ -1,0 +1,88 @@
+//! Says how often the verifications read the whole archive again.
+//!
+//! Each verification re-reads its share of a period, but at most a limit. An archive outgrows the
+//! two defaults at 448 GiB, which is no fault: the limit then stretches the period. Only a period
+//! that the user has set can be overdue.
+
+use crate::{
+    resources::backup::jobs::{REREAD_DAYS, REREAD_LIMIT_MB},
+    schedule,
+    text::bytes,
+};
+use cretoai_crds::{Backup, CretoBackupStatus};
+use k8s_openapi::jiff::Timestamp;
+
+/// The scheduled times that are averaged. They cover whole weeks of a schedule for working days.
+const SAMPLED_RUNS: u32 = 35;
+const DAY_SECONDS: u64 = 86_400;
+
+/// Returns a message if a verification has left this many bytes of the user's period unread.
+pub(crate) fn overdue(spec: &Backup, unread: Option<i64>) -> Option<String> {
+    let unread = bytes(unread.filter(|_| spec.reread_within_days.is_some())?);
+    Some(format!(
+        "{unread} of older objects were not re-read within spec.backup.rereadWithinDays; raise \
+         that or rereadLimitMb"
+    ))
+}
+
+/// Returns the period in which the limit lets all objects be read, if that exceeds the default.
+pub(in crate::cluster::status) fn stretched(
+    spec: &Backup,
+    status: &CretoBackupStatus,
+) -> Option<String> {
+    let unread = status.reread_overdue_bytes.filter(|_| spec.reread_within_days.is_none())?;
+    let limit = i64::from(spec.reread_limit_mb.unwrap_or(REREAD_LIMIT_MB)).max(1) << 20;
+    // The size of a backup leaves out the records that only earlier chains have.
+    let size = status.size_bytes.unwrap_or_default().max(unread.saturating_add(limit));
+    let runs = size.unsigned_abs().div_ceil(limit.unsigned_abs());
+    let since = status.verified_at.as_ref().map_or(Timestamp::UNIX_EPOCH, |time| time.0);
+    let period = match spec.schedule.as_deref().and_then(|text| interval_seconds(text, since)) {
+        Some(seconds) => {
+            let days = runs.saturating_mul(seconds).div_ceil(DAY_SECONDS);
+            format!("{} days", days.max(REREAD_DAYS.unsigned_abs().into()))
+        }
+        None => format!("{runs} backups"),
+    };
+    Some(format!(
+        "older objects are re-read every {period}, because spec.backup.rereadLimitMb allows {} for \
+         each backup",
+        bytes(limit)
+    ))
+}
+
+/// Returns the average time between two runs of a schedule.
+fn interval_seconds(text: &str, since: Timestamp) -> Option<u64> {
+    if let Some(interval) = schedule::interval(text) {
+        return Some(interval.as_secs().unsigned_abs());
+    }
+    let first = schedule::next(text, since)?;
+    let last = (0..SAMPLED_RUNS).try_fold(first, |time, _| schedule::next(text, time))?;
+    Some(last.duration_since(first).as_secs().unsigned_abs() / u64::from(SAMPLED_RUNS))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn period_follows_from_the_size_the_limit_and_the_schedule() {
+        let status = CretoBackupStatus {
+            size_bytes: Some(6400 << 30),
+            reread_overdue_bytes: Some(1 << 30),
+            ..CretoBackupStatus::default()
+        };
+        for (schedule, limit, period) in [
+            (Some("0 2 * * *"), None, "100 days"),
+            (Some("0 2 * * 1-5"), None, "140 days"),
+            (Some("@every 12h"), Some(32_768), "100 days"),
+            (None, None, "100 backups"),
+        ] {
+            let spec = json!({ "destination": {}, "schedule": schedule, "rereadLimitMb": limit });
+            let message = stretched(&serde_json::from_value(spec).unwrap(), &status).unwrap();
+            assert!(message.contains(&format!("every {period},")), "{message}");
+        }
+    }
+}

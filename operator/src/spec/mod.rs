@@ -1,0 +1,701 @@
+//! From the CretoCluster as the API server holds it to a cluster that the builders can rely on.
+//!
+//! The CRD's schema and rules refuse bad input already; what stands here is checked again, because
+//! a CRD may be older or newer than this operator, and it must never act on a number that it does
+//! not understand.
+
+pub(crate) mod placement;
+
+use crate::{names::Names, timing::Timing, version};
+use cretoai_control::{api::decode_base64, keys::MlDsa87, peer_address::PeerAddress};
+use cretoai_crds::{
+    AdminSigner, ApiClient, Continuous, CretoCluster, CretoClusterSpec, CretoClusterStatus,
+    ExternalMember, Members, PROTOCOL_VERSION,
+    conditions::{
+        KEY_NOT_SAVED,
+        kind::{CREDENTIALS, EARLIER_LEDGER, RECOVERY_FILE},
+    },
+    ownership,
+    recovery_file::{self, Digests},
+    replacement::Replacement,
+    safeguards::{self, BackupEncryption, Omission, Resolved, Safeguards},
+};
+use cretoai_roster::budget::ACCEPT_DISRUPTION;
+use cretoai_types::{
+    FaultModel, Genesis, GenesisMember, MAX_MEMBERS, PublicKey, Quorum, Signature, Verifier,
+};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use std::net::{IpAddr, SocketAddr, SocketAddrV4};
+
+pub use crate::schedule::{cron as schedule, never_fires as never_comes};
+
+/// Settings of the operator itself, from its installation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Settings {
+    /// Image of the node for clusters that name none.
+    pub node_image: String,
+    /// Image of the gateway for clusters that name none.
+    pub gateway_image: String,
+    /// The operator's own namespace: the only one whose operator pods may reach port 9000.
+    pub operator_namespace: String,
+    /// Whether the platform chooses users and groups of the pods, as OpenShift does.
+    pub platform_users: bool,
+    /// The address at which the pods listen: `0.0.0.0`, or `::` in a cluster that prefers IPv6. A
+    /// socket at `::` accepts IPv4 as well.
+    pub listen_ip: IpAddr,
+    /// The waits and polling intervals.
+    pub timing: Timing,
+}
+
+/// A cluster whose input is good.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Cluster {
+    /// Names of its objects.
+    pub names: Names,
+    /// UID of the CretoCluster.
+    pub uid: String,
+    /// Generation of its spec.
+    pub generation: i64,
+    /// The spec in effect, with its defaults. Here an absent gateway, certificate, key or archiver
+    /// means that there is none.
+    pub spec: CretoClusterSpec,
+    /// The spec as a recovery file and the bucket store it.
+    pub portable_spec: CretoClusterSpec,
+    /// The protections that are in force under this spec.
+    pub safeguards: Safeguards,
+    /// The Secret in which the operator generates the backup key, if it does.
+    pub generated_key: Option<String>,
+    /// Whether that key is not used yet, because no recovery file has it.
+    pub key_is_pending: bool,
+    /// Validators that are pods of this cluster.
+    pub replicas: usize,
+    /// Validators on machines outside of Kubernetes, each with a proof that verifies.
+    pub external: Vec<GenesisMember>,
+    /// The admin key, if a signer holds it.
+    pub signer_key: Option<PublicKey>,
+    /// Whether a person accepts, for this generation of the spec, that the chain pauses while a
+    /// node restarts.
+    pub accepts_disruption: bool,
+    /// The protocol version that a person asks for.
+    pub protocol: Option<u32>,
+    /// What the last recovery file holds, if one was saved.
+    pub recovery_file: Option<Digests>,
+    /// The replacement of a chain without a quorum, which may be an earlier chain by now.
+    pub replacement: Option<Replacement>,
+    /// Why the manifest does not control the spec, with the fix.
+    pub ownership_fault: Option<String>,
+    /// Why `spec` has an earlier affinity in place of the one that the resource names.
+    pub placement_fault: Option<String>,
+    /// The status after the last pass.
+    pub status: CretoClusterStatus,
+}
+
+/// Why nothing is done.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SpecError {
+    /// An object without name, namespace or UID does not come from an API server.
+    #[error("the CretoCluster has no {0}; it did not come from an API server")]
+    Unnamed(&'static str),
+    /// A count that makes no chain.
+    #[error(
+        "spec.replicas is {0}, but must be 1 (development) or 3 to 31; set 4, the least that \
+        tolerates one faulty node"
+    )]
+    Replicas(i32),
+    /// A text that is no public key.
+    #[error(
+        "spec.keys.admin.signer.publicKey is not the base64 of {} bytes; write the ML-DSA-87 \
+        public key of the signer",
+        PublicKey::SIZE
+    )]
+    SignerKey,
+    /// The Secret of another key, which does not outlive the CretoCluster as the admin key has to.
+    #[error(
+        "spec.keys.admin.secretName is {0}, which has another key of this cluster and is deleted \
+        with it; name a Secret of yours"
+    )]
+    AdminSecret(String),
+    /// The spec has fields that a chain of several owners cannot use.
+    #[error(
+        "spec.members.chain cannot be combined with spec.api, spec.bootstrap, \
+        spec.keys.admin.replaces or replacesSigner: a gateway compares more nodes than one owner \
+        has, and one owner alone can neither restore a chain nor replace an admin key; remove the \
+        other field"
+    )]
+    Members,
+    /// An owner who leaves can no longer give the order by which its own admin key goes.
+    #[error(
+        "spec.members.expels must name another owner; to leave the chain, have one of the others \
+        name you"
+    )]
+    Expels,
+    /// An address is not valid, so that no node would start with it.
+    #[error(
+        "{0:?} in spec.members is not an address with a port from 1 to 65535; write \
+        spec.members.address as 203.0.113.7:9001, and spec.members.peers as \
+        /dns/creto.bob.example/udp/9001/quic or /ip4/192.0.2.1/udp/9001/quic"
+    )]
+    Address(String),
+    /// A machine outside of Kubernetes that cannot be a validator under this name and key.
+    #[error(
+        "{name:?} in spec.members.external is the name of a pod or is there twice, or its key and \
+        proof do not fit it; `cretoai-node keys prove --chain {chain}` on that machine prints the \
+        whole entry, and node.id in its node.toml is the name"
+    )]
+    External {
+        /// The name.
+        name: String,
+        /// The name of the chain, which the proof is about.
+        chain: String,
+    },
+    /// Pods and machines that together make no chain.
+    #[error(
+        "spec.replicas and spec.members.external make {0} validators, and a chain starts with 1 or \
+        3 to {MAX_MEMBERS}; change one of the two"
+    )]
+    Count(usize),
+    /// A gateway that would believe nothing, because it reaches too few validators.
+    #[error(
+        "the gateway needs matching responses from {needed} validators, and reaches only the \
+        {pods} pods; raise spec.replicas, remove a part of spec.members.external, or set \
+        spec.api.disabled to true"
+    )]
+    Gateway {
+        /// How many validators have to report the same.
+        needed: usize,
+        /// How many of them are pods.
+        pods: usize,
+    },
+    /// An affinity in `spec.placement` that a pod cannot have.
+    #[error(
+        "spec.placement.{0}.affinity is not valid: {1}; see `kubectl explain pod.spec.affinity`"
+    )]
+    Affinity(String, String),
+    /// The spec leaves out fields that protect the ledger on its volumes.
+    #[error("{}", Vec::from_iter(.0.iter().map(ToString::to_string)).join("; "))]
+    Omissions(Vec<Omission>),
+    /// A pin that cannot be read. Ignoring it would raise the chain for good.
+    #[error("the annotation {PROTOCOL_VERSION} is {0:?}; write a number, such as \"3\"")]
+    Protocol(String),
+    /// A name that does not fit its pods.
+    #[error("metadata.name {0:?} has more than 40 characters; choose a shorter name")]
+    Name(String),
+}
+
+impl Cluster {
+    /// Checks `cluster`.
+    ///
+    /// # Errors
+    /// The first field that is wrong, with the fix.
+    pub fn new(cluster: &CretoCluster) -> Result<Self, SpecError> {
+        let name = cluster.metadata.name.clone().ok_or(SpecError::Unnamed("name"))?;
+        let namespace =
+            cluster.metadata.namespace.clone().ok_or(SpecError::Unnamed("namespace"))?;
+        let uid = cluster.metadata.uid.clone().ok_or(SpecError::Unnamed("uid"))?;
+        if name.len() > 40 {
+            return Err(SpecError::Name(name));
+        }
+        let replicas = match cluster.spec.replicas {
+            // Other owners run the other validators.
+            2 if cluster.spec.members.is_some() => 2,
+            count @ (1 | 3..=31) => {
+                usize::try_from(count).map_err(|_| SpecError::Replicas(count))?
+            }
+            other => return Err(SpecError::Replicas(other)),
+        };
+        let resolved = safeguards::resolve(cluster);
+        if !resolved.omissions.is_empty() {
+            return Err(SpecError::Omissions(resolved.omissions));
+        }
+        let mut spec = without_pending_key(&resolved);
+        let exchanges = spec.keys.replaces_admin();
+        if spec.owners().is_some() && (spec.api.is_some() || spec.bootstrap.is_some() || exchanges)
+        {
+            return Err(SpecError::Members);
+        }
+        if spec.members.as_ref().is_some_and(|members| members.expels.as_ref() == Some(&name)) {
+            return Err(SpecError::Expels);
+        }
+        if let Some(wrong) = spec.members.as_ref().and_then(wrong_address) {
+            return Err(SpecError::Address(wrong.to_owned()));
+        }
+        let names = Names::new(namespace, name);
+        let external = machines(spec.external(), &names)?;
+        // A restored chain begins without them.
+        let was_restored = cluster.status.as_ref().is_some_and(|status| status.restored.is_some());
+        let first = if spec.bootstrap.is_some() || was_restored { 0 } else { external.len() };
+        if spec.owners().is_none()
+            && (replicas + first == 2 || replicas + external.len() > MAX_MEMBERS)
+        {
+            return Err(SpecError::Count(replicas + first));
+        }
+        let protocol = cluster.status.as_ref().and_then(|status| status.protocol_version);
+        let protocol = protocol.and_then(|it| u32::try_from(it).ok()).unwrap_or(1);
+        let size = replicas + external.len();
+        let needed = Quorum::of_protocol(size, FaultModel::Byzantine, protocol).w;
+        if spec.api.is_some() && needed > replicas {
+            return Err(SpecError::Gateway { needed, pods: replicas });
+        }
+        let of_operator = [names.control_key(), names.gateway_key()];
+        let admin = spec.keys.admin.as_ref().and_then(|admin| admin.secret_name.as_ref());
+        if let Some(secret) = admin.filter(|secret| of_operator.contains(secret)) {
+            return Err(SpecError::AdminSecret(secret.clone()));
+        }
+        let signer = cluster.spec.keys.signer();
+        let signer_key =
+            signer.map(|signer| key_of(signer).ok_or(SpecError::SignerKey)).transpose()?;
+        let generation = cluster.metadata.generation.unwrap_or_default();
+        let annotation = |name: &str| cluster.metadata.annotations.as_ref()?.get(name);
+        let pinned = annotation(PROTOCOL_VERSION)
+            .map(|text| text.trim().parse().map_err(|_| SpecError::Protocol(text.clone())));
+        let running = cluster.status.as_ref().filter(|status| placement::is_recorded(status));
+        let accepted = running.and_then(|status| status.accepted_affinities.as_ref());
+        let placement_fault = match placement::keep_accepted(&mut spec, accepted) {
+            Some((component, why)) if running.is_none() => {
+                return Err(SpecError::Affinity(component.into(), why));
+            }
+            fault => fault.map(|(component, why)| {
+                let invalid = SpecError::Affinity(component.into(), why);
+                format!("{invalid}; until then, those pods keep their last valid affinity")
+            }),
+        };
+        Ok(Self {
+            placement_fault,
+            names,
+            uid,
+            generation,
+            spec,
+            portable_spec: resolved.portable,
+            safeguards: resolved.safeguards,
+            generated_key: resolved.generated_key,
+            key_is_pending: resolved.key_is_pending,
+            recovery_file: annotation(recovery_file::ANNOTATION)
+                .and_then(|text| serde_json::from_str(text).ok()),
+            replacement: Replacement::of(cluster),
+            ownership_fault: ownership::fault(cluster),
+            replicas,
+            external,
+            signer_key,
+            accepts_disruption: annotation(ACCEPT_DISRUPTION)
+                .is_some_and(|text| text.parse::<i64>() == Ok(generation)),
+            protocol: pinned.transpose()?,
+            status: cluster.status.clone().unwrap_or_default(),
+        })
+    }
+
+    /// Whether the chain is being replaced, so that it must acknowledge nothing more.
+    #[must_use]
+    pub fn is_being_replaced(&self) -> bool {
+        let replaced = self.replacement.as_ref().map(|replacement| &replacement.chain_id);
+        replaced.is_some() && replaced == self.status.chain_id.as_ref()
+    }
+
+    /// Whether the spec asks for hibernation. A new cluster is bootstrapped first.
+    const fn wants_hibernation(&self) -> bool {
+        self.spec.hibernate && self.status.bootstrapped
+    }
+
+    /// Whether hibernation or the replacement of the chain keeps clients out.
+    #[must_use]
+    pub fn refuses_clients(&self) -> bool {
+        self.wants_hibernation() || self.is_being_replaced()
+    }
+
+    /// Whether hibernation waits for the archive. A chain with other members goes on without this
+    /// cluster, so it has no last record to wait for.
+    #[must_use]
+    pub fn drains(&self) -> bool {
+        let archives = self.spec.backup.as_ref().is_some_and(|backup| backup.continuous.is_some());
+        let is_drained = matches!(
+            self.hibernation_reason(),
+            Some("Hibernating" | "HibernatingWithoutEnd" | "Hibernated")
+        );
+        self.wants_hibernation() && archives && self.spec.members.is_none() && !is_drained
+    }
+
+    /// The reason of the condition Hibernated, which records how far hibernation has come.
+    #[must_use]
+    pub fn hibernation_reason(&self) -> Option<&str> {
+        let condition = self.status.conditions.iter().find(|it| it.type_ == "Hibernated");
+        condition.map(|condition| condition.reason.as_str())
+    }
+
+    /// Whether all pods are to be stopped.
+    #[must_use]
+    pub fn hibernates(&self) -> bool {
+        self.wants_hibernation() && !self.drains()
+    }
+
+    /// Whether `spec.backup.waitForRestore` or `standby` applies. One of several owners cannot
+    /// restore a chain.
+    #[must_use]
+    pub fn waits_for_restore(&self) -> bool {
+        self.spec.backup.iter().any(|it| it.wait_for_restore == Some(true) || it.standby.is_some())
+            && self.spec.bootstrap.is_none()
+            && self.spec.owners().is_none()
+    }
+
+    /// Whether the cluster is a standby that nobody has restored yet.
+    #[must_use]
+    pub fn is_standby(&self) -> bool {
+        self.spec.backup.iter().any(|backup| backup.standby.is_some())
+            && self.waits_for_restore()
+            && !self.status.bootstrapped
+    }
+
+    /// Whether the gateway is to refuse writes once the chain has a successor.
+    #[must_use]
+    pub fn fences(&self) -> bool {
+        self.spec.api.is_some() && self.continuous().is_some_and(|it| it.fence == Some(true))
+    }
+
+    /// The condition of this type after the last reconcile.
+    #[must_use]
+    pub fn condition(&self, kind: &str) -> Option<&Condition> {
+        self.status.conditions.iter().find(|condition| condition.type_ == kind)
+    }
+
+    /// Whether the client list is maintained. With backups, it also carries the settings. Once
+    /// authentication is off, one more reconcile revokes the clients.
+    #[must_use]
+    pub fn has_client_list(&self) -> bool {
+        self.authenticates() || self.spec.backup.is_some() || self.condition(CREDENTIALS).is_some()
+    }
+
+    /// `spec.backup.continuous`.
+    #[must_use]
+    pub fn continuous(&self) -> Option<&Continuous> {
+        self.spec.backup.as_ref()?.continuous.as_ref()
+    }
+
+    /// `spec.api.clients`.
+    pub fn clients(&self) -> impl Iterator<Item = &ApiClient> {
+        self.spec.api.iter().flat_map(|api| api.clients.iter().flatten())
+    }
+
+    /// The Secrets with the keys of the backup destination, and of the one to restore from.
+    #[must_use]
+    pub fn encryption_secrets(&self) -> Vec<String> {
+        let backup = self.portable_spec.backup.iter().map(|backup| &backup.destination);
+        let source =
+            self.spec.bootstrap.iter().flat_map(|bootstrap| &bootstrap.recovery.destination);
+        backup
+            .chain(source)
+            .filter_map(|destination| destination.encryption_secret.clone())
+            .collect()
+    }
+
+    /// The condition EarlierLedger, if it is about this generation of the spec.
+    #[must_use]
+    pub fn earlier_ledger(&self) -> Option<&Condition> {
+        self.status.conditions.iter().find(|condition| {
+            condition.type_ == EARLIER_LEDGER
+                && condition.observed_generation == Some(self.generation)
+        })
+    }
+
+    /// Whether the destination may hold a ledger to restore. Neither a genesis nor credentials are
+    /// generated meanwhile.
+    #[must_use]
+    pub fn awaits_destination(&self) -> bool {
+        let may_hold = self.earlier_ledger().is_none_or(|condition| condition.status != "False");
+        self.is_standby() || (self.waits_for_restore() && !self.status.bootstrapped && may_hold)
+    }
+
+    /// Whether clients can have credentials.
+    #[must_use]
+    pub fn authenticates(&self) -> bool {
+        self.spec.api.iter().any(|api| api.authenticates())
+    }
+
+    /// Whether a new ledger refuses writes until its generated backup key is saved.
+    #[must_use]
+    pub const fn holds_writes(&self) -> bool {
+        !self.safeguards.accepts_writes
+    }
+
+    /// Whether no client may reach a node directly, from the node's first start on.
+    #[must_use]
+    pub fn closes_nodes(&self) -> bool {
+        self.authenticates() || self.holds_writes()
+    }
+
+    /// Whether nothing is uploaded, because the ledger's only backup key is not saved.
+    #[must_use]
+    pub const fn holds_uploads(&self) -> bool {
+        self.key_is_pending && self.safeguards.backups.is_none()
+    }
+
+    /// Whether a generated backup key may exist only in this namespace.
+    #[must_use]
+    pub fn has_unsaved_key(&self) -> bool {
+        let saved = self.condition(RECOVERY_FILE);
+        self.generated_key.is_some() && saved.is_none_or(|found| found.reason == KEY_NOT_SAVED)
+    }
+
+    /// The command that saves the first recovery file.
+    #[must_use]
+    pub fn save_command(&self) -> String {
+        format!("kubectl creto recovery-file {} -n {}", self.names.cluster, self.names.namespace)
+    }
+
+    /// Whether the nodes have a retention limit.
+    #[must_use]
+    pub fn limits_records(&self) -> bool {
+        self.spec.limits_records()
+    }
+
+    /// `spec.storage.records.requireArchived`, or its default.
+    #[must_use]
+    pub fn requires_archived(&self) -> bool {
+        let records = self.spec.storage.records.as_ref();
+        records.and_then(|kept| kept.require_archived).unwrap_or(true)
+    }
+
+    /// Whether the nodes have reported a supported release, and no other image is being rolled out.
+    #[must_use]
+    pub fn runs_supported_image(&self) -> bool {
+        let has_version = self.status.version.is_some();
+        has_version
+            && !self.is_changing_image()
+            && version::too_old_nodes_message(&self.status).is_none()
+    }
+
+    /// Whether the spec names another image than all nodes ran last.
+    #[must_use]
+    pub fn is_changing_image(&self) -> bool {
+        self.spec.image.is_some() && self.spec.image != self.status.image
+    }
+
+    /// Whether a history reader runs. It has the image that all nodes ran last.
+    #[must_use]
+    pub fn serves_history(&self) -> bool {
+        let continuous = self.spec.backup.as_ref().and_then(|it| it.continuous.as_ref());
+        continuous.is_some_and(|it| it.history.is_some())
+            && self.spec.api.is_some()
+            && version::of_nodes(&self.status).is_some()
+    }
+
+    /// Name of the Secret with the admin key, unless a signer holds the key.
+    #[must_use]
+    pub fn admin_secret(&self) -> String {
+        let admin = self.spec.keys.admin.as_ref();
+        let named = admin.and_then(|admin| admin.secret_name.clone());
+        named.unwrap_or_else(|| self.names.admin_key())
+    }
+
+    /// Whether the user brings the admin key. The operator then neither makes nor deletes it.
+    #[must_use]
+    pub fn brings_admin_key(&self) -> bool {
+        self.signer_key.is_some() || self.admin_secret() != self.names.admin_key()
+    }
+
+    /// The name of the chain. If it has several owners, this is the name that they agreed on.
+    #[must_use]
+    pub fn chain(&self) -> String {
+        let members = self.spec.members.as_ref();
+        members.and_then(|it| it.chain.clone()).unwrap_or_else(|| self.names.chain())
+    }
+
+    /// How many nodes a decision needs, and how many may fail.
+    #[must_use]
+    pub const fn quorum(&self) -> Quorum {
+        Quorum::new(self.replicas + self.external.len(), FaultModel::Byzantine)
+    }
+}
+
+/// Returns the effective spec, without any use of a generated key that is not saved yet.
+fn without_pending_key(resolved: &Resolved) -> CretoClusterSpec {
+    let mut spec = resolved.effective.clone();
+    let Some(backup) = spec.backup.as_mut().filter(|_| resolved.key_is_pending) else {
+        return spec;
+    };
+
+    if resolved.safeguards.backups == Some(BackupEncryption::Unencrypted) {
+        // The backups go on as they were, because a gap in them would be worse.
+        backup.destination.encryption_secret = None;
+    } else {
+        backup.suspend = true;
+        backup.continuous = None;
+    }
+    spec
+}
+
+/// The key that a signer has, as the spec says.
+pub(crate) fn key_of(signer: &AdminSigner) -> Option<PublicKey> {
+    PublicKey::from_slice(&decode_base64(&signer.public_key)?)
+}
+
+/// Reads the validators on machines outside of Kubernetes.
+fn machines(listed: &[ExternalMember], names: &Names) -> Result<Vec<GenesisMember>, SpecError> {
+    let chain = names.chain();
+    let mut machines: Vec<GenesisMember> = Vec::new();
+    for ExternalMember { name, public_key, proof } in listed {
+        let key = decode_base64(public_key).and_then(|bytes| PublicKey::from_slice(&bytes));
+        let proof = decode_base64(proof).and_then(|bytes| Signature::from_slice(&bytes));
+        let message = Genesis::possession_message(&chain, name);
+        let proven = key.zip(proof).filter(|(key, proof)| MlDsa87.verify(key, &message, proof));
+        let is_pod = name.starts_with(&format!("{}-", names.cluster));
+        let is_new =
+            |key: &PublicKey| machines.iter().all(|one| one.name != *name && one.key != *key);
+        let Some((key, proof)) = proven.filter(|(key, _)| !is_pod && is_new(key)) else {
+            return Err(SpecError::External { name: name.clone(), chain });
+        };
+        machines.push(GenesisMember { name: name.clone(), key, proof });
+    }
+    Ok(machines)
+}
+
+/// The first address that is not valid. The rules of the CRD only check its form.
+fn wrong_address(members: &Members) -> Option<&str> {
+    let is_own = |text: &&str| {
+        let address = text.parse::<SocketAddrV4>();
+        address.is_ok_and(|address| address.port() != 0 && !address.ip().is_unspecified())
+    };
+    let is_peer = |text: &&str| text.parse::<PeerAddress>().is_ok();
+    let own = members.address.as_deref().filter(|text| !is_own(text));
+    own.or_else(|| members.peers.iter().map(String::as_str).find(|text| !is_peer(text)))
+}
+
+/// Address of a pod's port 9000.
+#[must_use]
+pub const fn control_address(ip: IpAddr) -> SocketAddr {
+    SocketAddr::new(ip, crate::names::CONTROL_PORT)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Cluster, SpecError};
+    use crate::testing::{key, resource};
+    use cretoai_control::api::encode_base64;
+    use cretoai_types::Genesis;
+    use serde_json::{Value, json};
+
+    #[test]
+    fn a_signer_has_a_public_key() {
+        let signer = json!({ "url": "https://signer", "publicKey": "AAAA" });
+        let keys = json!({ "admin": { "signer": signer } });
+        let cluster = Cluster::new(&resource(json!({ "replicas": 4, "keys": keys })));
+        assert_eq!(cluster, Err(SpecError::SignerKey));
+    }
+
+    #[test]
+    fn an_admin_key_is_in_no_secret_that_goes_with_the_cluster() {
+        let with = |secret: &str| {
+            let keys = json!({ "admin": { "secretName": secret } });
+            Cluster::new(&resource(json!({ "replicas": 4, "keys": keys }))).err()
+        };
+        assert_eq!((with("ours"), with("prod-admin-key")), (None, None));
+        let control = "prod-control-key";
+        assert_eq!(with(control), Some(SpecError::AdminSecret(control.into())));
+    }
+
+    #[test]
+    fn a_chain_of_several_owners_has_no_gateway_and_is_not_restored() {
+        let recovery = json!({ "recovery": { "backup": "monday" } });
+        let keys = json!({ "admin": { "secretName": "ours", "replaces": "old" } });
+        for (field, value) in [("api", json!({})), ("bootstrap", recovery), ("keys", keys)] {
+            let mut spec = json!({ "replicas": 1, "members": { "chain": "trade" } });
+            assert!(Cluster::new(&resource(spec.clone())).is_ok());
+            spec[field] = value;
+            assert_eq!(Cluster::new(&resource(spec)), Err(SpecError::Members));
+        }
+    }
+
+    #[test]
+    fn malformed_protocol_pin_is_refused() {
+        let pinned = |text: &str| {
+            let mut resource = resource(json!({ "replicas": 4 }));
+            resource.metadata.annotations =
+                Some([(super::PROTOCOL_VERSION.into(), text.into())].into());
+            Cluster::new(&resource).map(|cluster| cluster.protocol)
+        };
+        assert_eq!(pinned("2 "), Ok(Some(2)));
+        assert_eq!(pinned("v2"), Err(SpecError::Protocol("v2".into())));
+    }
+
+    #[test]
+    fn no_owner_expels_itself() {
+        let with = |owner: &str| {
+            let members = json!({ "chain": "trade", "expels": owner });
+            Cluster::new(&resource(json!({ "replicas": 1, "members": members }))).err()
+        };
+        assert_eq!((with("dave"), with("prod")), (None, Some(SpecError::Expels)));
+    }
+
+    #[test]
+    fn an_address_with_which_no_node_starts_is_refused() {
+        let with = |address: &str, peer: &str| {
+            let members = json!({ "chain": "trade", "address": address, "peers": [peer] });
+            Cluster::new(&resource(json!({ "replicas": 1, "members": members }))).err()
+        };
+        let (own, peer) = ("203.0.113.7:9001", "/dns/creto.bob.example/udp/9001/quic");
+        assert_eq!(with(own, peer), None);
+        assert_eq!(with(own, "/ip6/fd00::1/udp/9001/quic"), None);
+        for wrong in ["203.0.113.777:9001", "203.0.113.7:90010", "0.0.0.0:9001"] {
+            assert_eq!(with(wrong, peer), Some(SpecError::Address(wrong.into())));
+        }
+        for wrong in [
+            "/ip4/192.0.2.256/udp/9001/quic",
+            "/dns/bob.example/udp/0/quic",
+            // The rules of the CRD let it pass.
+            "/dns/bob..example/udp/9001/quic",
+        ] {
+            assert_eq!(with(own, wrong), Some(SpecError::Address(wrong.into())));
+        }
+    }
+
+    #[test]
+    fn a_machine_outside_of_kubernetes_proves_its_key_for_this_chain_and_name() {
+        let own = key(200);
+        let machine = |name: &str, proven: (&str, &str)| {
+            let proof = own.sign(&Genesis::possession_message(proven.0, proven.1));
+            json!({
+                "name": name,
+                "publicKey": encode_base64(own.public_key().as_bytes()),
+                "proof": encode_base64(proof.as_bytes()),
+            })
+        };
+        let with = |replicas: usize, machines: &[Value]| {
+            let members = json!({ "external": machines });
+            let spec =
+                json!({ "replicas": replicas, "members": members, "api": { "disabled": true } });
+            let cluster = Cluster::new(&resource(spec));
+            cluster.map(|cluster| cluster.quorum().n)
+        };
+        let [one, other, pod] =
+            ["vm-1", "vm-2", "prod-4"].map(|name| machine(name, ("apps/prod", name)));
+        let too_many = Err(SpecError::Count(32));
+        let counts = [(3, Ok(4)), (2, Ok(3)), (1, Err(SpecError::Count(2))), (31, too_many)];
+        for (replicas, expected) in counts {
+            assert_eq!(with(replicas, std::slice::from_ref(&one)), expected);
+        }
+        let of_other_chain = machine("vm-1", ("apps/other", "vm-1"));
+        let of_other_name = machine("vm-2", ("apps/prod", "vm-1"));
+        // Two machines never share a key.
+        for refused in [vec![of_other_chain], vec![of_other_name], vec![pod], vec![one, other]] {
+            let found = with(3, &refused);
+            assert!(matches!(found, Err(SpecError::External { .. })), "{refused:?}");
+        }
+    }
+
+    #[test]
+    fn a_gateway_reaches_enough_validators_beside_the_machines() {
+        let machine = |n: u8| {
+            let (own, name) = (key(n), format!("vm-{n}"));
+            let proof = own.sign(&Genesis::possession_message("apps/prod", &name));
+            json!({
+                "name": name,
+                "publicKey": encode_base64(own.public_key().as_bytes()),
+                "proof": encode_base64(proof.as_bytes()),
+            })
+        };
+        let with = |machines: u8| {
+            let machines: Vec<_> = (0..machines).map(machine).collect();
+            let spec = json!({ "replicas": 3, "api": {}, "members": { "external": machines } });
+            Cluster::new(&resource(spec)).err()
+        };
+        assert_eq!(with(2), None);
+        assert_eq!(with(3), Some(SpecError::Gateway { needed: 4, pods: 3 }));
+    }
+}

@@ -1,0 +1,61 @@
+//! Validates the affinities in `spec.placement`, for which the CRD has no schema.
+//!
+//! A typo there passes the API server, and must not stop revocations, backups or repairs. So the
+//! status records the last valid affinity of each component, and a component whose affinity is
+//! invalid keeps that one. Its pods thus never run where no valid spec has allowed them.
+
+use crate::drift;
+use cretoai_crds::{CretoClusterSpec, CretoClusterStatus, conditions::kind::READY};
+use k8s_openapi::api::core::v1::Affinity;
+use serde_json::{Map, Value, json};
+
+/// A component whose affinity is invalid, and why.
+pub(crate) type Fault = (&'static str, String);
+
+fn fault(given: &Value) -> Option<String> {
+    match serde_path_to_error::deserialize::<_, Affinity>(given) {
+        Ok(parsed) => drift::difference(given, &json!(parsed))
+            .map(|lost| lost.replace("is missing", "is unknown")),
+        Err(error) => Some(error.to_string()),
+    }
+}
+
+/// Replaces each invalid affinity with the one in `accepted`, and returns the first fault.
+pub(crate) fn keep_accepted(
+    spec: &mut CretoClusterSpec,
+    accepted: Option<&Value>,
+) -> Option<Fault> {
+    let placements = spec.placement.as_mut()?;
+    let mut first = None;
+    for (component, placement) in [
+        ("archiver", &mut placements.archiver),
+        ("gateway", &mut placements.gateway),
+        ("history", &mut placements.history),
+        ("jobs", &mut placements.jobs),
+    ] {
+        let Some(placement) = placement else { continue };
+        if let Some(why) = placement.affinity.as_ref().and_then(fault) {
+            placement.affinity = accepted.and_then(|all| all.get(component)).cloned();
+            first.get_or_insert((component, why));
+        }
+    }
+    first
+}
+
+/// Whether a status tells which affinities are in use. It does not before the bootstrap, or if an
+/// operator of 0.5, which records none, has refused the spec since its last valid version.
+pub(crate) fn is_recorded(status: &CretoClusterStatus) -> bool {
+    let mut ready = status.conditions.iter().filter(|condition| condition.type_ == READY);
+    let is_refused = ready.any(|ready| ready.reason == "InvalidSpec");
+    status.bootstrapped && (status.accepted_affinities.is_some() || !is_refused)
+}
+
+/// The value of `status.acceptedAffinities` for a validated spec.
+pub(crate) fn accepted(spec: &CretoClusterSpec) -> Option<Value> {
+    let placements = json!(spec.placement);
+    let components = placements.as_object().into_iter().flatten();
+    let affinities: Map<_, _> = components
+        .filter_map(|(name, own)| Some((name.clone(), own.get("affinity")?.clone())))
+        .collect();
+    (!affinities.is_empty()).then(|| affinities.into())
+}
