@@ -81,7 +81,7 @@ impl Log {
         let name = origin.stored_name(repository).await?.unwrap_or_else(|| origin.to_string());
         let mut log = Self {
             repository: repository.clone(),
-            store: repository.dir().shared().0,
+            store: repository.dir().store_and_prefix().0,
             directory: origin.directory(repository)?,
             public: verifier_key(&name, &key)?,
             key,

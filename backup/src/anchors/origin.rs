@@ -33,8 +33,11 @@ impl fmt::Display for Origin {
 
 impl Origin {
     pub(super) fn directory(self, repository: &Repository) -> Result<Path> {
-        let first =
-            Path::parse(format!("{}/{ANCHORS}/{}", repository.dir().shared().1, self.chain))?;
+        let first = Path::parse(format!(
+            "{}/{ANCHORS}/{}",
+            repository.dir().store_and_prefix().1,
+            self.chain
+        ))?;
         let later = || first.clone().join("origins").join(self.number.to_string());
         Ok(if self.number > 1 { later() } else { first.clone() })
     }
@@ -53,7 +56,7 @@ impl Origin {
         name: &str,
         own: Option<Self>,
     ) -> Result<()> {
-        let (store, prefix) = repository.dir().shared();
+        let (store, prefix) = repository.dir().store_and_prefix();
         let all = prefix.join(ANCHORS);
         let listed = store.list_with_delimiter(Some(&all)).await;
         let listed = listed.with_context(|| format!("listing {all}"))?.common_prefixes;
@@ -72,7 +75,7 @@ impl Origin {
     /// Lists the origins of chains that are ordered oldest first. The highest number comes first,
     /// and within a number the newest chain. Number 1 is always listed, and its log may be empty.
     pub(super) async fn list(repository: &Repository, chains: &[Hash]) -> Result<Vec<Self>> {
-        let (store, mut origins) = (repository.dir().shared().0, Vec::new());
+        let (store, mut origins) = (repository.dir().store_and_prefix().0, Vec::new());
         for &chain in chains.iter().rev() {
             let first = Self { chain, number: 1 };
             let later = first.directory(repository)?.join("origins");

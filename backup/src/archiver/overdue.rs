@@ -9,7 +9,7 @@ use super::{age::AgeReviewer, context::Context};
 use cretoai_bucket::{
     BackupError,
     commands::expire::{
-        oldest::{Keeper, Kept, OldestWatch},
+        oldest::{Kept, OldestWatch, RetentionReason},
         watch::TrashWatch,
     },
 };
@@ -52,7 +52,7 @@ pub(super) struct Oldest {
     /// Whether an attempt to expire records has ended since the last cycle did.
     has_attempt: bool,
     /// For each overdue record that no rule keeps, the cycle in which it was found.
-    unexplained: BTreeMap<(Keeper, Timestamp), u64>,
+    unexplained: BTreeMap<(RetentionReason, Timestamp), u64>,
     /// The oldest unexplained record whose removal has failed, or has taken too many cycles.
     stuck: Option<Kept>,
     /// The number of scans that have failed in a row, and the last error.
@@ -89,7 +89,7 @@ impl Oldest {
 
     /// Describes the overdue records that need a person, or else the oldest overdue ones.
     pub(super) fn notice(&self) -> Option<String> {
-        let oldest = self.kept.first().filter(|kept| kept.keeper != Keeper::Age);
+        let oldest = self.kept.first().filter(|kept| kept.keeper != RetentionReason::Age);
         let Kept { time, keeper, path } = self.stuck.as_ref().or(oldest)?;
         let reason = keeper.explanation();
         Some(format!(
@@ -107,10 +107,10 @@ pub(super) struct FailedSteps {
 
 impl FailedSteps {
     /// Returns whether the step that should remove a record with this `keeper` has failed.
-    const fn includes(self, keeper: Keeper) -> bool {
+    const fn includes(self, keeper: RetentionReason) -> bool {
         match keeper {
-            Keeper::NotExpired => self.expiry,
-            Keeper::NotRemoved => self.pruning,
+            RetentionReason::NotExpired => self.expiry,
+            RetentionReason::NotRemoved => self.pruning,
             _ => false,
         }
     }
@@ -136,7 +136,10 @@ impl OverdueMonitor {
     /// Returns the oldest record in any object, backup or entry of the trash, as of the last scan.
     pub(super) fn oldest_record(&self) -> Option<OldestRecord> {
         let Kept { time, keeper, .. } = *self.state().kept.first()?;
-        Some(OldestRecord { time, kept_by: (keeper != Keeper::Age).then(|| keeper.code()) })
+        Some(OldestRecord {
+            time,
+            kept_by: (keeper != RetentionReason::Age).then(|| keeper.code()),
+        })
     }
 
     /// Returns the metric in the text format of Prometheus, once the bucket has a record.
@@ -179,12 +182,12 @@ impl OverdueMonitor {
         oldest.kept = kept?;
 
         for kept in &mut oldest.kept {
-            if kept.keeper == Keeper::NotExpired && is_unconfirmed {
-                kept.keeper = Keeper::UnconfirmedAge;
+            if kept.keeper == RetentionReason::NotExpired && is_unconfirmed {
+                kept.keeper = RetentionReason::UnconfirmedAge;
             }
         }
         oldest.kept.retain(|kept| {
-            kept.keeper == Keeper::Age || cretoai_bucket::guard!(StatusNamesOverdue)
+            kept.keeper == RetentionReason::Age || cretoai_bucket::guard!(StatusNamesOverdue)
         });
 
         let earlier = std::mem::take(&mut oldest.unexplained);

@@ -53,6 +53,9 @@ impl Archiver {
     /// Returns the current progress, and the codes of the problems that degrade the archive.
     #[must_use]
     pub fn status_and_problems(&self) -> (ArchiverStatus, Vec<&'static str>) {
+        // This is read first, so that no status calls the history both received and pending.
+        let history_received = self.reception().is_complete;
+
         let messages = self.messages();
         let present = || messages.iter().filter(|message| message.text.is_some());
         let is_present = |code: &&str| present().any(|message| message.problem == Some(code));
@@ -62,7 +65,6 @@ impl Archiver {
         texts.dedup();
         let prefix = if problems.is_empty() { "" } else { DEGRADED_PREFIX };
 
-        let history_received = self.reception().is_complete;
         let uploads = self.uploader.state();
         let seconds = |at: Instant| u32::try_from(at.elapsed().as_secs()).unwrap_or(u32::MAX);
         let status = ArchiverStatus {

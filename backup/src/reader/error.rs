@@ -13,7 +13,9 @@ pub(super) fn api_error(range: HistoryRange, error: &ReadError) -> ApiError {
     match error {
         ReadError::Object { object, source, .. } => describe(object, source),
         ReadError::Lost { first, last } => records_lost(&(*first..=*last)),
-        ReadError::OutOfRange(sequence) if *sequence < range.first => range.out_of_range("sequence"),
+        ReadError::OutOfRange(sequence) if *sequence < range.first => {
+            range.out_of_range("sequence")
+        }
         ReadError::OutOfRange(sequence) => ApiError::unknown_record(Sequence(*sequence)),
         ReadError::Uncertified(_) => HistoryFault::Damaged.error(error.to_string()),
         ReadError::Unsummarized(_) => HistoryFault::Indexing.error(error.to_string()),

@@ -142,7 +142,8 @@ async fn write_log(repository: &Repository, leaves: u64) -> Vec<Anchor> {
 #[tokio::test]
 async fn log_that_lost_a_leaf_is_not_signed_until_the_leaf_returns() {
     let repository = repository(Duration::ZERO);
-    let (all, (store, prefix)) = (write_log(&repository, 6).await, repository.dir().shared());
+    let (all, (store, prefix)) =
+        (write_log(&repository, 6).await, repository.dir().store_and_prefix());
     let directory = prefix.join("anchors").join(Hash([1; 32]).to_string());
     let leaf = |index: u64| directory.clone().join("leaves").join(index.to_string());
     let aside = directory.clone().join("aside");
@@ -284,7 +285,7 @@ async fn log_that_a_witness_knows_is_continued_only_once_its_packs_have_arrived(
     assert!(format!("{:#}", attempt().await.unwrap_err()).contains("has seen 1040 anchors"));
 
     // A copy leaves out the leaves that are in a pack.
-    let (source, target) = (old.dir().shared().0, new.dir().shared().0);
+    let (source, target) = (old.dir().store_and_prefix().0, new.dir().store_and_prefix().0);
     for object in source.list(None).try_collect::<Vec<_>>().await.unwrap() {
         let index = object.location.filename().unwrap().parse::<u64>();
         if !index.is_ok_and(|index| index < 1_024) {
@@ -324,7 +325,8 @@ async fn named_log_needs_no_leaf_of_the_other_region_and_shares_no_object_with_i
         anchorer.open(&Vec::from_iter(lineage.iter().map(|id| Hash([*id; 32])))).await?;
         anyhow::Ok(anchorer)
     };
-    let (all, (store, prefix)) = (write_log(&repository, 4).await, repository.dir().shared());
+    let (all, (store, prefix)) =
+        (write_log(&repository, 4).await, repository.dir().store_and_prefix());
     let east = open(&repository, &[1], None).await.unwrap();
     let announced = future_key(&repository, "cretoai.io/anchors/west", &SEED).await.unwrap();
     assert_eq!(announced, log_key(&SEED, &"west").to_string());
@@ -353,7 +355,8 @@ async fn named_log_needs_no_leaf_of_the_other_region_and_shares_no_object_with_i
 #[tokio::test(start_paused = true)]
 async fn earlier_log_is_served_as_its_leaves_replicate() {
     let repository = repository(Duration::ZERO);
-    let (old, (store, prefix)) = (write_log(&repository, 5).await, repository.dir().shared());
+    let (old, (store, prefix)) =
+        (write_log(&repository, 5).await, repository.dir().store_and_prefix());
     let directory = prefix.join("anchors").join(Hash([1; 32]).to_string());
     let path = |kind: &str, index: u64| directory.clone().join(kind).join(index.to_string());
     for index in [0, 3] {
@@ -378,7 +381,7 @@ async fn named_log_leaves_the_next_leaf_of_a_whole_log_to_the_old_region() {
     let west = west.with_origin_name(Some("cretoai.io/anchors/west".into()));
     west.open(&[east, Hash([2; 32])]).await.unwrap();
     west.anchor(anchor(2, 9), 300_000).await.unwrap();
-    let (store, prefix) = repository.dir().shared();
+    let (store, prefix) = repository.dir().store_and_prefix();
     let next = prefix.join("anchors").join(east.to_string()).join("leaves").join("4");
     store.head(&next).await.unwrap_err();
 }

@@ -9,7 +9,7 @@ use cretoai_archive_rules::status::CUTOFF_DISPUTED;
 use cretoai_backup::archiver::AgeSettings;
 use cretoai_bucket::commands::{
     expire::{
-        oldest::{Keeper, OldestWatch},
+        oldest::{OldestWatch, RetentionReason},
         watch::TrashWatch,
     },
     holds::note_annotated_holds,
@@ -132,7 +132,7 @@ async fn superseded_scheduled_backup_is_a_cause_for_overdue_records() {
     let settings = ExpirySettings { max_age_days: Some(1), ..ExpirySettings::default() };
     let kept = OldestWatch::default().survey(&repository, settings, &TrashWatch::default()).await;
     let backup = kept.unwrap().into_iter().find(|kept| kept.path.contains(&old));
-    assert_eq!(backup.map(|kept| kept.keeper), Some(Keeper::Backup));
+    assert_eq!(backup.map(|kept| kept.keeper), Some(RetentionReason::Backup));
 }
 
 #[tokio::test]

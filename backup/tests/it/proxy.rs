@@ -33,13 +33,13 @@ async fn proxy_serves_reads_below_its_prefix_to_the_holder_of_the_token() {
     let drilled =
         drill(&proxied, "audit".parse().unwrap(), &scratch.path().join("a")).await.unwrap();
     assert_eq!((drilled.checked.sequence, drilled.problems), (3, vec![]));
-    let (store, prefix) = proxied.dir().shared();
+    let (store, prefix) = proxied.dir().store_and_prefix();
     assert_eq!(Repository::chains(&*store, "", &direct.prefix).await.unwrap(), [chain.id]);
 
     let directory = prefix.join("a b");
     let path = directory.clone().join("name");
     assert!(matches!(store.head(&path).await, Err(Error::NotFound { .. })));
-    repository.dir().shared().0.put(&path, "content".into()).await.unwrap();
+    repository.dir().store_and_prefix().0.put(&path, "content".into()).await.unwrap();
     assert_eq!(store.head(&path).await.unwrap().size, 7);
     assert_eq!(store.get_range(&path, 3..99).await.unwrap(), "tent");
     for refused in [

@@ -324,7 +324,8 @@ async fn azurite_delete_that_fails_inside_its_batch_is_retained_forbidden_or_ret
     let repository = open_azure("az://chains", proxy, &key);
     let id = Chain::new().grow(1, 0).verified_backup(&repository, "prod").await;
     delete_backup(&repository, &id).await.unwrap();
-    let objects: Vec<_> = repository.dir().shared().0.list(None).try_collect().await.unwrap();
+    let objects: Vec<_> =
+        repository.dir().store_and_prefix().0.list(None).try_collect().await.unwrap();
     for entry in objects.iter().filter(|object| object.location.as_ref().contains("/trash/")) {
         let path = entry.location.as_ref().replace(' ', "%20");
         let lease = Request::put(format!("http://127.0.0.1:{port}/creto/chains/{path}?comp=lease"))

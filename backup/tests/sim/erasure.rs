@@ -34,8 +34,11 @@ impl Simulation {
             let first = shown.unwrap_or_else(|| rng.range(1, end));
             let last = end.min(first + rng.pick(&[0, 0, 2, 9]));
             let (hides, is_signed) = (shown.is_none(), rng.percent(85));
+            // A person's clock dates an order. Unlike the ledger's time, no restore sets it back.
+            let time_ms = world.ledger.next_time_ms(world.now_ms()) + world.orders.len() as u64;
+            let time_ms = time_ms.max(world.last_order_ms + 1);
             let order = Order {
-                time_ms: world.ledger.next_time_ms(world.now_ms()) + world.orders.len() as u64,
+                time_ms,
                 verb: if hides { Verb::Hide } else { Verb::Show },
                 reason: Reason::Secret,
                 targets: vec![Target {
@@ -46,6 +49,7 @@ impl Simulation {
             world.log(format_args!("{:?} {first}..={last}, signed: {is_signed}", order.verb));
             let data = world.ledger.encode_order(order, is_signed);
             if world.append(1, TOPIC, &data) && is_signed {
+                world.last_order_ms = time_ms;
                 world.orders.push(IssuedOrder {
                     chain: world.ledger.chain_id.to_string(),
                     sequence: end + 1,

@@ -225,6 +225,11 @@ fn expired_orphan_is_no_last_copy_if_the_newest_backup_starts_after_a_loss() {
 }
 
 #[test]
+fn discarded_show_cancels_a_hide_that_an_earlier_restore_has_discarded() {
+    run(131_000_068).assert_no_violation("seed 131000068");
+}
+
+#[test]
 fn a_seed_gives_the_same_run_twice() {
     // The last has two archivers, which expire records.
     for seed in [0, 1, 2, 243] {

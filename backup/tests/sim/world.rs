@@ -30,6 +30,8 @@ pub struct World {
     /// A hash of all written bytes. Encrypted ones have a random nonce, so only their size counts.
     pub written: blake3::Hasher,
     pub orders: Vec<IssuedOrder>,
+    /// The date of the last of these orders.
+    pub last_order_ms: u64,
     pub nodes: Vec<Node>,
     /// The number of newest records that the nodes' retention keeps.
     pub node_retention: u64,
@@ -91,6 +93,7 @@ impl World {
         Self {
             ledger: Ledger::new(START_MS, protocol),
             orders: Vec::new(),
+            last_order_ms: 0,
             nodes: (0..nodes).map(|_| Node::new(1)).collect(),
             node_retention,
             buckets: vec![Bucket::default()],

@@ -9,7 +9,7 @@
 
 use crate::catalog::Span;
 use cretoai_archive::Blocks;
-use cretoai_bucket::{format::content::Content, replay::span::Place};
+use cretoai_bucket::{format::content::Content, replay::span::Location};
 use cretoai_entry::Cursor;
 use cretoai_types::{Hash, decode, encode};
 use std::ops::{Range, RangeInclusive};
@@ -36,7 +36,7 @@ impl BlockTable {
     /// Returns true if the summary of `span` has a table, which needs an encrypted object of
     /// blocks.
     pub(crate) const fn is_kept_for(span: &Span) -> bool {
-        span.blocks && matches!(&span.place, Place::Object(object) if object.key.is_some())
+        span.blocks && matches!(&span.place, Location::Object(object) if object.key.is_some())
     }
 
     /// Encodes the table of those blocks of an object that have only `verified` records.

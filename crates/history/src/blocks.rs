@@ -13,7 +13,7 @@ use crate::{
 };
 use bytes::Bytes;
 use cretoai_bucket::format::{
-    key::{ADDED, CIPHER_BLOCK, NONCE_BYTES},
+    key::{CIPHER_BLOCK, ENCRYPTION_OVERHEAD, NONCE_BYTES},
     pack::{raw_ranges, raw_size},
 };
 use cretoai_search::Demand;
@@ -38,9 +38,9 @@ type CheckedBlocks = BTreeMap<usize, Bytes>;
 /// blocks. The manifest is not authenticated, but a false claim only yields blocks that fail their
 /// hashes.
 pub(crate) fn is_ranged(span: &Span) -> bool {
-    let is_raw = span
-        .object()
-        .is_some_and(|object| object.stored == raw_size(object.bytes).saturating_add(ADDED));
+    let is_raw = span.object().is_some_and(|object| {
+        object.stored == raw_size(object.bytes).saturating_add(ENCRYPTION_OVERHEAD)
+    });
     is_raw && span.fault.is_none() && BlockTable::is_kept_for(span)
 }
 

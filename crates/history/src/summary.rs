@@ -15,7 +15,7 @@ use cretoai_bucket::{
     BackupError,
     format::{
         Directory,
-        key::{ADDED, BackupKey},
+        key::{BackupKey, ENCRYPTION_OVERHEAD},
         manifest::Object,
     },
     inventory::Span,
@@ -28,7 +28,7 @@ use std::{cell::RefCell, collections::BTreeMap, io, ops::Range};
 /// The version of what this module adds to a summary: its time, keys and pages.
 const LAYOUT: u8 = 1;
 pub(crate) const PAGE: usize = 4 << 10;
-pub(crate) const SEALED_PAGE: usize = PAGE + ADDED as usize;
+pub(crate) const SEALED_PAGE: usize = PAGE + ENCRYPTION_OVERHEAD as usize;
 const TIME_BYTES: usize = 8;
 /// All summaries share one seed, so that a merged filter can find a term in each of them. A sender
 /// can therefore choose terms that collide, which only costs downloads.
@@ -85,7 +85,7 @@ fn page_id(span: Hash, number: u64) -> Hash {
 
 /// Returns the checksum that replaces the tag and the nonce of a page if there is no key.
 fn checksum(id: Hash, page: &[u8]) -> Vec<u8> {
-    blake3::keyed_hash(&id.0, page).as_bytes()[..ADDED as usize].to_vec()
+    blake3::keyed_hash(&id.0, page).as_bytes()[..ENCRYPTION_OVERHEAD as usize].to_vec()
 }
 
 /// Seals each page of a summary or a filter, bound to its number and to `id`.
@@ -121,7 +121,7 @@ fn open_page(id: Hash, key: Option<&BackupKey>, sealed: &[u8]) -> Option<Bytes> 
     if let Some(key) = key {
         return key.open(id, &mut sealed.to_vec()).ok().map(Bytes::copy_from_slice);
     }
-    let (page, sum) = sealed.split_at(sealed.len().checked_sub(ADDED as usize)?);
+    let (page, sum) = sealed.split_at(sealed.len().checked_sub(ENCRYPTION_OVERHEAD as usize)?);
     (checksum(id, page) == sum).then(|| Bytes::copy_from_slice(page))
 }
 

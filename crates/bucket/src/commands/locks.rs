@@ -64,9 +64,9 @@ pub async fn undelete(repository: &Repository, since: Timestamp) -> Result<usize
 /// [`BackupError::Bucket`].
 pub async fn is_deleted(repository: &Repository, path: &Path) -> Result<bool, BackupError> {
     let Some(s3) = &repository.s3 else { return Ok(false) };
-    s3.has_delete_marker(path)
-        .await
-        .map_err(|reason| BackupError::outage("looking for", repository.dir().shown(path), reason))
+    s3.has_delete_marker(path).await.map_err(|reason| {
+        BackupError::outage("looking for", repository.dir().display_path(path), reason)
+    })
 }
 
 /// Returns the paths that the ledger needs beyond the objects of the backup `id`.
@@ -96,7 +96,7 @@ async fn undelete_chain(repository: &Repository, since: Timestamp) -> Result<usi
         removed += s3.undelete(&directory, since).await.map_err(|reason| {
             BackupError::outage(
                 "undeleting",
-                repository.dir().shown(&directory),
+                repository.dir().display_path(&directory),
                 format!("{reason}; this needs s3:ListBucketVersions and s3:DeleteObjectVersion"),
             )
         })?;

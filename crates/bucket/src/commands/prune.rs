@@ -238,11 +238,14 @@ fn plan<'a>(
     is_urgent: bool,
     now: Timestamp,
 ) -> Plan<'a> {
-    // A backup from a clock that was ahead would stay the newest one until its date, and keep
-    // records that have expired. It counts as the oldest instead.
+    // A merged backup from a clock that was ahead would stay the newest one until its date, and keep
+    // records that have expired. It counts as the oldest once the archiver has verified its
+    // successor. Scheduled backups keep their order, because this program's clock may be the wrong
+    // one, and people count on their newest states.
     let is_postdated = |backup: &&Listed| {
-        let mut summary = backup.manifest.iter();
-        backup.verified && summary.any(|summary| summary.made_at.duration_since(now) > MAX_SKEW)
+        let Ok(summary) = &backup.manifest else { return false };
+        let is_ahead = summary.made_at.duration_since(now) > MAX_SKEW;
+        is_ahead && backup.verified && is_merged(&summary.cluster) && verified.is_some()
     };
     let (postdated, others): (Vec<_>, Vec<_>) = backups.iter().partition(is_postdated);
 
@@ -621,6 +624,12 @@ mod tests {
             None,
             Timestamp::from_second(10 * 86_400).unwrap(),
         )
+    }
+
+    #[test]
+    fn slow_clock_keeps_the_newest_scheduled_backups() {
+        let backups = Vec::from_iter((9..=14).map(|day| backup(day, true)));
+        assert_eq!(gone(&backups, Some(3), None), ["009", "010", "011"]);
     }
 
     #[test]

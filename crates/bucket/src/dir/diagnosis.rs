@@ -78,7 +78,7 @@ impl ChainDir {
         }
 
         // A restored chain reads its ancestors' objects before it has any of its own.
-        let chain = path.parts().nth(self.shared().1.parts().count());
+        let chain = path.parts().nth(self.store_and_prefix().1.parts().count());
         let chain_id = chain.and_then(|chain| chain.as_ref().parse().ok());
         match chain_id.map(|id| self.of_chain(id)) {
             Some(owner) if owner.root != self.root => owner.serves_probe(path).await,

@@ -98,7 +98,7 @@ impl ChainDir {
                     && meta.size <= start
                 {
                     let why = format!("it is truncated to {} bytes", meta.size);
-                    return Err(BackupError::Damaged { object: self.shown(path), why });
+                    return Err(BackupError::Damaged { object: self.display_path(path), why });
                 }
                 return Err(failure);
             }
@@ -263,18 +263,18 @@ impl ChainDir {
         let has_code = |codes: [&str; 2]| codes.iter().any(|code| reason(error).contains(code));
         match error {
             Error::NotFound { .. } if !has_code(["NoSuchBucket", "ContainerNotFound"]) => {
-                BackupError::Missing(self.shown(path))
+                BackupError::Missing(self.display_path(path))
             }
             _ if has_code(["InvalidObjectState", "BlobArchived"]) => {
-                BackupError::Archived(self.shown(path))
+                BackupError::Archived(self.display_path(path))
             }
-            _ => failed(action, self.shown(path), error),
+            _ => failed(action, self.display_path(path), error),
         }
     }
 
     pub(crate) fn unexpected_not_modified(&self, path: &Path) -> BackupError {
         let why = "the server responded with 304 to an unconditional request".to_owned();
-        BackupError::outage("reading", self.shown(path), why)
+        BackupError::outage("reading", self.display_path(path), why)
     }
 
     async fn read_once(
@@ -295,7 +295,7 @@ impl ChainDir {
         if response.meta.size > limit {
             let why =
                 format!("it has {} bytes, and at most {limit} were written", response.meta.size);
-            return Err(BackupError::Damaged { object: self.shown(path), why });
+            return Err(BackupError::Damaged { object: self.display_path(path), why });
         }
 
         self.state.bytes_read.fetch_add(response.meta.size, Ordering::Relaxed);
@@ -351,7 +351,7 @@ pub(crate) fn is_immutable(error: &BackupError) -> bool {
 }
 
 /// Runs `read`, and repeats it a few times while the object seems to be damaged.
-pub(crate) async fn whole<T, F>(read: impl Fn() -> F) -> Result<T, BackupError>
+pub(crate) async fn retry_if_damaged<T, F>(read: impl Fn() -> F) -> Result<T, BackupError>
 where
     F: Future<Output = Result<T, BackupError>>,
 {
@@ -368,7 +368,7 @@ where
 
 /// Returns `read`, or reads the second copy after any failure of the object or the bucket. If both
 /// fail, [`decisive`] chooses the error.
-pub(crate) async fn or_replica<T>(
+pub(crate) async fn or_second_copy<T>(
     read: Result<T, BackupError>,
     replica: impl Future<Output = Result<T, BackupError>>,
 ) -> Result<T, BackupError> {

@@ -53,7 +53,7 @@ impl<'a> DamageMarks<'a> {
             return;
         }
 
-        let parts = path.parts().skip(self.dir.shared().1.parts().count());
+        let parts = path.parts().skip(self.dir.store_and_prefix().1.parts().count());
         let name = parts.map(|part| part.as_ref().to_owned()).collect::<Vec<_>>().join(".");
         let name = if error.is_failing() { format!("{FAILING}{name}") } else { name };
 

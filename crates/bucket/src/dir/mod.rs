@@ -13,7 +13,7 @@ mod packing;
 mod store;
 mod trash;
 
-pub(crate) use io::{CachedListings, LIST_PAGE, is_immutable, or_replica, whole};
+pub(crate) use io::{CachedListings, LIST_PAGE, is_immutable, or_second_copy, retry_if_damaged};
 pub use io::{age, listing_error};
 pub use keyring::Keyring;
 pub use marks::DamageMarks;
@@ -92,7 +92,7 @@ impl ChainDir {
     }
 
     /// Returns the client without the trash, and the prefix that all chains share.
-    pub fn shared(&self) -> (Arc<dyn ObjectStore>, Path) {
+    pub fn store_and_prefix(&self) -> (Arc<dyn ObjectStore>, Path) {
         let mut parts = self.root.parts();
         parts.next_back();
         (Arc::clone(self.live_store.as_ref().unwrap_or(&self.store)), parts.collect())
@@ -106,7 +106,7 @@ impl ChainDir {
 
     /// Returns the directory of another chain below the same prefix.
     pub(crate) fn of_chain(&self, chain: Hash) -> Self {
-        Self { root: self.shared().1.join(chain.to_string()), ..self.clone() }
+        Self { root: self.store_and_prefix().1.join(chain.to_string()), ..self.clone() }
     }
 
     /// Returns the client, which shows the trash if this directory does.
@@ -134,12 +134,12 @@ impl ChainDir {
 
     /// Returns the bucket, prefix and chain, for messages.
     pub(crate) fn location(&self) -> String {
-        self.shown(&self.root)
+        self.display_path(&self.root)
     }
 
     /// Lists the chains that have backups below this one's prefix, including itself.
     pub(crate) async fn all_chains(&self) -> Result<Vec<Hash>, BackupError> {
-        Self::chains_below(&*self.store, &self.bucket, &self.shared().1).await
+        Self::chains_below(&*self.store, &self.bucket, &self.store_and_prefix().1).await
     }
 
     /// Lists the subdirectories of `path` whose names are chain IDs.
@@ -167,7 +167,7 @@ impl ChainDir {
     }
 
     /// Returns `path` with the bucket's name, for messages.
-    pub(crate) fn shown(&self, path: &Path) -> String {
+    pub(crate) fn display_path(&self, path: &Path) -> String {
         format!("{}/{path}", self.bucket)
     }
 

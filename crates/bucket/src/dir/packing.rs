@@ -4,9 +4,9 @@ use super::ChainDir;
 use crate::{
     BackupError,
     format::{
-        key::ADDED,
+        key::ENCRYPTION_OVERHEAD,
         manifest::{MAX_OBJECT, Object},
-        pack::{most_packed, stated_length, unpack},
+        pack::{max_packed_size, stated_length, unpack},
     },
 };
 use bytes::Bytes;
@@ -44,7 +44,7 @@ impl ChainDir {
             Ok(content)
         });
 
-        let damaged = |why| BackupError::Damaged { object: self.shown(path), why };
+        let damaged = |why| BackupError::Damaged { object: self.display_path(path), why };
         let unpacked = unpacked.await.map_err(|error| damaged(error.to_string()))?;
         Ok(unpacked.map_err(damaged)?.into())
     }
@@ -60,7 +60,7 @@ pub(crate) async fn compute<T: Send + 'static>(
 
 /// Returns the most bytes that the bucket stores for content of this size.
 pub(crate) fn stored_limit(size: Option<u64>) -> u64 {
-    most_packed(content_limit(size)) + ADDED
+    max_packed_size(content_limit(size)) + ENCRYPTION_OVERHEAD
 }
 
 /// Returns the stated size of some content, or else the largest that an object may have.

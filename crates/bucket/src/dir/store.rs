@@ -38,7 +38,7 @@ impl<'a> ChainStore<'a> {
         let path = self.path(key)?;
         let id = Directory::split_key(key).and_then(|(directory, name)| directory.backup_id(name));
         if let Some(id) = id {
-            let damaged = |why| BackupError::Damaged { object: self.dir.shown(&path), why };
+            let damaged = |why| BackupError::Damaged { object: self.dir.display_path(&path), why };
             return Manifest::check_id(id, bytes).map(|_| bytes.clone()).map_err(damaged);
         }
 
@@ -155,7 +155,7 @@ impl Store for ChainStore<'_> {
 
                 Err(if is_immutable(&error) {
                     dir.state.has_retention_policy.store(true, Ordering::Relaxed);
-                    BackupError::retained(dir.shown(&path))
+                    BackupError::retained(dir.display_path(&path))
                 } else {
                     error
                 })

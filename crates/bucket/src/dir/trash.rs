@@ -107,7 +107,7 @@ impl ChainDir {
         path: &Path,
         error: Error<BackupError>,
     ) -> BackupError {
-        let object = self.shown(path);
+        let object = self.display_path(path);
         match error {
             Error::Store(error) => error,
             Error::NotCopied(error) if error.is_unreadable() => error,

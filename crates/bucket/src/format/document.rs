@@ -6,7 +6,7 @@ use super::{key::KeyId, manifest::Object};
 const MAX_BYTES: u64 = 1 << 20;
 
 /// Parses a name into its number and its object, whose size in the bucket is unknown.
-pub(crate) fn parse_revision(name: &str) -> Option<(u64, Object)> {
+pub(crate) fn parse_document_name(name: &str) -> Option<(u64, Object)> {
     let mut parts = name.split(['-', '.']);
     let revision = parts.next()?.parse().ok()?;
     let bytes = parts.next()?.parse().ok()?;

@@ -20,7 +20,7 @@ pub const OLD_KEYS: &str = "CRETO_BACKUP_OLD_KEYS";
 /// The variable that lets a program without a key continue an encrypted archive.
 pub const ALLOW_PLAINTEXT: &str = "CRETO_BACKUP_ALLOW_PLAINTEXT";
 /// The bytes that encryption adds: the tag and the nonce.
-pub const ADDED: u64 = 16 + NONCE_LEN as u64;
+pub const ENCRYPTION_OVERHEAD: u64 = 16 + NONCE_LEN as u64;
 /// The size of the nonce, with which encrypted data end.
 pub const NONCE_BYTES: usize = NONCE_LEN;
 /// A range of encrypted data can be decrypted if it starts at a multiple of this size.
@@ -169,7 +169,7 @@ mod tests {
             sealed
         };
         let sealed = seal();
-        assert_eq!(sealed.len() as u64, data.len() as u64 + ADDED);
+        assert_eq!(sealed.len() as u64, data.len() as u64 + ENCRYPTION_OVERHEAD);
         assert_ne!(sealed, seal(), "two seals of the same data have two nonces");
         assert_eq!(key.open(content, &mut sealed.clone()).unwrap(), data);
         other.open(content, &mut sealed.clone()).unwrap_err();

@@ -38,7 +38,7 @@ pub(crate) fn unpack(packed: &[u8], length: usize) -> Result<Vec<u8>, String> {
 }
 
 /// Returns the largest size to which `length` bytes may be packed.
-pub(crate) fn most_packed(length: usize) -> u64 {
+pub(crate) fn max_packed_size(length: usize) -> u64 {
     zstd_safe::compress_bound(length) as u64
 }
 
@@ -55,7 +55,7 @@ pub(crate) fn pack_raw(data: &[u8]) -> Result<Vec<u8>, String> {
     let size = u32::try_from(data.len()).ok().filter(|size| *size > 0);
     let size = size.ok_or("its size does not fit a raw frame")?;
 
-    let capacity = raw_size(size.into()) + crate::format::key::ADDED;
+    let capacity = raw_size(size.into()) + crate::format::key::ENCRYPTION_OVERHEAD;
     let mut frame = Vec::with_capacity(capacity as usize);
     frame.extend(RAW_MAGIC.into_iter().chain(size.to_le_bytes()));
     let mut pieces = data.chunks(PIECE as usize).peekable();
@@ -95,7 +95,7 @@ mod tests {
             let data: Vec<u8> = (0..length).map(|offset| (offset % 251) as u8).collect();
             let frame = pack_raw(&data).unwrap();
             assert_eq!(frame.len() as u64, raw_size(length));
-            assert!(raw_size(length) <= most_packed(data.len()), "0.8 would call it too large");
+            assert!(raw_size(length) <= max_packed_size(data.len()), "0.8 would call it too large");
             assert_eq!(stated_length(&frame, usize::MAX), Ok(data.len()));
             assert_eq!(unpack(&frame, data.len()).unwrap(), data);
             for range in [0..length, length / 3..length / 2 + 1, length - 1..length] {

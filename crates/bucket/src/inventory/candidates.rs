@@ -9,7 +9,7 @@ use crate::{
     BackupError,
     format::{manifest::owner, view::ManifestView},
     listing::{Listed, Listing, Paging},
-    replay::{map::Candidate, span::Place},
+    replay::{map::Candidate, span::Location},
     repository::Repository,
 };
 use cretoai_control::archiver::Cutoff;
@@ -198,7 +198,7 @@ impl Candidates {
         names.retain(|name| chain.directory.keys().decrypts(name.object.key));
 
         let spans = names.into_iter().filter(|name| name.first > 0).map(|name| {
-            Span::new(&chain.directory, Place::Increment(Box::new(name)), name.first, name.last)
+            Span::new(&chain.directory, Location::Increment(Box::new(name)), name.first, name.last)
         });
         self.add(spans.collect(), chain.end, listing, None).await
     }
@@ -241,7 +241,7 @@ impl Candidates {
 async fn listed_fault(listing: &Listing<'_>, span: &Span) -> Result<Option<Cause>, BackupError> {
     let Some((object, path)) = span.object().zip(span.path()) else { return Ok(span.fault) };
     let is_unreadable = match span.place {
-        Place::Increment(_) => listing.unreadable.contains_key(&path),
+        Location::Increment(_) => listing.unreadable.contains_key(&path),
         _ => match listing.fault(&object).await? {
             Some(BackupError::Missing(_)) => {
                 return Ok(crate::guard!(InventoryNamesMissing).then_some(Cause::Missing));

@@ -10,7 +10,7 @@ use crate::{
     format::view::ManifestView,
     replay::{
         map::{Mapped, RecordMap},
-        span::Place,
+        span::Location,
     },
 };
 use cretoai_archive::Era;
@@ -49,7 +49,7 @@ pub(super) async fn select(
                 supplied.span
             }
             Mapped::Gap(records) => {
-                Span::new(&duty.directory, Place::Nowhere, *records.start(), *records.end())
+                Span::new(&duty.directory, Location::Nowhere, *records.start(), *records.end())
             }
         };
         let is_accepted = span.fault.is_some() && duty.accepts(span.first, span.last);

@@ -3,7 +3,7 @@
 use super::Backups;
 use crate::{
     BackupError,
-    dir::{or_replica, whole},
+    dir::{or_second_copy, retry_if_damaged},
     format::{
         Directory,
         manifest::{Manifest, Summary},
@@ -59,7 +59,7 @@ impl<'a> Backups<'a> {
     /// # Errors
     /// Those of [`Self::manifest`].
     pub async fn noted_view(self, name: &str, paging: Paging) -> Result<ManifestView, BackupError> {
-        let stored = whole(|| self.manifests.noted_once(name)).await?;
+        let stored = retry_if_damaged(|| self.manifests.noted_once(name)).await?;
         self.load_pages(stored, paging).await
     }
 
@@ -107,10 +107,11 @@ impl<'a> Backups<'a> {
         id: &str,
         paging: Paging,
     ) -> Result<ManifestView, BackupError> {
-        let read =
-            |path| async move { whole(|| self.manifests.read_once(Path::clone(&path), id)).await };
+        let read = |path| async move {
+            retry_if_damaged(|| self.manifests.read_once(Path::clone(&path), id)).await
+        };
         let entry = async { read(self.manifests.find_entry(id).await?).await };
-        let stored = or_replica(read(self.manifests.path(id)).await, entry).await?;
+        let stored = or_second_copy(read(self.manifests.path(id)).await, entry).await?;
         self.load_pages(stored, paging).await
     }
 

@@ -132,7 +132,7 @@ impl Listing<'_> {
         // A request for its size may fail as its reads do.
         if mark == Some(&Failure::Failing) && self.listed(object).is_some() {
             let why = "earlier reads have failed";
-            return Ok(Some(BackupError::failing(lister.dir.shown(&path), why)));
+            return Ok(Some(BackupError::failing(lister.dir.display_path(&path), why)));
         }
 
         let Some(stored) = self.current(object).await? else {
@@ -141,12 +141,12 @@ impl Listing<'_> {
             return Ok(Some(lister.pages.blobs.missing(object)));
         };
 
-        let damaged = |why| BackupError::Damaged { object: lister.dir.shown(&path), why };
+        let damaged = |why| BackupError::Damaged { object: lister.dir.display_path(&path), why };
         if let Some(failure) = mark {
             let why = "an earlier read failed";
             return Ok(Some(match failure {
                 Failure::Lost => damaged(why.to_owned()),
-                _ => BackupError::failing(lister.dir.shown(&path), why),
+                _ => BackupError::failing(lister.dir.display_path(&path), why),
             }));
         }
 

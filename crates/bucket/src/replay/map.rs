@@ -5,7 +5,7 @@
 
 use super::{
     forks::claimed_hash,
-    span::{Cause, Place, Span},
+    span::{Cause, Location, Span},
 };
 use crate::{BackupError, format::content::Content};
 use cretoai_archive_rules::{
@@ -123,9 +123,9 @@ impl<'a> RecordMap<'a> {
 fn extent(span: Span, rank: usize, chain_id: &str) -> Extent<Span, Hash> {
     Extent {
         kind: match span.place {
-            Place::Page(..) => Kind::Page,
-            Place::Increment(_) => Kind::Increment(Vec::new()),
-            Place::Object(_) | Place::Nowhere => Kind::Object,
+            Location::Page(..) => Kind::Page,
+            Location::Increment(_) => Kind::Increment(Vec::new()),
+            Location::Object(_) | Location::Nowhere => Kind::Object,
         },
         first: span.first,
         last: span.last,
@@ -159,7 +159,7 @@ fn supplied(extent: Extent<Span, Hash>) -> Candidate {
 /// Returns the chain hashes that an increment claims before its first record and after `last`, or
 /// `None` if it is damaged. No manifest states them, so they are cached.
 async fn increment_hashes(span: &Span, last: u64) -> Result<Option<(Hash, Hash)>, BackupError> {
-    let Place::Increment(name) = &span.place else { return Ok(None) };
+    let Location::Increment(name) = &span.place else { return Ok(None) };
     let cache = &span.source.caches.increments;
     let key = (name.object.hash, name.object.stored, last);
     if let Some(hashes) = cache.get(&key) {

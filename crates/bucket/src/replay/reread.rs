@@ -126,7 +126,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
-    use crate::{format::manifest::Object, replay::span::Place, repository::Repository};
+    use crate::{format::manifest::Object, replay::span::Location, repository::Repository};
     use cretoai_types::Hash;
     use futures::FutureExt;
     use object_store::memory::InMemory;
@@ -144,7 +144,7 @@ mod tests {
         let span = |last: u64| {
             let hash = Hash::of_bytes(&last.to_le_bytes());
             let object = Object { hash, bytes: 1, stored: 1, key: None };
-            Span::new(&source, Place::Object(object), last, last)
+            Span::new(&source, Location::Object(object), last, last)
         };
         reread.share_of((0..objects).map(span), since, now).now_or_never().unwrap().unwrap()
     }

@@ -34,7 +34,7 @@ pub enum Cause {
 
 /// The location of some records in a chain's directory.
 #[derive(Clone)]
-pub enum Place {
+pub enum Location {
     /// An object of a backup.
     Object(Object),
     /// An increment.
@@ -51,7 +51,7 @@ pub struct Span {
     /// The directory that has the records, which may be that of an ancestor chain.
     pub source: Arc<Repository>,
     /// The object that holds the records.
-    pub place: Place,
+    pub place: Location,
     /// The first sequence.
     pub first: u64,
     /// The last sequence.
@@ -85,10 +85,10 @@ impl fmt::Display for Span {
 
 impl Span {
     /// Returns a span of which only the place and the sequences are known.
-    pub fn new(source: &Arc<Repository>, place: Place, first: u64, last: u64) -> Self {
+    pub fn new(source: &Arc<Repository>, place: Location, first: u64, last: u64) -> Self {
         Self {
             source: Arc::clone(source),
-            fault: matches!(place, Place::Nowhere).then_some(Cause::NoBackup),
+            fault: matches!(place, Location::Nowhere).then_some(Cause::NoBackup),
             place,
             first,
             last,
@@ -116,9 +116,9 @@ impl Span {
             before.map_or((0, None, 0), |end| (end.sequence, Some(end.chain_hash), end.payloads));
 
         let place = match *part {
-            Part::Object(segment) => Place::Object(segment.object),
-            Part::Page(page, key) => Place::Page(Box::new(page), key),
-            Part::Gap(_) => Place::Nowhere,
+            Part::Object(segment) => Location::Object(segment.object),
+            Part::Page(page, key) => Location::Page(Box::new(page), key),
+            Part::Gap(_) => Location::Nowhere,
         };
         Self {
             previous,
@@ -158,20 +158,20 @@ impl Span {
     /// Returns the object or the increment that has its records, if a single one does.
     pub fn object(&self) -> Option<Object> {
         match &self.place {
-            Place::Object(object) => Some(*object),
-            Place::Increment(name) => Some(name.object),
-            Place::Page(..) | Place::Nowhere => None,
+            Location::Object(object) => Some(*object),
+            Location::Increment(name) => Some(name.object),
+            Location::Page(..) | Location::Nowhere => None,
         }
     }
 
     /// Returns the page, if this span stands for all objects of one.
     pub fn page(&self) -> Option<&Page> {
-        if let Place::Page(page, _) = &self.place { Some(page) } else { None }
+        if let Location::Page(page, _) = &self.place { Some(page) } else { None }
     }
 
     /// Returns the ID of the key that encrypts its records.
     pub(crate) fn key_id(&self) -> Option<KeyId> {
-        if let Place::Page(_, key) = self.place { key } else { self.object()?.key }
+        if let Location::Page(_, key) = self.place { key } else { self.object()?.key }
     }
 
     /// Describes its records in `object` to a manifest, with this running count of payloads.
@@ -202,24 +202,24 @@ impl Span {
     /// Returns the path of its object, its increment or its page.
     pub fn path(&self) -> Option<Path> {
         match &self.place {
-            Place::Object(object) => Some(self.source.blobs().path(&object.name())),
-            Place::Increment(name) => Some(self.source.increments().path(&name.to_string())),
-            Place::Page(page, _) => self.source.pages().paths(page).into_iter().next(),
-            Place::Nowhere => None,
+            Location::Object(object) => Some(self.source.blobs().path(&object.name())),
+            Location::Increment(name) => Some(self.source.increments().path(&name.to_string())),
+            Location::Page(page, _) => self.source.pages().paths(page).into_iter().next(),
+            Location::Nowhere => None,
         }
     }
 
     /// Downloads the whole object, and checks its hash.
     pub async fn download(&self) -> Result<Content, BackupError> {
         match &self.place {
-            Place::Object(object) => {
+            Location::Object(object) => {
                 Ok(Content { bytes: self.source.blobs().get(object).await?, blocks: self.blocks })
             }
-            Place::Increment(name) => {
+            Location::Increment(name) => {
                 Ok(Content::of_blocks(self.source.increments().get(name).await?.1.blocks.into()))
             }
-            Place::Page(..) => Err(BackupError::Settings(format!("{self} is not loaded"))),
-            Place::Nowhere => Err(BackupError::Missing(self.to_string())),
+            Location::Page(..) => Err(BackupError::Settings(format!("{self} is not loaded"))),
+            Location::Nowhere => Err(BackupError::Missing(self.to_string())),
         }
     }
 

@@ -15,7 +15,11 @@ pub(crate) struct AnchorStore<'a> {
 impl<'a> AnchorStore<'a> {
     /// Returns the directory of the anchor log that this chain started.
     pub(crate) fn directory(self) -> Path {
-        self.dir.shared().1.join(ANCHORS).join(self.dir.root.filename().unwrap_or_default())
+        self.dir
+            .store_and_prefix()
+            .1
+            .join(ANCHORS)
+            .join(self.dir.root.filename().unwrap_or_default())
     }
 
     /// Lists the keys and the packs of that log and of the numbered logs below it, and the leaves

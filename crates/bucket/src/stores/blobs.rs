@@ -3,7 +3,7 @@
 use super::{Indexes, Stored};
 use crate::{
     BackupError,
-    dir::{ChainDir, compute, is_immutable, or_replica, stored_limit, whole},
+    dir::{ChainDir, compute, is_immutable, or_second_copy, retry_if_damaged, stored_limit},
     format::{
         Directory,
         manifest::Object,
@@ -34,7 +34,8 @@ impl<'a> BlobStore<'a> {
     pub async fn get(self, object: &Object) -> Result<Bytes, BackupError> {
         let name = object.name();
         let read = self.get_or_mark(self.path(&name), object, Some(object.bytes)).await;
-        or_replica(read, self.get_at(self.dir.path_in(Directory::Replicas, &name), object)).await
+        or_second_copy(read, self.get_at(self.dir.path_in(Directory::Replicas, &name), object))
+            .await
     }
 
     /// Writes content under its hash, unless the bucket has it intact. Returns whether it was
@@ -97,13 +98,14 @@ impl<'a> BlobStore<'a> {
     pub(crate) async fn get_unmarked(self, object: &Object) -> Result<Bytes, BackupError> {
         let name = object.name();
         let read = self.get_at(self.path(&name), object).await;
-        or_replica(read, self.get_at(self.dir.path_in(Directory::Replicas, &name), object)).await
+        or_second_copy(read, self.get_at(self.dir.path_in(Directory::Replicas, &name), object))
+            .await
     }
 
     /// Reads the content of `object` from `path`, and retries while it seems damaged. It marks
     /// nothing.
     pub(crate) async fn get_at(self, path: Path, object: &Object) -> Result<Bytes, BackupError> {
-        whole(|| self.get_once(path.clone(), object, Some(object.bytes))).await
+        retry_if_damaged(|| self.get_once(path.clone(), object, Some(object.bytes))).await
     }
 
     /// Reads an object whose size no manifest states, and marks it if it is unreadable. It tries no
@@ -146,7 +148,7 @@ impl<'a> BlobStore<'a> {
         object: &Object,
         size: Option<u64>,
     ) -> Result<Bytes, BackupError> {
-        let read = whole(|| self.get_once(path.clone(), object, size)).await;
+        let read = retry_if_damaged(|| self.get_once(path.clone(), object, size)).await;
         if matches!(read, Err(BackupError::Missing(_))) {
             self.indexes.forget(object);
         }
@@ -178,7 +180,7 @@ impl<'a> BlobStore<'a> {
 
     /// Returns the error for an object that a listing lacks.
     pub(crate) fn missing(self, object: &Object) -> BackupError {
-        BackupError::Missing(self.dir.shown(&self.path(&object.name())))
+        BackupError::Missing(self.dir.display_path(&self.path(&object.name())))
     }
 
     pub(crate) fn path(self, name: &str) -> Path {

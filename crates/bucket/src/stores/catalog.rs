@@ -68,7 +68,7 @@ impl<'a> ManifestStore<'a> {
     /// Returns the path of a backup's entry, or [`BackupError::Missing`].
     pub(crate) async fn find_entry(self, id: &str) -> Result<Path, BackupError> {
         let entry = self.catalog().await?.into_iter().find(|entry| entry.id == id);
-        let missing = || BackupError::Missing(self.dir.shown(&self.path(id)));
+        let missing = || BackupError::Missing(self.dir.display_path(&self.path(id)));
         entry.map(|entry| entry.path).ok_or_else(missing)
     }
 

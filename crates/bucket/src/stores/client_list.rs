@@ -6,7 +6,7 @@
 use super::DocumentStore;
 use crate::{
     BackupError,
-    format::{Directory, document::parse_revision},
+    format::{Directory, document::parse_document_name},
 };
 
 impl<'a> DocumentStore<'a> {
@@ -33,7 +33,7 @@ impl<'a> DocumentStore<'a> {
     /// Those of `BlobStore::get`.
     pub async fn client_list(self) -> Result<Option<String>, BackupError> {
         let listed = self.dir.names(Directory::Clients).await?;
-        let parsed = listed.iter().filter_map(|name| Some((parse_revision(name)?, name)));
+        let parsed = listed.iter().filter_map(|name| Some((parse_document_name(name)?, name)));
         let newest = parsed.max_by_key(|((revision, object), _)| {
             (*revision, self.dir.keys().decrypts(object.key))
         });
@@ -44,7 +44,7 @@ impl<'a> DocumentStore<'a> {
         let list = String::from_utf8_lossy(&content).into_owned();
         if revision(&list) != Some(named_revision) {
             let why = "it has another revision than its name".to_owned();
-            return Err(BackupError::Damaged { object: self.dir.shown(&path), why });
+            return Err(BackupError::Damaged { object: self.dir.display_path(&path), why });
         }
         Ok(Some(list))
     }

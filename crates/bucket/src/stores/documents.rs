@@ -4,8 +4,8 @@
 use super::BlobStore;
 use crate::{
     BackupError,
-    dir::{ChainDir, or_replica},
-    format::{DOCUMENTS, Directory, document::parse_revision, manifest::Object},
+    dir::{ChainDir, or_second_copy},
+    format::{DOCUMENTS, Directory, document::parse_document_name, manifest::Object},
 };
 use bytes::Bytes;
 use object_store::path::Path;
@@ -28,7 +28,7 @@ impl<'a> DocumentStore<'a> {
     pub async fn list(self, directory: Directory) -> Result<Vec<(String, Object)>, BackupError> {
         let listed = self.dir.names(directory).await?.into_iter();
         let mut names: Vec<_> =
-            listed.filter_map(|name| Some((parse_revision(&name)?, name))).collect();
+            listed.filter_map(|name| Some((parse_document_name(&name)?, name))).collect();
 
         // Anybody who can write to the bucket can add an unencrypted one.
         names.retain(|((_, object), _)| {
@@ -105,7 +105,8 @@ impl<'a> DocumentStore<'a> {
         object: &Object,
     ) -> Result<Bytes, BackupError> {
         let [first, second] = self.dir.both_paths(directory, name);
-        or_replica(self.blobs.get_at(first, object).await, self.blobs.get_at(second, object)).await
+        or_second_copy(self.blobs.get_at(first, object).await, self.blobs.get_at(second, object))
+            .await
     }
 
     /// Writes a document, and returns its name.

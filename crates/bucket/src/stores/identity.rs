@@ -74,7 +74,7 @@ impl<'a> IdentityStore<'a> {
 
     /// Returns true if this archive has already replaced `source`: it has all IDs of that, and
     /// more.
-    pub(crate) async fn has_succeeded(self, source: Self) -> Result<bool, BackupError> {
+    pub(crate) async fn has_replaced(self, source: Self) -> Result<bool, BackupError> {
         let own = self.archive_ids().await?;
         let theirs = source.archive_ids().await?;
         Ok(!theirs.is_empty() && own != theirs && own.is_superset(&theirs))

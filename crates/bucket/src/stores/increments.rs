@@ -97,7 +97,8 @@ impl<'a> IncrementStore<'a> {
         name: &IncrementName,
     ) -> Result<(Timestamp, Increment), BackupError> {
         let path = self.path(&name.to_string());
-        let damaged = |why: String| BackupError::Damaged { object: self.dir.shown(&path), why };
+        let damaged =
+            |why: String| BackupError::Damaged { object: self.dir.display_path(&path), why };
         let content =
             self.blobs.get_or_mark(path.clone(), &name.object, Some(name.object.bytes)).await?;
 

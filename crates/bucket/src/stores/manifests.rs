@@ -3,7 +3,7 @@
 use super::{ManifestCache, PageStore, Stored};
 use crate::{
     BackupError,
-    dir::{ChainDir, or_replica},
+    dir::{ChainDir, or_second_copy},
     format::{Directory, manifest::Manifest, view::ManifestView},
 };
 use bytes::Bytes;
@@ -68,21 +68,21 @@ impl<'a> ManifestStore<'a> {
         };
 
         let entry = async { head(self.find_entry(id).await?).await };
-        let meta = or_replica(head(self.path(id)).await, entry).await?;
+        let meta = or_second_copy(head(self.path(id)).await, entry).await?;
         Ok(Stored::from(&meta))
     }
 
     /// Returns a manifest as it is stored, from either copy.
     pub(crate) async fn read_bytes(self, id: &str) -> Result<Bytes, BackupError> {
         let entry = async { self.read_bytes_at(&self.find_entry(id).await?, id).await };
-        or_replica(self.read_bytes_at(&self.path(id), id).await, entry).await
+        or_second_copy(self.read_bytes_at(&self.path(id), id).await, entry).await
     }
 
     /// Reads one copy of a manifest as it is stored, and checks it against the backup's ID.
     pub(crate) async fn read_bytes_at(self, path: &Path, id: &str) -> Result<Bytes, BackupError> {
         let bytes = self.dir.read(path, MAX_MANIFEST).await?;
         let checked = Manifest::check_id(id, &bytes);
-        checked.map_err(|why| BackupError::Damaged { object: self.dir.shown(path), why })?;
+        checked.map_err(|why| BackupError::Damaged { object: self.dir.display_path(path), why })?;
         Ok(bytes)
     }
 
@@ -112,7 +112,7 @@ impl<'a> ManifestStore<'a> {
         id: &str,
         bytes: &[u8],
     ) -> Result<Manifest, BackupError> {
-        let damaged = |why| BackupError::Damaged { object: self.dir.shown(path), why };
+        let damaged = |why| BackupError::Damaged { object: self.dir.display_path(path), why };
         let manifest = Manifest::read(id, bytes).map_err(damaged)?;
 
         let chain = manifest.chain_id.to_string();

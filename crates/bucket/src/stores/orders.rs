@@ -214,7 +214,7 @@ impl<'a> OrderStore<'a> {
     }
 
     /// Makes the next [`Self::store`] read all copies back.
-    pub(crate) fn doubt_stored(self) {
+    pub(crate) fn invalidate_stored(self) {
         self.known().values_mut().for_each(|known| known.is_stored = false);
     }
 

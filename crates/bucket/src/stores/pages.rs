@@ -8,7 +8,7 @@ use super::{BlobStore, Thresholds};
 use crate::{
     BackupError,
     cache::Cache,
-    dir::{ChainDir, or_replica},
+    dir::{ChainDir, or_second_copy},
     format::{
         Directory,
         manifest::{MAX_OBJECT, Manifest, Page, Segment, VERSION_3},
@@ -220,7 +220,7 @@ impl<'a> PageStore<'a> {
         {
             index.objects().paged.invalidate_page(&page);
         }
-        or_replica(read, self.read_copy(second, page)).await
+        or_second_copy(read, self.read_copy(second, page)).await
     }
 
     /// Reads a page without the cache, and fails unless both copies are intact.
@@ -235,7 +235,8 @@ impl<'a> PageStore<'a> {
     }
 
     async fn read_copy(self, path: Path, page: Page) -> Result<Vec<Segment>, BackupError> {
-        let damaged = |why: String| BackupError::Damaged { object: self.dir.shown(&path), why };
+        let damaged =
+            |why: String| BackupError::Damaged { object: self.dir.display_path(&path), why };
         if page.bytes > MAX_PAGE_BYTES {
             return Err(damaged(format!("no page has {} bytes", page.bytes)));
         }
@@ -259,7 +260,7 @@ impl<'a> PageStore<'a> {
     }
 
     fn mismatch(self, page: &Page) -> BackupError {
-        let object = self.dir.shown(&self.paths(page)[0]);
+        let object = self.dir.display_path(&self.paths(page)[0]);
         BackupError::Damaged { object, why: "it does not match its manifest".to_owned() }
     }
 }

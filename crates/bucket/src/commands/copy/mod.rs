@@ -14,7 +14,7 @@ use crate::{
         copy::receive::take_over,
         repair::orphans::{not_copied, unreplaced_orphans},
     },
-    format::{COPY, Directory, document::parse_revision},
+    format::{COPY, Directory, document::parse_document_name},
     inventory::{Hole, Inventory, candidates::SourceBackup},
     listing::Paging,
     readahead::AHEAD,
@@ -209,7 +209,7 @@ pub(crate) async fn copy_with(
 
     others.extend(inventory.metadata_paths().await?.into_iter().map(|path| {
         let name = path.filename().unwrap_or_default().trim_start_matches(COPY);
-        let content = parse_revision(name).map(|(_, object)| object);
+        let content = parse_document_name(name).map(|(_, object)| object);
         let content = content.or_else(|| Some(crate::format::tail::TailName::parse(name)?.object));
         (path, content.filter(|object| from.keys().decrypts(object.key)))
     }));

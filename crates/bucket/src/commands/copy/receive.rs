@@ -52,7 +52,7 @@ pub async fn receive_history(
     // Holds are copied only once, because they may have been released here since.
     if has_all(&target)
         && (held_backups(&source).await?.0.is_empty()
-            || to.identity().has_succeeded(from.identity()).await?)
+            || to.identity().has_replaced(from.identity()).await?)
     {
         let target = target.replay_all().await?;
         if has_all(&target) {

@@ -11,7 +11,7 @@ use crate::{
         repair::{orphans::not_copied, replicas::Replicator},
         verify::mark_reread,
     },
-    dir::or_replica,
+    dir::or_second_copy,
     format::{
         COPY, Directory,
         manifest::Object,
@@ -111,7 +111,7 @@ impl<'a> Transfer<'a> {
     /// Returns the error for a copy that did not read back as it was written.
     fn bad_copy(&self, target: &Path) -> BackupError {
         let reason = "it differs from the source's".to_owned();
-        BackupError::outage("reading back", self.to.dir().shown(target), reason)
+        BackupError::outage("reading back", self.to.dir().display_path(target), reason)
     }
 
     /// Returns the manifest that names the objects of `manifest` in the target, if that differs.
@@ -140,8 +140,8 @@ impl<'a> Transfer<'a> {
 
     /// Returns the path in the target for a path in the source.
     fn target(&self, path: &Path) -> Path {
-        let source = self.from.dir().shared().1;
-        let target = self.to.dir().shared().1;
+        let source = self.from.dir().store_and_prefix().1;
+        let target = self.to.dir().store_and_prefix().1;
         target.parts().chain(path.parts().skip(source.parts().count())).collect()
     }
 
@@ -175,7 +175,7 @@ impl<'a> Transfer<'a> {
         }
 
         let stored = self.read_source(path, content).await?;
-        let object = self.to.dir().shown(&target);
+        let object = self.to.dir().display_path(&target);
         match existing {
             Some(existing) if existing == stored => return Ok(0),
             Some(existing) if stored.starts_with(&existing) => {}
@@ -222,7 +222,7 @@ impl<'a> Transfer<'a> {
 
         let chain: Path = path.parts().take(path.parts().count().saturating_sub(2)).collect();
         let replica = chain.join(Directory::Replicas).join(path.filename().unwrap_or_default());
-        or_replica(read, self.from.blobs().read_stored(&replica, content)).await
+        or_second_copy(read, self.from.blobs().read_stored(&replica, content)).await
     }
 
     /// Marks an object or an increment as unreadable in the repository `side`.

@@ -80,7 +80,7 @@ pub struct Leftovers {
 }
 
 /// The backup that keeps an object.
-struct Keeper {
+struct RetentionReason {
     id: String,
     is_held: bool,
     is_expired: bool,
@@ -165,7 +165,7 @@ pub async fn overdue(
     Box::pin(trash.report(repository, &newest.cluster, settings, true)).await?;
     let kept = Box::pin(OldestWatch::default().survey(repository, settings, &trash)).await?;
 
-    let overdue = kept.into_iter().filter(|kept| kept.keeper != oldest::Keeper::Age);
+    let overdue = kept.into_iter().filter(|kept| kept.keeper != oldest::RetentionReason::Age);
     Ok(Vec::from_iter(overdue.map(|Kept { time, keeper, path }| Group {
         code: Cause::Overdue,
         kept_by: format!("records from {time:.0} on stay, because {}", keeper.explanation()),
@@ -242,9 +242,11 @@ impl Search<'_> {
             let verdict = cause.map(|cause| (is_held && cause == Cause::OldKey, cause));
             if let Some(verdict) = verdict {
                 let kept_by = match keeper {
-                    Some(Keeper { id, is_held: true, .. }) => format!("the hold of backup {id}"),
+                    Some(RetentionReason { id, is_held: true, .. }) => {
+                        format!("the hold of backup {id}")
+                    }
                     _ if is_ancestor => of_ancestor(verdict.1),
-                    Some(Keeper { id, .. }) => format!(
+                    Some(RetentionReason { id, .. }) => format!(
                         "backup {id}; make and verify a new backup, and prune with --keep 1; if \
                          it still stays, it may be of a fork, and only `cretoai-backup delete` \
                          removes it"
@@ -279,9 +281,9 @@ impl Search<'_> {
         &mut self,
         directory: &Repository,
         expired: u64,
-    ) -> Result<BTreeMap<String, Keeper>, BackupError> {
+    ) -> Result<BTreeMap<String, RetentionReason>, BackupError> {
         let held = &directory.markers().held().await? | &self.repository.markers().held().await?;
-        let mut keepers = BTreeMap::<String, Keeper>::new();
+        let mut keepers = BTreeMap::<String, RetentionReason>::new();
         for backup in directory.backups().list_with(Paging::Lazy).await? {
             let manifest = match directory.backups().view_with(&backup.id, Paging::Eager).await {
                 // An object's name shows its key, but only a manifest shows that it has expired.
@@ -312,7 +314,10 @@ impl Search<'_> {
             let certificates = manifest.certificates().into_iter().map(|object| (object, false));
             for (object, is_expired) in records.chain(certificates) {
                 if keepers.get(&object.name()).is_none_or(|keeper| !keeper.is_held) {
-                    keepers.insert(object.name(), Keeper { id: id.clone(), is_held, is_expired });
+                    keepers.insert(
+                        object.name(),
+                        RetentionReason { id: id.clone(), is_held, is_expired },
+                    );
                 }
             }
         }

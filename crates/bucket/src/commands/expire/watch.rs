@@ -7,7 +7,7 @@
 
 use crate::{
     BackupError,
-    commands::trash::{ChainDecoder, Held, ancestor_stores, read_held},
+    commands::trash::{ChainDecoder, Held, ancestor_stores, read_contents},
     dir::Entry,
     format::{Directory, manifest::Object},
     listing::Paging,
@@ -74,7 +74,7 @@ pub struct TrashWatch {
 
 impl TrashWatch {
     /// Returns what an entry for an object holds, if the last report has covered it.
-    pub(crate) fn held_by(&self, entry: &Path) -> Option<&Held> {
+    pub(crate) fn contents_of(&self, entry: &Path) -> Option<&Held> {
         self.contents.get(entry)
     }
 
@@ -175,7 +175,7 @@ impl TrashWatch {
             let path = &entry.found.location;
             let mut held = Held::Nothing;
             if hash_of(&entry.name).is_some_and(|hash| !live.contains(&hash)) {
-                held = read_held(&store.repository, path).await?;
+                held = read_contents(&store.repository, path).await?;
             }
             self.contents.insert(path.clone(), held);
         }

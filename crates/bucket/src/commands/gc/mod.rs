@@ -13,6 +13,7 @@ use crate::{
     format::{
         COPY, Directory,
         content::Content,
+        document::parse_document_name,
         manifest::{Object, owner},
         view::ManifestView,
     },
@@ -32,7 +33,7 @@ use object_store::path::Path;
 use references::References;
 use std::{
     collections::{BTreeMap, BTreeSet},
-    ops::RangeInclusive,
+    ops::{Range, RangeInclusive},
 };
 
 /// Starts the warning about an object that may be the last copy of its records.
@@ -400,14 +401,29 @@ async fn cutoff(repository: &Repository, verified: &[&Listed]) -> Result<u64, Ba
     for (cluster, id) in newest {
         let Some(cutoff) = repository.cutoffs().newest(cluster).await? else { return Ok(0) };
         let mut manifest = repository.backups().view(id).await?;
-        // A backup that starts after a lost record no longer has the cutoff's chain hash.
-        if cutoff.sequence < manifest.first() - 1 {
+        // A backup that starts after an accepted loss no longer has the cutoff's chain hash.
+        let between = cutoff.sequence.saturating_add(1)..manifest.first();
+        if has_accepted_loss(repository, between).await? {
             sequences.push(cutoff.sequence);
         } else {
             sequences.push(repository.cutoffs().expired_up_to(Some(&cutoff), &mut manifest).await?);
         }
     }
     Ok(sequences.into_iter().min().unwrap_or(0))
+}
+
+/// Whether a person has accepted a loss that starts at one of these records.
+async fn has_accepted_loss(
+    repository: &Repository,
+    records: Range<u64>,
+) -> Result<bool, BackupError> {
+    if records.is_empty() {
+        return Ok(false);
+    }
+
+    let losses = repository.documents().list(Directory::Losses).await?;
+    let mut starts = losses.iter().filter_map(|(name, _)| parse_document_name(name));
+    Ok(starts.any(|(first, _)| records.contains(&first)))
 }
 
 /// Returns the warning about an orphan with the records `first` to `last`, and what to run.

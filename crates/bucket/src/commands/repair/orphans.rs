@@ -10,7 +10,7 @@ use crate::{
     },
     inventory::{Inventory, Span},
     listing::Paging,
-    replay::span::Place,
+    replay::span::Location,
     repository::Repository,
 };
 use bytes::Bytes;
@@ -167,7 +167,7 @@ impl Orphans {
     /// Adds an orphan as records, certificates or a snapshot, depending on its content.
     fn add(&mut self, source: &Arc<Repository>, chain_id: Hash, object: Object, bytes: Bytes) {
         if let Some((content, first, last)) = Content::detect(&bytes) {
-            let span = Span::new(source, Place::Object(object), first.sequence.0, last);
+            let span = Span::new(source, Location::Object(object), first.sequence.0, last);
             self.spans.push(Span { previous: Some(first.prev), blocks: content.blocks, ..span });
         } else if let Ok(lineage) = decode::<Lineage>(&bytes) {
             self.certificates.push(object);

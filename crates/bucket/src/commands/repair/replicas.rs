@@ -4,7 +4,7 @@
 
 use crate::{
     BackupError,
-    dir::{ChainDir, whole},
+    dir::{ChainDir, retry_if_damaged},
     format::{COPY, DOCUMENTS, Directory, manifest::Object, order::OrderName, view::ManifestView},
     listing::{Backups, Paging},
     repository::Repository,
@@ -108,7 +108,7 @@ impl<'a> Replicator<'a> {
 
     /// Reads one copy, and checks it against what is `expected`.
     async fn read_as(self, path: &Path, expected: &Expected) -> Result<Bytes, BackupError> {
-        whole(|| async move {
+        retry_if_damaged(|| async move {
             match expected {
                 Expected::Manifest(id) => self.manifests.read_bytes_at(path, id).await,
                 Expected::Content(object) => self.blobs.read_stored(path, Some(object)).await,

@@ -35,7 +35,7 @@ pub async fn bad_copies(
 /// # Errors
 /// The bucket failed, or refuses writes.
 pub async fn replicate(inventory: &Inventory) -> Result<(), BackupError> {
-    inventory.repository().orders().doubt_stored();
+    inventory.repository().orders().invalidate_stored();
     inventory.repository().orders().store().await?;
 
     Replicator::new(inventory.repository())

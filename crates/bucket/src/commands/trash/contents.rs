@@ -3,7 +3,7 @@
 use super::ChainDecoder;
 use crate::{
     BackupError,
-    dir::whole,
+    dir::retry_if_damaged,
     format::{COPY, Directory, content::Content, increment::IncrementName, tail::TailName},
     repository::Repository,
 };
@@ -27,14 +27,17 @@ pub(crate) enum Held {
 
 /// Reads exactly the object at `path`. No other copy stands in for it, because the trash may have a
 /// damaged and an intact entry of one name, and deletes only the latter.
-pub(crate) async fn read_held(repository: &Repository, path: &Path) -> Result<Held, BackupError> {
+pub(crate) async fn read_contents(
+    repository: &Repository,
+    path: &Path,
+) -> Result<Held, BackupError> {
     let (store, key) = ChainDecoder::locate(repository, path);
     let source = original(&key).unwrap_or_else(|| key.clone());
     let read = || async {
         store.store().open(&source, &store.repository.blobs().read_stored(path, None).await?).await
     };
 
-    match whole(read).await {
+    match retry_if_damaged(read).await {
         Ok(content) => Ok(records_in(&source, &content).unwrap_or(Held::Nothing)),
         Err(BackupError::Missing(_)) => Ok(Held::Nothing),
         Err(error) if error.is_outage() => Err(error),

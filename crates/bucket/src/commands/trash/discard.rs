@@ -48,7 +48,7 @@ pub async fn discard(
             .to_owned(),
         Err(error) => return Err(repository.dir().explain("removing", &path, error)),
     };
-    Err(BackupError::Settings(format!("{} {explanation}", repository.dir().shown(&path))))
+    Err(BackupError::Settings(format!("{} {explanation}", repository.dir().display_path(&path))))
 }
 
 /// Returns why an entry was not discarded, and the flag that gives it up, to follow its path.

@@ -13,7 +13,7 @@ mod reads;
 mod sabotage;
 mod take_back;
 
-pub(crate) use contents::{Held, read_held};
+pub(crate) use contents::{Held, read_contents};
 pub(crate) use decoder::ChainDecoder;
 pub use discard::discard;
 pub(crate) use empty::{ANCESTORS_EXPIRE, ancestor_stores, has_any_hold};

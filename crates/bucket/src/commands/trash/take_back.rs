@@ -9,7 +9,7 @@ use crate::{
     commands::trash::ancestor_stores,
     dir::{Entry, is_immutable},
     format::{
-        COPY, Directory, document::parse_revision, increment::IncrementName, manifest::Object,
+        COPY, Directory, document::parse_document_name, increment::IncrementName, manifest::Object,
         tail::TailName, view::ManifestView,
     },
     listing::Paging,
@@ -208,7 +208,8 @@ impl ChainDecoder {
     async fn is_newest_cutoff(&self, entry: &Entry, expired: u64) -> Result<bool, BackupError> {
         let repository = &self.repository;
         let name = entry.name.trim_start_matches(COPY);
-        let Some((_, object)) = parse_revision(name).filter(|(sequence, _)| *sequence > expired)
+        let Some((_, object)) =
+            parse_document_name(name).filter(|(sequence, _)| *sequence > expired)
         else {
             return Ok(false);
         };

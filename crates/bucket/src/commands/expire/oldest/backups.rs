@@ -1,6 +1,6 @@
 //! Finds the expired records that older backups still name, and the objects that no backup names.
 
-use super::{Candidate, ChainContents, Keeper, Survey};
+use super::{Candidate, ChainContents, RetentionReason, Survey};
 use crate::{
     BackupError,
     commands::gc::unnamed_objects,
@@ -30,9 +30,9 @@ impl Survey<'_> {
 
         // The hold of another backup keeps none that pruning has tried to remove.
         let unpruned = if directory.has_retention_policy {
-            Keeper::RetentionPolicy
+            RetentionReason::RetentionPolicy
         } else {
-            Keeper::NotRemoved
+            RetentionReason::NotRemoved
         };
         let cutoff = self.cutoff;
         let cutoff_ms = self.cutoff_ms;
@@ -41,12 +41,13 @@ impl Survey<'_> {
             let is_too_young = summary.sequence < cutoff
                 && !has_backup_expired(summary.sequence, created_ms, cutoff, cutoff_ms);
             let keeper = match () {
-                () if held.contains(id) => Keeper::Hold,
-                () if owner(&summary.cluster) != cluster => Keeper::OtherCluster,
+                () if held.contains(id) => RetentionReason::Hold,
+                () if owner(&summary.cluster) != cluster => RetentionReason::OtherCluster,
                 () if is_merged(&summary.cluster) && !is_too_young => unpruned,
-                () => Keeper::Backup,
+                () => RetentionReason::Backup,
             };
-            let is_ours = keeper != Keeper::OtherCluster || repository.keys().decrypts(summary.key);
+            let is_ours =
+                keeper != RetentionReason::OtherCluster || repository.keys().decrypts(summary.key);
             (is_ours && summary.first < inventory.first()).then_some(keeper)
         };
 
@@ -97,7 +98,7 @@ impl Survey<'_> {
         directory: &Repository,
         id: &str,
         manifest: &ManifestView,
-        keeper: Keeper,
+        keeper: RetentionReason,
     ) -> Result<(), BackupError> {
         let first = match directory.pages().segment_at(manifest, manifest.first()).await {
             Err(error) if error.is_unreadable() => None,

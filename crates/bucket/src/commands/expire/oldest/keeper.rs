@@ -2,7 +2,7 @@
 
 /// What keeps a record in the bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Keeper {
+pub enum RetentionReason {
     /// It is not overdue, or no age is set.
     Age,
     /// A backup is held.
@@ -35,7 +35,7 @@ pub enum Keeper {
     NotRemoved,
 }
 
-impl Keeper {
+impl RetentionReason {
     /// Returns true if no rule explains the record, so that the next steps of the archiver must
     /// remove it.
     #[must_use]

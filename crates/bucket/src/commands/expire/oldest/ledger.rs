@@ -3,7 +3,7 @@
 //! It does not ask the code that moves the cutoff, so that a mistake there shows as an overdue
 //! record without a rule.
 
-use super::{ChainContents, Keeper, Survey, Times};
+use super::{ChainContents, RetentionReason, Survey, Times};
 use crate::{
     BackupError,
     format::manifest::owner,
@@ -26,13 +26,13 @@ impl Survey<'_> {
         let (older, newest) = inventory.spans.split_at(start);
         // Older records expire by themselves only together with those of ancestors.
         let older_blocker =
-            directories.get(1).map_or(Some(Keeper::Backup), |ancestor| ancestor.blocker);
+            directories.get(1).map_or(Some(RetentionReason::Backup), |ancestor| ancestor.blocker);
 
         for (spans, blocker) in [(older, older_blocker), (newest, directories[0].blocker)] {
             let mut first_two = self.first_two(spans).await?.into_iter();
             let Some((path, first)) = first_two.next() else { continue };
             let keeper = match blocker {
-                _ if *first.start() >= self.overdue_ms => Keeper::Age,
+                _ if *first.start() >= self.overdue_ms => RetentionReason::Age,
                 Some(blocker) => blocker,
                 None => {
                     self.rule(inventory, &first, first_two.next().map(|(_, times)| times)).await?
@@ -74,7 +74,7 @@ impl Survey<'_> {
         inventory: &Inventory,
         first: &Times,
         second: Option<Times>,
-    ) -> Result<Keeper, BackupError> {
+    ) -> Result<RetentionReason, BackupError> {
         let repository = self.repository;
         let head = &inventory.head;
         let backups = repository.backups().list_with(Paging::Lazy).await?;
@@ -83,7 +83,7 @@ impl Survey<'_> {
             owner(&summary.cluster) != owner(&head.cluster)
                 && repository.keys().decrypts(summary.key)
         }) {
-            return Ok(Keeper::OtherCluster);
+            return Ok(RetentionReason::OtherCluster);
         }
 
         let last = match repository.pages().segment_at(head, head.sequence).await? {
@@ -97,13 +97,13 @@ impl Survey<'_> {
         };
 
         Ok(if are_both_old_at(chain_ms) {
-            Keeper::NotExpired
+            RetentionReason::NotExpired
         } else if are_both_old_at(self.now_ms) || chain_ms.saturating_add(age_ms) < self.now_ms {
-            Keeper::IdleChain
+            RetentionReason::IdleChain
         } else if is_long(first) || second.as_ref().is_some_and(is_long) {
-            Keeper::LongObject
+            RetentionReason::LongObject
         } else {
-            Keeper::LastOldObject
+            RetentionReason::LastOldObject
         })
     }
 }

@@ -12,7 +12,7 @@ mod keeper;
 mod ledger;
 mod stored;
 
-pub use keeper::Keeper;
+pub use keeper::RetentionReason;
 
 use self::stored::Candidate;
 use super::watch::{TrashWatch, refuses_deletes_by_policy};
@@ -49,8 +49,8 @@ pub struct Kept {
     /// The time of the record. If its object cannot be read, this is the time of that object's
     /// write.
     pub time: Timestamp,
-    /// The cause. It is [`Keeper::Age`] unless the record is overdue.
-    pub keeper: Keeper,
+    /// The cause. It is [`RetentionReason::Age`] unless the record is overdue.
+    pub keeper: RetentionReason,
     /// The object, manifest or entry that has it, as a path below the prefix.
     pub path: String,
 }
@@ -68,15 +68,15 @@ struct ChainContents {
     /// For an ancestor, its last record that belongs to the ledger.
     end: Option<u64>,
     /// What keeps all records in it that should otherwise be gone.
-    blocker: Option<Keeper>,
+    blocker: Option<RetentionReason>,
     has_retention_policy: bool,
 }
 
 impl ChainContents {
     /// Returns what keeps an object that has expired.
-    fn keeper_of_expired(&self) -> Keeper {
-        let policy = self.has_retention_policy.then_some(Keeper::RetentionPolicy);
-        self.blocker.or(policy).unwrap_or(Keeper::NotRemoved)
+    fn keeper_of_expired(&self) -> RetentionReason {
+        let policy = self.has_retention_policy.then_some(RetentionReason::RetentionPolicy);
+        self.blocker.or(policy).unwrap_or(RetentionReason::NotRemoved)
     }
 }
 
@@ -96,7 +96,7 @@ struct Survey<'a> {
     /// The objects whose times this scan has used. Only these stay cached.
     needed: BTreeSet<Path>,
     /// The time and the path of the oldest record that each cause keeps.
-    found: BTreeMap<Keeper, (u64, String)>,
+    found: BTreeMap<RetentionReason, (u64, String)>,
 }
 
 impl OldestWatch {
@@ -166,7 +166,8 @@ impl Survey<'_> {
     /// Returns the directory of the chain, and then those of its ancestors.
     async fn directories(&self, inventory: &Inventory) -> Result<Vec<ChainContents>, BackupError> {
         let repository = self.repository;
-        let hold = (!repository.markers().held().await?.is_empty()).then_some(Keeper::Hold);
+        let hold =
+            (!repository.markers().held().await?.is_empty()).then_some(RetentionReason::Hold);
         let has_retention_policy = refuses_deletes_by_policy(repository).await?;
         let own = repository.clone();
         let mut directories =
@@ -184,13 +185,13 @@ impl Survey<'_> {
             };
         }
 
-        let mut blocker = if do_expire { hold } else { Some(Keeper::Ancestor) };
+        let mut blocker = if do_expire { hold } else { Some(RetentionReason::Ancestor) };
         if self.settings.expires_ancestors && !do_expire {
             // A hold of any ancestor keeps the records of all.
             for origin in &origins {
                 match repository.of_chain(origin.chain_id).markers().held().await {
                     Err(error) if !error.is_forbidden() => return Err(error),
-                    Ok(held) if !held.is_empty() => blocker = Some(Keeper::Hold),
+                    Ok(held) if !held.is_empty() => blocker = Some(RetentionReason::Hold),
                     _ => {}
                 }
             }
@@ -227,8 +228,8 @@ impl Survey<'_> {
     }
 
     /// Notes a record, if it is the oldest one of its cause. The age keeps any that is not overdue.
-    fn add(&mut self, time_ms: u64, keeper: Keeper, path: &Path) {
-        let keeper = if time_ms < self.overdue_ms { keeper } else { Keeper::Age };
+    fn add(&mut self, time_ms: u64, keeper: RetentionReason, path: &Path) {
+        let keeper = if time_ms < self.overdue_ms { keeper } else { RetentionReason::Age };
         if self.found.get(&keeper).is_none_or(|(oldest_ms, _)| time_ms < *oldest_ms) {
             let parts = Vec::from_iter(path.parts());
             let below_prefix = parts[parts.len().saturating_sub(3)..].iter().cloned();
@@ -277,10 +278,10 @@ impl Survey<'_> {
         let keeper_of = |last| match directory.blocker {
             Some(blocker) => blocker,
             // The records that a restore has discarded go after all others.
-            None if last > end => Keeper::Ancestor,
+            None if last > end => RetentionReason::Ancestor,
             None if last <= self.cutoff => directory.keeper_of_expired(),
             // It belongs to the ledger, or repeats records of it.
-            None => Keeper::LastOldObject,
+            None => RetentionReason::LastOldObject,
         };
 
         let listing = repository.objects().listing().await?;
@@ -326,14 +327,14 @@ impl Survey<'_> {
     }
 
     /// Returns what keeps an increment or a tail whose records end with `last`.
-    fn keeper_outside_backups(&self, directory: &ChainContents, last: u64) -> Keeper {
+    fn keeper_outside_backups(&self, directory: &ChainContents, last: u64) -> RetentionReason {
         match directory.end {
             end if last <= self.cutoff.min(end.unwrap_or(u64::MAX)) => {
                 directory.keeper_of_expired()
             }
-            Some(_) => Keeper::Ancestor,
+            Some(_) => RetentionReason::Ancestor,
             // It belongs to the ledger, or repeats records of it.
-            None => Keeper::LastOldObject,
+            None => RetentionReason::LastOldObject,
         }
     }
 
@@ -351,13 +352,14 @@ impl Survey<'_> {
             let delay = delay_of(path.as_ref(), repository.dir().trash_delay());
             let is_due = repository.dir().is_emptying_now()
                 || u128::from(self.now_ms.saturating_sub(written_ms)) >= delay.as_millis();
-            let keeper = if is_due { directory.keeper_of_expired() } else { Keeper::Trash };
+            let keeper =
+                if is_due { directory.keeper_of_expired() } else { RetentionReason::Trash };
 
-            match (entry.directory, watch.held_by(&path)) {
+            match (entry.directory, watch.contents_of(&path)) {
                 (_, Some(Held::Records(_, times))) => {
                     let objection = self.settings.objection(*times.end(), false, self.now_ms);
                     let is_long = is_due && objection == Some(Reason::WithinAge);
-                    let keeper = if is_long { Keeper::LongObject } else { keeper };
+                    let keeper = if is_long { RetentionReason::LongObject } else { keeper };
                     self.add_known(repository, &path, *times.start(), keeper).await?;
                 }
                 (_, Some(Held::Unknown)) => self.add_unreadable(written_ms, keeper, &path),

@@ -4,10 +4,10 @@
 //! of an object may be known from before its damage. So the oldest one that seems to stay without a
 //! cause is read again in each survey.
 
-use super::{Keeper, Survey};
+use super::{RetentionReason, Survey};
 use crate::{
     BackupError,
-    commands::trash::{Held, read_held},
+    commands::trash::{Held, read_contents},
     format::{Directory, manifest::Object},
     listing::Listing,
     repository::Repository,
@@ -20,12 +20,12 @@ pub(super) struct Candidate {
     /// The time of its write in Unix milliseconds, which counts if it cannot be read.
     pub(super) written_ms: u64,
     /// What keeps it if it can be read.
-    pub(super) keeper: Keeper,
+    pub(super) keeper: RetentionReason,
 }
 
 impl Candidate {
     /// Returns the candidate for an entry of a listing.
-    pub(super) fn listed(found: ObjectMeta, keeper: Keeper) -> Self {
+    pub(super) fn listed(found: ObjectMeta, keeper: RetentionReason) -> Self {
         let written_ms = found.last_modified.timestamp_millis().max(0).unsigned_abs();
         Self { path: found.location, written_ms, keeper }
     }
@@ -35,7 +35,7 @@ impl Candidate {
         directory: &Repository,
         listing: &Listing<'_>,
         object: &Object,
-        keeper: Keeper,
+        keeper: RetentionReason,
     ) -> Option<Self> {
         let written_ms =
             listing.listed(object)?.modified.max(0).unsigned_abs().saturating_mul(1000);
@@ -59,7 +59,7 @@ impl Survey<'_> {
             None => {}
         }
 
-        let times = match Box::pin(read_held(directory, path)).await? {
+        let times = match Box::pin(read_contents(directory, path)).await? {
             Held::Records(_, times) => Some(times),
             Held::Nothing => None,
             Held::Unknown => {
@@ -83,11 +83,11 @@ impl Survey<'_> {
         directory: &Repository,
         path: &Path,
         time_ms: u64,
-        keeper: Keeper,
+        keeper: RetentionReason,
     ) -> Result<bool, BackupError> {
         let limit_ms = self.found.get(&keeper).map_or(self.overdue_ms, |(oldest_ms, _)| *oldest_ms);
-        if keeper == Keeper::NotRemoved && time_ms < limit_ms {
-            match Box::pin(read_held(directory, path)).await? {
+        if keeper == RetentionReason::NotRemoved && time_ms < limit_ms {
+            match Box::pin(read_contents(directory, path)).await? {
                 Held::Records(..) => {}
                 // It was deleted after the listing.
                 Held::Nothing => return Ok(false),
@@ -102,12 +102,12 @@ impl Survey<'_> {
     }
 
     /// Adds an object that cannot be read. That is the cause, unless another one keeps it anyway.
-    pub(super) fn add_unreadable(&mut self, time_ms: u64, keeper: Keeper, path: &Path) {
+    pub(super) fn add_unreadable(&mut self, time_ms: u64, keeper: RetentionReason, path: &Path) {
         let is_entry =
             path.parts().nth_back(1).is_some_and(|part| part.as_ref() == Directory::Trash.name());
         let keeper = match keeper {
-            Keeper::NotRemoved if is_entry => Keeper::UnreadableEntry,
-            Keeper::NotRemoved => Keeper::UnreadableObject,
+            RetentionReason::NotRemoved if is_entry => RetentionReason::UnreadableEntry,
+            RetentionReason::NotRemoved => RetentionReason::UnreadableObject,
             keeper => keeper,
         };
         self.add(time_ms, keeper, path);
@@ -123,7 +123,7 @@ impl Survey<'_> {
         candidates.sort_by_key(|(sequence, _)| *sequence);
         for (_, candidate) in candidates {
             if self.add_stored(directory, &candidate).await?
-                || candidate.keeper != Keeper::NotRemoved
+                || candidate.keeper != RetentionReason::NotRemoved
             {
                 break;
             }
