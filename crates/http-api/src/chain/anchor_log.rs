@@ -1,4 +1,9 @@
-//! Relays the archiver's witnessed anchors. They prove themselves, so nothing is checked here.
+//! `GET /v1/anchors`: relays the log of witnessed anchors from the archiver.
+//!
+//! An *anchor* is the hash of the ledger's history at some time. A *witness* is an outside server
+//! that cosigns the log of anchors, so that the history cannot be rewritten unnoticed. The
+//! *archiver*, the process that copies the ledger to an object store, keeps that log. The anchors
+//! carry their own proofs, so nothing is checked here.
 
 use crate::{
     backend::{
@@ -22,9 +27,10 @@ use std::{sync::Arc, time::Duration};
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
+/// The timeout of a request to the archiver.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The paths with their documents.
+/// Returns the routes of this module with their OpenAPI descriptions.
 pub(crate) fn router() -> OpenApiRouter<Arc<SharedState>> {
     OpenApiRouter::new().routes(routes!(witnessed_anchors))
 }
@@ -43,10 +49,12 @@ struct RangeQuery {
     cursor: Option<String>,
 }
 
-/// Validates the query. Equal ends ask for the anchors around an instant.
+/// Validates the query, and returns the path to request from the archiver. Equal ends request the
+/// anchors around an instant.
 fn archiver_path(query: &RangeQuery) -> Result<String, ApiError> {
     let ends = [("since", query.since.as_deref()), ("until", query.until.as_deref())];
     let [since, until] = period_or_instant(ends, unix_ms())?;
+
     let mut path = format!("/v1/anchors?since={}", since.unwrap_or(0));
     path.extend(until.map(|until| format!("&until={until}")));
     if let Some(cursor) = &query.cursor {
@@ -81,14 +89,16 @@ async fn witnessed_anchors(
         return Err(ApiError::new(StatusCode::NOT_FOUND, "no_anchor_log", detail)
             .fix("configure witnesses, and ask a gateway with --anchor-log"));
     };
+
     let Query(query) = query.map_err(bad_query)?;
     let path = archiver_path(&query)?;
     let failed = |error| ApiError::not_ready(&format!("the archiver has no anchors now: {error}"));
     let response = archiver.get(&path, TIMEOUT).await.map_err(failed)?;
+
     let next = response.header(Cursor::HEADER).map(|next| (Cursor::HEADER, next.to_owned()));
     let body = api.charged_body(caller, response.octets().map_err(failed)?.into())?;
-    let kind = [(header::CONTENT_TYPE, "application/octet-stream")];
-    Ok((kind, AppendHeaders(next), body).into_response())
+    let content_type = [(header::CONTENT_TYPE, "application/octet-stream")];
+    Ok((content_type, AppendHeaders(next), body).into_response())
 }
 
 #[cfg(test)]
@@ -111,7 +121,7 @@ mod tests {
 
     #[test]
     fn implausible_times_and_reversed_periods_are_refused() {
-        for (since, until, why) in [
+        for (since, until, reason) in [
             (0, NOW / 1_000, "not seconds"),
             (2026, NOW, "or a year"),
             (0, NOW / 10, "before the year 2000"),
@@ -119,7 +129,7 @@ mod tests {
             (NOW + 1, NOW, "before the start"),
         ] {
             let error = format!("{:?}", path(since, until).err());
-            assert!(error.contains(why), "{since}..{until}: {error}");
+            assert!(error.contains(reason), "{since}..{until}: {error}");
         }
     }
 }

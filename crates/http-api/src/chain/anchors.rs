@@ -1,4 +1,12 @@
-//! Record proofs for monitors, and closing a period. Neither reveals a payload, id or topic.
+//! Serves record proofs to auditors, and closes periods. Neither reveals a payload, id or topic.
+//!
+//! A *record* is one of the ledger's batches of *payloads* (clients' bytes), numbered by
+//! *sequence*. An auditor's *monitor* polls for *anchors*: a record's time and its *chain hash*,
+//! which covers all history up to it. The proof is the record's header with the *receipt* (signed
+//! proof) of a payload that *executed* (took effect) in it.
+//!
+//! An *extract*, the proof of all payloads of a topic in a period, needs an executed payload after
+//! that period. *Closing* a period on a quiet ledger submits an empty one, the *marker*.
 
 use crate::{
     backend::{
@@ -38,11 +46,12 @@ use tokio::time::{Instant, sleep_until};
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
-/// The least time between two markers of one server. Their callers may not have the role `submit`.
+/// The least time between two markers of one server. It is limited because callers need not have
+/// the role `submit`.
 const MARKER_INTERVAL: Duration = Duration::from_secs(1);
 const MARKER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The paths with their documents.
+/// Returns the routes of this module with their OpenAPI descriptions.
 pub(crate) fn router() -> OpenApiRouter<Arc<SharedState>> {
     OpenApiRouter::new().routes(routes!(anchor)).routes(routes!(close_period))
 }
@@ -51,6 +60,7 @@ fn marker_topic() -> Result<Topic, ApiError> {
     Topic::new("creto.close").map_err(|error| ApiError::internal(error.to_string()))
 }
 
+/// Returns the sequence of the server's newest record.
 fn newest(api: &Api) -> Result<Sequence, ApiError> {
     let newest = *api.ledger.newest()?.borrow();
     newest.ok_or_else(|| ApiError::not_ready("this server is stopping"))
@@ -89,26 +99,35 @@ async fn anchor(
         check_retained(&api, sequence)?;
         let absence = api.absence()?;
         let record = api.ledger.records(sequence, 1, None).await?.records.pop();
-        let record = record.filter(|it| it.sequence == sequence.0);
-        (sequence, executed_in(&record.ok_or_else(|| absence(ApiError::unknown_record(sequence)))?))
+        let record = record.filter(|record| record.sequence == sequence.0);
+        let record = record.ok_or_else(|| absence(ApiError::unknown_record(sequence)))?;
+        (sequence, executed_in(&record))
     };
+
+    // A payload that was executed twice has the receipt of its first record, which proves nothing
+    // about this one.
     let receipt = match payload {
-        Some(id) => Some(await_receipt(&api, id).await?).filter(|it| it.sequence == sequence),
+        Some(id) => {
+            Some(await_receipt(&api, id).await?).filter(|receipt| receipt.sequence == sequence)
+        }
         None => None,
     };
+
     let proof = RecordProof::new(record_header(&api, sequence).await?, receipt);
-    let kind = [(header::CONTENT_TYPE, "application/octet-stream")];
-    Ok((kind, api.charged_body(caller, proof.encode())?).into_response())
+    let content_type = [(header::CONTENT_TYPE, "application/octet-stream")];
+    Ok((content_type, api.charged_body(caller, proof.encode())?).into_response())
 }
 
-/// Reads a header from the frames of an extract, which nodes of 0.2 serve too.
+/// Builds a record's header from the frames of an extract, because older nodes serve those too.
 async fn record_header(api: &Api, sequence: Sequence) -> Result<RecordHeader, ApiError> {
     let scope = Scope { topic: marker_topic()?, since_ms: 0, until_ms: None };
     let damaged = || ApiError::internal(format!("record {sequence} has a malformed frame"));
     let mut cursor = Some(Cursor { sequence, frames: 0, last: sequence });
-    let (mut head, mut hashes) = (None, Vec::new());
-    while let Some(at) = cursor {
-        let page = api.ledger.extract_page(scope.clone(), at).await?;
+    let mut head = None;
+    let mut hashes = Vec::new();
+
+    while let Some(position) = cursor {
+        let page = api.ledger.extract_page(scope.clone(), position).await?;
         let mut frames = page.bytes.as_slice();
         if head.is_none() {
             head = Some(decode_first::<(u32, RecordHead)>(&mut frames).map_err(|_| damaged())?.1);
@@ -119,6 +138,7 @@ async fn record_header(api: &Api, sequence: Sequence) -> Result<RecordHeader, Ap
         }
         cursor = page.next;
     }
+
     let RecordHead { epoch, proposal, vertices, .. } = head.ok_or_else(damaged)?;
     Ok(RecordHeader::new(epoch, proposal, vertices, merkle_root(&hashes)))
 }
@@ -162,10 +182,12 @@ async fn close_period(
     if until_ms > now_ms + 1 {
         return Err(bad("until", &until, "a time that has passed"));
     }
+
     // An extract would resolve a relative time anew, to one that is not closed.
     let mut times = format!("until={until_ms}");
     times.extend(since_ms.map(|ms| format!("&since={ms}")));
     let closed = (StatusCode::NO_CONTENT, [("x-creto-times", times)]);
+
     let mut next_marker = api.next_marker.lock().await;
     // The leader's clock may be behind this one, and a gateway learns of the marker's record late.
     for _ in 0..3 {
@@ -176,6 +198,7 @@ async fn close_period(
         if is_closed(&api, until_ms).await? {
             return Ok(closed.into_response());
         }
+
         *next_marker = Instant::now() + MARKER_INTERVAL;
         let marker = Payload {
             key: rand::random(),
@@ -188,6 +211,7 @@ async fn close_period(
     Err(ApiError::not_ready("chain time has not reached the end of the period"))
 }
 
+/// Returns whether a payload has executed at or after `until_ms`.
 async fn is_closed(api: &Api, until_ms: u64) -> Result<bool, ApiError> {
     let end = api.ledger.first_since(api.ledger.first()?, until_ms).await?;
     match last_record(api, end, end).await {

@@ -1,7 +1,13 @@
-//! The epochs of the server's chain and of the chains that it continues, and when they ended.
+//! Serves the epochs of the server's chain and of the chains that it continues, and when they
+//! ended.
 //!
-//! These routes name their chain in the path. A server before 0.9 would ignore a parameter, and
-//! respond with the epochs of its own chain.
+//! A *chain* is a sequence of *records* (numbered batches of data) that starts at a *genesis* file,
+//! whose hash is the chain id. A restore from a backup starts a new chain that continues the old
+//! one. An *epoch* is a period with fixed *validators* (voting nodes). It ends with a *step*: a
+//! certificate by which they sign the final state and name their successors.
+//!
+//! These routes name their chain in the path. An older server would ignore a parameter, and respond
+//! with the epochs of its own chain.
 
 use crate::{
     backend::{
@@ -31,7 +37,7 @@ use std::sync::Arc;
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
-/// The paths with their documents.
+/// Returns the routes of this module with their OpenAPI descriptions.
 pub(crate) fn router() -> OpenApiRouter<Arc<SharedState>> {
     OpenApiRouter::new().routes(routes!(list_chain_epochs)).routes(routes!(epoch_end))
 }
@@ -44,6 +50,7 @@ struct ChainEpochsQuery {
     from: Option<String>,
 }
 
+/// Returns a page of the steps that end the epochs from `from` on, in this or an earlier chain.
 async fn steps_of(api: &Api, chain_id: Hash, from: Epoch) -> Result<Vec<EpochStep>, ApiError> {
     if chain_id == own_genesis(api)?.chain_id() {
         return api.ledger.epochs(from).await;
@@ -82,7 +89,9 @@ async fn list_chain_epochs(
     let Query(query) = query.map_err(bad_query)?;
     check_spelling(&uri, PAGED)?;
     let from = query.from.map_or(Ok(0), |text| number("from", &text, 0..=MAX_INTEGER))?;
-    octets(&api, caller, encode(&steps_of(&api, chain_id, Epoch(from)).await?))
+
+    let steps = steps_of(&api, chain_id, Epoch(from)).await?;
+    octets(&api, caller, encode(&steps))
 }
 
 /// Returns the header of an epoch's last record, which proves when the epoch ended.
@@ -111,13 +120,17 @@ async fn epoch_end(
     caller: Option<Extension<Caller>>,
 ) -> Result<Response, ApiError> {
     let (chain, epoch) = path.map(|Path(texts)| texts).unwrap_or_default();
-    let (chain_id, epoch) = (chain_id(&chain)?, Epoch(number("epoch", &epoch, 0..=MAX_INTEGER)?));
+    let chain_id = chain_id(&chain)?;
+    let epoch = Epoch(number("epoch", &epoch, 0..=MAX_INTEGER)?);
+
     let Some(step) = steps_of(&api, chain_id, epoch).await?.into_iter().next() else {
         let detail = format!("this server knows no end of epoch {epoch}");
         let error = ApiError::new(StatusCode::NOT_FOUND, "unknown_epoch", detail);
         return Err(error.field("epoch").fix("name an epoch before the newest one"));
     };
-    let (sequence, end) = (step.certificate.state.sequence, step.certificate.state);
+
+    let sequence = step.certificate.state.sequence;
+    let end = step.certificate.state;
     let Some(record) = api.ledger.epoch_end_record(chain_id, end).await? else {
         let detail = format!("this server lacks record {sequence}, which ends epoch {epoch}");
         let error = ApiError::new(StatusCode::GONE, "pruned", detail).field("epoch");

@@ -1,4 +1,10 @@
-//! The DAG of ordered vertices. A client walks it from the tips, along parents and links.
+//! Serves the DAG of ordered vertices. A client walks it from the tips, along parents and links.
+//!
+//! A *vertex* is a block of *payloads* (clients' bytes) from one *validator* (voting node). Each
+//! validator's vertices form its *lane*, in which they are numbered by *height*; a *tip* is the
+//! newest of a lane. A *record* is one numbered decision of the validators: its *cut* has one tip
+//! per lane, and *orders* all vertices up to them. The validators are fixed during an *epoch*, and
+//! the *genesis* file names the first ones.
 
 use crate::{
     backend::{
@@ -56,9 +62,11 @@ async fn list_tips(api: Api) -> Result<Json<TipList>, ApiError> {
     if newest <= genesis.opening() {
         return Ok(Json(TipList { sequence: newest.0, tips: Vec::new() }));
     }
+
     let missing = || ApiError::not_ready("this server cannot read its newest record yet");
     let cut = api.ledger.proposal(newest).await?.ok_or_else(missing)?.cut;
     let record = api.ledger.records(newest, 1, None).await?.records.pop().ok_or_else(missing)?;
+
     // The cut lists the lanes of the record's epoch, which may have ended with it.
     let validators = match record.epoch.checked_sub(1) {
         None => genesis.validators(),
@@ -67,6 +75,7 @@ async fn list_tips(api: Api) -> Result<Json<TipList>, ApiError> {
             ends.into_iter().next().ok_or_else(missing)?.validators
         }
     };
+
     let tips = validators.ids().zip(cut).filter_map(|(author, tip)| VertexLink::to(author, tip));
     Ok(Json(TipList { sequence: newest.0, tips: tips.collect() }))
 }
@@ -91,12 +100,13 @@ async fn list_tips(api: Api) -> Result<Json<TipList>, ApiError> {
 )]
 async fn one_vertex(
     api: Api,
-    place: Result<Path<(String, String)>, PathRejection>,
+    path: Result<Path<(String, String)>, PathRejection>,
     caller: Option<Extension<Caller>>,
     topics: Option<Extension<TopicGrant>>,
 ) -> Result<Response, ApiError> {
-    let Path((author, height)) = place.map_err(bad_path)?;
+    let Path((author, height)) = path.map_err(bad_path)?;
     let (lane, height) = vertex(&format!("{author}/{height}"))?;
+
     let absence = api.absence()?;
     let ordered = api.ledger.ordered(lane, height).await?;
     is_kept(&api, "height", Some(ordered))?;
@@ -115,6 +125,8 @@ async fn one_vertex(
                 .fix("GET /v1/records shows in `lanes` how far each lane is ordered"),
         ));
     };
+
+    // The caller sees only the payloads of the topics that it may read.
     found.view.payloads.retain(|payload| allowed(topics.as_deref(), payload.topic.as_deref()));
     json_with_etag(&api, caller, &found)
 }

@@ -1,5 +1,11 @@
-//! The genesis, the ends of epochs, which are certificates that lead from it to the newest
-//! validators, and these validators.
+//! Serves what a client needs to know who may sign for the chain: the genesis, epochs and
+//! validators.
+//!
+//! The *genesis* is the signed file that defines a chain, and its hash is the chain id. It names
+//! the first *validators* (voting nodes). An *epoch* is a period with fixed validators, and ends
+//! with a certificate in which they name the next ones. These certificates thus lead from the
+//! genesis to the current validators, whose signatures are in *receipts*, the offline proofs of
+//! stored data. A restore from a backup starts a new chain, with its own genesis.
 
 use crate::{
     backend::{
@@ -27,7 +33,7 @@ use std::sync::Arc;
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
-/// The paths with their documents.
+/// Returns the routes of this module with their OpenAPI descriptions.
 pub(crate) fn router() -> OpenApiRouter<Arc<SharedState>> {
     OpenApiRouter::new()
         .routes(routes!(genesis))
@@ -51,7 +57,7 @@ struct GenesisQuery {
     chain: Option<String>,
 }
 
-/// The refusal of a request for `what` of a chain that the server does not know.
+/// Returns the 404 error for a request for `what` of a chain that the server does not know.
 pub(crate) fn unknown_chain(what: &str, chain: Hash) -> ApiError {
     let detail = format!("this server does not have {what} of chain {chain}");
     ApiError::new(StatusCode::NOT_FOUND, "unknown_chain", detail)
@@ -59,17 +65,20 @@ pub(crate) fn unknown_chain(what: &str, chain: Hash) -> ApiError {
         .fix(format!("check the id, or get {what} from the chain's operators"))
 }
 
+/// Parses the parameter `chain`.
 pub(crate) fn chain_id(text: &str) -> Result<Hash, ApiError> {
     text.parse().map_err(|_| bad("chain", text, "a chain id"))
 }
 
+/// Returns a binary response with an `ETag`. The body counts against the caller's memory limit
+/// until it is read.
 pub(crate) fn octets(
     api: &Api,
     caller: Option<Extension<Caller>>,
     body: Vec<u8>,
 ) -> Result<Response, ApiError> {
-    let kind = [(header::CONTENT_TYPE, "application/octet-stream")];
-    Ok((kind, etag_headers(&body), api.charged_body(caller, body)?).into_response())
+    let content_type = [(header::CONTENT_TYPE, "application/octet-stream")];
+    Ok((content_type, etag_headers(&body), api.charged_body(caller, body)?).into_response())
 }
 
 /// The genesis file of the chain, with which receipts are verified.
@@ -132,9 +141,11 @@ async fn list_epochs(
     let Query(query) = query.map_err(bad_query)?;
     check_spelling(&uri, PAGED)?;
     let from = query.from.map_or(Ok(0), |text| number("from", &text, 0..=MAX_INTEGER))?;
+
     let steps = encode(&api.ledger.epochs(Epoch(from)).await?);
-    let kind = [(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"))];
-    Ok((kind, etag_headers(&steps), api.charged_body(caller, steps)?).into_response())
+    let content_type =
+        [(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"))];
+    Ok((content_type, etag_headers(&steps), api.charged_body(caller, steps)?).into_response())
 }
 
 /// Lists the validators of the newest epoch that the server knows.
@@ -152,11 +163,14 @@ async fn list_epochs(
 async fn list_validators(api: LiveApi) -> Result<Json<ValidatorList>, ApiError> {
     // A server that does not follow the chain yet only knows validators of earlier epochs.
     api.live.time_ms()?;
+
+    // The end of the previous epoch names the validators. In the first epoch, the genesis does.
     let before = Epoch(api.ledger.status().epoch.saturating_sub(1));
     let validators = match api.ledger.epochs(before).await?.pop() {
         Some(end) => end.validators,
         None => own_genesis(&api)?.validators(),
     };
+
     let view = |member: &Member| ValidatorView {
         id: member.id.0,
         name: member.name.clone(),

@@ -1,4 +1,9 @@
-//! The list of erasure orders.
+//! `GET /v1/erasures`: lists the erasure orders.
+//!
+//! An *erasure order* is a command, signed by the ledger's admins, that hides *entries* (stored
+//! events) from all reads or shows them again. It deletes nothing. Orders are themselves stored in
+//! the ledger under their own *topic* (label), so each has the *sequence* (number) of the *record*
+//! (batch) that holds it. The backend's *masks* are the orders in force.
 
 use crate::{
     backend::{
@@ -67,19 +72,24 @@ async fn list_erasures(
 ) -> Result<Response, ApiError> {
     let Query(ErasuresQuery { from, to, .. }) = query.map_err(bad_query)?;
     readable_topic(Some(TOPIC), access.as_deref())?;
-    let (from, to) = (sequence("from", from.as_deref())?, sequence("to", to.as_deref())?);
+    let from = sequence("from", from.as_deref())?;
+    let to = sequence("to", to.as_deref())?;
+
+    // The whole range must be here: neither deleted by retention, nor ahead of this server.
     let absence = api.absence()?;
     let notices = api.stale_notices();
-    let (first, newest) = (api.ledger.first()?, *api.ledger.newest()?.borrow());
+    let first = api.ledger.first()?;
+    let newest = *api.ledger.newest()?.borrow();
     if from.is_some_and(|from| from < first) {
         return Err(api.ledger.pruned_error("from", first));
     }
     if let Some(to) = to.filter(|to| Some(*to) > newest) {
         return Err(absence(ApiError::unknown_record(to).field("to")));
     }
+
     let masks = api.ledger.masks(from.unwrap_or(first)).await?;
-    let wanted = from.map_or(0, |from| from.0)..=to.map_or(u64::MAX, |to| to.0);
-    let orders = masks.orders().iter().filter(|order| wanted.contains(&order.sequence));
+    let range = from.map_or(0, |from| from.0)..=to.map_or(u64::MAX, |to| to.0);
+    let orders = masks.orders().iter().filter(|order| range.contains(&order.sequence));
     let list = OrderList { orders: orders.cloned().collect(), archived: None };
     Ok((notices.headers(), api.json(caller, &list)?).into_response())
 }

@@ -1,4 +1,9 @@
-//! Reading the event of an entry.
+//! `GET /v1/entries/{id}`: returns the event of an entry, as it was sent.
+//!
+//! The ledger stores *payloads*: byte strings of limited size, identified by their hash. A payload
+//! has *executed* once the ledger has accepted it for good, and is *erased* if the admins have
+//! hidden it. An *entry* is a payload that wraps an event, such as a log line. It holds the event
+//! itself, only its digest, or the ids of further payloads that hold its *parts*.
 //!
 //! A large event is streamed part by part. Its last part is sent only if the whole event matches
 //! the entry's digest, so a complete response is always the right one.
@@ -32,54 +37,57 @@ use futures::{StreamExt, future::ready, stream};
 use std::{io, sync::Arc};
 use utoipa_axum::{router::OpenApiRouter, routes};
 
-/// Parts of one event that are read at a time.
+/// The number of parts of one event that are read concurrently.
 const PART_READS: usize = 4;
 
 pub(crate) fn router() -> OpenApiRouter<Arc<SharedState>> {
     OpenApiRouter::new().routes(routes!(get_entry))
 }
 
-fn not_found(code: &'static str, id: Hash, why: &str) -> ApiError {
-    ApiError::new(StatusCode::NOT_FOUND, code, format!("payload {id} {why}"))
+fn not_found(code: &'static str, id: Hash, reason: &str) -> ApiError {
+    ApiError::new(StatusCode::NOT_FOUND, code, format!("payload {id} {reason}"))
         .field("id")
         .fix(format!("GET /v1/payloads/{id} returns the payload as it is stored"))
 }
 
-/// The content of a payload that executed, if the caller may read it. `None` is a raw payload.
-async fn stored(
+/// Returns the content of an executed payload, or `None` if it is neither an entry nor a part.
+///
+/// A payload whose topic the caller may not read gives the same error as an unknown one.
+async fn read_stored(
     api: &Api,
     id: Hash,
     access: Option<&TopicGrant>,
     resolved: Option<&ResolvedTopic>,
 ) -> Result<Option<Stored>, ApiError> {
     match api.ledger.lookup(id, None).await?.required()? {
-        Lookup::Final { place, payload }
-            if place.outcome == Outcome::Executed
+        Lookup::Final { place: position, payload }
+            if position.outcome == Outcome::Executed
                 && allowed_by_id(access, resolved, payload.topic.as_ref().map(Topic::as_str)) =>
         {
             Ok(read(&payload.data))
         }
-        Lookup::Void(place)
-            if place.outcome == Outcome::Executed
+        Lookup::Void(position)
+            if position.outcome == Outcome::Executed
                 && allowed_by_id(
                     access,
                     resolved,
-                    recorded_topic(api, &id, &place).await?.as_deref(),
+                    recorded_topic(api, &id, &position).await?.as_deref(),
                 ) =>
         {
-            Err(erased(&id, &place))
+            Err(erased(&id, &position))
         }
         _ => Err(api.ledger.hidden_payload(id).await),
     }
 }
 
+/// Reads the part `id` of the event of `entry`.
 async fn part(
     api: Api,
     entry: Hash,
     id: Hash,
     access: Option<TopicGrant>,
 ) -> Result<Vec<u8>, ApiError> {
-    match stored(&api, id, access.as_ref(), None).await {
+    match read_stored(&api, id, access.as_ref(), None).await {
         Ok(Some(Stored::Part(part))) => Ok(part.data),
         Err(error) if error.status() != StatusCode::NOT_FOUND && !is_gone(&error) => Err(error),
         _ => {
@@ -115,28 +123,37 @@ async fn get_entry(
 ) -> Result<Response, ApiError> {
     let id = payload_id(&id.map_err(bad_path)?.0)?;
     let access = access.map(|Extension(access)| access);
-    let Some(Stored::Entry(entry)) = stored(&api, id, access.as_ref(), resolved.as_deref()).await?
+    let Some(Stored::Entry(entry)) =
+        read_stored(&api, id, access.as_ref(), resolved.as_deref()).await?
     else {
         return Err(not_found("not_an_entry", id, "is not an entry"));
     };
-    let head = [(header::CONTENT_TYPE, OCTETS)];
+
+    let content_type = [(header::CONTENT_TYPE, OCTETS)];
     let (size, ids) = match entry.content {
         Content::Inline(event) => {
-            return Ok((head, api.charged_body(caller, event)?).into_response());
+            return Ok((content_type, api.charged_body(caller, event)?).into_response());
         }
         Content::Withheld => return Err(not_found("digest_only", id, "has only a salted digest")),
         Content::Parts { size, ids } => (size, ids),
     };
+
+    // The parts in flight count against the server's memory limit.
     let mut charge = api.responding.charge(caller_of(caller));
     if !charge.grow((PART_READS + 1) * MAX_PAYLOAD_DATA) {
         return Err(ApiError::overloaded("this server holds too many unread responses"));
     }
-    let reads = stream::iter(ids).map(move |own| part(api.clone(), id, own, access.clone()));
+    let reads =
+        stream::iter(ids).map(move |part_id| part(api.clone(), id, part_id, access.clone()));
     let mut parts = reads.buffered(PART_READS).boxed();
     // Retention deletes the first part first, and that can still be reported with a status.
     let first = parts.next().await.transpose()?.unwrap_or_default();
-    let (digest, mut hasher, mut sent) = (entry.digest, Context::new(&SHA256), 0);
-    let checked = move |part: Result<Vec<u8>, ApiError>| {
+
+    let digest = entry.digest;
+    let mut hasher = Context::new(&SHA256);
+    let mut sent = 0;
+    let verify_part = move |part: Result<Vec<u8>, ApiError>| {
+        // The closure owns the reservation, so that it lasts as long as the body.
         let _held = &charge;
         let part = part.map_err(|_| io::Error::other("a part of the event cannot be read"))?;
         hasher.update(&part);
@@ -146,6 +163,6 @@ async fn get_entry(
         }
         Ok(Bytes::from(part))
     };
-    let body = Body::from_stream(stream::once(ready(Ok(first))).chain(parts).map(checked));
-    Ok((head, [(header::CONTENT_LENGTH, size.to_string())], body).into_response())
+    let body = Body::from_stream(stream::once(ready(Ok(first))).chain(parts).map(verify_part));
+    Ok((content_type, [(header::CONTENT_LENGTH, size.to_string())], body).into_response())
 }

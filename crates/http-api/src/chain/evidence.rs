@@ -1,4 +1,8 @@
-//! The evidence that the chain counted against its validators.
+//! Serves the evidence of misbehaviour that the ledger has recorded against its validators.
+//!
+//! A *validator* is a node that votes on the ledger's content (the *chain*). A piece of *evidence*
+//! is a pair of conflicting messages that one validator signed. The pieces are numbered from 0, in
+//! the order in which the chain counted them.
 
 use crate::{
     backend::{
@@ -28,10 +32,10 @@ use std::sync::Arc;
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
-/// Pieces of evidence in one answer: about 13 KiB each.
+/// The most pieces of evidence in one response. Each has about 13 KiB.
 const PAGE: usize = 64;
 
-/// The paths with their documents.
+/// Returns the routes of this module with their OpenAPI descriptions.
 pub(crate) fn router() -> OpenApiRouter<Arc<SharedState>> {
     OpenApiRouter::new().routes(routes!(list_evidence)).routes(routes!(one_evidence))
 }
@@ -68,6 +72,7 @@ async fn list_evidence(
     check_spelling(&uri, PAGED)?;
     let first = query.from.map_or(Ok(0), |text| number("from", &text, 0..=MAX_INTEGER))?;
     let first = usize::try_from(first).unwrap_or(usize::MAX);
+
     let notices = api.stale_notices();
     let list = api.live.evidence(first, PAGE).await?;
     Ok((notices.headers(), api.json(caller, &list)?).into_response())
@@ -92,9 +97,10 @@ async fn one_evidence(
     caller: Option<Extension<Caller>>,
 ) -> Result<Response, ApiError> {
     let Path(text) = text.map_err(bad_path)?;
-    let list_them = "GET /v1/evidence lists them, starting at 0";
-    let number = number("number", &text, 0..=MAX_INTEGER).map_err(|error| error.fix(list_them))?;
+    let hint = "GET /v1/evidence lists them, starting at 0";
+    let number = number("number", &text, 0..=MAX_INTEGER).map_err(|error| error.fix(hint))?;
     let first = usize::try_from(number).unwrap_or(usize::MAX);
+
     let absence = api.absence()?;
     let list = api.live.evidence(first, 1).await?;
     let total = list.total;
@@ -103,13 +109,15 @@ async fn one_evidence(
         return Err(absence(
             ApiError::new(StatusCode::NOT_FOUND, "unknown_evidence", detail)
                 .field("number")
-                .fix(list_them),
+                .fix(hint),
         ));
     };
-    let tag = format!("\"{}-{number}\"", item.chain_id);
-    let mut head = HeaderMap::new();
-    let value = HeaderValue::from_str(&tag).map_err(|e| ApiError::internal(e.to_string()))?;
-    head.insert(header::ETAG, value);
-    head.insert(header::CACHE_CONTROL, REVALIDATE);
-    Ok((head, api.json(caller, &item)?).into_response())
+
+    let etag = format!("\"{}-{number}\"", item.chain_id);
+    let mut headers = HeaderMap::new();
+    let value =
+        HeaderValue::from_str(&etag).map_err(|error| ApiError::internal(error.to_string()))?;
+    headers.insert(header::ETAG, value);
+    headers.insert(header::CACHE_CONTROL, REVALIDATE);
+    Ok((headers, api.json(caller, &item)?).into_response())
 }

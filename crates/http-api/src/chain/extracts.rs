@@ -1,5 +1,18 @@
-//! Extracts, in pages. The first page fixes the records and has their receipt; the others hold
-//! frames. The server keeps no state between them, so any server can continue.
+//! `GET /v1/extracts/{topic}`: serves an *extract*, the file that proves all payloads of a topic in
+//! a period.
+//!
+//! A *payload* is a client's bytes, and its *topic* is a label. The *chain* stores payloads in
+//! *records*: hash-linked batches, numbered by *sequence*. An extract holds a run of records, as
+//! *frames*, from before the period to after it. It also holds the *receipt* (signed proof) of a
+//! payload that *executed* (took effect) in the last record, which vouches for the whole run.
+//!
+//! A record is *final* once decided, but has a receipt only after a *quorum* of nodes has certified
+//! a *checkpoint* of it. The *margin* extends the run past the period, to include an *anchor*: a
+//! record hash that an auditor's *monitor* has noted. A restore starts a new chain, with a new
+//! *genesis* file, that continues the old one.
+//!
+//! The first page fixes the records and has their receipt; the others hold frames. The server keeps
+//! no state between them, so any server can continue.
 
 use crate::{
     backend::{
@@ -39,7 +52,7 @@ use std::{
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
-/// A week.
+/// The largest margin, a week.
 const MAX_MARGIN_MS: u64 = 604_800_000;
 /// The default margin of a server that a monitor polls: the default maximum delay, a poll every
 /// five minutes, and the tolerated skew.
@@ -52,7 +65,7 @@ const MAX_UNCERTIFIED: u64 = 256;
 /// a missing certificate, and clients give up after 4 s.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// The paths with their documents.
+/// Returns the routes of this module with their OpenAPI descriptions.
 pub(crate) fn router() -> OpenApiRouter<Arc<SharedState>> {
     OpenApiRouter::new().routes(routes!(extract))
 }
@@ -114,10 +127,12 @@ async fn extract(
     topics: Option<Extension<TopicGrant>>,
 ) -> Result<Response, ApiError> {
     end_with_caller();
-    let (Path(name), Query(query)) = (topic.map_err(bad_path)?, query.map_err(bad_query)?);
+    let Path(name) = topic.map_err(bad_path)?;
+    let Query(query) = query.map_err(bad_query)?;
     check_spelling(&uri, EXTRACT)?;
     let topic = readable_topic(Some(&name), topics.as_deref())?;
     let topic = topic.ok_or_else(|| bad("topic", &name, "a topic"))?;
+
     // All pages need one period, so the cursor of a relative one carries the first page's clock.
     let pinned = query.cursor.as_deref().and_then(|text| text.split_once('@'));
     let now_ms =
@@ -126,12 +141,14 @@ async fn extract(
     let [since, until_ms] = period(ends, now_ms)?;
     let is_relative = period(ends, 0) != Ok([since, until_ms]);
     let clock = if is_relative { format!("@{now_ms}") } else { String::new() };
+
     let form = Form::parse(query.form.as_deref())?;
     let margin = match query.margin.as_deref() {
         Some(text) => number("margin", text, 0..=MAX_MARGIN_MS)?,
         None if api.is_monitored.load(Ordering::Relaxed) => MONITORED_MARGIN_MS,
         None => 0,
     };
+
     let mut notices = api.stale_notices();
     let absence = api.absence()?;
     let page = match pinned.map(|(cursor, _)| cursor).or(query.cursor.as_deref()) {
@@ -147,15 +164,20 @@ async fn extract(
         None => first_page(&api, topic, since, until_ms, margin, form, &mut notices).await,
     };
     let page = page.map_err(absence)?;
+
     let cursor = AppendHeaders(page.next.map(|next| (Cursor::HEADER, format!("{next}{clock}"))));
-    let kind = [(header::CONTENT_TYPE, "application/octet-stream")];
-    Ok((kind, cursor, notices.headers(), api.charged_body(caller, page.bytes)?).into_response())
+    let content_type = [(header::CONTENT_TYPE, "application/octet-stream")];
+    Ok((content_type, cursor, notices.headers(), api.charged_body(caller, page.bytes)?)
+        .into_response())
 }
 
-/// The server's chain and those that it continues, newest first, as far as it has them.
+/// Returns the geneses of the server's chain and of those that it continues, newest first, as far
+/// as the server has them.
 async fn lineage(api: &Api) -> Result<Vec<Genesis>, ApiError> {
     let mut chains = vec![own_genesis(api)?];
-    while let Some(id) = chains.last().and_then(|it| it.origin.as_ref()).map(|it| it.chain_id) {
+    while let Some(id) =
+        chains.last().and_then(|genesis| genesis.origin.as_ref()).map(|origin| origin.chain_id)
+    {
         match api.ledger.older_genesis(id).await {
             Ok(Some(older)) => chains.push(older.genesis),
             Ok(None) => break,
@@ -167,6 +189,8 @@ async fn lineage(api: &Api) -> Result<Vec<Genesis>, ApiError> {
     Ok(chains)
 }
 
+/// Chooses the first and last record of the extract, and returns the file's header with the cursor
+/// of its first frame.
 async fn first_page(
     api: &Api,
     topic: Topic,
@@ -176,29 +200,41 @@ async fn first_page(
     form: Form,
     notices: &mut Notices,
 ) -> Result<Page, ApiError> {
-    let (chains, kept) = (lineage(api).await?, api.ledger.first()?);
+    let chains = lineage(api).await?;
+    let oldest_held = api.ledger.first()?;
+
     // Only the first record of a chain proves by itself that no earlier one is in the period.
-    let opened = chains.iter().find(|genesis| genesis.opening().next() == kept);
-    let earliest = opened.map(|it| it.origin.as_ref().map_or(0, |it| it.time_ms.saturating_add(1)));
+    let opened = chains.iter().find(|genesis| genesis.opening().next() == oldest_held);
+    let earliest = opened.map(|genesis| {
+        genesis.origin.as_ref().map_or(0, |origin| origin.time_ms.saturating_add(1))
+    });
     let since_ms = since.or(earliest).unwrap_or(0);
     if let Some(until) = until.filter(|until| *until <= since_ms) {
         return Err(bad("until", &until.to_string(), &format!("a time after {since_ms}")));
     }
+
+    // Find the first record. It precedes the period, to prove that nothing is cut off.
     let until = Bounds::passed(until, unix_ms());
     let bounds = Bounds::new(since_ms, until, margin_ms);
-    let start = if since_ms == 0 { kept } else { api.ledger.first_since(kept, since_ms).await? };
-    if start <= kept && earliest.is_none_or(|earliest| since_ms < earliest) {
-        return Err(api.ledger.pruned_error("since", kept).fix(
+    let start = if since_ms == 0 {
+        oldest_held
+    } else {
+        api.ledger.first_since(oldest_held, since_ms).await?
+    };
+    if start <= oldest_held && earliest.is_none_or(|earliest| since_ms < earliest) {
+        return Err(api.ledger.pruned_error("since", oldest_held).fix(
             "an extract needs its period and the record before it; choose a later start, or make \
              it from a backup",
         ));
     }
-    let mut first = Sequence(start.0.saturating_sub(1)).max(kept);
+    let mut first = Sequence(start.0.saturating_sub(1)).max(oldest_held);
     if first < start {
         let opening = chains.iter().map(Genesis::opening).find(|opening| *opening < first);
-        first = reach_back(api, bounds, first, opening.map_or(kept, |last| last.next().max(kept)))
-            .await?;
+        let lowest = opening.map_or(oldest_held, |last| last.next().max(oldest_held));
+        first = find_start_record(api, bounds, first, lowest).await?;
     }
+
+    // Find the last record, and a receipt from it.
     let newest = *api.ledger.newest()?.borrow();
     let newest = newest.ok_or_else(|| ApiError::not_ready("this server is stopping"))?;
     let end = match until {
@@ -206,45 +242,53 @@ async fn first_page(
         None => newest.next(),
     };
     let (record, id) = last_record(api, start, end).await?;
-    let wanted = record.sequence;
+    let target = record.sequence;
     let is_old = unix_ms().saturating_sub(record.time_ms) > STALLED_AFTER_MS;
-    let (record, mut receipt) = if wanted < end.0 && is_old {
+    let (record, mut receipt) = if target < end.0 && is_old {
         newest_provable(api, start, record, id).await?
     } else {
         (record, await_receipt(api, id).await?)
     };
-    if record.sequence < wanted {
+
+    if record.sequence < target {
         let message = format!(
-            "the extract ends with record {}; the records up to {wanted} are final too, but have \
+            "the extract ends with record {}; the records up to {target} are final too, but have \
              no proof while the chain lacks a quorum",
             record.sequence
         );
         notices.warnings.push(Notice::new("unproved_records", message));
     }
-    if receipt.sequence.0 != record.sequence || chains.iter().all(|it| it.opening() >= first) {
+    if receipt.sequence.0 != record.sequence
+        || chains.iter().all(|genesis| genesis.opening() >= first)
+    {
         return Err(ApiError::not_ready("this server cannot prove all records of the period yet"));
     }
+
+    // If the period is closed, extend the records into the margin.
     let until_ms = bounds.closed_by(record.time_ms);
     if until_ms.is_some() && margin_ms > 0 {
         let later = receipt_in_margin(api, bounds, &chains, &record).await?;
         receipt = later.unwrap_or(receipt);
     }
+
     let receipt = form.apply(api, receipt).await?;
-    let older = chains.iter().skip_while(|it| it.chain_id() != receipt.chain_id).skip(1);
-    let (scope, mut bytes) = (Scope { topic, since_ms, until_ms }, Vec::new());
+    let older = chains.iter().skip_while(|genesis| genesis.chain_id() != receipt.chain_id).skip(1);
+    let scope = Scope { topic, since_ms, until_ms };
+    let mut bytes = Vec::new();
     let has_erased = api.has_hidden(&scope.topic, start..end.min(receipt.sequence.next())).await?;
     write_header_with(&mut bytes, &scope, &receipt, &older.collect::<Vec<_>>(), has_erased)
         .map_err(|error| ApiError::internal(format!("the extract: {error}")))?;
     Ok(Page { bytes, next: Some(Cursor { sequence: first, frames: 0, last: receipt.sequence }) })
 }
 
-/// The position of a record that does not open its chain.
+/// Returns whether a record can start or end the extract, given that it does not open its chain.
 fn position(bounds: Bounds, record: &RecordView, end_ms: Option<u64>) -> Position {
     bounds.position(record.time_ms, executed_in(record).is_some(), false, end_ms)
 }
 
-/// The last record up to `from` that can start the extract, or else `lowest`.
-async fn reach_back(
+/// Searches backwards from `from` for a record that can start the extract. Returns `lowest` if it
+/// gets there, and `from` if it gives up earlier.
+async fn find_start_record(
     api: &Api,
     bounds: Bounds,
     from: Sequence,
@@ -276,7 +320,8 @@ async fn receipt_in_margin(
 ) -> Result<Option<Receipt>, ApiError> {
     let last = Sequence(closing.sequence);
     let end = api.ledger.first_since(last, bounds.limit_ms()).await?;
-    let restores = chains.iter().map(|it| it.opening().next()).filter(|first| *first > last);
+    let restores =
+        chains.iter().map(|genesis| genesis.opening().next()).filter(|first| *first > last);
     let margin = last.next().0..restores.fold(end, Sequence::min).0;
 
     for sequence in margin.rev().take(Bounds::MAX_SEARCHED) {
@@ -311,21 +356,30 @@ async fn newest_provable(
             let (record, id) = first_with_payload(api, (start.0..=last).rev()).await.ok()??;
             Some((record, *api.ledger.receipt(id).await.ok()?))
         };
+
+        // Binary search for the last record with a receipt. A timeout means that it has none yet.
         let mut low = newest.sequence.saturating_sub(MAX_UNCERTIFIED).max(start.0);
-        let (mut high, mut found) = (newest.sequence, None);
+        let mut high = newest.sequence;
+        let mut found = None;
         while low + 1 < high {
             let middle = low.midpoint(high);
             match tokio::time::timeout(PROBE_TIMEOUT, prove(middle)).await {
-                Ok(proved) => (low, found) = (middle, proved.or(found)),
+                Ok(proved) => {
+                    low = middle;
+                    found = proved.or(found);
+                }
                 Err(_) => high = middle,
             }
         }
         if found.is_none() { prove(low).await } else { found }
     };
-    let (mut own, mut earlier) = (api.ledger.receipt(id), Box::pin(earlier));
+
+    // The newest record's receipt is preferred, even if the search finishes first.
+    let mut newest_receipt = api.ledger.receipt(id);
+    let mut earlier = Box::pin(earlier);
     let (receipt, found) = tokio::select! {
-        receipt = &mut own => (receipt, None),
-        found = &mut earlier => (own.await, Some(found)),
+        receipt = &mut newest_receipt => (receipt, None),
+        found = &mut earlier => (newest_receipt.await, Some(found)),
     };
     match (receipt, found) {
         (Ok(receipt), _) => Ok((newest.clone(), *receipt)),
@@ -335,7 +389,10 @@ async fn newest_provable(
     }
 }
 
-/// Waits for a certificate. A client's retry would only find a newer record without one.
+/// Returns the receipt of payload `id`, and retries until its record has a certificate, for a
+/// bounded time.
+///
+/// The server waits because a client's retry would only find a newer record without one.
 pub(crate) async fn await_receipt(api: &Api, id: Hash) -> Result<Receipt, ApiError> {
     for backoff_ms in [20, 80, 200, 300, 400, 500] {
         match api.ledger.receipt(id).await {
@@ -347,9 +404,9 @@ pub(crate) async fn await_receipt(api: &Api, id: Hash) -> Result<Receipt, ApiErr
     Ok(*api.ledger.receipt(id).await?)
 }
 
-/// The first payload that a record executed.
+/// Returns the id of the first payload that a record executed.
 pub(crate) fn executed_in(record: &RecordView) -> Option<Hash> {
-    record.payloads.iter().find(|it| it.outcome == OutcomeWord::Executed)?.id.parse().ok()
+    record.payloads.iter().find(|payload| payload.outcome == OutcomeWord::Executed)?.id.parse().ok()
 }
 
 /// Returns the first of these records that executed a payload, and the ID of that payload.
@@ -367,8 +424,10 @@ async fn first_with_payload(
     Ok(None)
 }
 
-/// The record that ends the extract, and a payload whose receipt is from it: the first such record
-/// from `end` on or, on a quiet chain, the newest one from `start` on.
+/// Returns the record that ends the extract, and a payload whose receipt is from it.
+///
+/// That is the first record from `end` on that executed a payload or, on a quiet chain, the newest
+/// one from `start` on.
 pub(crate) async fn last_record(
     api: &Api,
     start: Sequence,
@@ -380,6 +439,7 @@ pub(crate) async fn last_record(
     if let Some(earlier) = first_with_payload(api, (start.0..end.0).rev()).await? {
         return Ok(earlier);
     }
+
     let detail = "the chain has no payload in or after the period, so nothing proves it yet";
     Err(ApiError::new(StatusCode::NOT_FOUND, "period_not_reached", detail)
         .field("since")

@@ -1,4 +1,16 @@
-//! Looking a payload up.
+//! `GET /v1/payloads/{id}`: returns a payload, or says what became of it.
+//!
+//! A *payload* is the bytes that a client submitted, with an expiry time and an optional *topic* (a
+//! label, on which read permissions depend). It is pending until a *record*, one of the ledger's
+//! numbered batches, *orders* it and gives it an *outcome*:
+//!
+//! - executed or duplicate: it is stored, by this record or an earlier one;
+//! - expired: it was ordered after its expiry time;
+//! - early or crowded: its expiry is too far ahead, or the submitting node has used up its quota.
+//!   It may be ordered again.
+//!
+//! An executed payload is *erased* if the admins have hidden its bytes. A caller that may not read
+//! the topic gets the same error as for an unknown id.
 
 use crate::{
     backend::{
@@ -27,20 +39,21 @@ use cretoai_types::{Hash, Outcome};
 use std::sync::Arc;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
-/// The paths with their documents.
+/// Returns the routes of this module with their OpenAPI descriptions.
 pub(crate) fn router() -> OpenApiRouter<Arc<SharedState>> {
     OpenApiRouter::new().routes(routes!(look_up))
 }
 
-/// The topic of a payload whose bytes are not at hand, from the record that ordered it.
+/// Returns the topic of a payload whose bytes are unavailable, from the record that ordered it.
 pub(crate) async fn recorded_topic(
     api: &Api,
     id: &Hash,
-    place: &Place,
+    position: &Place,
 ) -> Result<Option<String>, ApiError> {
-    let page = api.ledger.records(place.sequence, 1, None).await?;
+    let page = api.ledger.records(position.sequence, 1, None).await?;
     let missing = || ApiError::not_ready("the payload's record is not here yet");
     let record = page.records.into_iter().next().ok_or_else(missing)?;
+
     let id = id.to_string();
     let payload = record.payloads.into_iter().find(|payload| payload.id == id);
     Ok(payload.and_then(|payload| payload.topic))
@@ -83,31 +96,35 @@ async fn look_up(
 ) -> Result<Response, ApiError> {
     let Path(id) = id.map_err(bad_path)?;
     let hash = payload_id(&id)?;
-    // A gateway names the validity of a retry, which tells the records that can hold the payload.
+
+    // For a retry, a gateway sends the expiry time, which narrows the records that can hold the
+    // payload.
     let valid_until = headers.get(HistoryRange::VALID_UNTIL);
     let valid_until_ms = valid_until.and_then(|time| time.to_str().ok()?.parse().ok());
-    let (place, payload) = match api.ledger.lookup(hash, valid_until_ms).await?.required()? {
+    let (position, payload) = match api.ledger.lookup(hash, valid_until_ms).await?.required()? {
         Lookup::Pending => {
             return Ok((StatusCode::ACCEPTED, Json(PayloadStatus::pending(&hash))).into_response());
         }
-        Lookup::Final { place, payload } => (place, Some(payload)),
-        Lookup::Void(place) => (place, None),
+        Lookup::Final { place: position, payload } => (position, Some(payload)),
+        Lookup::Void(position) => (position, None),
     };
+
     let topic = match &payload {
         Some(payload) => payload.topic.as_ref().map(|topic| topic.as_str().to_owned()),
-        None if topics.is_some() || place.outcome == Outcome::Executed => {
-            recorded_topic(&api, &hash, &place).await?
+        None if topics.is_some() || position.outcome == Outcome::Executed => {
+            recorded_topic(&api, &hash, &position).await?
         }
         None => None,
     };
     if !allowed_by_id(topics.as_deref(), resolved.as_deref(), topic.as_deref()) {
         return Err(api.ledger.hidden_payload(hash).await);
     }
-    match place.outcome {
+
+    match position.outcome {
         Outcome::Executed | Outcome::Duplicate { .. } => {}
         Outcome::Crowded => {
-            let word = OutcomeWord::from(place.outcome).as_str();
-            let status = PayloadStatus::ordered(&hash, &place);
+            let word = OutcomeWord::from(position.outcome).as_str();
+            let status = PayloadStatus::ordered(&hash, &position);
             let status = match payload {
                 Some(payload) => status.named(payload.key, payload.valid_until_ms),
                 None => status,
@@ -115,26 +132,32 @@ async fn look_up(
             let outcome = [(OUTCOME, HeaderValue::from_static(word))];
             return Ok((StatusCode::ACCEPTED, outcome, Json(status)).into_response());
         }
-        Outcome::Expired => return Err(expired(&hash, &place)),
-        Outcome::Early => return Err(early_before(&hash, &place)),
+        Outcome::Expired => return Err(expired(&hash, &position)),
+        Outcome::Early => return Err(early_before(&hash, &position)),
     }
-    let payload = payload.ok_or_else(|| erased(&hash, &place))?;
+
+    let payload = payload.ok_or_else(|| erased(&hash, &position))?;
     let json = wants_json(&headers);
-    let tag = if json { format!("\"{hash}-json\"") } else { format!("\"{hash}\"") };
-    let text = |text: &str| {
-        HeaderValue::from_str(text).map_err(|e| ApiError::internal(format!("a header: {e}")))
+    let etag = if json { format!("\"{hash}-json\"") } else { format!("\"{hash}\"") };
+    let header_value = |text: &str| {
+        HeaderValue::from_str(text)
+            .map_err(|error| ApiError::internal(format!("a header: {error}")))
     };
-    let mut head = HeaderMap::new();
-    head.insert(header::ETAG, text(&tag)?);
-    head.insert(header::CACHE_CONTROL, REVALIDATE);
-    head.insert(header::VARY, HeaderValue::from_static("Accept"));
-    head.extend(position_headers(&place)?);
-    let (kind, data) = if json {
-        let json = serde_json::to_vec(&PayloadStatus::ordered(&hash, &place).with(&payload));
-        ("application/json", json.map_err(|e| ApiError::internal(format!("the payload: {e}")))?)
+    let mut response_headers = HeaderMap::new();
+    response_headers.insert(header::ETAG, header_value(&etag)?);
+    response_headers.insert(header::CACHE_CONTROL, REVALIDATE);
+    response_headers.insert(header::VARY, HeaderValue::from_static("Accept"));
+    response_headers.extend(position_headers(&position)?);
+
+    let (content_type, data) = if json {
+        let json = serde_json::to_vec(&PayloadStatus::ordered(&hash, &position).with(&payload));
+        (
+            "application/json",
+            json.map_err(|error| ApiError::internal(format!("the payload: {error}")))?,
+        )
     } else {
         ("application/octet-stream", payload.data)
     };
-    head.insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
-    Ok((head, api.charged_body(caller, data)?).into_response())
+    response_headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
+    Ok((response_headers, api.charged_body(caller, data)?).into_response())
 }

@@ -1,5 +1,11 @@
-//! The routes that read the chain itself: records, payloads, vertices and epochs, and the receipts,
-//! extracts and anchors that prove them.
+//! The routes that read the chain itself, and the proofs of its content.
+//!
+//! Clients submit *payloads* (byte strings). Each *validator* (voting node) packs them into blocks
+//! called *vertices*. The validators agree on an order of those, and each decision is a numbered
+//! *record*; the *chain* is the sequence of records. An *epoch* is a period with fixed validators.
+//!
+//! A *receipt* proves one payload's outcome offline, an *extract* proves all payloads of a topic (a
+//! label) in a period, and an *anchor* fixes a record's hash and time for an outside observer.
 
 pub(crate) mod anchor_log;
 pub(crate) mod anchors;

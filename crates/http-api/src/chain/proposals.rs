@@ -1,4 +1,9 @@
-//! A record's proposal: the preimage of the digest in a receipt, which holds the record's time.
+//! `GET /v1/records/{sequence}/proposal`: returns what the nodes voted on for one record.
+//!
+//! A *record* is one of the ledger's batches of *payloads* (clients' bytes), numbered by
+//! *sequence*. Its *proposal* names the batch's content, its time and the hash of the history
+//! before it. A *receipt*, the signed proof of a payload, has only the proposal's digest, so the
+//! proposal is needed to prove the time.
 
 use crate::{
     backend::{
@@ -17,7 +22,7 @@ use cretoai_types::encode;
 use std::sync::Arc;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
-/// The paths with their documents.
+/// Returns the routes of this module with their OpenAPI descriptions.
 pub(crate) fn router() -> OpenApiRouter<Arc<SharedState>> {
     OpenApiRouter::new().routes(routes!(proposal))
 }
@@ -47,6 +52,7 @@ async fn proposal(
 ) -> Result<Response, ApiError> {
     let sequence = path_sequence(text)?;
     check_retained(&api, sequence)?;
+
     let absence = api.absence()?;
     let newest = *api.ledger.newest()?.borrow();
     let newest = newest.ok_or_else(|| ApiError::not_ready("this server is stopping"))?;
@@ -56,7 +62,8 @@ async fn proposal(
         check_retained(&api, sequence)?;
         return Err(absence(ApiError::unknown_record(sequence).field("sequence")));
     };
+
     let bytes = encode(&proposal);
-    let kind = [(header::CONTENT_TYPE, "application/octet-stream")];
-    Ok((kind, etag_headers(&bytes), bytes).into_response())
+    let content_type = [(header::CONTENT_TYPE, "application/octet-stream")];
+    Ok((content_type, etag_headers(&bytes), bytes).into_response())
 }

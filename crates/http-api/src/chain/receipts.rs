@@ -1,4 +1,10 @@
-//! Receipts in their two forms. A backend returns either, and the epochs are added or dropped here.
+//! `GET /v1/receipts/{id}`: returns a *receipt*, the offline proof of what became of a payload.
+//!
+//! A *payload* is the bytes that a client submitted. Its *outcome*, such as executed or expired, is
+//! *final* if it can no longer change. A receipt is signed by the *validators* (voting nodes) of
+//! one *epoch*, a period in which they stay the same. The long form includes the *epoch chain*: the
+//! certificates that lead to those validators from the *genesis*, the file that defines the chain.
+//! The short form omits it. A backend returns either form, and it is converted here.
 
 use crate::{
     backend::{
@@ -28,7 +34,7 @@ use std::sync::{Arc, atomic::Ordering};
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
-/// The paths with their documents.
+/// Returns the routes of this module with their OpenAPI descriptions.
 pub(crate) fn router() -> OpenApiRouter<Arc<SharedState>> {
     OpenApiRouter::new().routes(routes!(receipt))
 }
@@ -49,6 +55,7 @@ pub(crate) enum Form {
 }
 
 impl Form {
+    /// Parses the parameter `form`. The default is the long form.
     pub(crate) fn parse(text: Option<&str>) -> Result<Self, ApiError> {
         match text {
             None | Some("long") => Ok(Self::Long),
@@ -57,11 +64,13 @@ impl Form {
         }
     }
 
-    /// The receipt in this form. One of an older chain keeps its epochs, which no route serves.
+    /// Converts a receipt to this form. One from before a restore, and thus of an older chain,
+    /// keeps its epochs, which no route serves.
     pub(crate) async fn apply(self, api: &Api, mut receipt: Receipt) -> Result<Receipt, ApiError> {
         if self == Self::Long {
             return if receipt.is_short() { add_epochs(api, receipt).await } else { Ok(receipt) };
         }
+
         let is_own = |id: String| id == receipt.chain_id.to_string();
         if !receipt.epochs.is_empty() && api.ledger.status().chain_id.is_none_or(is_own) {
             receipt.epochs = Vec::new();
@@ -70,12 +79,18 @@ impl Form {
     }
 }
 
+/// Adds the epoch chain to a short receipt, or fails if the result exceeds `MAX_RECEIPT`.
+///
+/// The server remembers the first epoch whose chain is too large, so that later requests fail
+/// without reading it again.
 async fn add_epochs(api: &Api, mut receipt: Receipt) -> Result<Receipt, ApiError> {
     let epoch = receipt.epoch();
     if epoch.0 >= api.oversized_epoch.load(Ordering::Relaxed) {
         return Err(too_large(epoch));
     }
-    let (own, mut added) = (receipt.encode().len(), 0);
+
+    let short_size = receipt.encode().len();
+    let mut added = 0;
     while (receipt.epochs.len() as u64) < epoch.0 {
         let from = receipt.epochs.len() as u64;
         let page = api.ledger.epochs(Epoch(from)).await?;
@@ -91,7 +106,8 @@ async fn add_epochs(api: &Api, mut receipt: Receipt) -> Result<Receipt, ApiError
             receipt.epochs.push(step);
         }
     }
-    if own + added > MAX_RECEIPT { Err(too_large(epoch)) } else { Ok(receipt) }
+
+    if short_size + added > MAX_RECEIPT { Err(too_large(epoch)) } else { Ok(receipt) }
 }
 
 fn too_large(epoch: Epoch) -> ApiError {
@@ -137,6 +153,7 @@ async fn receipt(
     let Path(id) = id.map_err(bad_path)?;
     let hash = payload_id(&id)?;
     let form = Form::parse(query.map_err(bad_query)?.form.as_deref())?;
+
     let receipt = api.ledger.receipt(hash).await?;
     if !allowed_by_id(
         topics.as_deref(),
@@ -145,16 +162,18 @@ async fn receipt(
     ) {
         return Err(api.ledger.hidden_payload(hash).await);
     }
-    let is_last = receipt.leaf.outcome.is_final();
+
+    let is_final = receipt.leaf.outcome.is_final();
     let receipt = form.apply(&api, *receipt).await?.encode();
-    let name = HeaderValue::from_str(&format!("attachment; filename=\"{hash}.receipt\""));
-    let mut head = etag_headers(&receipt);
-    head.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
-    let name = name.map_err(|e| ApiError::internal(e.to_string()))?;
-    head.insert(header::CONTENT_DISPOSITION, name);
-    if is_last {
+
+    let disposition = HeaderValue::from_str(&format!("attachment; filename=\"{hash}.receipt\""));
+    let mut headers = etag_headers(&receipt);
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
+    let disposition = disposition.map_err(|error| ApiError::internal(error.to_string()))?;
+    headers.insert(header::CONTENT_DISPOSITION, disposition);
+    if is_final {
         // Receipts of one payload may differ in their proofs, but each stays valid for ever.
-        head.insert(header::CACHE_CONTROL, IMMUTABLE);
+        headers.insert(header::CACHE_CONTROL, IMMUTABLE);
     }
-    Ok((head, api.charged_body(caller, receipt)?).into_response())
+    Ok((headers, api.charged_body(caller, receipt)?).into_response())
 }

@@ -1,9 +1,15 @@
-//! The chain in order: a page of records, a stream that goes on as the chain does, and one record.
+//! Serves the chain in order: a page of records, one record, and a stream of server-sent events.
 //!
-//! The rule: a stream holds one page of records at most, and reads the next one when its reader has
-//! taken it. A slow reader is therefore slowed down and misses nothing. A reader that was away
-//! continues from any sequence, because the store has all records. The stream of a reader that
-//! takes nothing for half a minute ends, and its last event names the sequence.
+//! The *chain* is the ledger's history. A *record* is one batch of it that the nodes agreed on,
+//! numbered by *sequence*. It lists *payloads* (clients' byte strings), each with an optional
+//! *topic* (a label, on which read permissions depend). Payloads arrive in *vertices*, the blocks
+//! of one node, which are addressed by that node's *lane* and a height. *Retention* deletes
+//! (*prunes*) the oldest records.
+//!
+//! Invariant: a stream holds at most one page of records, and reads the next only when its reader
+//! has consumed that. A slow reader is therefore slowed down and misses nothing. A reader that was
+//! away continues from any sequence that is still stored. The stream of a reader that consumes
+//! nothing for half a minute ends, and its last event names the sequence.
 
 use crate::{
     backend::{
@@ -49,26 +55,26 @@ use tokio::{sync::watch, time::Instant};
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
-/// Records in one page.
-const PAGE: u64 = 256;
+/// The most records in one page.
+const PAGE_RECORDS: u64 = 256;
 /// A stream ends before its connection is closed for its age.
-const STREAM_AGE: Duration = Duration::from_secs(540);
-/// A stream that has nothing to say says so.
-const ALIVE: Duration = Duration::from_secs(10);
+const MAX_STREAM_AGE: Duration = Duration::from_secs(540);
+/// An idle stream sends a comment after this time.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a reader may take for one piece of an event before its stream ends.
-const STALL: Duration = Duration::from_secs(30);
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The most bytes in one piece. A large event has up to 35 MiB, and its reader may be slow.
-const PIECE: usize = 64 << 10;
-/// How often a stream looks whether its reader may still read.
-const RIGHTS: Duration = Duration::from_secs(5);
+const PIECE_BYTES: usize = 64 << 10;
+/// How often a stream checks that its reader may still read.
+const ACCESS_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a stream waits when the server cannot read or hold its next record.
-const AGAIN: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
-/// Has nginx pass each event on. It would otherwise wait until the events fill a buffer.
+/// Tells nginx to pass each event on. It would otherwise wait until the events fill a buffer.
 const BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 
-/// The paths with their documents.
+/// Returns the routes of this module with their OpenAPI descriptions.
 pub(crate) fn router() -> OpenApiRouter<Arc<SharedState>> {
     OpenApiRouter::new().routes(routes!(list)).routes(routes!(follow)).routes(routes!(one_record))
 }
@@ -104,21 +110,24 @@ struct FollowQuery {
     topic: Option<String>,
 }
 
-/// Removes the payloads that a caller may not see, or does not want.
-fn narrow(page: &mut RecordPage, topics: Option<&TopicGrant>, wanted: Option<&Topic>) {
+/// Removes the payloads that the caller may not read, or that are not in the `requested` topic.
+fn filter_payloads(page: &mut RecordPage, topics: Option<&TopicGrant>, requested: Option<&Topic>) {
     for record in &mut page.records {
         record.payloads.retain(|payload| {
             let topic = payload.topic.as_deref();
-            allowed(topics, topic) && wanted.is_none_or(|wanted| topic == Some(wanted.as_str()))
+            allowed(topics, topic)
+                && requested.is_none_or(|requested| topic == Some(requested.as_str()))
         });
     }
-    // A gateway gets all records from nodes of a release that does not know the topic of a list.
-    page.records.retain(|record| wanted.is_none() || !record.payloads.is_empty());
+
+    // Nodes of an older release ignore the topic of a list, and send a gateway all records.
+    page.records.retain(|record| requested.is_none() || !record.payloads.is_empty());
 }
 
-/// Refuses to begin at a record that is pruned here. The answer would otherwise leave it out
-/// without a word. Ask for the first record before this, because retention may delete more between
-/// the two questions.
+/// Fails if the record `from` is pruned here. The response would otherwise omit it silently.
+///
+/// Read the first retained sequence before this call, because retention may delete more between the
+/// two reads.
 pub(crate) fn is_kept(
     api: &Api,
     field: &'static str,
@@ -159,7 +168,10 @@ async fn list(
     let topic = readable_topic(query.topic.as_deref(), topics.as_deref())?;
     let first = api.ledger.first()?;
     is_kept(&api, "from", from)?;
-    let limit = query.limit.map_or(Ok(PAGE), |text| number("limit", &text, 1..=PAGE))?;
+    let limit =
+        query.limit.map_or(Ok(PAGE_RECORDS), |text| number("limit", &text, 1..=PAGE_RECORDS))?;
+
+    // The page starts at the latest of `from`, `time` and `vertex`.
     let is_oldest = from.is_none() && query.time.is_none() && query.vertex.is_none();
     let mut start = from.unwrap_or(Sequence(1)).max(first);
     if let Some(text) = &query.time {
@@ -175,6 +187,7 @@ async fn list(
         is_kept(&api, "vertex", Some(ordered))?;
         start = start.max(ordered);
     }
+
     let read = |start| api.ledger.records(start, limit as usize, topic.clone());
     let mut page = read(start).await;
     // Retention may delete the oldest records during the read. A caller that named no beginning
@@ -183,26 +196,28 @@ async fn list(
         page = read(api.ledger.first()?).await;
     }
     let mut page = page?;
-    narrow(&mut page, topics.as_deref(), topic.as_ref());
-    // The caller's place may be in another chain, or this server may be behind.
+    filter_payloads(&mut page, topics.as_deref(), topic.as_ref());
+
+    // If the start is beyond the chain's end, the page says where that is. The caller's position
+    // may be in another chain, or this server may be behind.
     let newest = *api.ledger.newest()?.borrow();
     page.newest = newest.filter(|newest| newest.next() < start).map(|newest| newest.0);
     json_with_etag(&api, caller, &api.with_chain(page))
 }
 
-/// JSON that a client need not read again.
+/// Returns a JSON response with an `ETag`, so that a client can revalidate it.
 pub(crate) fn json_with_etag(
     api: &Api,
     caller: Option<Extension<Caller>>,
     value: &impl Serialize,
 ) -> Result<Response, ApiError> {
-    let json =
-        serde_json::to_vec(value).map_err(|e| ApiError::internal(format!("the response: {e}")))?;
-    let kind = [(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))];
-    Ok((kind, etag_headers(&json), api.charged_body(caller, json)?).into_response())
+    let json = serde_json::to_vec(value)
+        .map_err(|error| ApiError::internal(format!("the response: {error}")))?;
+    let content_type = [(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))];
+    Ok((content_type, etag_headers(&json), api.charged_body(caller, json)?).into_response())
 }
 
-/// The sequence in the path of a record.
+/// Parses the sequence in the path of a record.
 pub(crate) fn path_sequence(
     text: Result<Path<String>, PathRejection>,
 ) -> Result<Sequence, ApiError> {
@@ -210,7 +225,7 @@ pub(crate) fn path_sequence(
     number("sequence", &text, 1..=MAX_INTEGER).map(Sequence)
 }
 
-/// Refuses a sequence before the first record of this server.
+/// Fails if `sequence` is before the first record of this server.
 pub(crate) fn check_retained(api: &Api, sequence: Sequence) -> Result<(), ApiError> {
     let first = api.ledger.first()?;
     if sequence < first { Err(api.ledger.pruned_error("sequence", first)) } else { Ok(()) }
@@ -237,15 +252,16 @@ async fn one_record(
     caller: Option<Extension<Caller>>,
     topics: Option<Extension<TopicGrant>>,
 ) -> Result<Response, ApiError> {
-    let wanted = path_sequence(text)?;
-    check_retained(&api, wanted)?;
+    let requested = path_sequence(text)?;
+    check_retained(&api, requested)?;
+
     let absence = api.absence()?;
-    let mut page = api.ledger.records(wanted, 1, None).await?;
-    narrow(&mut page, topics.as_deref(), None);
+    let mut page = api.ledger.records(requested, 1, None).await?;
+    filter_payloads(&mut page, topics.as_deref(), None);
     match page.records.first() {
         Some(record) => json_with_etag(&api, caller, record),
         None => {
-            let detail = format!("record {wanted} is not decided yet");
+            let detail = format!("record {requested} is not decided yet");
             Err(absence(
                 ApiError::new(StatusCode::NOT_FOUND, "unknown_record", detail)
                     .field("sequence")
@@ -290,6 +306,7 @@ async fn follow(
 ) -> Result<Response, ApiError> {
     let Query(query) = query.map_err(bad_query)?;
     check_spelling(&uri, STREAM)?;
+
     let last = headers.get(LAST_EVENT_ID).map(|value| String::from_utf8_lossy(value.as_bytes()));
     let last = last.map(|text| number("Last-Event-ID", &text, 0..=MAX_INTEGER)).transpose()?;
     let after = last.map(|last| Sequence(last).next());
@@ -298,75 +315,85 @@ async fn follow(
     let first = api.ledger.first()?;
     is_kept(&api, if after.is_some() { "Last-Event-ID" } else { "from" }, from)?;
     let topic = readable_topic(query.topic.as_deref(), topics.as_deref())?;
+
     let newest = api.ledger.newest()?;
     let executed = *newest.borrow();
     let from = from.or(executed.map(Sequence::next));
     let from = from.ok_or_else(|| ApiError::overloaded("this server is stopping"))?.max(first);
+
     let slot = api.streams.acquire(caller_of(caller)).ok_or_else(|| {
         ApiError::overloaded(
             "this server has reached its limit of streams, for this address or in total",
         )
     })?;
-    // The other forms have all payloads of a record.
+
+    // The binary forms have all payloads of a record, so they cannot be filtered by topic.
     let form = StreamForm::requested(&headers).filter(|_| topic.is_none() && topics.is_none());
     let follower = Follower {
         form,
         api: api.detached(),
         next: from,
-        at_once: 1,
+        batch_size: 1,
         topic,
         topics: topics.map(|Extension(topics)| topics),
         access: access.map(|Extension(access)| access),
-        looked: Instant::now(),
+        access_checked_at: Instant::now(),
         newest,
-        until: Instant::now() + STREAM_AGE,
-        rest: Bytes::new(),
-        given: Instant::now(),
+        deadline: Instant::now() + MAX_STREAM_AGE,
+        unsent: Bytes::new(),
+        last_piece_at: Instant::now(),
         stalled: false,
         slot,
         ended: false,
     };
+
     // Without this id, a reader whose stream breaks before the first record would miss some.
     let begin = is_new.then(|| Ok(Bytes::from(format!("id: {}\n\n", from.0 - 1))));
     let events = stream::iter(begin).chain(stream::unfold(follower, |mut follower| async move {
         let piece = follower.piece().await?;
         Some((Ok::<Bytes, Infallible>(piece), follower))
     }));
-    let head = [
+
+    let response_headers = [
         (header::CONTENT_TYPE, HeaderValue::from_static("text/event-stream")),
         (header::CACHE_CONTROL, HeaderValue::from_static("no-store")),
         (BUFFERING, HeaderValue::from_static("no")),
     ];
-    Ok((head, Body::from_stream(events)).into_response())
+    Ok((response_headers, Body::from_stream(events)).into_response())
 }
 
-/// One stream.
+/// The state of one stream.
 struct Follower {
-    /// The form of its events, unless that is JSON.
+    /// The encoding of the events, unless that is JSON.
     form: Option<StreamForm>,
     api: Api,
+    /// The next record to send.
     next: Sequence,
     /// The most records of the next read: as many as fill a piece, by the size of the last ones.
-    at_once: usize,
+    batch_size: usize,
+    /// The topic that the reader has requested.
     topic: Option<Topic>,
+    /// The topics that the reader may read.
     topics: Option<TopicGrant>,
     access: Option<AccessCheck>,
-    /// When the stream last looked at these rights.
-    looked: Instant,
+    /// When the stream last ran `access`.
+    access_checked_at: Instant,
     newest: watch::Receiver<Option<Sequence>>,
-    until: Instant,
-    /// The part of the last events that is still to be given.
-    rest: Bytes,
-    /// The time of the last piece. The server asks for the next one once the connection took it.
-    given: Instant,
-    /// Whether the reader once took nothing for [`STALL`].
+    deadline: Instant,
+    /// The part of the last events that is still to be sent.
+    unsent: Bytes,
+    /// When the last piece was returned. The server polls for the next once the connection has
+    /// accepted it.
+    last_piece_at: Instant,
+    /// Whether the reader once consumed nothing for [`STALL_TIMEOUT`].
     stalled: bool,
+    /// The stream's share of the server's limit on streams, which another client can take over.
     slot: StreamSlot,
     ended: bool,
 }
 
-/// An event for each record of a page. If the page passed over records at its end, the id of the
-/// last one follows alone.
+/// Formats an event for each record of a page. If the page skipped records at its end, the id of
+/// the last one follows alone.
 fn events_of(page: &RecordPage) -> io::Result<Vec<u8>> {
     let mut events = Vec::new();
     for record in &page.records {
@@ -374,6 +401,7 @@ fn events_of(page: &RecordPage) -> io::Result<Vec<u8>> {
         serde_json::to_writer(&mut events, record)?;
         events.extend_from_slice(b"\n\n");
     }
+
     let last = page.next.saturating_sub(1);
     if page.records.last().is_none_or(|record| record.sequence < last) {
         write!(events, "id: {last}\n\n")?;
@@ -382,18 +410,19 @@ fn events_of(page: &RecordPage) -> io::Result<Vec<u8>> {
 }
 
 impl Follower {
-    /// The next piece of the events, once there is one. Nothing after the last.
+    /// Waits for the next piece of the events. Returns `None` after the last.
     async fn piece(&mut self) -> Option<Bytes> {
-        self.stalled |= self.given.elapsed() >= STALL;
-        if self.rest.is_empty() {
-            self.rest = self.events().await?;
+        self.stalled |= self.last_piece_at.elapsed() >= STALL_TIMEOUT;
+        if self.unsent.is_empty() {
+            self.unsent = self.events().await?;
         }
-        let piece = self.rest.split_to(PIECE.min(self.rest.len()));
-        self.given = Instant::now();
+
+        let piece = self.unsent.split_to(PIECE_BYTES.min(self.unsent.len()));
+        self.last_piece_at = Instant::now();
         Some(piece)
     }
 
-    /// The next events, once there is one. Nothing after the last.
+    /// Waits for the next events or a keep-alive comment. Returns `None` after the event `end`.
     async fn events(&mut self) -> Option<Bytes> {
         if self.ended {
             return None;
@@ -401,10 +430,11 @@ impl Follower {
         if self.stalled {
             return Some(self.end("the reader took nothing for 30 s"));
         }
-        let asked = Instant::now();
+
+        let started = Instant::now();
         loop {
-            let left = self.until.saturating_duration_since(Instant::now());
-            if left.is_zero() {
+            let remaining = self.deadline.saturating_duration_since(Instant::now());
+            if remaining.is_zero() {
                 return Some(self.end("a stream ends after nine minutes"));
             }
             if !self.may_read() {
@@ -413,6 +443,7 @@ impl Follower {
             if self.slot.is_revoked() {
                 return Some(self.end("another client needs the place of this stream"));
             }
+
             let newest = *self.newest.borrow_and_update();
             let Some(newest) = newest else {
                 return Some(self.end("this server is stopping"));
@@ -424,10 +455,10 @@ impl Follower {
                     // The server reads or holds too much for others at the moment. The stream waits
                     // and leaves nothing out.
                     Err(error) if error.status() == StatusCode::SERVICE_UNAVAILABLE => {
-                        if asked.elapsed() >= ALIVE {
+                        if started.elapsed() >= KEEP_ALIVE_INTERVAL {
                             return Some(Bytes::from_static(b": the next record comes later\n\n"));
                         }
-                        tokio::time::sleep(AGAIN).await;
+                        tokio::time::sleep(RETRY_DELAY).await;
                         continue;
                     }
                     Err(error) if error.status() == StatusCode::NOT_FOUND => {
@@ -436,10 +467,11 @@ impl Follower {
                     Err(_) => return Some(self.end("this server cannot read the ledger")),
                 }
             }
+
             // The chain may grow for long before it reaches the beginning of the stream.
-            let silent = ALIVE.saturating_sub(asked.elapsed()).min(left);
+            let idle_timeout = KEEP_ALIVE_INTERVAL.saturating_sub(started.elapsed()).min(remaining);
             let changed = tokio::select! {
-                changed = tokio::time::timeout(silent, self.newest.changed()) => changed,
+                changed = tokio::time::timeout(idle_timeout, self.newest.changed()) => changed,
                 () = self.slot.revoked() => continue,
             };
             match changed {
@@ -450,34 +482,40 @@ impl Follower {
         }
     }
 
-    /// Whether the reader has the same rights as at the beginning.
+    /// Returns whether the reader has the same permissions as at the beginning. It checks that only
+    /// every few seconds.
     fn may_read(&mut self) -> bool {
-        if self.looked.elapsed() < RIGHTS {
+        if self.access_checked_at.elapsed() < ACCESS_CHECK_INTERVAL {
             return true;
         }
-        self.looked = Instant::now();
-        self.access.as_ref().is_none_or(|AccessCheck(hold)| hold())
+        self.access_checked_at = Instant::now();
+        self.access.as_ref().is_none_or(|AccessCheck(is_allowed)| is_allowed())
     }
 
-    /// The events of the next records, up to `newest`. A read and a write for each small record
-    /// would cost several times as much as the record itself.
+    /// Reads a batch of the next records, up to `newest`, and returns their events.
+    ///
+    /// A read and a write for each small record would cost several times as much as the record
+    /// itself.
     async fn records(&mut self, newest: Sequence) -> Result<Bytes, ApiError> {
         let from = self.next;
         let behind = usize::try_from(newest.0 - from.0).unwrap_or(usize::MAX);
-        // A server that had no room for the events tries fewer.
-        let limit = std::mem::replace(&mut self.at_once, 1).min(behind.saturating_add(1));
+        // The batch size drops to 1 until this read succeeds, so that a server that lacks the
+        // memory for the events tries fewer.
+        let limit = std::mem::replace(&mut self.batch_size, 1).min(behind.saturating_add(1));
         let (events, records, next) = self.read(from, limit).await?;
         if next <= from {
             return Err(ApiError::internal(format!("record {from} is missing")));
         }
+
         let mut charge = self.api.responding.charge(self.slot.caller);
         if !charge.grow(events.len()) {
             return Err(ApiError::overloaded("too much is held for readers"));
         }
+
         self.next = next;
         // One small record says little of the next ones.
-        let fill = PIECE * records / events.len();
-        self.at_once = fill.min(2 * limit).clamp(1, PAGE as usize);
+        let fill = PIECE_BYTES * records / events.len();
+        self.batch_size = fill.min(2 * limit).clamp(1, PAGE_RECORDS as usize);
         Ok(charge.hold(events))
     }
 
@@ -490,7 +528,7 @@ impl Follower {
         let failed = |error: io::Error| ApiError::internal(format!("the record: {error}"));
         let Some(form) = self.form else {
             let mut page = self.api.ledger.records(from, limit, self.topic.clone()).await?;
-            narrow(&mut page, self.topics.as_ref(), self.topic.as_ref());
+            filter_payloads(&mut page, self.topics.as_ref(), self.topic.as_ref());
             return Ok((
                 events_of(&page).map_err(failed)?,
                 page.records.len(),
@@ -498,18 +536,18 @@ impl Follower {
             ));
         };
 
-        let (records, mut events) =
-            (self.api.ledger.binary_records(from, limit).await?, Vec::new());
+        let records = self.api.ledger.binary_records(from, limit).await?;
+        let mut events = Vec::new();
         for record in &records {
             form.write_event(record, &mut events).map_err(failed)?;
         }
         Ok((events, records.len(), Sequence(from.0 + records.len() as u64)))
     }
 
-    /// The last event. It has no id, because it is no record.
-    fn end(&mut self, why: &str) -> Bytes {
+    /// Ends the stream, and returns its last event. That has no id, because it is no record.
+    fn end(&mut self, reason: &str) -> Bytes {
         self.ended = true;
-        let data = serde_json::json!({ "reason": why, "from": self.next.0 });
+        let data = serde_json::json!({ "reason": reason, "from": self.next.0 });
         Bytes::from(format!("event: end\ndata: {data}\n\n"))
     }
 }

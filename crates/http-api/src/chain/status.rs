@@ -1,4 +1,8 @@
-//! The status of one server.
+//! `GET /v1/status`: what one server reports about itself.
+//!
+//! The server is a node of the ledger or a gateway in front of the nodes; the *backend* is its
+//! source of data. It is *catching up* while it is behind the rest of the cluster, and its reads
+//! are then *stale*.
 
 use crate::backend::context::{Api, SharedState};
 use axum::Json;
@@ -16,13 +20,13 @@ pub(crate) fn router() -> OpenApiRouter<Arc<SharedState>> {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ServerStatus {
-    /// The backend's account of itself.
+    /// The backend's own status report.
     #[serde(flatten)]
     pub report: NodeReport,
-    /// [`crate::ReadBackend::is_catching_up`]. Absent while the server has no ledger.
+    /// The result of [`crate::ReadBackend::is_catching_up`]. Absent while the server has no ledger.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub catching_up: Option<bool>,
-    /// [`crate::StaleRead::since_ms`], while the server is catching up.
+    /// The value of [`crate::StaleRead::since_ms`], while the server is catching up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stale_since_ms: Option<u64>,
 }

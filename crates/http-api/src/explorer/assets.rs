@@ -1,9 +1,10 @@
-//! The page at `/`, an explorer that browses, searches and follows the ledger.
+//! Serves the static files of the *explorer*: the web page at `/` that browses, searches and
+//! follows the ledger. They are compiled into the binary.
 //!
-//! The rule: the page loads no code from another host, and its browser verifies receipts itself. It
-//! runs the source of the client in `clients/typescript` as it is. `page/noble.js` has the
-//! libraries that this source imports, and `page/oauth.js` the one for signing in;
-//! `scripts/check/clients types` writes both.
+//! Invariant: the page loads no code from another host, and the browser itself verifies *receipts*,
+//! the signed proofs that data is in the ledger. The page runs the source of the client in
+//! `clients/typescript` as it is. `page/noble.js` has the libraries that this source imports, and
+//! `page/oauth.js` the one for signing in; `scripts/check/clients types` writes both.
 
 use crate::{
     explorer::sign_in::{PROVIDERS_PATH, SignInProviders},
@@ -114,14 +115,17 @@ const FILES: &[(&str, &str, &str)] = &[
     ("/page/genesis.js", SCRIPT, include_str!("../../../../clients/typescript/src/genesis.js")),
 ];
 
-/// The page may load its own files, and call its own server and the providers' token endpoints. The
-/// only script within the page is the map of its modules, which the policy names by hash.
+/// Returns the page's Content Security Policy.
+///
+/// The page may load its own files, and call its own server and the token endpoints of the OpenID
+/// providers. The only inline script is the import map, which the policy names by hash.
 fn policy(providers: &SignInProviders) -> String {
-    let map = INDEX
+    let import_map = INDEX
         .split_once("<script type=\"importmap\">")
         .and_then(|(_, rest)| rest.split_once("</script>"))
         .map_or("", |(map, _)| map);
-    let hash = encode_base64(digest(&SHA256, map.as_bytes()).as_ref());
+    let hash = encode_base64(digest(&SHA256, import_map.as_bytes()).as_ref());
+
     let origins = providers.origins();
     format!(
         "default-src 'none'; script-src 'self' 'sha256-{hash}'; style-src 'self'; img-src 'self'; \
@@ -130,25 +134,30 @@ fn policy(providers: &SignInProviders) -> String {
     )
 }
 
+/// Serves the page itself.
 async fn index(providers: Option<Extension<SignInProviders>>) -> impl IntoResponse {
     let policy = policy(&providers.unwrap_or_default());
     // A cached page keeps its policy, so the tag covers both.
-    let tag = etag_headers(format!("{policy}{INDEX}").as_bytes());
-    let kind = "text/html; charset=utf-8".to_owned();
-    ([(header::CONTENT_TYPE, kind), (header::CONTENT_SECURITY_POLICY, policy)], tag, INDEX)
+    let etag = etag_headers(format!("{policy}{INDEX}").as_bytes());
+    let content_type = "text/html; charset=utf-8".to_owned();
+    ([(header::CONTENT_TYPE, content_type), (header::CONTENT_SECURITY_POLICY, policy)], etag, INDEX)
 }
 
+/// Serves the OpenID providers at which users can sign in.
 async fn providers(providers: Option<Extension<SignInProviders>>) -> Json<SignInProviders> {
     Json(providers.unwrap_or_default().0)
 }
 
-/// The page and its files.
+/// Returns the routes of the page and its files.
 pub(crate) fn router<S: Clone + Send + Sync + 'static>() -> Router<S> {
     FILES.iter().copied().fold(
         Router::new().route("/", get(index)).route(PROVIDERS_PATH, get(providers)),
-        |router, (path, kind, content)| {
-            let tag = etag_headers(content.as_bytes());
-            router.route(path, get(async move || ([(header::CONTENT_TYPE, kind)], tag, content)))
+        |router, (path, content_type, content)| {
+            let etag = etag_headers(content.as_bytes());
+            router.route(
+                path,
+                get(async move || ([(header::CONTENT_TYPE, content_type)], etag, content)),
+            )
         },
     )
 }

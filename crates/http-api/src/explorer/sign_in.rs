@@ -1,4 +1,7 @@
-//! The OpenID providers at which the explorer's users can sign in.
+//! The OpenID providers at which users can sign in to the *explorer*, the web page at `/`.
+//!
+//! The browser runs the OAuth flow itself, as a public client. The *gateway*, the server that
+//! authenticates API requests, only tells it which providers there are.
 
 use axum::http::Uri;
 use serde::Serialize;
@@ -13,13 +16,14 @@ pub(crate) const PROVIDERS_PATH: &str = "/page/sign-in.json";
 pub struct SignInProviders(pub Vec<SignInProvider>);
 
 impl SignInProviders {
-    /// Whether the response at this path depends on the providers.
+    /// Returns whether the response at `path` depends on the providers.
     #[must_use]
     pub fn apply_to(path: &str) -> bool {
         matches!(path, "/" | PROVIDERS_PATH)
     }
 
-    /// The origins of the token endpoints, each after a space, for a content security policy.
+    /// Returns the origins of the token endpoints, each after a space, for a Content Security
+    /// Policy.
     pub(crate) fn origins(&self) -> String {
         let origin = |provider: &SignInProvider| {
             let uri: Uri = provider.metadata.get("token_endpoint")?.parse().ok()?;

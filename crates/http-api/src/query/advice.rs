@@ -1,4 +1,12 @@
-//! Decides which warnings and which advice a search gets. See [`crate::http::notices`] for the difference.
+//! Decides which warnings and which advice a search gets.
+//!
+//! A *warning* says that *entries* (stored events) may be missing from the result. *Advice* says
+//! that a complete result may not be what the caller meant. See [`crate::http::notices`].
+//!
+//! Entries have a *topic* (a label), and lie in *records*, the ledger's numbered batches. Old
+//! records are *pruned* from nodes, and later *expire* from the archive. *Fields* such as the actor
+//! are derived from an event; an entry is *unrecognized* if no rule finds one in it, and
+//! *unevaluated* if that was too costly. A *probe* is a small extra search that only yields advice.
 
 use crate::{
     backend::{
@@ -16,22 +24,25 @@ use cretoai_search::{Field, Notice, Search, Syntax};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A request of this age stops its probes. Released clients wait 4 s.
+/// A request of this age stops its probes, because clients time out after 4 s.
 const DEADLINE: Duration = Duration::from_secs(3);
 
 /// What is known about the first response to a search.
 pub(crate) struct FirstPage<'a> {
+    /// The topics that the caller may read, if it is restricted.
     pub(crate) grant: Option<&'a TopicGrant>,
-    /// `None` if the topics could not be examined for the filtered fields.
+    /// The filtered fields that topics lack, or `None` if that could not be examined.
     pub(crate) lacking: Option<&'a [Lacking]>,
     /// The advice on unrecognized entries, or `None` if they could not be examined.
     pub(crate) unrecognized: Option<Vec<Notice>>,
     pub(crate) started: Instant,
+    /// The start of the requested period.
     pub(crate) since_ms: Option<u64>,
     /// Whether the request names its first record, as gateways and followers do.
     pub(crate) has_from: bool,
     /// Whether this server holds all records of the period.
     pub(crate) has_whole_period: bool,
+    /// Whether the response has no match.
     pub(crate) is_empty: bool,
     /// Whether it is a page of `/v1/entries`. Every release reports a future period as a warning
     /// there, and programs rely on it. In a count or an export it is advice.
@@ -40,51 +51,65 @@ pub(crate) struct FirstPage<'a> {
     pub(crate) is_count: bool,
 }
 
+/// Returns the notice for a period that has not begun.
 pub(crate) fn future_period() -> Notice {
     Notice::new("future_period", "the period starts in the future")
 }
 
-/// The warnings about entries that the backend has left out of one page.
-pub(crate) fn omissions(unreadable: Option<u64>, unevaluated: u64, is_other: bool) -> Notices {
+/// Returns the warnings about entries that the backend has left out of one page.
+///
+/// `unreadable` is the first damaged record, and `is_other_release` says that servers of another
+/// release evaluated the filters.
+pub(crate) fn omissions(
+    unreadable: Option<u64>,
+    unevaluated: u64,
+    is_other_release: bool,
+) -> Notices {
     let damaged = unreadable.map(|sequence| {
         Notice::new("damaged_records", format!("damaged records were skipped, first {sequence}"))
     });
     let unevaluated = (unevaluated > 0).then(|| Notice::new("unevaluated", UNEVALUATED_WARNING));
-    let other_release = is_other.then(|| Notice::new("other_release", OLDER_WARNING));
+    let other_release = is_other_release.then(|| Notice::new("other_release", OLDER_WARNING));
+
     let warnings = [damaged, unevaluated, other_release].into_iter().flatten().collect();
     Notices { warnings, advice: Vec::new() }
 }
 
-/// The advice that follows from the text of a search's query.
+/// Returns the advice that follows from the text of the query alone.
 pub(crate) fn query_advice(search: &Search) -> &[Notice] {
     search.event.query.as_ref().map_or(&[], |query| query.advice())
 }
 
-/// The warning for a query that asks for topics which its caller may not read, among others.
+/// Returns a warning if the query names, among others, topics that its caller may not read.
 pub(crate) fn forbidden_topics(search: &Search, grant: Option<&TopicGrant>) -> Option<Notice> {
     let names = grant?.check(search.event.query.as_ref()?).ok()??;
     Some(Notice::new("forbidden_topic", format!("this token may not read {names}")))
 }
 
-/// The advice for a response that has no place for the member `lacking`.
+/// Returns `lacking` as advice, for a response that has no JSON member for it.
 pub(crate) fn lacking_advice(lacking: &Lacking) -> Option<Notice> {
     let Lacking { field, topics, .. } = lacking;
     let message = format!("the newest entries of {} lack the field {field}", topics.join(", "));
     lacking.needs_note().then(|| Notice::new("lacking_field", message))
 }
 
-/// In KQL, `actor` is a member of the event. Whoever finds none probably means our field.
+/// Advises the prefix `creto.` if a query in KQL (Kibana's syntax) names a field without it.
+///
+/// In KQL, `actor` is a member of the event. If no event has one, the derived field is probably
+/// meant.
 fn prefix_advice(search: &Search, lacking: &[Lacking]) -> Option<Notice> {
     search.event.query.as_ref().filter(|query| query.syntax() == Syntax::Kql)?;
-    let absent = lacking.iter().filter(|one| !one.elsewhere);
-    let mut names = absent.filter_map(|one| one.field.strip_prefix('/'));
+
+    let absent = lacking.iter().filter(|missing| !missing.elsewhere);
+    let mut names = absent.filter_map(|missing| missing.field.strip_prefix('/'));
     let name = names.find(|name| !matches!(Field::named(name), Field::Path(..)))?;
     let message = format!("in KQL, {name} is a member of the event; Creto's field is creto.{name}");
     Some(Notice::new("field_needs_prefix", message))
 }
 
 impl Api {
-    /// Says so if the records before a period that lacks its start have expired, and are not lost.
+    /// Returns advice if the start of a period is missing because its records have expired as
+    /// planned, and are not lost.
     pub(crate) fn expiry_advice(&self, has_start: bool) -> Option<Notice> {
         let first = self.ledger.first().ok().filter(|_| !has_start)?;
         let has_expired = self.ledger.pruned_error("from", first).code() == "records_expired";
@@ -92,7 +117,8 @@ impl Api {
         has_expired.then(|| Notice::new("records_expired", message))
     }
 
-    /// Adds why the first response to a search may have other matches than its caller expects.
+    /// Adds the reasons why the first response to a search may have other matches than its caller
+    /// expects. Later pages get none.
     pub(crate) async fn explain(
         &self,
         search: &Search,
@@ -102,6 +128,7 @@ impl Api {
         if search.cursor.is_some() {
             return;
         }
+
         let Notices { warnings, advice } = notices;
         warnings.extend(forbidden_topics(search, page.grant));
         if page.is_empty && page.since_ms.max(search.event.since_ms) > Some(unix_ms()) {
@@ -109,6 +136,7 @@ impl Api {
             list.push(future_period());
             return;
         }
+
         advice.extend_from_slice(query_advice(search));
         advice.extend(page.lacking.and_then(|lacking| prefix_advice(search, lacking)));
         if page.lacking.is_none() || page.unrecognized.is_none() {
@@ -119,6 +147,7 @@ impl Api {
             ));
         }
         advice.extend(page.unrecognized.into_iter().flatten());
+
         if !page.has_from && self.has_scans() {
             let deadline = page.started + DEADLINE;
             advice.extend(self.probe(search, page.is_empty, deadline).await);
@@ -126,12 +155,14 @@ impl Api {
                 advice.extend(self.untimed_advice(search, deadline).await);
             }
         }
+
         warnings.extend(self.hidden_warning(search).await);
         warnings.extend(hidden_topic(search, &self.rules()).map(|topic| {
             let message =
                 format!("topic {topic:?} stores digests only; search it by the HMAC of a subject");
             Notice::new("digests_only", message)
         }));
+
         // Clients show a warning instead of their own about pruned records.
         if !page.has_whole_period && !warnings.is_empty() {
             let message = format!("the server holds no records before {}", search.from);

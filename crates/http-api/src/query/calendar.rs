@@ -1,9 +1,10 @@
-//! Histograms whose days and weeks follow the calendar of a time zone.
+//! Histograms of event counts whose days and weeks follow the calendar of a time zone.
 //!
-//! Nodes never count by the zone, because their releases may have different rules for it and must
-//! still agree. They count by quarters of an hour instead, and the server that has the request adds
-//! those up. Where a day may begin within a quarter, as in St. John's until 2011, that page is
-//! counted again by half minutes.
+//! The counts come from *scans*: pages that several of the ledger's nodes compute, and that must be
+//! equal. So nodes never count by the zone, because their releases may have different rules for it.
+//! They count by quarters of an hour instead, and the server that has the request adds those up.
+//! Where a day may begin within a quarter, as in St. John's until 2011, that page is counted again
+//! by half minutes.
 
 use crate::http::error::ApiError;
 use cretoai_entry::Interval;
@@ -29,8 +30,8 @@ pub(crate) struct Calendar {
 }
 
 impl Calendar {
-    /// If the grouping has an interval of whole days, it gets the finer one that [`Self::count`]
-    /// needs. A zone does not affect any other interval.
+    /// Returns a calendar if the interval of `grouping` is whole days, and replaces that interval
+    /// with the finer one that [`Self::count`] needs. A zone does not affect any other interval.
     pub(crate) fn new(zone: &TimeZone, grouping: &mut Grouping) -> Option<Self> {
         let interval = grouping.interval_ms.filter(|ms| ms.get() % DAY_MS == 0)?;
         grouping.interval_ms = NonZeroU64::new(QUARTER_HOUR_MS);
@@ -44,18 +45,19 @@ impl Calendar {
         fetch: impl Fn(Scan) -> F,
     ) -> Result<Scanned, ApiError> {
         let mut page = fetch(scan.clone()).await?;
-        if page.counts.histogram.iter().any(|quarter| self.may_divide(quarter.start_ms))
+        if page.counts.histogram.iter().any(|quarter| self.date_may_change(quarter.start_ms))
             && let Goal::Counts(grouping) = &mut scan.goal
         {
             grouping.interval_ms = NonZeroU64::new(HALF_MINUTE_MS);
             page = fetch(scan).await?;
         }
+
         self.fold(&mut page.counts.histogram);
         Ok(page)
     }
 
-    /// Whether the date may change within the quarter of an hour that starts at a time.
-    fn may_divide(&self, start_ms: u64) -> bool {
+    /// Returns whether the date may change within the quarter of an hour that starts at `start_ms`.
+    fn date_may_change(&self, start_ms: u64) -> bool {
         let local = |time_ms: u64| {
             let time = Timestamp::from_millisecond(time_ms.try_into().ok()?).ok()?;
             Some((self.zone.to_offset(time), self.zone.to_datetime(time).date()))
@@ -63,20 +65,24 @@ impl Calendar {
         local(start_ms) != local(start_ms.saturating_add(QUARTER_HOUR_MS - 1))
     }
 
-    /// Returns the start of the interval that has a time, unless that is beyond the year 9999.
+    /// Returns the start of the interval that contains `time_ms`, unless that is beyond the year
+    /// 9999.
     fn start_ms(&self, time_ms: u64) -> Option<u64> {
         let time = Timestamp::from_millisecond(time_ms.try_into().ok()?).ok()?;
-        let day = i64::from(self.zone.to_datetime(time).date().since(ORIGIN).ok()?.get_days());
+        let local_date = self.zone.to_datetime(time).date();
+        let day = i64::from(local_date.since(ORIGIN).ok()?.get_days());
+
         let first = ORIGIN.checked_add(Span::new().try_days(day - day % self.days).ok()?).ok()?;
         let start = first.to_zoned_datetime(self.zone.clone()).ok()?.start_of_day().ok()?;
         Some(start.timestamp().as_millisecond().max(0).cast_unsigned())
     }
 
-    /// Adds up the finer intervals in a histogram.
+    /// Merges the finer intervals of a histogram into the intervals of this calendar.
     fn fold(&self, histogram: &mut Vec<Interval>) {
         for interval in &mut *histogram {
             interval.start_ms = self.start_ms(interval.start_ms).unwrap_or(interval.start_ms);
         }
+
         histogram.sort_by_key(|interval| interval.start_ms);
         histogram.dedup_by(|next, kept| {
             let is_same = next.start_ms == kept.start_ms;

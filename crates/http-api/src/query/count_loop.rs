@@ -1,4 +1,9 @@
-//! The loop that adds up the pages of a count for one response.
+//! Adds up the backend's pages of a count into one response of `GET /v1/counts`.
+//!
+//! A count covers *entries* (stored events) in a range of *records*, the ledger's batches, which
+//! are numbered by *sequence*. Each page is a *scan*: it examines entries until its *budget*, a
+//! number of entries, is spent, and returns a cursor. An *untimed* event names no time of its own,
+//! so a filter on the event time omits it; such events are counted separately.
 
 use crate::{
     http::error::ApiError,
@@ -8,29 +13,34 @@ use cretoai_entry::{Counts, Groups, IMPORT_ACTION};
 use cretoai_search::{Field, Goal, Grouping, Scan, Scanned, Search, footprint};
 use std::time::Duration;
 
-/// A count starts no further page after this time, or with so many intervals or bytes of values.
+/// A count starts no further page after this time.
 const COUNT_TIME: Duration = Duration::from_millis(2_500);
+/// A count starts no further page once its histogram has this many intervals.
 const MAX_INTERVALS: usize = 10_000;
+/// A count starts no further page once its distinct values take this many bytes.
 const MAX_VALUE_BYTES: usize = 12 << 20;
-/// A response ends with so many groups instead of dropping any. The rare ones matter most to somebody
-/// who looks for dormant accounts.
+/// A response ends at this many groups instead of dropping any. The rare ones matter most to
+/// somebody who looks for dormant accounts.
 const ENDING_GROUPS: usize = Groups::MAX_ROWS / 4;
 
-/// Makes a record the last one that a search reaches, in its order.
+/// Makes `sequence` the last record that a search reaches, in the search's order.
 const fn end_at(search: &mut Search, sequence: u64) {
     *(if search.descending { &mut search.from } else { &mut search.to }) = sequence;
 }
 
-/// The scan whose counts [`untimed_events`] reads.
+/// Returns the scan whose counts [`untimed_events`] reads.
 pub(crate) fn untimed_scan(search: Search, budget: u64) -> Scan {
-    let goal = Goal::Counts(Grouping { by: vec![Field::Action], ..Grouping::default() });
-    Scan { search, goal, budget }
+    let by_action = Grouping { by: vec![Field::Action], ..Grouping::default() };
+    Scan { search, goal: Goal::Counts(by_action), budget }
 }
 
-/// The entry of an imported file names no time either, but it is no event of the log.
+/// Returns the number of untimed events in the counts of an [`untimed_scan`].
+///
+/// The entry that describes an imported file names no time either, but it is no event of the log.
 pub(crate) fn untimed_events(counts: &Counts) -> u64 {
     let mut actions = counts.fields.iter().flat_map(|field| &field.values);
-    let files = actions.find(|one| one.value == IMPORT_ACTION).map_or(0, |one| one.count);
+    let files =
+        actions.find(|action| action.value == IMPORT_ACTION).map_or(0, |action| action.count);
     counts.total.saturating_sub(files)
 }
 
@@ -43,23 +53,26 @@ async fn scan_with_untimed<F: Future<Output = Result<Scanned, ApiError>>>(
     let mut scan = scan.clone();
     let mut left_out =
         untimed_scan(Search { cursor: scan.search.cursor, ..untimed.clone() }, scan.budget);
+
     // The budget may end the two pages at different records. The longer is then counted again.
     let mut next = None;
     let (mut page, left_out) = loop {
-        let other = fetch(left_out.clone()).await?;
-        next = other.next.or(next);
+        let untimed_page = fetch(left_out.clone()).await?;
+        next = untimed_page.next.or(next);
         if let Some(cursor) = next {
             end_at(&mut scan.search, cursor.sequence);
         }
+
         let page = fetch(scan.clone()).await?;
         match page.next.filter(|cursor| cursor.sequence != scan.search.last()) {
             Some(cursor) => {
                 next = Some(cursor);
                 end_at(&mut left_out.search, cursor.sequence);
             }
-            None => break (page, other.counts),
+            None => break (page, untimed_page.counts),
         }
     };
+
     page.counts.missing_event_time = untimed_events(&left_out);
     Ok(Scanned { next, ..page })
 }
@@ -76,9 +89,13 @@ pub(crate) async fn scan_counts<F: Future<Output = Result<Scanned, ApiError>>>(
     grouping: &Grouping,
     untimed: Option<&Search>,
 ) -> Result<Scanned, ApiError> {
-    let goal = Goal::Counts(grouping.clone());
-    let mut scan = Scan { search: search.clone(), goal, budget: scaled(FIRST_BUDGET, search) };
-    let (mut sizer, mut sum) = (PageSizer::new(search), Scanned::default());
+    let mut scan = Scan {
+        search: search.clone(),
+        goal: Goal::Counts(grouping.clone()),
+        budget: scaled(FIRST_BUDGET, search),
+    };
+    let mut sizer = PageSizer::new(search);
+    let mut sum = Scanned::default();
     sum.counts = grouping.zero();
     let started = sizer.started;
     let count = |scan| async move {
@@ -87,6 +104,7 @@ pub(crate) async fn scan_counts<F: Future<Output = Result<Scanned, ApiError>>>(
             None => fetch(scan).await,
         }
     };
+
     loop {
         let Some(page) = sizer.fetch(&mut scan, count).await? else {
             if started.elapsed() >= COUNT_TIME {
@@ -94,22 +112,28 @@ pub(crate) async fn scan_counts<F: Future<Output = Result<Scanned, ApiError>>>(
             }
             continue;
         };
-        // The client asks for this page again, so that no group is dropped.
+
+        // If the sum would drop groups, this page is left to the client's next request.
         let rows = group_rows(&sum.counts) + group_rows(&page.counts);
         if sum.next.is_some() && rows > Groups::MAX_ROWS {
             return Ok(sum);
         }
+
         sum.is_other_revision |= page.is_other_revision;
         sum.counts.add(page.counts);
-        (sum.next, sum.unreadable) = (page.next, sum.unreadable.or(page.unreadable));
-        let is_over = sum.counts.histogram.len() >= MAX_INTERVALS;
-        if sum.next.is_none() || is_over || started.elapsed() >= COUNT_TIME {
+        sum.next = page.next;
+        sum.unreadable = sum.unreadable.or(page.unreadable);
+
+        let is_histogram_full = sum.counts.histogram.len() >= MAX_INTERVALS;
+        if sum.next.is_none() || is_histogram_full || started.elapsed() >= COUNT_TIME {
             return Ok(sum);
         }
+
+        // The response ends before its values or groups outgrow their limits.
         let values = sum.counts.fields.iter().flat_map(|field| &field.values);
         let groups = sum.counts.groups.as_ref().map_or(&[][..], |groups| &groups.rows);
-        let of_groups = groups.iter().flat_map(|group| group.values.iter().flatten());
-        let texts = values.map(|one| &one.value).chain(of_groups);
+        let group_values = groups.iter().flat_map(|group| group.values.iter().flatten());
+        let texts = values.map(|counted| &counted.value).chain(group_values);
         if groups.len() >= ENDING_GROUPS
             || sum.counts.fields.iter().any(|field| field.values.len() >= Counts::MAX_TOP)
             || texts.map(|text| footprint(text)).sum::<usize>() >= MAX_VALUE_BYTES
@@ -134,13 +158,15 @@ mod tests {
         /// Counts all records as a client does. Returns the counts and the number of pages.
         async fn count(&self, descending: bool, has_period: bool) -> (Counts, usize) {
             let mut search = Search { from: 1, to: self.records, descending, ..Search::default() };
-            let (mut sum, pages) = (Counts::default(), Cell::new(0));
+            let mut sum = Counts::default();
+            let pages = Cell::new(0);
             let fetch = |scan| {
                 pages.update(|pages| pages + 1);
                 self.page(scan)
             };
             loop {
-                let (started, untimed) = (Instant::now(), has_period.then_some(&search));
+                let started = Instant::now();
+                let untimed = has_period.then_some(&search);
                 let part =
                     scan_counts(&fetch, &search, &Grouping::default(), untimed).await.unwrap();
                 assert!(started.elapsed() < Duration::from_secs(4), "released clients give up");

@@ -1,4 +1,10 @@
-//! Counts of the entries that match a query: the total, the top values of fields, groups, and a histogram.
+//! `GET /v1/counts`: the number of matching entries, in total, by field values and as a histogram.
+//!
+//! An *entry* is a stored event with its metadata. It lies in a *record*, one of the ledger's
+//! numbered batches. *Fields* such as the actor are derived from the event, and a *group* is a
+//! combination of their values. The backend counts in *scans*, each of which examines a bounded
+//! number of entries. A response that runs out of time has a cursor, and the client adds up the
+//! responses.
 
 use crate::{
     backend::{
@@ -54,7 +60,7 @@ pub(crate) struct GroupingParameters {
     pub(crate) time: Option<String>,
 }
 
-/// Checks the names of the fields in a repeated parameter.
+/// Validates the parameters that say by which fields and intervals to count.
 pub(crate) fn grouping(parameters: GroupingParameters) -> Result<Grouping, ApiError> {
     let GroupingParameters { by, group_by, interval, time } = parameters;
     check_names("by", &by, MAX_FIELDS)?;
@@ -66,11 +72,13 @@ pub(crate) fn grouping(parameters: GroupingParameters) -> Result<Grouping, ApiEr
         Some("event") => interval.is_some() || !group_by.is_empty(),
         Some(other) => return Err(bad("time", other, "is no clock", "send record or event")),
     };
+
     let [by, group_by] =
         [by, group_by].map(|names| names.iter().map(|name| Field::named(name)).collect());
     Ok(Grouping { by, group_by, interval_ms: interval.and_then(NonZeroU64::new), is_by_event_time })
 }
 
+/// Computes the counts of one response, with its warnings and advice.
 async fn count(
     api: &Api,
     mut search: Search,
@@ -80,11 +88,15 @@ async fn count(
     grant: Option<&TopicGrant>,
 ) -> Result<Counts, ApiError> {
     let started = Instant::now();
-    let (may_skip, is_first) = (search.from == 0, search.from == 0 && search.cursor.is_none());
+    // Damaged records may be skipped only if the caller names no first record.
+    let may_skip = search.from == 0;
+    let is_first = may_skip && search.cursor.is_none();
     let has_start = api.resolve(&mut search, period).await?;
+
+    // The checks for advice run concurrently with the count.
     let counted = [&grouping.by[..], &grouping.group_by[..]].concat();
     let unrecognized = api.unrecognized_advice(&search, &counted, is_first);
-    let lacking = join(api.lacking(&search, is_first), unrecognized);
+    let checks = join(api.lacking(&search, is_first), unrecognized);
     let untimed = search.missing_event_time();
     let fetch_page = |scan| async move { api.scan(&scan).await };
     let fetch = |scan| async move {
@@ -94,7 +106,8 @@ async fn count(
         }
     };
     let counting = scan_counts(&fetch, &search, grouping, untimed.as_ref());
-    let (scanned, (lacking, unrecognized)) = join(counting, lacking).await;
+    let (scanned, (lacking, unrecognized)) = join(counting, checks).await;
+
     let (scanned, unchecked) = match scanned {
         // Older nodes refuse the second scan, and it may need records that the count does not.
         Err(_) if untimed.is_some() => {
@@ -108,27 +121,29 @@ async fn count(
     if let Some(sequence) = scanned.unreadable.filter(|_| !may_skip) {
         return Err(api.ledger.unreadable_error(sequence));
     }
+
     let mut notices = omissions(scanned.unreadable, counts.unevaluated, scanned.is_other_revision);
     notices.advice.extend(unchecked);
     notices.warnings.extend(api.stale_warning());
     notices.advice.extend(api.expiry_advice(has_start));
-    let (since_ms, has_from, is_empty) = (period[0], !may_skip, counts.total == 0);
     let first = FirstPage {
         grant,
         lacking: lacking.as_deref(),
         unrecognized,
         started,
-        since_ms,
-        has_from,
+        since_ms: period[0],
+        has_from: !may_skip,
         has_whole_period: has_start,
-        is_empty,
+        is_empty: counts.total == 0,
         is_listing: false,
         is_count: true,
     };
     api.explain(&search, first, &mut notices).await;
     notices.assign_to(&mut counts);
-    (counts.from, counts.to, counts.lacking) =
-        (search.from, search.to, lacking.unwrap_or_default());
+
+    counts.from = search.from;
+    counts.to = search.to;
+    counts.lacking = lacking.unwrap_or_default();
     counts.complete = has_start && scanned.unreadable.is_none();
     counts.next = scanned.next.map(|cursor| cursor.to_string());
     Ok(counts)
@@ -169,9 +184,13 @@ async fn count_entries(
     access: Option<Extension<TopicGrant>>,
 ) -> Result<Response, ApiError> {
     end_with_caller();
-    let (mut range, mut counted, mut top, mut order) =
-        (Period::default(), GroupingParameters::default(), None, None);
-    let (mut max_groups, mut time_zone) = (None, None);
+
+    let mut range = Period::default();
+    let mut counted = GroupingParameters::default();
+    let mut top = None;
+    let mut order = None;
+    let mut max_groups = None;
+    let mut time_zone = None;
     let mut single = [
         ("since", &mut range.since),
         ("until", &mut range.until),
@@ -185,28 +204,35 @@ async fn count_entries(
     ];
     let mut repeated = [("by", &mut counted.by), ("groupBy", &mut counted.group_by)];
     let mut filter = Filter::parse_with(&uri, &mut single, &mut repeated)?;
+
     let zone = time_zone.as_ref().map(|name| filter::time_zone("timeZone", name)).transpose()?;
     filter.date_zone = time_zone.or(filter.date_zone);
     let date_zone = filter.zone()?;
     let now_ms = filter.now_ms()?;
-    let (echo, grant) = (filter.echo()?, access.as_deref());
+    let echo = filter.echo()?;
+    let grant = access.as_deref();
     let mut search = filter.for_scan().search(grant, &api.rules())?;
     search.to = sequence("to", range.to.as_deref())?.map_or(MAX_INTEGER, |to| to.0);
     search.descending = is_descending(order.as_deref())?;
+
     let top = top.map(|text| number("top", &text, 1..=Counts::MAX_TOP as u64)).transpose()?;
     let ends = [("since", range.since.as_deref()), ("until", range.until.as_deref())];
     let max_groups = max_groups.map(|text| number("maxGroups", &text, 1..=Groups::MAX_ROWS as u64));
     let top = top.unwrap_or(DEFAULT_TOP);
     let max_groups = max_groups.transpose()?.unwrap_or(top);
-    let (period, mut grouping) = (period_in(ends, now_ms, &date_zone)?, grouping(counted)?);
+    let period = period_in(ends, now_ms, &date_zone)?;
+    let mut grouping = grouping(counted)?;
     let calendar = zone.and_then(|zone| Calendar::new(&zone, &mut grouping));
+
     let count = || count(&api, search.clone(), period, &grouping, calendar.as_ref(), grant);
     let mut counts = retry_from_first(count).await?;
+
     // The sum of several responses is exact only if each lists all its values.
     let is_part = counts.next.is_some() || search.cursor.is_some();
     let lists_all = is_part && top == Counts::MAX_TOP as u64;
     counts.keep_top(if lists_all { usize::MAX } else { top as usize });
     counts.groups.iter_mut().for_each(|groups| groups.keep_top(max_groups as usize));
+
     let response = api.json(caller, &api.with_chain(counts))?;
     Ok((echo, with_resolved_times(response, &search, period)).into_response())
 }

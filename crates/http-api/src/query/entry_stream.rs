@@ -1,4 +1,13 @@
-//! A stream of entries with their bytes: a search that repeats as the chain grows.
+//! `GET /v1/stream/entries`: server-sent events for new entries, by a search that repeats as the
+//! ledger grows.
+//!
+//! An *entry* is a stored event with its metadata. The ledger (the *chain*) grows by *records*,
+//! which are batches numbered by *sequence*; each holds *payloads*, the byte strings that carry
+//! entries. A cursor is a sequence and an index in that record. *Pruned* records have been deleted
+//! here.
+//!
+//! The stream's position advances only past matches that were sent, so a client that resumes from
+//! the last id gets every entry once.
 
 use crate::{
     backend::{
@@ -35,7 +44,7 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 
 /// A stream ends before its connection is closed for its age.
 const MAX_AGE: Duration = Duration::from_secs(540);
-/// How often an idle stream sends its position and checks the reader's rights.
+/// How often an idle stream sends its position and checks the reader's permissions.
 const HEARTBEAT: Duration = Duration::from_secs(5);
 /// The pause before a search that may find little, so that a busy chain costs few of them.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -78,6 +87,7 @@ async fn follow_entries(
     if let Some(last) = headers.get("last-event-id") {
         search.cursor = Some(cursor("Last-Event-ID", &String::from_utf8_lossy(last.as_bytes()))?);
     }
+
     let newest = api.ledger.newest()?;
     let executed = newest.borrow().ok_or_else(|| ApiError::not_ready("this server is stopping"))?;
     let mut position = match (search.cursor, search.from) {
@@ -90,16 +100,20 @@ async fn follow_entries(
         return Err(api.ledger.pruned_error("from", first));
     }
     position = position.max(end_of(0));
+
     let slot = api.streams.acquire(caller_of(caller));
     let slot =
         slot.ok_or_else(|| ApiError::overloaded("this server has reached its limit of streams"))?;
     let access = access.map(|Extension(access)| access);
     let deadline = Instant::now() + MAX_AGE;
+
+    // The stream opens with its position, and with any notices as SSE comments.
     let mut start = format!("id: {position}\n\n");
     let warning = forbidden_topics(&search, topics.as_deref());
     for text in [warning.as_slice(), query_advice(&search)].into_iter().filter_map(joined) {
         start += &format!(": {}\n\n", text.replace(['\r', '\n'], " "));
     }
+
     let follower = Follower {
         api: api.detached(),
         search,
@@ -121,26 +135,30 @@ async fn follow_entries(
             }
         })
     });
+
     let events = stream::iter([Bytes::from(start)]).chain(events);
-    let head = [
+    let response_headers = [
         (header::CONTENT_TYPE, "text/event-stream"),
         (HeaderName::from_static("x-accel-buffering"), "no"),
     ];
-    Ok((head, echo, Body::from_stream(events.map(Ok::<_, Infallible>))).into_response())
+    Ok((response_headers, echo, Body::from_stream(events.map(Ok::<_, Infallible>))).into_response())
 }
 
-/// The position after every payload of a record.
+/// Returns the position after every payload of a record.
 const fn end_of(sequence: u64) -> Cursor {
     Cursor { sequence, index: u32::MAX }
 }
 
+/// The state of one stream.
 struct Follower {
     api: Api,
     search: Search,
     /// Every match up to here has been sent.
     position: Cursor,
+    /// The newest record of the ledger, or `None` once the server is stopping.
     newest: watch::Receiver<Option<Sequence>>,
     access: Option<AccessCheck>,
+    /// The stream's share of the server's limit on streams, which another client can take over.
     slot: StreamSlot,
     deadline: Instant,
     /// Whether the stream has said that older nodes may match other entries.
@@ -148,7 +166,7 @@ struct Follower {
 }
 
 impl Follower {
-    /// The next events or a heartbeat, or the reason to end the stream.
+    /// Waits for the next events or a heartbeat. An error is the reason to end the stream.
     async fn next(&mut self) -> Result<Bytes, &'static str> {
         const STOPPING: &str = "this server is stopping";
         if Instant::now() >= self.deadline {
@@ -157,16 +175,18 @@ impl Follower {
         if self.slot.is_revoked() {
             return Err("another client needs the place of this stream");
         }
+
         let heartbeat = Instant::now() + HEARTBEAT;
-        while let Some(left) = heartbeat.checked_duration_since(Instant::now()) {
+        while let Some(remaining) = heartbeat.checked_duration_since(Instant::now()) {
             let newest = self.newest.borrow_and_update().ok_or(STOPPING)?;
-            if self.access.as_ref().is_some_and(|AccessCheck(hold)| !hold()) {
+            if self.access.as_ref().is_some_and(|AccessCheck(is_allowed)| !is_allowed()) {
                 return Err("the reader's rights have ended or changed");
             }
             // The client can then go on at another server, instead of waiting here in silence.
             if self.api.ledger.is_catching_up() == Ok(true) {
                 return Err("this server is behind");
             }
+
             if self.position < end_of(newest.0) {
                 match self.read(newest).await {
                     Ok(events) if events.is_empty() => {}
@@ -178,7 +198,7 @@ impl Follower {
                     }
                     Err(_) => return Err("this server cannot read the ledger"),
                 }
-            } else if let Ok(Err(_)) = timeout(left, self.newest.changed()).await {
+            } else if let Ok(Err(_)) = timeout(remaining, self.newest.changed()).await {
                 return Err(STOPPING);
             }
             sleep(PAUSE).await;
@@ -186,14 +206,17 @@ impl Follower {
         Ok(format!("id: {}\n\n", self.position).into())
     }
 
+    /// Searches one page up to `newest`, formats its events, and advances the position.
     async fn read(&mut self, newest: Sequence) -> Result<Bytes, ApiError> {
         let Cursor { sequence, index } = self.position;
         self.search.from = sequence + u64::from(index == u32::MAX);
-        (self.search.to, self.search.cursor) = (newest.0, Some(self.position));
+        self.search.to = newest.0;
+        self.search.cursor = Some(self.position);
         let Matches { found, is_other_version } = self.api.locate(&self.search).await?;
         if let Some(sequence) = found.unreadable {
             return Err(self.api.ledger.unreadable_error(sequence));
         }
+
         let mut events = String::new();
         if is_other_version && !std::mem::replace(&mut self.has_warned, true) {
             events += &format!(": {OLDER_WARNING}\n");
@@ -203,10 +226,12 @@ impl Follower {
             events += &format!("event: unevaluated\ndata: {data}\n\n");
         }
         for described in &self.api.describe(&self.search, found.entries).await? {
-            let data =
-                serde_json::to_string(described).map_err(|e| ApiError::internal(e.to_string()))?;
+            let data = serde_json::to_string(described)
+                .map_err(|error| ApiError::internal(error.to_string()))?;
             events += &format!("id: {}\nevent: entry\ndata: {data}\n\n", described.entry.cursor());
         }
+
+        // The events count against the server's memory limit until the client has read them.
         let mut charge = self.api.responding.charge(self.slot.caller);
         if !charge.grow(events.len()) {
             return Err(ApiError::overloaded("this server holds too many unread responses"));

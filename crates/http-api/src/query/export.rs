@@ -1,7 +1,13 @@
-//! Exports: all matches of a search as one stream of JSON Lines or CSV.
+//! `GET /v1/export`: all matches of a search as one stream of JSON Lines or CSV.
 //!
-//! Invariant: an export that lacks a match does not end like a complete one. Its response is aborted.
-//! Load never causes that: an export reserves its memory before the response begins.
+//! Each line is an *entry*: a stored event with its metadata, from one of the ledger's *records*
+//! (numbered batches). A large event is stored in *parts*. *Fields* such as the actor are derived
+//! from an event by *rules* and *profiles* (the rules for one log format). An event is
+//! *unevaluated* if that exceeded a profile's work limit or a *bound* of decoding (its length or
+//! depth). A client may request *frames*: runs of lines, each after a JSON header with a cursor.
+//!
+//! Invariant: an export that lacks a match does not end like a complete one. Its response is
+//! aborted. Load never causes that: an export reserves its memory before the response begins.
 
 use crate::{
     backend::{
@@ -46,9 +52,10 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 const RESERVED_BYTES: usize = 1 << 20;
 /// A chunk is sent once it has this size, so that it stays in the CPU's cache until it is written.
 const CHUNK_BYTES: usize = 120 << 10;
-/// The room for such a chunk and its last line, which then needs no reallocation.
+/// The capacity for a chunk and its last line, which then needs no reallocation.
 const BUFFER_BYTES: usize = 128 << 10;
-/// The most that a large event is charged, because the largest exceeds one caller's share.
+/// The most memory that is reserved for a large event, because the largest exceeds one caller's
+/// share.
 const LARGE_EVENT_BYTES: usize = 4 * RESERVED_BYTES;
 /// How often a page is requested again while the ledger is unavailable.
 const RETRIES: usize = 5;
@@ -111,7 +118,9 @@ async fn export_entries(
     end_with_caller();
     // Smaller steps would only repeat work here, unless a gateway waits for each page of its nodes.
     api.is_unpaced = !api.ledger.prefers_scans();
-    let (mut range, mut layout) = (Period::default(), Layout::default());
+
+    let mut range = Period::default();
+    let mut layout = Layout::default();
     let mut single = [
         ("since", &mut range.since),
         ("until", &mut range.until),
@@ -121,12 +130,16 @@ async fn export_entries(
         ("format", &mut layout.format),
     ];
     let mut filter = Filter::parse_with(&uri, &mut single, &mut [("column", &mut layout.column)])?;
-    let (started, position) = (Instant::now(), filter.position(layout.sort.as_deref())?);
-    let (now_ms, echo) = (filter.now_ms()?, filter.echo()?);
+
+    let started = Instant::now();
+    let position = filter.position(layout.sort.as_deref())?;
+    let now_ms = filter.now_ms()?;
+    let echo = filter.echo()?;
     let mut search = filter.search(topics.as_deref(), &api.rules())?;
     search.to = sequence("to", range.to.as_deref())?.map_or(MAX_INTEGER, |to| to.0);
-    (search.descending, search.limit) =
-        (is_descending(layout.order.as_deref())?, MAX_LIMIT as usize);
+    search.descending = is_descending(layout.order.as_deref())?;
+    search.limit = MAX_LIMIT as usize;
+
     check_names("column", &layout.column, MAX_COLUMNS)?;
     let name = layout.format.as_deref().unwrap_or("jsonl");
     let format = name.parse().map_err(|fix| bad("format", name, "is unknown", fix))?;
@@ -136,9 +149,11 @@ async fn export_entries(
     let is_in_record_order = matches!(position, Position::Recorded(_));
     let of_values = table.listing_of_values(&search, &rules).filter(|_| is_in_record_order);
     search.listing = of_values.unwrap_or_else(|| table.listing());
-    let is_framed = headers.get(header::ACCEPT).is_some_and(|own| own == ExportFrame::MEDIA_TYPE);
+    let is_framed =
+        headers.get(header::ACCEPT).is_some_and(|accept| accept == ExportFrame::MEDIA_TYPE);
     let ends = [("since", range.since.as_deref()), ("until", range.until.as_deref())];
     let period = period(ends, now_ms)?;
+
     let slot = api.streams.acquire(caller_of(caller));
     let slot =
         slot.ok_or_else(|| ApiError::overloaded("this server has reached its limit of streams"))?;
@@ -146,6 +161,8 @@ async fn export_entries(
     if !reserved.grow(RESERVED_BYTES) {
         return Err(ApiError::overloaded("this server has reached its limit of exports"));
     }
+
+    // The first page is read before the response begins, because it decides the headers.
     let (mut first, (lacking, unrecognized), mut search, has_start) = retry_from_first(|| async {
         let mut search = search.clone();
         let has_start = api.resolve(&mut search, period).await?;
@@ -156,6 +173,7 @@ async fn export_entries(
         Ok((first?, lacking, search, has_start))
     })
     .await?;
+
     // An event that exceeds a bound of decoding gets a warning, because any sender can write one.
     // What is still unevaluated without the bounds has exceeded a profile's budget, and fails.
     let unevaluated = first.0.found.unevaluated;
@@ -166,8 +184,10 @@ async fn export_entries(
         search.event.ignores_bounds = may_ignore_bounds;
         first = api.locate_sorted(&search, position.clone()).await?;
     }
+
     // Pruned records have their own header.
-    let (since_ms, is_empty) = (period[0], first.0.found.entries.is_empty());
+    let since_ms = period[0];
+    let is_empty = first.0.found.entries.is_empty();
     let page = FirstPage {
         grant: topics.as_deref(),
         lacking: lacking.as_deref(),
@@ -187,8 +207,10 @@ async fn export_entries(
         api.explain(&search, page, &mut notices).await;
         notices.advice.extend(lacking.iter().flatten().filter_map(lacking_advice));
     }
-    let (header, access) = (Bytes::from(table.header()), access.map(|Extension(access)| access));
-    let (api, pending, large, next) = (api.detached(), VecDeque::new(), None, None);
+
+    let header = Bytes::from(table.header());
+    let access = access.map(|Extension(access)| access);
+    let api = api.detached();
     let mut export = Export {
         api,
         search,
@@ -200,15 +222,16 @@ async fn export_entries(
         has_version_warning: first.0.is_other_version,
         may_ignore_bounds,
         has_unannounced_gap: false,
-        pending,
+        pending: VecDeque::new(),
         column: 0,
         rules: None,
         views: ViewBuffer::default(),
         page_end: None,
-        large,
-        next,
+        large: None,
+        next: None,
     };
-    export.take(first).await?;
+    export.load_page(first).await?;
+
     // A failure in the first chunk still gets a status.
     let start = if is_framed {
         [None, export.frame().await?]
@@ -216,6 +239,7 @@ async fn export_entries(
         [Some(header), if export.pending.is_empty() { None } else { export.chunk().await? }]
     };
     export.has_responded = true;
+
     let start = stream::iter(start.into_iter().flatten().map(Ok));
     let chunks = stream::try_unfold(export, move |mut export| async move {
         let chunk = if is_framed { export.next_frame().await } else { export.chunk().await };
@@ -225,6 +249,7 @@ async fn export_entries(
         tracing::warn!(?error, "an export was aborted");
         io::Error::other(Problem::from(&error).detail)
     });
+
     let (content_type, disposition) = match format {
         _ if is_framed => (ExportFrame::MEDIA_TYPE, "attachment"),
         TableFormat::JsonLines => ("application/x-ndjson", "attachment; filename=entries.jsonl"),
@@ -246,8 +271,10 @@ struct Prefetch {
 }
 
 impl Prefetch {
+    /// Spawns the request for the page at `position`, with retries while the ledger is unavailable.
     fn start(api: &Api, search: &Search, position: Position) -> Self {
-        let (api, search) = (api.clone(), search.clone());
+        let api = api.clone();
+        let search = search.clone();
         let start = position.clone();
         let task = tokio::spawn(async move {
             for _ in 0..RETRIES {
@@ -274,17 +301,21 @@ impl Drop for Prefetch {
     }
 }
 
+/// The state of one export's response body.
 struct Export {
     api: Api,
     search: Search,
     table: Arc<Table>,
     access: Option<AccessCheck>,
+    /// The export's share of the server's limit on streams, which another client can take over.
     slot: StreamSlot,
+    /// The memory reservation, which is released when the export is dropped.
     _reserved: Charge,
+    /// Whether the status is decided, so that a failure can only abort the body.
     has_responded: bool,
     /// Whether the headers say that the rules of another release apply.
     has_version_warning: bool,
-    /// Whether an event that exceeds a bound of decoding may be judged by what was read of it.
+    /// Whether an event that exceeds a bound of decoding may be evaluated by what was read of it.
     may_ignore_bounds: bool,
     /// Whether such an event came too late for a warning in the headers.
     has_unannounced_gap: bool,
@@ -295,15 +326,16 @@ struct Export {
     views: ViewBuffer,
     /// The cursor after the current page.
     page_end: Option<String>,
-    /// The column with which the first one's line continues.
+    /// The column with which the line of the first pending entry continues.
     column: usize,
+    /// The line of a large event that is being streamed.
     large: Option<LargeLine>,
     next: Option<Prefetch>,
 }
 
 impl Export {
     /// Makes a page the current one, and requests the next while this one is written.
-    async fn take(&mut self, (page, next): SortedPage) -> Result<(), ApiError> {
+    async fn load_page(&mut self, (page, next): SortedPage) -> Result<(), ApiError> {
         if let Some(sequence) = page.found.unreadable {
             return Err(self.api.ledger.unreadable_error(sequence));
         }
@@ -319,25 +351,32 @@ impl Export {
                     "simplify the profile, or use GET /v1/entries, which leaves such events out",
                 ));
         }
+
         self.page_end = next.as_ref().map(Position::to_string);
         self.next = next.map(|position| Prefetch::start(&self.api, &self.search, position));
         // The runtime would otherwise start that task only after this thread's work.
         tokio::task::yield_now().await;
-        let (entries, (rules, profiles)) = (page.found.entries, self.api.mapping(&self.search));
+
+        let entries = page.found.entries;
+        let (rules, profiles) = self.api.mapping(&self.search);
         self.rules = self.table.has_derived_fields().then_some(rules);
         let is_costly = !profiles.is_empty() || entries.iter().any(ListedEntry::is_in_parts);
+
+        // Costly fields are derived now, off the runtime's threads. Cheap ones wait for their line.
         if self.rules.take_if(|_| is_costly).is_some() {
             // Each call has one budget for large events, and a binary page exceeds the limit.
             let mut entries = entries.into_iter().peekable();
             while entries.len() > 0 {
-                let with_values = iter::from_fn(|| entries.next_if(|one| one.values().is_some()));
+                let with_values =
+                    iter::from_fn(|| entries.next_if(|entry| entry.values().is_some()));
                 self.pending.extend(with_values.map(|entry| (entry, EntryDetails::default())));
 
-                let with_events = iter::from_fn(|| entries.next_if(|one| one.values().is_none()));
+                let with_events =
+                    iter::from_fn(|| entries.next_if(|entry| entry.values().is_none()));
                 let batch = with_events.take(self.search.limit).collect();
                 let described = self.api.describe(&self.search, batch).await?;
                 self.pending
-                    .extend(described.into_iter().map(|one| (one.entry.into(), one.details)));
+                    .extend(described.into_iter().map(|item| (item.entry.into(), item.details)));
             }
         } else {
             self.pending.extend(entries.into_iter().map(|entry| (entry, EntryDetails::default())));
@@ -357,7 +396,7 @@ impl Export {
             self.has_unannounced_gap = true;
             page = Prefetch::start(&self.api, &self.search, next.position.clone()).page().await?;
         }
-        self.take(page).await.map(|()| true)
+        self.load_page(page).await.map(|()| true)
     }
 
     /// Fails after the last line if the export may lack matches of which its headers say nothing.
@@ -370,8 +409,11 @@ impl Export {
         Err(ApiError::internal("events that may match were too costly to evaluate in full"))
     }
 
+    /// Fails if the export has lost its stream slot, or the caller's permissions have changed.
     fn check_admitted(&mut self) -> Result<(), ApiError> {
-        if self.slot.is_revoked() || self.access.as_ref().is_some_and(|AccessCheck(hold)| !hold()) {
+        if self.slot.is_revoked()
+            || self.access.as_ref().is_some_and(|AccessCheck(is_allowed)| !is_allowed())
+        {
             return Err(ApiError::not_ready("the export has lost its place or its rights"));
         }
         Ok(())
@@ -396,9 +438,13 @@ impl Export {
             let mapping = Mapping { rules, profiles: &[] };
             *details = Fields::of_entry(view, event.as_deref(), mapping).assign_to(view);
         }
+
         let next = if self.table.runs_profiles(&view.topic) {
-            let (table, column) = (Arc::clone(&self.table), self.column);
-            let (view, details, event) = (view.clone(), details.clone(), event.map(Vec::from));
+            let table = Arc::clone(&self.table);
+            let column = self.column;
+            let view = view.clone();
+            let details = details.clone();
+            let event = event.map(Vec::from);
             let write = move || {
                 let mut part = Vec::new();
                 (table.write_part(&mut part, &view, &details, event.as_deref(), column), part)
@@ -409,20 +455,22 @@ impl Export {
         } else {
             self.table.write_part(lines, view, details, event.as_deref(), self.column)
         };
+
         let next = next.map_err(|error| ApiError::internal(error.to_string()))?;
         self.column = next.unwrap_or(0);
         Ok(next.is_none())
     }
 
-    /// Whether the line of an entry needs its parts.
+    /// Returns whether the line of an entry needs an event that is stored in parts.
     fn is_large(&self, entry: &ListedEntry) -> bool {
         entry.is_in_parts() && self.table.reads_event()
     }
 
-    /// Begins the line of an event in parts. It waits until the server has room for that. An event
-    /// that has lost a part gets a line without it.
+    /// Begins the line of an event in parts, once the server has the memory for it. An event that
+    /// has lost a part gets a line without it.
     async fn begin_large(&self, mut described: Described) -> Result<LargeLine, ApiError> {
-        let (entry, size) = (&described.entry, described.entry.size.unwrap_or(0));
+        let entry = &described.entry;
+        let size = entry.size.unwrap_or(0);
         let mut charge = self.api.responding.charge(self.slot.caller);
         while !charge.grow(LARGE_EVENT_BYTES.min(size as usize)) {
             if !self.has_responded {
@@ -430,6 +478,7 @@ impl Export {
             }
             sleep(BACKOFF).await;
         }
+
         let event = self.api.read_parts(entry).await.map_err(|error| {
             let cause = Problem::from(&error).detail;
             ApiError::not_ready(&format!("a part of entry {} cannot be read: {cause}", entry.id))
@@ -438,7 +487,7 @@ impl Export {
         Ok(LargeLine::start(Arc::clone(&self.table), described, event, charge))
     }
 
-    /// The next lines, or `None` after the last.
+    /// Returns the next lines, or `None` after the last.
     async fn chunk(&mut self) -> Result<Option<Bytes>, ApiError> {
         loop {
             self.check_admitted()?;
@@ -455,6 +504,7 @@ impl Export {
                 return Self::check_complete(self.has_unannounced_gap).await.map(|()| None);
             }
         }
+
         let mut lines = Vec::with_capacity(BUFFER_BYTES);
         while lines.len() < CHUNK_BYTES
             && let Some((entry, mut details)) = self.pending.pop_front()
@@ -471,7 +521,8 @@ impl Export {
         Ok(Some(lines.into()))
     }
 
-    /// As [`Self::chunk`], in frames. An empty page has one too, which shows the progress.
+    /// Returns the next frame, or `None` after the last. An empty page has a frame too, which shows
+    /// the progress.
     async fn next_frame(&mut self) -> Result<Option<Bytes>, ApiError> {
         if self.pending.is_empty() && !self.turn_page().await? {
             return Ok(None);
@@ -479,23 +530,30 @@ impl Export {
         self.frame().await
     }
 
-    /// A frame with the next lines of the current page. A line of several parts ends the stream.
+    /// Returns a frame with the next lines of the current page. A line of several parts ends the
+    /// stream.
     async fn frame(&mut self) -> Result<Option<Bytes>, ApiError> {
         self.check_admitted()?;
-        let (mut frame, mut lines, mut last) =
-            (ExportFrame::default(), Vec::with_capacity(BUFFER_BYTES), None);
+
+        let mut frame = ExportFrame::default();
+        let mut lines = Vec::with_capacity(BUFFER_BYTES);
+        let mut last = None;
         let mut is_cut_short = false;
         while lines.len() < CHUNK_BYTES
             && let Some((entry, mut details)) = self.pending.pop_front()
         {
             if self.is_large(&entry) || !self.write_part(&mut lines, &entry, &mut details).await? {
-                (self.pending, self.next, is_cut_short) = (VecDeque::new(), None, true);
+                self.pending = VecDeque::new();
+                self.next = None;
+                is_cut_short = true;
                 break;
             }
-            (frame.bytes, last) = (lines.len(), Some(entry.cursor()));
+            frame.bytes = lines.len();
+            last = Some(entry.cursor());
             frame.entries += 1;
             frame.without_fields += u64::from(details.unevaluated);
         }
+
         frame.next = match last {
             _ if self.pending.is_empty() && !is_cut_short => self.page_end.take(),
             Some(last) => Some(last.to_string()),

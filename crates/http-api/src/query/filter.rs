@@ -1,4 +1,14 @@
-//! The filters in the query of a search or a stream.
+//! Parses the query string that searches, counts, exports and streams share into a `Search`.
+//!
+//! These routes read *entries*: stored events with their metadata, each under a *topic* (a label).
+//! Entries lie in *records*, the ledger's batches, which are numbered by *sequence*. *Fields* such
+//! as the actor are derived from an event by *rules* (a JSON path for one topic) and *profiles*
+//! (the rules for one log format). An event is *unevaluated* if that exceeded a profile's work
+//! limit or a *bound* of decoding (its length or depth).
+//!
+//! A *gateway* forwards a search to several nodes and compares their pages. It sends
+//! `fieldsVersion` and `revision`, so that a node whose release would match other entries rejects
+//! the request.
 
 use crate::{
     backend::{
@@ -27,7 +37,7 @@ use utoipa::IntoParams;
 /// The header by which a gateway says that it passes the number of unevaluated events on.
 pub const ACCEPT_UNEVALUATED: &str = "x-creto-accept-unevaluated";
 const DEFAULT_LIMIT: usize = 100;
-/// Each is evaluated for every entry of a scan.
+/// The most `field` parameters. Each is evaluated for every entry that is examined.
 const MAX_FIELD_FILTERS: usize = 16;
 pub(crate) const MAX_COLUMNS: usize = 64;
 const MAX_NAME_BYTES: usize = 512;
@@ -128,8 +138,10 @@ pub(crate) struct Filter {
     pub(crate) is_for_scan: bool,
 }
 
-pub(crate) fn bad(field: &'static str, value: &str, why: &str, fix: &str) -> ApiError {
-    let detail = format!("{field}={:?} {why}", abridged(value));
+/// Returns the 400 error for a parameter with an invalid value. `reason` continues the sentence
+/// that starts with the parameter and its value.
+pub(crate) fn bad(field: &'static str, value: &str, reason: &str, fix: &str) -> ApiError {
+    let detail = format!("{field}={:?} {reason}", abridged(value));
     ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", detail).field(field).fix(fix)
 }
 
@@ -142,19 +154,22 @@ pub(crate) fn time_zone(parameter: &'static str, name: &str) -> Result<TimeZone,
     })
 }
 
+/// Parses a boolean parameter, which is false if absent.
 pub(crate) fn boolean(name: &'static str, text: Option<&str>) -> Result<bool, ApiError> {
     let text = text.unwrap_or("false");
     text.parse().map_err(|_| bad(name, text, "is not a boolean", "send true or false"))
 }
 
+/// Checks that a repeated parameter has at most `max_count` field names, none empty or too long.
 pub(crate) fn check_names(
     parameter: &'static str,
     names: &[String],
-    most: usize,
+    max_count: usize,
 ) -> Result<(), ApiError> {
-    if let Some(name) = names.get(most) {
-        return Err(bad(parameter, name, "is one too many", &format!("send at most {most}")));
+    if let Some(name) = names.get(max_count) {
+        return Err(bad(parameter, name, "is one too many", &format!("send at most {max_count}")));
     }
+
     match names.iter().find(|name| name.is_empty() || name.len() > MAX_NAME_BYTES) {
         Some(name) => {
             Err(bad(parameter, name, "is no field", "send one such as actor or user.name"))
@@ -163,9 +178,10 @@ pub(crate) fn check_names(
     }
 }
 
+/// Parses a position of the form `SEQUENCE-INDEX`, from the parameter or header `field`.
 pub(crate) fn cursor(field: &'static str, text: &str) -> Result<Cursor, ApiError> {
     let fix = "send the cursor as the server returned it";
-    let cursor: Cursor = text.parse().map_err(|why| bad(field, text, why, fix))?;
+    let cursor: Cursor = text.parse().map_err(|reason| bad(field, text, reason, fix))?;
     if cursor.sequence > MAX_INTEGER {
         Err(bad(field, text, "is too large", fix))
     } else {
@@ -174,7 +190,9 @@ pub(crate) fn cursor(field: &'static str, text: &str) -> Result<Cursor, ApiError
 }
 
 impl Filter {
-    /// Reads a query. An unknown parameter is an error: a dropped filter changes the result.
+    /// Parses the query string. The route's own parameters are stored in `others`, by name.
+    ///
+    /// An unknown parameter is an error, because a dropped filter would change the result.
     pub(crate) fn parse(
         uri: &Uri,
         others: &mut [(&str, &mut Option<String>)],
@@ -182,7 +200,8 @@ impl Filter {
         Self::parse_with(uri, others, &mut [])
     }
 
-    /// As [`Self::parse`], with further parameters that may be repeated.
+    /// Parses the query string like [`Self::parse`], and collects the route's own repeatable
+    /// parameters in `repeated`.
     pub(crate) fn parse_with(
         uri: &Uri,
         others: &mut [(&str, &mut Option<String>)],
@@ -190,7 +209,8 @@ impl Filter {
     ) -> Result<Self, ApiError> {
         let Query(pairs) = Query::<Vec<(String, String)>>::try_from_uri(uri).map_err(bad_query)?;
         let mut filter = Self::default();
-        // The layer around the router has checked the chain of the position.
+
+        // A middleware has already checked the parameter `chain`.
         for (name, value) in pairs.into_iter().filter(|(name, _)| name != "chain") {
             let list = match name.as_str() {
                 "topic" => Some(&mut filter.topic),
@@ -200,12 +220,13 @@ impl Filter {
                 "optional" => Some(&mut filter.optional),
                 "rule" => Some(&mut filter.rule),
                 "profile" => Some(&mut filter.profile),
-                _ => repeated.iter_mut().find(|(own, _)| *own == name).map(|(_, list)| &mut **list),
+                _ => repeated.iter_mut().find(|(key, _)| *key == name).map(|(_, list)| &mut **list),
             };
             if let Some(list) = list {
                 list.push(value);
                 continue;
             }
+
             let slot = match name.as_str() {
                 "q" => Some(&mut filter.q),
                 "syntax" => Some(&mut filter.syntax),
@@ -231,11 +252,15 @@ impl Filter {
                 "sha256" => Some(&mut filter.sha256),
                 "from" => Some(&mut filter.from),
                 "cursor" => Some(&mut filter.cursor),
-                _ => others.iter_mut().find(|(other, _)| *other == name).map(|(_, it)| &mut **it),
+                _ => {
+                    others.iter_mut().find(|(other, _)| *other == name).map(|(_, slot)| &mut **slot)
+                }
             };
             if slot.is_none_or(|slot| slot.replace(value).is_some()) {
-                let names =
-                    others.iter().map(|(name, _)| *name).chain(repeated.iter().map(|own| own.0));
+                let names = others
+                    .iter()
+                    .map(|(name, _)| *name)
+                    .chain(repeated.iter().map(|parameter| parameter.0));
                 let others: String = names.map(|name| format!(", {name}")).collect();
                 let detail = format!("parameter {:?} is unknown or repeated", abridged(&name));
                 return Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_query", detail)
@@ -248,7 +273,8 @@ impl Filter {
                     )));
             }
         }
-        // The code is that with which earlier releases refuse the parameter.
+
+        // The code is `bad_query`, with which releases that do not know the parameter reject it.
         if filter.fields_version.as_ref().is_some_and(|text| *text != FIELDS_VERSION.to_string()) {
             let detail =
                 format!("the source profiles of this server have version {FIELDS_VERSION}");
@@ -256,10 +282,12 @@ impl Filter {
                 .field("fieldsVersion")
                 .fix("run one release on all servers, or leave out fieldsVersion"));
         }
+
         let is_other_revision = match &filter.revision {
-            // A gateway of an earlier revision has no other way to ask, and takes either's page.
+            // An earlier revision is accepted: its gateway has no other request to fall back on,
+            // and accepts the page of either revision.
             Some(text) => !text.parse().is_ok_and(|revision| (1..=REVISION).contains(&revision)),
-            // A gateway of 0.4 would take the page of either release.
+            // A gateway that knows no revisions would accept the page of either release.
             None => {
                 filter.fields_version.is_some()
                     && filter.query()?.is_some_and(|query| query.needs_revision())
@@ -274,22 +302,25 @@ impl Filter {
         Ok(filter)
     }
 
-    /// Whether the request is that of a gateway of 0.4, which would show a page with unevaluated
-    /// events as complete.
+    /// Returns whether the request comes from an old gateway, which would show a page with
+    /// unevaluated events as complete.
     pub(crate) fn hides_unevaluated(&self, headers: &HeaderMap) -> bool {
         self.fields_version.is_some() && !headers.contains_key(ACCEPT_UNEVALUATED)
     }
 
+    /// Marks the filter as one whose search keeps all rules and profiles, as a count needs.
     pub(crate) fn for_scan(self) -> Self {
         Self { is_for_scan: true, ..self }
     }
 
+    /// Returns the time against which relative times are resolved: `now`, or the server's clock.
     pub(crate) fn now_ms(&self) -> Result<u64, ApiError> {
         /// The year 9999.
         const LATEST: u64 = 253_370_764_800_000;
         self.now.as_deref().map_or_else(|| Ok(unix_ms()), |text| number("now", text, 0..=LATEST))
     }
 
+    /// Returns the time zone of dates that name none. The default is UTC.
     pub(crate) fn zone(&self) -> Result<TimeZone, ApiError> {
         let name = self.date_zone.as_deref();
         name.map_or(Ok(TimeZone::UTC), |name| time_zone("dateZone", name))
@@ -300,17 +331,21 @@ impl Filter {
         self.syntax.as_deref().map(parse).transpose()
     }
 
-    /// The header that names the syntax in which the query is read. A client that asked for KQL
-    /// fails without it, because something on the way may have dropped the parameter.
+    /// Returns the response header that names the syntax in which the query is read.
+    ///
+    /// A client that requested KQL fails without it, because something on the way may have dropped
+    /// the parameter.
     pub(crate) fn echo(&self) -> Result<[(&'static str, &'static str); 1], ApiError> {
         Ok([("x-creto-syntax", self.syntax()?.unwrap_or_default().name())])
     }
 
+    /// Parses `q`. Returns `None` if it is absent or blank.
     fn query(&self) -> Result<Option<Arc<cretoai_search::Query>>, ApiError> {
         let syntax = self.syntax()?;
         let Some(text) = self.q.as_deref().filter(|text| !text.trim().is_empty()) else {
             return Ok(None);
         };
+
         let mut clock = QueryClock::new(self.now_ms()?, parse_in);
         if let Some(name) = &self.date_zone {
             clock = clock.in_zone(name, self.zone()?);
@@ -324,34 +359,39 @@ impl Filter {
         Ok(Some(Arc::new(query?)))
     }
 
-    /// The profiles of the query, and then the server's.
+    /// Returns the profiles of the request, followed by the server's.
     fn profiles(&self, rules: &Rules) -> Result<Vec<Arc<Profile>>, ApiError> {
-        let refusal = |why: String| {
-            ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", abridged(&why))
+        let invalid_profile = |reason: String| {
+            ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", abridged(&reason))
                 .field("profile")
                 .fix("try the profile with `cretoai fields`")
         };
-        let mut profiles = Profile::from_request(&self.profile).map_err(refusal)?;
+        let mut profiles = Profile::from_request(&self.profile).map_err(invalid_profile)?;
         profiles.extend(rules.profiles.iter().cloned());
-        Profile::check_all(&profiles).map_err(refusal)?;
+        Profile::check_all(&profiles).map_err(invalid_profile)?;
         Ok(profiles)
     }
 
-    /// A gateway of an earlier revision takes every unevaluated event for the fault of a profile,
-    /// and compares the page with those of nodes that know no bounds.
+    /// Returns whether an event that exceeds a bound of decoding counts as evaluated.
+    ///
+    /// It does on request, and for a gateway of an earlier revision. Such a gateway blames a
+    /// profile for every unevaluated event, and compares the page with those of nodes that know no
+    /// bounds.
     fn ignores_bounds(&self) -> Result<bool, ApiError> {
-        /// The first revision that knows the bounds, that of 0.8.
+        /// The first revision that knows the bounds.
         const FIRST_WITH_BOUNDS: u8 = 4;
         let revision = self.revision.as_ref().and_then(|text| text.parse::<u8>().ok());
         let is_earlier = revision.is_some_and(|revision| revision < FIRST_WITH_BOUNDS);
         Ok(boolean("ignoreBounds", self.ignore_bounds.as_deref())? || is_earlier)
     }
 
+    /// Builds the filters on an event's content and fields, with the rules and profiles they need.
     fn event(&self, rules: &Rules) -> Result<EventFilter, ApiError> {
         let is_result = |text: &&str| ["success", "failure", "denied"].contains(text);
         if let Some(text) = self.result.as_deref().filter(|text| !is_result(text)) {
             return Err(bad("result", text, "is not a result", "send success, failure or denied"));
         }
+
         let profiles = self.profiles(rules)?;
         let times = [
             ("eventSince", self.event_since.as_deref()),
@@ -364,10 +404,11 @@ impl Filter {
             || self.subject_prefix.is_some()
             || query.as_ref().is_some_and(|query| query.names_subject());
         let related = boolean("related", self.related.as_deref())?;
+
         if let Some(text) = self.field.get(MAX_FIELD_FILTERS) {
             return Err(bad("field", text, "is one too many", "send at most 16"));
         }
-        let value = |text: &String| match text.split_once('=') {
+        let parse_field = |text: &String| match text.split_once('=') {
             Some((path, _)) if path.ends_with(['!', '<', '>']) => {
                 let fix = "only = is supported; for a name that ends in !, < or >, use contains";
                 Err(bad("field", text, "has an unsupported operator", fix))
@@ -375,6 +416,8 @@ impl Filter {
             Some((path, value)) if !path.is_empty() => Ok((path.to_owned(), value.to_owned())),
             _ => Err(bad("field", text, "is not PATH=VALUE", "send one such as user.groups=ops")),
         };
+
+        // A rule of the request replaces the server's for the same topic and field.
         let mut rules = rules.fields.to_vec();
         for text in &self.rule {
             let rule: FieldRule =
@@ -382,7 +425,8 @@ impl Filter {
             rules.retain(|other| (&other.topic, other.field) != (&rule.topic, rule.field));
             rules.push(rule);
         }
-        // A search that needs no rule stays one that nodes of 0.2 understand.
+
+        // Unneeded rules are dropped, so that nodes that know no rules still understand the search.
         rules.retain(|rule| match rule.field {
             _ if is_for_scan => true,
             Field::Actor => self.actor.is_some(),
@@ -390,6 +434,7 @@ impl Filter {
             Field::Outcome => self.outcome.is_some() || self.result.is_some(),
             Field::Time => since_ms.or(until_ms).is_some(),
         });
+
         let clipped = |text: &Option<String>| text.as_deref().map(|text| clip_subject(text).into());
         let mut event = EventFilter {
             related: related && has_subject,
@@ -402,7 +447,7 @@ impl Filter {
             since_ms,
             until_ms,
             subject_prefix: clipped(&self.subject_prefix),
-            values: self.field.iter().map(value).collect::<Result<_, _>>()?,
+            values: self.field.iter().map(parse_field).collect::<Result<_, _>>()?,
             contains: self.contains.clone(),
             is_envelope_only: boolean("envelopeOnly", self.envelope_only.as_deref())?
                 && query.is_some(),
@@ -412,6 +457,7 @@ impl Filter {
             ignores_bounds: self.ignores_bounds()?,
             ..EventFilter::default()
         };
+
         let needs_layers =
             event.reads_content() && profiles.iter().any(|profile| profile.adds_paths());
         if is_for_scan || event.reads_fields() || needs_layers {
@@ -420,7 +466,9 @@ impl Filter {
         Ok(event)
     }
 
-    /// The search within a caller's topics. Its `from` is 0 if the query names none.
+    /// Builds the search, restricted to the topics that `access` lets the caller read.
+    ///
+    /// Its `from` is 0 if the request names no first record.
     pub(crate) fn search(
         self,
         access: Option<&TopicGrant>,
@@ -435,6 +483,7 @@ impl Filter {
                     .fix("name one of the topics that the token was given")
             })?;
         }
+
         for topic in &self.topic {
             readable_topic(Some(topic), access)?;
         }
@@ -449,6 +498,7 @@ impl Filter {
         if let Some(text) = self.sha256.as_deref().filter(|text| !is_digest(text)) {
             return Err(bad("sha256", text, "is not a digest", "send 64 hexadecimal digits"));
         }
+
         let mut search = Search {
             skip_parts: false,
             topics: is_selective.then(|| BTreeSet::from_iter(self.topic)),
@@ -469,12 +519,15 @@ impl Filter {
         if let Some(grant) = access {
             grant.restrict(&mut search);
         }
+
+        // Only the rules and profiles of the searched topics are kept.
         let EventFilter { mut rules, mut profiles, .. } = search.event.clone();
         rules.retain(|rule| search.has_topic(rule.topic.as_str()));
         profiles.retain(|profile| {
             profile.topics.is_empty() || profile.topics.iter().any(|topic| search.has_topic(topic))
         });
-        (search.event.rules, search.event.profiles) = (rules, profiles);
+        search.event.rules = rules;
+        search.event.profiles = profiles;
         Ok(search)
     }
 }
@@ -483,8 +536,10 @@ fn is_digest(text: &str) -> bool {
     text.len() == 64 && hex::decode(text).is_ok()
 }
 
-/// A topic of the search that stores only digests, if its filters need more. The server does not
-/// hash a subject for the caller, who could then test guesses without the salt.
+/// Returns a searched topic that stores only salted digests of events, if the filters need more
+/// than a digest and so cannot match there.
+///
+/// The server does not hash a subject for the caller, who could then test guesses without the salt.
 pub(crate) fn hidden_topic<'a>(search: &Search, rules: &'a Rules) -> Option<&'a str> {
     let EventFilter { related, rules: own_rules, profiles, ignores_bounds, .. } =
         search.event.clone();
@@ -497,6 +552,7 @@ pub(crate) fn hidden_topic<'a>(search: &Search, rules: &'a Rules) -> Option<&'a 
                 ignores_bounds,
                 ..EventFilter::default()
             };
+
     let is_searched = |topic: &&str| search.may_match_topic(topic);
     rules.digest_topics().find(is_searched).filter(|_| needs_content)
 }

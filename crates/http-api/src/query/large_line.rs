@@ -1,4 +1,8 @@
-//! The line of a large event in an export. A thread writes it only as fast as it is read.
+//! Streams the line of one large event in an export (a download of search results as CSV or JSON
+//! Lines).
+//!
+//! A blocking thread formats the line, and sends it in pieces through a channel of capacity 1. It
+//! thus writes only as fast as the client reads, and the whole line is never in memory.
 
 use crate::{http::error::ApiError, query::matches::Described};
 use axum::body::Bytes;
@@ -16,9 +20,10 @@ use tokio::{
 
 const PIECE_BYTES: usize = 256 << 10;
 
-struct Pieces(mpsc::Sender<Bytes>);
+/// A writer that sends its bytes into a channel, and blocks while that is full.
+struct ChannelWriter(mpsc::Sender<Bytes>);
 
-impl Write for Pieces {
+impl Write for ChannelWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let piece = &bytes[..bytes.len().min(PIECE_BYTES)];
         let sent = self.0.blocking_send(Bytes::copy_from_slice(piece));
@@ -30,14 +35,17 @@ impl Write for Pieces {
     }
 }
 
-/// Dropping it ends the thread.
+/// The receiving end of one line. Dropping it ends the thread.
 pub(crate) struct LargeLine {
     pieces: mpsc::Receiver<Bytes>,
     writer: JoinHandle<io::Result<()>>,
 }
 
 impl LargeLine {
-    /// `charge` is held as long as the event.
+    /// Starts the thread that writes the line of `described` in the format of `table`.
+    ///
+    /// `charge` reserves the event's memory in the server's limit, and is held as long as the
+    /// event.
     pub(crate) fn start(
         table: Arc<Table>,
         described: Described,
@@ -48,8 +56,9 @@ impl LargeLine {
         let writer = spawn_blocking(move || {
             let (Described { mut entry, details, .. }, _charge) = (described, charge);
             entry.data = event.as_deref().filter(|_| table.has_entry()).map(encode_base64);
-            let (mut out, mut next) =
-                (BufWriter::with_capacity(PIECE_BYTES, Pieces(sender)), Some(0));
+
+            let mut out = BufWriter::with_capacity(PIECE_BYTES, ChannelWriter(sender));
+            let mut next = Some(0);
             while let Some(column) = next {
                 next = table.write_part(&mut out, &entry, &details, event.as_deref(), column)?;
                 // This notices a reader that has left, however little a column writes.
@@ -60,11 +69,13 @@ impl LargeLine {
         Self { pieces, writer }
     }
 
-    /// The next piece, or `None` once after the last.
+    /// Returns the next piece, or `None` after the last. It must not be called again after that.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, ApiError> {
         if let Some(piece) = self.pieces.recv().await {
             return Ok(Some(piece));
         }
+
+        // The channel is closed, so the thread has finished or failed.
         let written = (&mut self.writer).await.map_err(io::Error::from).flatten();
         written.map(|()| None).map_err(|error| ApiError::internal(error.to_string()))
     }

@@ -1,4 +1,12 @@
 //! Runs a search on the backend, and derives the fields of its results.
+//!
+//! A result is an *entry*: a stored event with its metadata. A large event is stored in *parts*.
+//! *Fields*, such as the actor and the action, are derived from an event by *rules* (a JSON path
+//! for one topic) and *profiles* (the rules for one log format). An event is *unevaluated* if that
+//! exceeded a work limit.
+//!
+//! The *backend* is a node's store or, in a gateway, the nodes behind it. It finds entries by
+//! *postings* (index lists), or by a *scan*, which examines a bounded number of entries per page.
 
 use crate::{
     backend::context::{Api, unix_ms},
@@ -22,9 +30,10 @@ const ASSEMBLED_BYTES: u64 = 32 << 20;
 /// The most further large events of a page that are checked for a lost part. Each costs two
 /// lookups. A client learns of the others when it fetches them.
 const PART_PROBES: usize = 16;
-/// The most entries whose fields one turn of a thread derives.
+/// The most entries whose fields are derived in one batch.
 const BATCH: usize = 64;
-/// A turn also ends with so many bytes of events, with which the budget of profiles grows.
+/// A batch also ends at this many bytes of events, because the work limit of profiles grows with
+/// them.
 const BATCH_BYTES: usize = 16 << 10;
 /// From this limit on, a page is cheaper by a scan, whose nodes derive no fields.
 const LISTING_LIMIT: usize = 500;
@@ -38,8 +47,9 @@ pub(crate) const UNEVALUATED_WARNING: &str = "some events are too long or too de
     decode, and are judged by the part that was read, or are left out because a source profile \
     exceeded its budget on them; try your own profiles with `cretoai fields`";
 
-/// The refusal of a page whose caller would hide its unevaluated events. After `bad_query`, a
-/// gateway would try another request.
+/// Returns the error for a page with unevaluated events whose caller would not report them.
+///
+/// The code is not `bad_query`, after which a gateway would try another request.
 pub(crate) fn unevaluated_error(count: u64) -> ApiError {
     let detail = format!("a source profile exceeded its budget on {count} events");
     ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", detail)
@@ -54,11 +64,12 @@ pub(crate) struct Described {
     pub(crate) entry: EntryView,
     #[serde(flatten)]
     pub(crate) details: EntryDetails,
-    /// The values that the parameter `column` has asked for.
+    /// The values of the fields that the parameter `column` names.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) columns: Option<BTreeMap<String, Vec<String>>>,
 }
 
+/// One page of the results of a search.
 #[derive(Default)]
 pub(crate) struct Matches {
     /// The entries have no derived fields yet.
@@ -68,12 +79,13 @@ pub(crate) struct Matches {
 }
 
 impl Api {
-    /// Whether the backend has not refused a scan lately, as one does during an upgrade.
+    /// Returns false for a while after the backend has rejected a scan, as it may during an
+    /// upgrade.
     pub(crate) fn has_scans(&self) -> bool {
         self.without_scans_ms.load(Relaxed) <= unix_ms()
     }
 
-    /// Returns whether the error says that the backend knows no scans.
+    /// Returns whether `error` says that the backend supports no scans, and if so suspends them.
     pub(crate) fn note_scan_failure(&self, error: &ApiError) -> bool {
         let is_unknown = matches!(error.code(), "older_nodes" | "no_such_path");
         if is_unknown {
@@ -82,13 +94,17 @@ impl Api {
         is_unknown
     }
 
-    /// Serves a search by a scan if it needs one, or if that is faster.
+    /// Serves a search by a scan if it needs one, or if that is faster. Returns `None` if the
+    /// caller should search by postings instead.
     async fn scanned(&self, search: &Search) -> Result<Option<Matches>, ApiError> {
         if search.event.query.is_some() {
             return self.scan_entries(search).await.map(Some);
         }
-        let rare = [&search.subject, &search.sha256, &search.event.actor];
-        let is_listing = search.limit >= LISTING_LIMIT && rare.iter().all(|key| key.is_none());
+
+        let selective_keys = [&search.subject, &search.sha256, &search.event.actor];
+        let is_listing =
+            search.limit >= LISTING_LIMIT && selective_keys.iter().all(|key| key.is_none());
+
         let found = if !self.ledger.prefers_scans() || !self.has_scans() {
             Ok(None)
         } else if search.needs_scan() {
@@ -106,9 +122,11 @@ impl Api {
         if search.is_empty() {
             return Ok(Matches::default());
         }
+
         if let Some(matches) = self.scanned(search).await? {
             return Ok(matches);
         }
+
         if self.is_unpaced {
             self.search_once(search).await
         } else {
@@ -118,8 +136,10 @@ impl Api {
 
     /// Returns the backend's page of a search by postings.
     pub(crate) async fn search_once(&self, search: &Search) -> Result<Matches, ApiError> {
-        let (mut search, mut is_other_version) = (search.clone(), false);
+        let mut search = search.clone();
+        let mut is_other_version = false;
         let mut found = self.ledger.search(search.clone()).await;
+
         // A search that worked before an upgrade keeps working during it, with a warning.
         while found.as_ref().is_err_and(|error| error.code() == "older_nodes") {
             match &mut search.event {
@@ -129,17 +149,21 @@ impl Api {
                 }
                 _ => break,
             }
-            (found, is_other_version) = (self.ledger.search(search.clone()).await, true);
+            found = self.ledger.search(search.clone()).await;
+            is_other_version = true;
         }
+
         Ok(Matches { found: found?.convert(), is_other_version })
     }
 
-    /// The rules and the profiles by which the matches of a search get their fields.
+    /// Returns the rules and profiles that derive fields: those of the search and of the server.
     pub(crate) fn mapping(&self, search: &Search) -> (Arc<[FieldRule]>, Arc<[Arc<Profile>]>) {
-        let own = self.rules();
-        let rules: Arc<[_]> = [&own.fields[..], &search.event.rules].concat().into();
+        let server = self.rules();
+        let rules: Arc<[_]> = [&server.fields[..], &search.event.rules].concat().into();
+
         // The search may have the server's profiles already, and they share one budget.
-        let further = own.profiles.iter().filter(|own| !search.event.profiles.contains(own));
+        let further =
+            server.profiles.iter().filter(|profile| !search.event.profiles.contains(profile));
         (rules, search.event.profiles.iter().chain(further).cloned().collect())
     }
 
@@ -152,7 +176,8 @@ impl Api {
         self.describe_with_columns(search, views, &[]).await
     }
 
-    /// As [`Self::describe`], and reads the values of some columns.
+    /// Derives the fields of the matches of a search, and reads the values of the columns in
+    /// `names`.
     pub(crate) async fn describe_with_columns(
         &self,
         search: &Search,
@@ -160,11 +185,16 @@ impl Api {
         names: &[String],
     ) -> Result<Vec<Described>, ApiError> {
         let (rules, profiles) = self.mapping(search);
-        let (mut entries, mut budget) = (Vec::with_capacity(views.len()), ASSEMBLED_BYTES);
+        let mut entries = Vec::with_capacity(views.len());
+        let mut budget = ASSEMBLED_BYTES;
         let mut probes = PART_PROBES;
-        let (cancel, mut views) = (CancelOnDrop::default(), views.into_iter().map(EntryView::from));
+        let cancel = CancelOnDrop::default();
+        let mut views = views.into_iter().map(EntryView::from);
+
         while views.len() > 0 {
-            let (mut batch, mut bytes, mut is_large) = (Vec::new(), 0, false);
+            let mut batch = Vec::new();
+            let mut bytes = 0;
+            let mut is_large = false;
             while batch.len() < BATCH
                 && bytes < BATCH_BYTES
                 && !is_large
@@ -173,7 +203,8 @@ impl Api {
                 // A part that cannot be read just now does not make an event incomplete.
                 let (event, is_incomplete) = match entry.parts.and(entry.size) {
                     Some(size) if size <= budget => {
-                        (budget, is_large) = (budget - size, true);
+                        budget -= size;
+                        is_large = true;
                         let event = self.read_parts(&entry).await;
                         let is_incomplete = matches!(event, Ok(None));
                         (event.ok().flatten(), is_incomplete)
@@ -188,9 +219,12 @@ impl Api {
                 bytes += event.as_ref().map_or(0, Vec::len);
                 batch.push((entry, event, is_incomplete));
             }
+
+            // Cheap batches run inline, and costly ones on a blocking thread.
             let is_costly = is_large || !profiles.is_empty() || !names.is_empty();
             let names = names.to_vec();
-            let (rules, profiles) = (Arc::clone(&rules), Arc::clone(&profiles));
+            let rules = Arc::clone(&rules);
+            let profiles = Arc::clone(&profiles);
             let cancellation = Cancellation::from(cancel.flag());
             let derive = move || -> Vec<Described> {
                 let mapping = Mapping { rules: &rules, profiles: &profiles };
@@ -216,7 +250,7 @@ impl Api {
         Ok(entries)
     }
 
-    /// Runs work that would delay the other tasks of the runtime.
+    /// Runs CPU-heavy work on a blocking thread, once a permit is free.
     pub(crate) async fn evaluate<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,

@@ -1,5 +1,9 @@
 //! The routes that search, count, export and stream entries.
 //!
+//! An *entry* is an event, such as an audit log line, stored with its sender under a *topic* (a
+//! label). The ledger keeps entries in *records*, the numbered batches that its nodes agreed on.
+//! The *backend* of a route is a node's own store or, in a gateway, the nodes behind it.
+//!
 //! `filter` parses the query of a request. A backend returns one bounded page at a time, and the
 //! `*_loop` modules combine such pages into a response.
 

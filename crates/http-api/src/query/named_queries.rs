@@ -1,4 +1,10 @@
-//! What the API does for a gateway's named queries: it lists them, and checks them as searches.
+//! Lists and checks *named queries*: saved searches whose matches a gateway counts for its metrics.
+//!
+//! A *gateway* is the server in front of the ledger's nodes. A search matches *entries* (stored
+//! events) by their *topic* (a label) and by *fields*, such as the actor, that are derived from the
+//! event. Nobody reads the results of a named query, so a mistake in it would go unnoticed.
+//! `diagnose` therefore collects the *advice* that an interactive search would get from *probes*,
+//! which are small extra searches among the newest entries.
 
 use crate::{
     backend::{
@@ -107,12 +113,13 @@ async fn list_queries(
     api.json(caller, &NamedQueryList { queries: all.into_iter().map(|(view, _)| view).collect() })
 }
 
-/// What is wrong with a query that runs unattended, judged by the newest entries.
+/// What the newest entries show to be wrong with a query that runs unattended.
 #[derive(Debug, Default)]
 pub struct Diagnosis {
-    /// The advice that a search for it gets, and a note on each topic of it that has no entry.
+    /// The advice that a search for the query gets, and a note on each of its topics that has no
+    /// entry.
     pub advice: Vec<Notice>,
-    /// Its fields that none of its topics has. It is empty while those have no entries.
+    /// The query's fields that none of its topics has. It is empty while those have no entries.
     pub absent_fields: Vec<Field>,
 }
 
@@ -130,17 +137,21 @@ pub async fn diagnose(
     let Backends { reads, writes } = backends;
     let open = move |_: &Extensions| (Arc::clone(&reads), Some(Arc::clone(&writes)));
     let api = Api::open(&Arc::new(SharedState::new(Box::new(open), 0)), &Extensions::new());
+
     let mut everything =
         Search { to: MAX_INTEGER, descending: true, limit: 1, ..Search::default() };
     api.resolve(&mut everything, [None; 2]).await?;
-    let (rules, profiles) = (api.rules().fields.to_vec(), api.rules().profiles.to_vec());
+    let rules = api.rules().fields.to_vec();
+    let profiles = api.rules().profiles.to_vec();
     let event = EventFilter { query: Some(query.clone()), rules, profiles, ..Default::default() };
     let event = EventFilter { optional_fields: optional_fields(optional), ..event };
     let search = Search { event, ..everything.clone() };
+
     let mut advice = query_advice(&search).to_vec();
     if search.is_empty() {
         return Ok(Diagnosis { advice, ..Diagnosis::default() });
     }
+
     let is_empty = api.recent_match(&search, None, false).await?.is_none();
     advice.extend(api.probe(&search, is_empty, Instant::now() + PROBE_TIME).await);
     match api.examine_sources(&search, counted, Instant::now() + PROBE_TIME).await {
@@ -148,6 +159,8 @@ pub async fn diagnose(
         Err(error) if error.code() == "older_nodes" => {}
         unrecognized => advice.extend(unrecognized?),
     }
+
+    // Report the named topics that are empty, and find the newest entry of the others.
     let mut newest = None;
     for topic in query.wanted_topics() {
         let topics = Some([topic.start.to_owned()].into());
@@ -155,6 +168,7 @@ pub async fn diagnose(
         if !topic.is_exact || Topic::new(topic.start).is_err() {
             continue;
         }
+
         let found = api.locate(&in_topic).await?.found;
         if found.entries.is_empty() && found.next.is_none() {
             advice.push(Notice::new("empty_topic", format!("topic {topic} has no entry")));
@@ -166,11 +180,13 @@ pub async fn diagnose(
             .chain(newest)
             .max();
     }
+
     let mut seen = api.sample_fields(&search).await?.fields;
     // Busier topics can fill the sample, so a second one starts at the query's own newest entry.
     if let Some(to) = newest.filter(|_| seen.is_empty()) {
         seen = api.sample_fields(&Search { to, ..search.clone() }).await?.fields;
     }
+
     let mut absent_fields = search.filtered_fields();
     absent_fields.retain(|field| {
         !seen.is_empty() && seen.values().all(|names| !names.contains(field.name()))

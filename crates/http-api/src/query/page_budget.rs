@@ -1,7 +1,12 @@
-//! The budgets of a scan's pages.
+//! Chooses how much work each page of a scan may do.
 //!
-//! Each page has a budget, so that nodes end it alike. It is sized by the time that the previous
-//! page took.
+//! A *scan* examines *entries* (stored events) in the ledger's *records* (numbered batches). A
+//! *gateway* compares the pages of several nodes, so a page cannot end by time. It ends when its
+//! *budget*, a number of entries, is spent, so that nodes end it alike. The budget is sized by the
+//! time that the previous page took.
+//!
+//! A *profile* is a set of rules that derives fields from events. The *history reader* serves old
+//! records from an object store.
 
 use crate::http::error::ApiError;
 use cretoai_search::{Scan, Scanned, Search};
@@ -12,33 +17,36 @@ pub(crate) const FIRST_BUDGET: u64 = 1 << 15;
 const MIN_BUDGET: u64 = 1 << 12;
 /// A node ends a page with this budget in time, even if it has to read every event.
 pub(crate) const MAX_BUDGET: u64 = 1 << 19;
-/// A page that the index decides is so cheap that it may grow further. Such a large page may run
-/// into records that have to be read, and servers up to 0.7 refuse it. So if it fails or exceeds
-/// the timeout, it is repeated with a smaller budget.
+/// The limit for a page that the index decides, which is cheap. Such a large page may run into
+/// records that have to be read, and older servers reject it. So if it fails or exceeds the
+/// timeout, it is repeated with a smaller budget.
 pub(crate) const MAX_LARGE_BUDGET: u64 = 1 << 25;
-/// This outlasts a page of the history reader, and the delay after which a gateway asks another node.
+/// This outlasts a page of the history reader, and the delay after which a gateway tries another
+/// node.
 const LARGE_PAGE_TIMEOUT: Duration = Duration::from_secs(2);
-/// An own profile may make each entry far more costly, so its first and its least budget are so
-/// many times smaller.
+/// A custom profile may make each entry far more costly, so it divides the first and the smallest
+/// budget by this.
 const PROFILE_COST: u64 = 32;
-/// The time that a page should take, and the most by which its budget grows.
+/// The time that a page should take.
 const PAGE_TIME: Duration = Duration::from_millis(300);
+/// The largest factor by which a budget grows from one page to the next.
 pub(crate) const MAX_GROWTH: f64 = 4.0;
-/// A response abandons a later page after this time. Released clients wait 4 s.
+/// A response abandons a later page after this time, because clients time out after 4 s.
 pub(crate) const SEARCH_DEADLINE: Duration = Duration::from_secs(3);
 
-/// A budget for ordinary entries, as one for those of a search.
+/// Reduces a budget for ordinary entries by the extra cost of the search's query and profiles.
 pub(crate) fn scaled(budget: u64, search: &Search) -> u64 {
     let budget = budget / search.event.query.as_ref().map_or(1, |query| query.cost());
     if search.event.profiles.is_empty() { budget } else { budget / PROFILE_COST }
 }
 
-/// The budget of a scan's next page, after one that took some time.
+/// Returns the budget of a scan's next page, given that the last one took `elapsed`.
 #[must_use]
 pub fn next_budget(scan: &Scan, elapsed: Duration) -> u64 {
     next_budget_up_to(MAX_BUDGET, scan, elapsed)
 }
 
+/// Scales the budget so that a page takes about [`PAGE_TIME`], without exceeding `limit`.
 fn next_budget_up_to(limit: u64, Scan { search, budget, .. }: &Scan, elapsed: Duration) -> u64 {
     let factor = PAGE_TIME.div_duration_f64(elapsed).min(MAX_GROWTH);
     ((*budget as f64 * factor) as u64).clamp(scaled(MIN_BUDGET, search), limit)
@@ -47,9 +55,12 @@ fn next_budget_up_to(limit: u64, Scan { search, budget, .. }: &Scan, elapsed: Du
 /// Sizes the pages of one response.
 pub(crate) struct PageSizer {
     pub(crate) started: Instant,
+    /// The largest budget. It drops to [`MAX_BUDGET`] once a large page has failed, or nodes of
+    /// another release have responded.
     limit: u64,
     /// The budget with which a large page is repeated.
     fallback: u64,
+    /// Whether the response has a page already.
     has_page: bool,
 }
 
@@ -74,7 +85,8 @@ impl PageSizer {
             let deadline = (page_started + LARGE_PAGE_TIMEOUT).min(self.started + SEARCH_DEADLINE);
             let result = timeout_at(deadline, &mut fetching).await;
             if !matches!(result, Ok(Ok(_))) {
-                (scan.budget, self.limit) = (self.fallback, MAX_BUDGET);
+                scan.budget = self.fallback;
+                self.limit = MAX_BUDGET;
             }
             match result {
                 Ok(Ok(page)) => page,
@@ -88,6 +100,7 @@ impl PageSizer {
                 _ => return Ok(None),
             }
         };
+
         self.has_page = true;
         if page.is_other_revision {
             self.limit = MAX_BUDGET;
@@ -128,15 +141,16 @@ pub(crate) mod simulated {
 
         pub(crate) async fn page(
             &self,
-            Scan { search, budget, goal }: Scan,
+            Scan { search, budget, goal: output }: Scan,
         ) -> Result<Scanned, ApiError> {
             if budget > self.max_budget {
                 return Err(ApiError::internal("the budget is too large"));
             }
-            let is_untimed = goal != Goal::Counts(Grouping::default());
+
+            let is_untimed = output != Goal::Counts(Grouping::default());
             let limit = if is_untimed { u64::MAX } else { self.max_records };
-            let (length, Search { from, to, .. }) =
-                (limit.min(budget / ENTRIES_PER_RECORD), &search);
+            let length = limit.min(budget / ENTRIES_PER_RECORD);
+            let Search { from, to, .. } = &search;
             let records = if search.descending {
                 let last = search.cursor.map_or(*to, |cursor| cursor.sequence - 1);
                 (last + 1).saturating_sub(length).max(*from)..=last
@@ -144,7 +158,9 @@ pub(crate) mod simulated {
                 let first = search.cursor.map_or(*from, |cursor| cursor.sequence + 1);
                 first..=(first + length - 1).min(*to)
             };
-            let (last, mut page) = (search.last_of(&records), Scanned::default());
+
+            let last = search.last_of(&records);
+            let mut page = Scanned::default();
             page.next = (last != search.last()).then(|| search.end_of(last));
             page.counts.total = ENTRIES_PER_RECORD * records.clone().count() as u64;
             let nanoseconds = ENTRIES_PER_RECORD * records.map(self.nanoseconds).sum::<u64>();

@@ -1,7 +1,13 @@
-//! Looks among recent entries for signs that a query does not ask what its author meant.
+//! Runs small extra searches (*probes*) for signs that a query does not mean what its author meant.
 //!
-//! A probe is advice, so its failure only leaves that out. The exception is the sample of fields:
-//! without it a misspelt field looks like "nothing happened", so its callers report a failure.
+//! An *entry* is a stored event with its metadata, a *topic* is its label, and a *record* is a
+//! numbered batch of entries. A *scan* examines entries until its *budget*, a number of entries, is
+//! spent. A *field* is a value such as the actor, derived from an event; a *member* is a key of the
+//! event's JSON. KQL is Kibana's query syntax, which reads some queries unlike the default.
+//!
+//! A probe yields advice, so its failure only leaves that out. The exception is the sample of
+//! fields: without it a misspelt field looks like "nothing happened", so its callers report a
+//! failure.
 
 use crate::{
     backend::{context::Api, grant::TopicGrant},
@@ -22,8 +28,9 @@ use futures::future::{OptionFuture, join3};
 use std::{collections::BTreeSet, time::Duration};
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// The newest entries by which a topic is said to lack a field, and the time to examine them.
+/// A topic is said to lack a field if it has none among this many of the newest entries.
 const SAMPLE_BUDGET: u64 = 1 << 16;
+/// The timeout for examining that sample.
 const SAMPLE_TIME: Duration = Duration::from_secs(2);
 /// The most topics that are named for one field.
 const MAX_LACKING: usize = 1_000;
@@ -47,7 +54,9 @@ impl Api {
         is_thorough: bool,
     ) -> Result<Option<EntryView>, ApiError> {
         let mut probe = Search { descending: true, skip_parts: false, limit: 1, ..search.clone() };
-        (probe.listing, probe.event.selection) = (Listing::Plain, selection);
+        probe.listing = Listing::Plain;
+        probe.event.selection = selection;
+
         let mut entries = if is_thorough {
             self.scan_entries(&probe).await?.found.entries
         } else {
@@ -57,8 +66,10 @@ impl Api {
         Ok(entries.pop().map(EntryView::from))
     }
 
-    /// Says how many events a period by event time leaves out because they name no time. A count
-    /// has a member for that, and a search or an export gets this advice.
+    /// Returns advice on how many events a filter on the event time omits because they name no
+    /// time.
+    ///
+    /// Only searches and exports need it: the response to a count has a member for that number.
     pub(crate) async fn untimed_advice(
         &self,
         search: &Search,
@@ -67,6 +78,7 @@ impl Api {
         let search = Search { descending: false, ..search.missing_event_time()? };
         let scan = untimed_scan(search.clone(), scaled(SAMPLE_BUDGET, &search));
         let page = timeout_at(deadline, self.scan(&scan)).await.ok()?.ok()?;
+
         let count = Some(untimed_events(&page.counts)).filter(|count| *count > 0)?;
         let bound = if page.next.is_some() { "at least " } else { "" };
         let events = if count == 1 { "event" } else { "events" };
@@ -74,7 +86,7 @@ impl Api {
         Some(Notice::new("missing_event_time", message))
     }
 
-    /// Lets `describe` look at an entry and its whole event.
+    /// Reads the whole event of `entry`, and runs `describe` on it on a blocking thread.
     async fn describe_entry<F>(
         &self,
         search: &Search,
@@ -90,17 +102,21 @@ impl Api {
         self.evaluate(move || describe(&search, &entry, event.as_deref())).await.ok()?
     }
 
+    /// Returns advice if a looser reading of a query term would change whether a recent entry
+    /// matches.
     async fn near_miss(&self, search: &Search, is_empty: bool) -> Option<Notice> {
         let entry =
             self.recent_match(search, Some(Selection::NearMisses), is_empty).await.ok()??;
         self.describe_entry(search, entry, Search::explain_near_miss).await
     }
 
+    /// Returns advice if reading the query as KQL would change whether a recent entry matches.
     async fn kql_difference(&self, search: &Search, is_empty: bool) -> Option<Notice> {
         let query = search.event.query.as_ref().filter(|query| query.may_differ_in_kql())?;
         let describe = |search: &Search, entry: &EntryView, event: Option<&[u8]>| {
             search.differs_in_kql(entry, event).then(|| search.explain_kql_difference(entry, event))
         };
+
         // The search for a rare word has just read the whole period, and must not do so twice.
         let is_thorough = is_empty && query.possible_names(false).next().is_none();
         let probe = self.recent_match(search, Some(Selection::KqlDifferences), is_thorough);
@@ -117,6 +133,7 @@ impl Api {
             let Some(entry) = self.recent_match(&as_name, None, false).await.ok()? else {
                 continue;
             };
+
             let as_value = with_query(search, &format!("\"{word}\""))?;
             if self.recent_match(&as_value, None, false).await.ok()?.is_none() {
                 let describe = move |search: &Search, entry: &EntryView, event: Option<&[u8]>| {
@@ -143,6 +160,7 @@ impl Api {
             timeout_at(deadline, self.member_name(search, is_empty)),
         )
         .await;
+
         let found = [near_miss.map(Option::flatten), difference, name];
         found.into_iter().flatten().flatten().collect()
     }
@@ -154,17 +172,21 @@ impl Api {
         query: &str,
     ) -> Result<Option<BTreeSet<String>>, ApiError> {
         let Some(search) = with_query(scope, query) else { return Ok(None) };
-        let goal = Goal::Counts(Grouping { by: vec![Field::Topic], ..Grouping::default() });
+        let by_topic = Grouping { by: vec![Field::Topic], ..Grouping::default() };
         // The scope may have one record more than the sample.
-        let page = self.scan(&Scan { search, goal, budget: 2 * SAMPLE_BUDGET }).await?;
+        let scan = Scan { search, goal: Goal::Counts(by_topic), budget: 2 * SAMPLE_BUDGET };
+        let page = self.scan(&scan).await?;
+
         let is_whole =
             page.next.is_none() && page.unreadable.is_none() && page.counts.unevaluated == 0;
         let topics = page.counts.fields.into_iter().flat_map(|field| field.values);
         Ok(is_whole.then(|| topics.map(|topic| topic.value).collect()))
     }
 
-    /// Removes from a sample the fields that a topic has only in file entries. For example, no
-    /// event of an imported log may have an action, although the entry of its file has one.
+    /// Removes from a sample the fields that a topic has only in file entries.
+    ///
+    /// An import writes one file entry that describes the imported file. That entry has an action,
+    /// for example, even if no event of the imported log has one.
     async fn ignore_file_entries(
         &self,
         search: &Search,
@@ -178,7 +200,9 @@ impl Api {
         if names.is_empty() || search.parameters().iter().any(names_action) {
             return Ok(());
         }
-        let (rules, profiles) = (search.event.rules.clone(), search.event.profiles.clone());
+
+        let rules = search.event.rules.clone();
+        let profiles = search.event.profiles.clone();
         let scope = Search {
             topics: search.topics.clone(),
             topic_prefixes: search.topic_prefixes.clone(),
@@ -189,9 +213,11 @@ impl Api {
             limit: search.limit,
             ..Search::default()
         };
+
         let file_entries = format!("action:{IMPORT_ACTION}");
         let imported = self.topics_with(&scope, &file_entries).await?;
         let Some(imported) = imported.filter(|topics| !topics.is_empty()) else { return Ok(()) };
+
         for name in names {
             let query = format!("{name}:* AND NOT {file_entries}");
             let Some(with_events) = self.topics_with(&scope, &query).await? else { continue };
@@ -216,19 +242,21 @@ impl Api {
         {
             self.note_scan_failure(error);
         }
+
         let mut sample = page?;
         self.ignore_file_entries(&scan.search, &mut sample).await?;
         Ok(sample)
     }
 
-    /// As [`Self::sample_fields`]. If other topics fill the sample, it takes a second one that starts
-    /// at the newest entry of the searched topics.
+    /// Samples the fields of the searched topics. If other topics fill the first sample, a second
+    /// one starts at the newest entry of the searched topics.
     async fn sample_own_fields(&self, search: &Search) -> Result<Scanned, ApiError> {
         let sample = self.sample_fields(search).await?;
         if !sample.fields.is_empty() || sample.next.is_none() {
             return Ok(sample);
         }
-        let mut own = Search {
+
+        let mut in_topics = Search {
             topics: search.topics.clone(),
             topic_prefixes: search.topic_prefixes.clone(),
             excluded_topics: search.excluded_topics.clone(),
@@ -239,11 +267,14 @@ impl Api {
             limit: 1,
             ..Search::default()
         };
-        if let Some((names, prefixes)) = search.event.query.as_ref().and_then(|q| q.topic_bounds())
+        if let Some((names, prefixes)) =
+            search.event.query.as_ref().and_then(|query| query.topic_bounds())
         {
-            TopicGrant::Only { names: names.into(), prefixes: prefixes.into() }.restrict(&mut own);
+            TopicGrant::Only { names: names.into(), prefixes: prefixes.into() }
+                .restrict(&mut in_topics);
         }
-        let scan = Scan { search: own, goal: Goal::Entries, budget: INDEXED_BUDGET };
+
+        let scan = Scan { search: in_topics, goal: Goal::Entries, budget: INDEXED_BUDGET };
         let page = self.scan(&scan).await?;
         match page.entries.first().map(|newest| newest.cursor().sequence) {
             Some(to) => self.sample_fields(&Search { to, ..search.clone() }).await,
@@ -252,11 +283,14 @@ impl Api {
     }
 
     /// Returns the topics that lack a filtered field, or `None` if they could not be examined.
-    pub(crate) async fn lacking(&self, search: &Search, is_wanted: bool) -> Option<Vec<Lacking>> {
-        let fields = if is_wanted { search.filtered_fields() } else { Vec::new() };
+    ///
+    /// Without `is_enabled`, nothing is examined and the list is empty.
+    pub(crate) async fn lacking(&self, search: &Search, is_enabled: bool) -> Option<Vec<Lacking>> {
+        let fields = if is_enabled { search.filtered_fields() } else { Vec::new() };
         if fields.is_empty() {
             return Some(Vec::new());
         }
+
         let sample =
             self.has_scans().then(|| timeout(SAMPLE_TIME, self.sample_own_fields(search)))?;
         let page = sample.await.ok()?.ok()?;
@@ -264,7 +298,8 @@ impl Api {
         if page.fields.is_empty() && page.next.is_some() {
             return None;
         }
-        let of_field = |field: &Field| {
+
+        let topics_lacking = |field: &Field| {
             let without = page.fields.iter().filter(|(_, names)| !names.contains(field.name()));
             let mut lacking = Lacking::default();
             lacking.field = field.to_string();
@@ -273,6 +308,6 @@ impl Api {
             lacking.sampled = page.next.is_some() || page.unreadable.is_some();
             Some(lacking).filter(|lacking| !lacking.topics.is_empty())
         };
-        Some(fields.iter().filter_map(of_field).collect())
+        Some(fields.iter().filter_map(topics_lacking).collect())
     }
 }

@@ -1,4 +1,10 @@
-//! The route by which a gateway asks for one page of a scan.
+//! `GET /v1/scan`: the route by which a gateway reads one page of a scan from a node.
+//!
+//! A *gateway* is the server in front of the ledger's nodes, and compares their responses. A *scan*
+//! examines *entries* (stored events) in a range of *records* (batches numbered by *sequence*)
+//! until its *budget*, a number of entries, is spent. No clock ends a page, so honest nodes return
+//! equal pages. The parameter `goal` selects the output: the matching entries, their counts, the
+//! derived fields that they have, or their sort keys by event time.
 
 use crate::{
     backend::{
@@ -56,7 +62,7 @@ pub struct ScanPage {
 }
 
 impl ScanPage {
-    /// The result of the scan.
+    /// Converts the page into the result of the scan.
     ///
     /// # Errors
     /// The page does not cover its whole range, or its cursor is malformed.
@@ -64,6 +70,7 @@ impl ScanPage {
         if !self.counts.complete {
             return Err("the page of a scan covers only a part of its range");
         }
+
         let next = self.counts.next.take().as_deref().map(str::parse).transpose()?;
         let Self { entries, counts, fields, keys } = self;
         let keys = keys.iter().map(|key| key.parse()).collect::<Result<_, _>>()?;
@@ -71,6 +78,7 @@ impl ScanPage {
         Ok(Scanned { entries, counts, fields, keys, next, ..Scanned::default() })
     }
 
+    /// Encodes the page and `entries` in [`ScanForm::Binary`].
     fn encode(&self, entries: &[ListedEntry]) -> io::Result<Vec<u8>> {
         let mut body = serde_json::to_vec(self)?;
         body.push(b'\n');
@@ -78,7 +86,7 @@ impl ScanPage {
         Ok(body)
     }
 
-    /// The result of a scan whose page is in [`ScanForm::Binary`].
+    /// Decodes the result of a scan from a page in [`ScanForm::Binary`].
     ///
     /// # Errors
     /// The page is malformed, or does not cover its whole range.
@@ -149,7 +157,9 @@ async fn scan_page(
     access: Option<Extension<TopicGrant>>,
 ) -> Result<Response, ApiError> {
     end_with_caller();
-    let (mut paging, mut counted) = (Paging::default(), GroupingParameters::default());
+
+    let mut paging = Paging::default();
+    let mut counted = GroupingParameters::default();
     let mut single = [
         ("to", &mut paging.to),
         ("order", &mut paging.order),
@@ -164,6 +174,7 @@ async fn scan_page(
     ];
     let mut repeated = [("by", &mut counted.by), ("groupBy", &mut counted.group_by)];
     let filter = Filter::parse_with(&uri, &mut single, &mut repeated)?;
+
     let hides_unevaluated = filter.hides_unevaluated(&headers);
     let rules = api.rules();
     let mut search = filter.for_scan().search(access.as_deref(), &rules)?;
@@ -174,13 +185,14 @@ async fn scan_page(
     if let Some(limit) = paging.limit {
         search.limit = number("limit", &limit, 1..=MAX_LIMIT)? as usize;
     }
+
     let may_be_large = matches!(paging.goal.as_deref(), None | Some("entries" | "counts"));
     let limit = if may_be_large { MAX_LARGE_BUDGET } else { MAX_BUDGET };
     let budget = paging.budget.map(|text| number("budget", &text, 1..=limit)).transpose()?;
     let grouping = grouping(counted)?;
-    search.event.selection = parsed("select", paging.select)?;
-    let after = parsed("after", paging.after)?;
-    let goal = match paging.goal.as_deref() {
+    search.event.selection = parse_optional("select", paging.select)?;
+    let after = parse_optional("after", paging.after)?;
+    let output = match paging.goal.as_deref() {
         None | Some("entries") => Goal::Entries,
         Some("counts") => Goal::Counts(grouping),
         Some("keys") => Goal::Keys(after),
@@ -189,18 +201,22 @@ async fn scan_page(
             return Err(bad("goal", other, "is unknown", "send entries, counts, fields or keys"));
         }
     };
+
     // The caller expects values by its own rules. If this server has others, it lists the events.
     let has_own_rules = !rules.fields.is_empty() || !rules.profiles.is_empty();
     let requested = ScanForm::requested(&headers);
     let is_possible = |listing: &Listing| !(has_own_rules && matches!(listing, Listing::Values(_)));
     let (form, listing) = requested.filter(|(_, listing)| is_possible(listing)).unzip();
     search.listing = listing.unwrap_or_default();
+
+    // A page must cover the requested range, so a node that is behind fails.
     let absence = api.absence()?;
     let complete = api.resolve(&mut search, [None; 2]).await?;
     if let Some(Sequence(to)) = to.filter(|to| search.to < to.0) {
         return Err(absence(ApiError::unknown_record(Sequence(to)).field("to")));
     }
-    let scan = Scan { search, goal, budget: budget.unwrap_or(FIRST_BUDGET) };
+
+    let scan = Scan { search, goal: output, budget: budget.unwrap_or(FIRST_BUDGET) };
     let Scanned { entries, mut counts, fields, keys, next, unreadable, .. } =
         api.scan(&scan).await?;
     if let Some(sequence) = unreadable {
@@ -209,7 +225,10 @@ async fn scan_page(
     if hides_unevaluated && counts.unevaluated > 0 {
         return Err(unevaluated_error(counts.unevaluated));
     }
-    (counts.from, counts.to, counts.complete) = (scan.search.from, scan.search.to, complete);
+
+    counts.from = scan.search.from;
+    counts.to = scan.search.to;
+    counts.complete = complete;
     counts.next = next.map(|cursor| cursor.to_string());
     let keys = keys.iter().map(ToString::to_string).collect();
     let mut page = ScanPage { entries: Vec::new(), counts, fields, keys };
@@ -217,6 +236,7 @@ async fn scan_page(
         page.entries.extend(entries.into_iter().map(EntryView::from));
         return api.json(caller, &page);
     };
+
     let mut body = page.encode(&entries).map_err(|error| ApiError::internal(error.to_string()))?;
     if form == ScanForm::Hash {
         body = Hash::of_bytes(&body).0.into();
@@ -225,10 +245,12 @@ async fn scan_page(
     Ok((content_type, api.charged_body(caller, body)?).into_response())
 }
 
-fn parsed<T: FromStr<Err = &'static str>>(
+/// Parses the optional parameter `name`.
+fn parse_optional<T: FromStr<Err = &'static str>>(
     name: &'static str,
     text: Option<String>,
 ) -> Result<Option<T>, ApiError> {
-    let parse = |text: String| text.parse().map_err(|why| bad(name, &text, why, "leave it out"));
+    let parse =
+        |text: String| text.parse().map_err(|reason| bad(name, &text, reason, "leave it out"));
     text.map(parse).transpose()
 }

@@ -1,13 +1,18 @@
-//! The forms in which a gateway may ask for the page of a scan.
+//! Content negotiation for `GET /v1/scan`, by which a gateway reads stored events from its nodes.
 //!
-//! It names one in `Accept`. A node that does not know that form responds with JSON.
+//! A *gateway* is the server in front of the ledger's nodes. It sends the same request to several
+//! of them and compares their pages, so a hash of a page can stand in for the page. A *listing*
+//! says how much of each *entry* (a stored event with its metadata) the page holds.
+//!
+//! The gateway names a form in `Accept`. A node that does not know that form responds with JSON.
 
 use axum::http::{HeaderMap, header::ACCEPT};
 use cretoai_search::{Field, Listing, REVISION};
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
-/// Precedes the names of the columns in a media type, and the text between them.
+/// Precedes the column names in a media type.
 const COLUMNS: &str = ";columns=";
+/// Separates the column names.
 const SEPARATOR: &str = "+";
 
 /// A form of a page other than JSON.
@@ -15,12 +20,12 @@ const SEPARATOR: &str = "+";
 pub enum ScanForm {
     /// A line with a [`crate::ScanPage`] without entries, and then the binary list of the entries.
     Binary,
-    /// The BLAKE3 hash of that.
+    /// The BLAKE3 hash of the binary form.
     Hash,
 }
 
 impl ScanForm {
-    /// Its media type, in requests and responses.
+    /// Returns the media type of this form with `listing`, for `Accept` and `Content-Type`.
     #[must_use]
     pub fn media_type(self, listing: &Listing) -> String {
         let suffix = if self == Self::Hash { "-hash" } else { "" };
@@ -40,6 +45,7 @@ impl ScanForm {
         format!("application/vnd.creto.scan{suffix};listing={listing}")
     }
 
+    /// Returns the form and listing whose media type equals the `Accept` header, if there are any.
     pub(crate) fn requested(headers: &HeaderMap) -> Option<(Self, Listing)> {
         let accepted = headers.get(ACCEPT)?;
         [Listing::Plain, Listing::Long, Listing::Brief]
@@ -54,7 +60,8 @@ impl ScanForm {
 fn listing_of_values(media_type: &str) -> Option<Listing> {
     let (_, names) = media_type.split_once(COLUMNS)?;
     let decode = |name| Some(Field::named(&percent_decode_str(name).decode_utf8().ok()?));
-    Listing::of_values(&names.split(SEPARATOR).map(decode).collect::<Option<Vec<_>>>()?)
+    let columns = names.split(SEPARATOR).map(decode).collect::<Option<Vec<_>>>()?;
+    Listing::of_values(&columns)
 }
 
 #[cfg(test)]

@@ -1,4 +1,10 @@
-//! The loop that fills a client's response with the matches of a scan.
+//! Fills one response to a search with the matches of as many scan pages as time allows.
+//!
+//! A *scan* examines *entries* (stored events) in the order of the ledger's *records* (numbered
+//! batches) until its *budget*, a number of entries, is spent. A page may thus have no match and
+//! still have a cursor. The pages come from a node's store or, in a gateway, from several nodes
+//! that must agree. A *revision* numbers the corrections to query matching, and differs between
+//! nodes during an upgrade.
 
 use crate::{
     backend::context::Api,
@@ -12,36 +18,42 @@ use cretoai_search::{EventFilter, Found, Goal, ListedEntry, Scan, Scanned, Searc
 use std::time::Duration;
 use tokio::time::timeout_at;
 
-/// The index names the candidates for an actor or a subject, even under a rule. So the first page of
-/// such a search starts with this budget. Later responses do not, in case the index is being rebuilt.
+/// The first budget of a search for an actor or a subject. It is large because the index names the
+/// candidates, even if a custom rule defines the field. Later responses do not start with it, in
+/// case the index is being rebuilt.
 const KEYED_BUDGET: u64 = 1 << 22;
-/// A search starts no further page after this time, or after the shorter one if it has a match.
+/// A search starts no further page after this time.
 pub(crate) const SEARCH_TIME: Duration = Duration::from_secs(1);
+/// A search that has a match starts no further page after this time.
 const MATCH_TIME: Duration = Duration::from_millis(400);
-/// Nor does it with so many bytes of events.
+/// A search starts no further page once it has this many bytes of events.
 pub(crate) const SEARCH_BYTES: usize = 2 << 20;
 
 impl Api {
+    /// Fetches one page of a scan. If the nodes are too old for this revision, it accepts any.
     pub(crate) async fn scan(&self, scan: &Scan) -> Result<Scanned, ApiError> {
         if scan.search.is_empty() {
             return Ok(Scanned::default());
         }
-        let refusal = match self.ledger.scan(scan.clone()).await {
+
+        let revision_error = match self.ledger.scan(scan.clone()).await {
             Err(error) if error.code() == "older_nodes" && scan.is_revised() => error,
             page => return page,
         };
+
         // A query that worked before an upgrade keeps working during it, with a warning.
         let mut scan = scan.clone();
         scan.search.event.accepts_any_revision = true;
         match self.ledger.scan(scan).await {
             Ok(page) => Ok(Scanned { is_other_revision: true, ..page }),
             // The nodes do not know its syntax.
-            Err(error) if error.code() == "no_agreement" => Err(refusal),
+            Err(error) if error.code() == "no_agreement" => Err(revision_error),
             Err(error) => Err(error),
         }
     }
 
-    /// The first page of a listing, if its matches are dense enough to fill it.
+    /// Scans one page, and returns it if its matches are dense enough to fill it or it ends the
+    /// range.
     pub(crate) async fn scan_dense(&self, search: &Search) -> Result<Option<Matches>, ApiError> {
         let scan = Scan {
             search: search.clone(),
@@ -50,6 +62,7 @@ impl Api {
         };
         let Scanned { entries, next, unreadable, counts, is_other_revision, .. } =
             self.scan(&scan).await?;
+
         let is_full = next.is_none()
             || entries.len() > search.limit
             || next == entries.last().map(ListedEntry::cursor);
@@ -63,6 +76,7 @@ impl Api {
     }
 }
 
+/// Collects the matches of the pages that `fetch` returns, until a limit of size or time is met.
 async fn scan_entries<F: Future<Output = Result<Scanned, ApiError>>>(
     fetch: &impl Fn(Scan) -> F,
     search: &Search,
@@ -72,17 +86,21 @@ async fn scan_entries<F: Future<Output = Result<Scanned, ApiError>>>(
     let budget = if is_indexed && search.cursor.is_none() { KEYED_BUDGET } else { FIRST_BUDGET };
     let mut scan =
         Scan { search: search.clone(), goal: Goal::Entries, budget: scaled(budget, search) };
-    let (mut sizer, mut matches) = (PageSizer::new(search), Matches::default());
-    let (started, found) = (sizer.started, &mut matches.found);
+    let mut sizer = PageSizer::new(search);
+    let mut matches = Matches::default();
+    let started = sizer.started;
+    let found = &mut matches.found;
     let is_late = |found: &Found<ListedEntry>| {
         started.elapsed() >= if found.entries.is_empty() { SEARCH_TIME } else { MATCH_TIME }
     };
+
     loop {
-        let (fetching, has_matches) = (sizer.fetch(&mut scan, fetch), !found.entries.is_empty());
+        let fetching = sizer.fetch(&mut scan, fetch);
+        let has_matches = !found.entries.is_empty();
         let page = if found.next.is_none() {
             fetching.await?
         } else {
-            // Matches come before a failure, which the next request reports.
+            // On a failure, the matches so far are returned. The next request reports it.
             match timeout_at(started + SEARCH_DEADLINE, fetching).await {
                 Err(_) => break,
                 Ok(Err(_) | Ok(Some(Scanned { unreadable: Some(_), .. }))) if has_matches => break,
@@ -90,17 +108,21 @@ async fn scan_entries<F: Future<Output = Result<Scanned, ApiError>>>(
             }
         };
         let Some(page) = page else {
+            // A large page failed, and is repeated with a smaller budget if there is time.
             if found.next.is_some() && is_late(found) {
                 break;
             }
             continue;
         };
+
         let is_full = page.next == page.entries.last().map(ListedEntry::cursor);
         matches.is_other_version |= page.is_other_revision;
         found.entries.extend(page.entries);
         found.unevaluated += page.counts.unevaluated;
         let bytes: usize = found.entries.iter().map(ListedEntry::data_len).sum();
-        (found.next, found.unreadable) = (page.next, found.unreadable.or(page.unreadable));
+        found.next = page.next;
+        found.unreadable = found.unreadable.or(page.unreadable);
+
         scan.search.limit = search.limit.saturating_sub(found.entries.len());
         let is_over = is_full || scan.search.limit == 0 || is_late(found);
         if found.next.is_none() || is_over || bytes >= SEARCH_BYTES {
@@ -124,7 +146,8 @@ mod tests {
     async fn pages(node: &Node, actor: Option<&str>) -> usize {
         let mut search = Search { from: 1, to: node.records, limit: 100, ..Search::default() };
         search.event.actor = actor.map(Into::into);
-        let (pages, entries) = (Cell::new(0), &Cell::new(0));
+        let pages = Cell::new(0);
+        let entries = &Cell::new(0);
         let fetch = |scan| {
             pages.update(|pages| pages + 1);
             async move {
@@ -154,7 +177,8 @@ mod tests {
     async fn slow_first_page_of_the_history_reader_is_not_thrown_away() {
         let mut search = Search { from: 1, to: 10, limit: 100, ..Search::default() };
         search.event.actor = Some("ada".into());
-        let (started, delay) = (Instant::now(), Duration::from_millis(2_500));
+        let started = Instant::now();
+        let delay = Duration::from_millis(2_500);
         let fetch = |_| async move {
             tokio::time::sleep(delay).await;
             Ok(Scanned::default())
@@ -173,8 +197,8 @@ mod tests {
             (MAX_LARGE_BUDGET, later_slow),
         ] {
             let node = Node { records: 10_000, max_budget, nanoseconds, ..Node::YEAR };
-            let (without_actor, with_actor) =
-                (pages(&node, None).await, pages(&node, Some("ada")).await);
+            let without_actor = pages(&node, None).await;
+            let with_actor = pages(&node, Some("ada")).await;
             assert!(with_actor < without_actor + 10, "{with_actor} against {without_actor} pages");
         }
     }

@@ -1,4 +1,8 @@
-//! Searching entries.
+//! `GET /v1/entries`: searches *entries*, the stored events with their metadata.
+//!
+//! Entries have a *topic* (a label), and lie in *records*, the ledger's batches, which are numbered
+//! by *sequence*. *Retention* deletes the oldest records. The *backend* is a node's store or, in a
+//! *gateway*, the nodes behind it.
 //!
 //! The route resolves a query to a fixed range of sequences. A backend searches all of that range
 //! or fails, so honest nodes return equal pages and a gateway can compare them.
@@ -95,6 +99,7 @@ struct Page {
     unevaluated: Option<NonZeroU64>,
 }
 
+/// Parses the parameter `order`. The default is ascending.
 pub(crate) fn is_descending(order: Option<&str>) -> Result<bool, ApiError> {
     match order {
         None | Some("asc") => Ok(false),
@@ -104,11 +109,12 @@ pub(crate) fn is_descending(order: Option<&str>) -> Result<bool, ApiError> {
 }
 
 impl Api {
+    /// Returns the server's configuration for incoming events, such as how fields are derived.
     pub(crate) fn rules(&self) -> Rules {
         self.writes.as_ref().and_then(|writes| writes.intake_rules()).unwrap_or_default()
     }
 
-    /// The first sequence that is held here and not before a time.
+    /// Returns the first sequence from `first` on whose record is not older than `time_ms`.
     async fn first_at(&self, first: Sequence, time_ms: u64) -> Result<u64, ApiError> {
         match self.ledger.first_since(first, time_ms).await {
             // A gateway's nodes refuse a time before their oldest record. Those that refused may
@@ -124,7 +130,10 @@ impl Api {
         }
     }
 
-    /// Narrows a search to the records of a period. Returns whether the server holds its start.
+    /// Narrows a search to the records of a period that the server holds. Returns whether those
+    /// include the start of the period.
+    ///
+    /// It fails if the search names a first record that retention has deleted.
     pub(crate) async fn resolve(
         &self,
         search: &mut Search,
@@ -132,27 +141,32 @@ impl Api {
     ) -> Result<bool, ApiError> {
         let newest = *self.ledger.newest()?.borrow();
         let newest = newest.ok_or_else(|| ApiError::not_ready("this server is stopping"))?;
-        let held = self.ledger.first()?;
+        let oldest_held = self.ledger.first()?;
+
         search.to = search.to.min(newest.0);
         if let Some(until) = until {
-            let end = self.first_at(held, until).await?;
+            let end = self.first_at(oldest_held, until).await?;
             search.to = search.to.min(end.saturating_sub(1));
         }
         let since = match since {
-            Some(since) => self.first_at(held, since).await?,
+            Some(since) => self.first_at(oldest_held, since).await?,
             None => 0,
         };
+
         // Retention may have advanced meanwhile.
         let first = self.ledger.first()?.0;
         if (1..first).contains(&search.from) {
             return Err(self.ledger.pruned_error("from", Sequence(first)));
         }
-        let resumed = search.cursor.filter(|_| !search.descending).map_or(0, |at| at.sequence);
+
+        let resumed =
+            search.cursor.filter(|_| !search.descending).map_or(0, |cursor| cursor.sequence);
         let has_start = first <= 1 || search.from.max(resumed) >= first || since > first;
         search.from = search.from.max(since).max(resumed).max(first);
         Ok(has_start)
     }
 
+    /// Builds one page of the response, with its warnings and advice.
     async fn page(
         &self,
         mut search: Search,
@@ -165,35 +179,38 @@ impl Api {
         // Readers that name their first record rely on getting every later one.
         let may_skip = search.from == 0;
         let has_start = self.resolve(&mut search, period).await?;
+
+        // The checks for advice run concurrently with the search.
         let is_first = may_skip && position.is_start();
         let unrecognized = self.unrecognized_advice(&search, &[], is_first);
-        let lacking = join(self.lacking(&search, is_first), unrecognized);
+        let checks = join(self.lacking(&search, is_first), unrecognized);
         let (matches, (lacking, unrecognized)) =
-            join(self.locate_sorted(&search, position.clone()), lacking).await;
+            join(self.locate_sorted(&search, position.clone()), checks).await;
         let (Matches { found, is_other_version }, next) = matches?;
         if let Some(sequence) = found.unreadable.filter(|_| !may_skip) {
             return Err(self.ledger.unreadable_error(sequence));
         }
+
         let mut notices = omissions(found.unreadable, found.unevaluated, is_other_version);
         notices.warnings.extend(self.stale_warning());
         notices.advice.extend(self.expiry_advice(has_start));
         let entries = self.describe_with_columns(&search, found.entries, columns).await?;
         if position.is_start() {
-            let (since_ms, has_from, is_empty) = (period[0], !may_skip, entries.is_empty());
             let first = FirstPage {
                 grant,
                 lacking: lacking.as_deref(),
                 unrecognized,
                 started,
-                since_ms,
-                has_from,
+                since_ms: period[0],
+                has_from: !may_skip,
                 has_whole_period: has_start,
-                is_empty,
+                is_empty: entries.is_empty(),
                 is_listing: true,
                 is_count: false,
             };
             self.explain(&search, first, &mut notices).await;
         }
+
         Ok(Page {
             entries,
             next: next.map(|position| position.to_string()),
@@ -229,6 +246,7 @@ async fn search_entries(
     access: Option<Extension<TopicGrant>>,
 ) -> Result<Response, ApiError> {
     end_with_caller();
+
     let Period { mut since, mut until, mut to } = Period::default();
     let Paging { mut order, mut sort, mut limit, mut skip_parts, mut column } = Paging::default();
     let mut paging = [
@@ -242,9 +260,12 @@ async fn search_entries(
     ];
     let mut filter = Filter::parse_with(&uri, &mut paging, &mut [("column", &mut column)])?;
     check_names("column", &column, MAX_COLUMNS)?;
+
     let position = filter.position(sort.as_deref())?;
-    let (now_ms, hides_unevaluated) = (filter.now_ms()?, filter.hides_unevaluated(&headers));
-    let (echo, grant) = (filter.echo()?, access.as_deref());
+    let now_ms = filter.now_ms()?;
+    let hides_unevaluated = filter.hides_unevaluated(&headers);
+    let echo = filter.echo()?;
+    let grant = access.as_deref();
     let mut search = filter.search(grant, &api.rules())?;
     search.to = sequence("to", to.as_deref())?.map_or(MAX_INTEGER, |to| to.0);
     // A gateway compares the pages of its nodes, and always tells them where the range ends.
@@ -255,6 +276,7 @@ async fn search_entries(
         search.limit = number("limit", &limit, 1..=MAX_LIMIT)? as usize;
     }
     let period = period([("since", since.as_deref()), ("until", until.as_deref())], now_ms)?;
+
     let page =
         retry_from_first(|| api.page(search.clone(), period, &position, grant, &column)).await?;
     if let Some(count) = page.unevaluated.filter(|_| hides_unevaluated) {
@@ -275,7 +297,7 @@ pub(crate) async fn retry_from_first<T, F: Future<Output = Result<T, ApiError>>>
     }
 }
 
-/// Adds the header `X-Creto-Times`.
+/// Adds the header `X-Creto-Times`, with the absolute times that the search has used.
 pub(crate) fn with_resolved_times(
     mut response: Response,
     Search { event, .. }: &Search,
@@ -289,7 +311,8 @@ pub(crate) fn with_resolved_times(
     response
 }
 
-/// The times of a search as query parameters, so that a relative one stays fixed across pages.
+/// Formats the times of a search as query parameters, so that a relative one stays fixed across
+/// pages.
 fn resolved_times(times: [Option<u64>; 5]) -> String {
     let named = ["since", "until", "eventSince", "eventUntil", "now"].into_iter().zip(times);
     let pairs = named.filter_map(|(name, ms)| {

@@ -1,9 +1,14 @@
-//! The loop that fills a client's page of a search by postings, in steps.
+//! Fills one page of a search by *postings* (index lists), in several small backend requests.
 //!
-//! A backend ends such a page by its matches, so that nodes end it alike. But each match may cost
-//! the decompression of a block, and a thousand of them take seconds on a slow host. So the loop
-//! asks for a few matches at a time, and ends the page when its time is up. A slow host then gives
-//! more pages instead of a timeout. The history reader watches its time itself, and gets one step.
+//! A search finds *entries* (stored events), which lie in compressed blocks within *records*, the
+//! ledger's numbered batches. The *backend* is a node's store or, in a *gateway*, the nodes behind
+//! it. Old records come from an object store bucket, through the *history reader*.
+//!
+//! A backend ends a page by its number of matches, so that all nodes end it alike. But each match
+//! may cost the decompression of a block, and a thousand of them take seconds on a slow host. So
+//! the loop requests a few matches at a time, and ends the page when its time is up. A slow host
+//! then gives more pages instead of a timeout. The history reader limits its own time, and gets one
+//! step.
 
 use crate::{
     backend::context::Api,
@@ -18,27 +23,28 @@ use cretoai_search::{ListedEntry, Pager, Search};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// The matches of the first step, and the fewest of a later one.
+/// The number of matches that the first step requests.
 const FIRST_STEP: usize = 128;
+/// The fewest matches that a later step requests.
 const MIN_STEP: usize = 16;
 /// The time that a step should take. After 250 ms a gateway would also ask another node.
 const STEP_TIME: Duration = Duration::from_millis(150);
-/// About as many entries of a record share a block.
+/// About this many entries of a record share a block.
 const BLOCK_ENTRIES: u32 = 256;
 /// A page ends by time only once its matches lie in this many blocks. Fewer are no work worth a
 /// page, so a small result comes whole however busy the host is.
 const MIN_BLOCKS: usize = 64;
 
-/// An estimate of the number of blocks that hold some entries.
-fn blocks_of(entries: &[ListedEntry]) -> usize {
+/// Estimates the number of blocks that hold `entries`.
+fn estimate_blocks(entries: &[ListedEntry]) -> usize {
     let block = |entry: &ListedEntry| {
-        let at = entry.cursor();
-        (at.sequence, at.index / BLOCK_ENTRIES)
+        let cursor = entry.cursor();
+        (cursor.sequence, cursor.index / BLOCK_ENTRIES)
     };
-    entries.chunk_by(|one, next| block(one) == block(next)).count()
+    entries.chunk_by(|entry, next| block(entry) == block(next)).count()
 }
 
-/// Whether the next record of a search is before `boundary`, and so comes from a bucket.
+/// Returns whether the next record of a search is before `boundary`, and so comes from the bucket.
 pub(crate) fn is_archived(search: &Search, boundary: u64) -> bool {
     let (first, last) = Pager::new(search).records().into_inner();
     (if search.descending { last } else { first }) < boundary
@@ -47,51 +53,62 @@ pub(crate) fn is_archived(search: &Search, boundary: u64) -> bool {
 impl Api {
     /// Searches until a page is full, or for about a second.
     pub(crate) async fn search_in_steps(&self, search: &Search) -> Result<Matches, ApiError> {
-        let (mut step, started) = (search.clone(), Instant::now());
+        let mut step = search.clone();
+        let started = Instant::now();
         let boundary = self.ledger.archived_before();
         if !is_archived(search, boundary) {
             step.limit = step.limit.min(FIRST_STEP);
         } else if !search.descending {
             step.to = step.to.min(boundary - 1);
         }
+
         let mut page = self.search_once(&step).await?;
-        let (mut listed, mut elapsed) = (page.found.entries.len(), started.elapsed());
+        let mut listed = page.found.entries.len();
+        let mut elapsed = started.elapsed();
         if page.found.next.is_none() && step.to < search.to {
-            // The nodes continue, in steps.
+            // The bucket's part is done. The nodes continue, in steps.
             page.found.next = Some(step.end_of(step.to));
-            (step.limit, listed, elapsed) = (FIRST_STEP, FIRST_STEP, STEP_TIME);
+            step.limit = FIRST_STEP;
+            listed = FIRST_STEP;
+            elapsed = STEP_TIME;
         }
         step.to = search.to;
+
         loop {
             let found = &mut page.found;
             let bytes: usize = found.entries.iter().map(ListedEntry::data_len).sum();
-            let left = search.limit.saturating_sub(found.entries.len());
+            let remaining = search.limit.saturating_sub(found.entries.len());
             // A step with fewer matches has met another limit of the backend.
-            let is_full = left == 0 || listed < step.limit || bytes >= SEARCH_BYTES;
-            let is_worth_a_page = blocks_of(&found.entries) >= MIN_BLOCKS;
+            let is_full = remaining == 0 || listed < step.limit || bytes >= SEARCH_BYTES;
+            let is_worth_a_page = estimate_blocks(&found.entries) >= MIN_BLOCKS;
             if found.next.is_none()
                 || is_full
                 || (is_worth_a_page && started.elapsed() >= SEARCH_TIME)
             {
                 return Ok(page);
             }
+
+            // Scale the next step so that it takes about `STEP_TIME`.
             let factor = STEP_TIME.div_duration_f64(elapsed).min(MAX_GROWTH);
-            step.limit = ((step.limit as f64 * factor) as usize).max(MIN_STEP).min(left);
+            step.limit = ((step.limit as f64 * factor) as usize).max(MIN_STEP).min(remaining);
             step.cursor = found.next;
             if search.descending && is_archived(&step, boundary) {
-                step.limit = left;
+                step.limit = remaining;
             }
+
             let step_started = Instant::now();
-            // Matches come before a failure, which the next request reports.
+            // On a failure, the matches so far are returned. The next request reports it.
             let Ok(Ok(next)) = timeout_at(started + SEARCH_DEADLINE, self.search_once(&step)).await
             else {
                 return Ok(page);
             };
-            (listed, elapsed) = (next.found.entries.len(), step_started.elapsed());
+
+            listed = next.found.entries.len();
+            elapsed = step_started.elapsed();
             found.entries.extend(next.found.entries);
             found.unevaluated += next.found.unevaluated;
-            (found.next, found.unreadable) =
-                (next.found.next, found.unreadable.or(next.found.unreadable));
+            found.next = next.found.next;
+            found.unreadable = found.unreadable.or(next.found.unreadable);
             page.is_other_version |= next.is_other_version;
         }
     }

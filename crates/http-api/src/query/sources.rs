@@ -1,4 +1,9 @@
-//! Topics and senders, with their counts and the time last seen.
+//! `GET /v1/sources`: who writes to which topic, how much, and when last.
+//!
+//! A *source* is a *topic* (a label) with a *sender* (an authenticated client). The route counts
+//! its *entries* (stored events) in a range of *records*, the ledger's batches, which are numbered
+//! by *sequence*. An *expected* sender is configured with an interval, and is *silent* if it has
+//! written nothing for longer than that.
 
 use crate::{
     backend::{
@@ -32,10 +37,12 @@ pub(crate) fn router() -> OpenApiRouter<Arc<SharedState>> {
     OpenApiRouter::new().routes(routes!(list_sources))
 }
 
-/// Whether a sender is silent. It asks the ledger, so all gateways agree, also after a restart.
+/// Returns when `sender` last wrote, and whether that is more than `interval_ms` ago.
+///
+/// It reads the ledger, so all gateways agree, also after a restart.
 ///
 /// # Errors
-/// Those of a search.
+/// The server is stopping, or the search fails.
 pub async fn sender_state(
     ledger: &dyn ReadBackend,
     now_ms: u64,
@@ -54,6 +61,7 @@ pub async fn sender_state(
     if let Some(grant) = access {
         grant.restrict(&mut search);
     }
+
     let last = retry_from_first(|| async {
         let mut search = Search { from: ledger.first()?.0, ..search.clone() };
         while !search.is_empty() {
@@ -67,6 +75,7 @@ pub async fn sender_state(
         Ok(None)
     })
     .await?;
+
     let last_ms = last.map(|entry| entry.time_ms);
     let silent = last_ms.is_none_or(|last_ms| now_ms.saturating_sub(last_ms) > interval_ms);
     Ok(ExpectedSender { sender: sender.into(), interval_ms, last_ms, silent })
@@ -81,6 +90,7 @@ struct Sources {
     notices: NoticeMembers,
 }
 
+/// Counts the sources within `period`, and adds the warnings and advice.
 async fn count(
     api: &Api,
     mut search: Search,
@@ -93,6 +103,7 @@ async fn count(
     } else {
         api.ledger.sources(search.clone(), interval_ms).await?
     };
+
     let is_future = list.sources.is_empty() && period[0] > Some(unix_ms());
     let warning = if is_future { Some(future_period()) } else { api.hidden_warning(&search).await };
     let damaged =
@@ -100,6 +111,7 @@ async fn count(
     let warnings = [api.stale_warning(), damaged, warning].into_iter().flatten().collect();
     let advice = Vec::from_iter(api.expiry_advice(has_start));
     let notices = Notices { warnings, advice }.members();
+
     let list = SourceList { complete: has_start && list.complete, warning: None, ..list };
     Ok(Sources { list, notices })
 }
@@ -137,6 +149,7 @@ async fn list_sources(
     clients: Option<Extension<WritingClients>>,
 ) -> Result<Response, ApiError> {
     end_with_caller();
+
     let [mut since, mut until, mut to, mut interval] = [const { None }; 4];
     let mut others = [
         ("since", &mut since),
@@ -148,7 +161,9 @@ async fn list_sources(
     let mut search = Filter::parse(&uri, &mut others)?.search(access.as_deref(), &rules)?;
     // This route takes no `revision`, so the nodes of any revision may count by event time.
     search.event.accepts_any_revision = true;
-    let known = [
+
+    // Of the filters of a search, only these apply to sources.
+    let supported = [
         "topic",
         "topicPrefix",
         "excludeTopic",
@@ -159,32 +174,35 @@ async fn list_sources(
         "eventUntil",
         "fieldsVersion",
     ];
-    let is_other = |(name, _): &(&str, _)| !known.contains(name);
-    if let Some((name, value)) = search.parameters().into_iter().find(is_other) {
+    let is_unsupported = |(name, _): &(&str, _)| !supported.contains(name);
+    if let Some((name, value)) = search.parameters().into_iter().find(is_unsupported) {
         if matches!(name, "rule" | "profile") {
-            let why = "decides the event times of a topic, which therefore cannot be counted";
-            return Err(bad(name, &value, why, "name other topics, or use GET /v1/entries"));
+            let reason = "decides the event times of a topic, which therefore cannot be counted";
+            return Err(bad(name, &value, reason, "name other topics, or use GET /v1/entries"));
         }
         return Err(bad(name, &value, "does not apply to sources", "use GET /v1/entries"));
     }
+
     search.to = sequence("to", to.as_deref())?.map_or(MAX_INTEGER, |to| to.0);
     let period = period([("since", since.as_deref()), ("until", until.as_deref())], unix_ms())?;
     let interval =
         interval.map(|text| number("interval", &text, 1_000..=MAX_INTEGER)).transpose()?;
+
     let attempt = || count(&api, search.clone(), period, interval.and_then(NonZeroU64::new));
     let mut sources = retry_from_first(attempt).await?;
+
     for (sender, interval_ms) in rules.expected_intervals.iter() {
-        if search.sender.as_ref().is_some_and(|wanted| wanted != sender) {
+        if search.sender.as_ref().is_some_and(|requested| requested != sender) {
             continue;
         }
         let now_ms =
             api.writes.as_ref().map_or_else(|| Ok(unix_ms()), |writes| writes.time_ms())?;
-        let checked =
+        let state =
             sender_state(&*api.ledger, now_ms, sender, *interval_ms, access.as_deref()).await?;
+
         // A caller does not learn who writes to other topics.
-        if !matches!(access.as_deref(), Some(TopicGrant::Only { .. })) || checked.last_ms.is_some()
-        {
-            sources.list.expected.push(checked);
+        if !matches!(access.as_deref(), Some(TopicGrant::Only { .. })) || state.last_ms.is_some() {
+            sources.list.expected.push(state);
         }
     }
 

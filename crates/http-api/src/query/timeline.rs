@@ -1,6 +1,10 @@
-//! The pages of a search in the order of event times.
+//! Pages through a search in the order of the times that the events themselves name.
 //!
-//! Any record may hold the next event, so each page takes one pass over the range. The pass keeps
+//! The ledger stores *entries* (events with their metadata) in order of arrival, in numbered
+//! batches called *records*. A *position* is a record's number and an index in it, and a *key* is
+//! an event time with a position. A *scan* examines a bounded number of entries per request.
+//!
+//! Any record may hold the next event, so each page takes one *pass* over the range. The pass keeps
 //! only the keys of one page, and narrows its period to the last of them, so that the index skips
 //! most records. The entries are read afterwards. Events without a time follow all others.
 //!
@@ -22,11 +26,11 @@ use cretoai_search::{EventFilter, Found, Goal, ListedEntry, Scan, Search, Select
 use std::{collections::BTreeMap, fmt, time::Duration};
 use tokio::time::Instant;
 
-/// A pass starts no further scan after this time. Released clients wait 4 s.
+/// A pass starts no further scan after this time, because clients time out after 4 s.
 const PASS_TIME: Duration = Duration::from_secs(2);
 /// The most keys in a cursor, which has to fit into a URL.
 const CURSOR_KEYS: usize = 100;
-/// The most positions in one request to the nodes, likewise.
+/// The most positions in one request to the nodes, which also has to fit into a URL.
 const READ_POSITIONS: usize = 500;
 
 /// The state of a pass.
@@ -34,11 +38,11 @@ const READ_POSITIONS: usize = 500;
 pub(crate) struct Pass {
     /// The key of the last entry of the previous page.
     after: Option<SortKey>,
-    /// How far it has scanned.
+    /// The position up to which the pass has scanned.
     scanned: Option<Cursor>,
-    /// The first keys up to there. With fewer than `limit`, these are all.
+    /// The first keys among the scanned entries. If there are fewer than `limit`, these are all.
     keys: Vec<SortKey>,
-    /// The most keys, once it has been interrupted.
+    /// The most keys that the pass keeps. It is set once the pass has been interrupted.
     limit: Option<usize>,
 }
 
@@ -49,15 +53,18 @@ pub(crate) enum Position {
     Recorded(Option<Cursor>),
     /// After an entry whose event time has to be looked up.
     Entry(Cursor),
+    /// Among the events that name a time. The cursor is `tAFTER_SCANNED_LIMIT_KEY_KEY...`.
     Timed(Pass),
+    /// Among the events that name no time, in record order. The cursor is `uPOSITION`.
     Untimed(Option<Cursor>),
 }
 
-fn optional<T: std::str::FromStr>(text: &str) -> Option<Option<T>> {
+/// Parses a part of a cursor. Returns `Some(None)` if it is empty, and `None` if it is invalid.
+fn parse_optional<T: std::str::FromStr>(text: &str) -> Option<Option<T>> {
     if text.is_empty() { Some(None) } else { text.parse().ok().map(Some) }
 }
 
-fn text_of(value: Option<impl ToString>) -> String {
+fn format_optional(value: Option<impl ToString>) -> String {
     value.map(|value| value.to_string()).unwrap_or_default()
 }
 
@@ -78,6 +85,7 @@ impl Position {
         }
     }
 
+    /// Parses the cursor of a `Timed` or an `Untimed` position.
     fn decode(text: &str) -> Option<Self> {
         let position = |text: &str| match text {
             "" => Some(None),
@@ -86,13 +94,16 @@ impl Position {
         if let Some(rest) = text.strip_prefix('u') {
             return position(rest).map(Self::Untimed);
         }
+
         let mut parts = text.strip_prefix('t')?.split('_');
-        let (after, scanned) = (optional(parts.next()?)?, position(parts.next()?)?);
-        let limit = optional(parts.next()?).filter(|limit| *limit != Some(0))?;
+        let after = parse_optional(parts.next()?)?;
+        let scanned = position(parts.next()?)?;
+        let limit = parse_optional(parts.next()?).filter(|limit| *limit != Some(0))?;
         let keys: Vec<SortKey> = parts.map(|key| key.parse().ok()).collect::<Option<_>>()?;
         (keys.len() <= CURSOR_KEYS).then_some(Self::Timed(Pass { after, scanned, keys, limit }))
     }
 
+    /// Returns whether this is the position of the first page.
     pub(crate) fn is_start(&self) -> bool {
         [Self::Recorded(None), Self::Timed(Pass::default())].contains(self)
     }
@@ -103,11 +114,14 @@ impl Position {
 }
 
 impl Filter {
-    /// Where the search starts in the order that `sort` names.
+    /// Returns where the search starts in the order that `sort` names.
+    ///
+    /// In the order of event times, the position takes over the filter's cursor.
     pub(crate) fn position(&mut self, sort: Option<&str>) -> Result<Position, ApiError> {
         let position = Position::parse(sort, self.cursor.as_deref())?;
         if !matches!(position, Position::Recorded(_)) {
-            (self.cursor, self.is_for_scan) = (None, true);
+            self.cursor = None;
+            self.is_for_scan = true;
         }
         Ok(position)
     }
@@ -116,12 +130,18 @@ impl Filter {
 impl fmt::Display for Position {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Recorded(at) => f.write_str(&text_of(*at)),
+            Self::Recorded(at) => f.write_str(&format_optional(*at)),
             Self::Entry(at) => write!(f, "{at}"),
-            Self::Untimed(at) => write!(f, "u{}", text_of(*at)),
+            Self::Untimed(at) => write!(f, "u{}", format_optional(*at)),
             Self::Timed(Pass { after, scanned, keys, limit }) => {
                 let limit = limit.map(|limit| limit.min(CURSOR_KEYS));
-                write!(f, "t{}_{}_{}", text_of(*after), text_of(*scanned), text_of(limit))?;
+                write!(
+                    f,
+                    "t{}_{}_{}",
+                    format_optional(*after),
+                    format_optional(*scanned),
+                    format_optional(limit)
+                )?;
                 keys.iter().take(CURSOR_KEYS).try_for_each(|key| write!(f, "_{key}"))
             }
         }
@@ -147,7 +167,9 @@ impl Api {
                     return Ok((matches, next));
                 }
                 Position::Entry(at) => self.position_of(search, at).await?,
-                Position::Timed(pass) => match self.timed(search, pass, &mut sorted).await? {
+                Position::Timed(pass) => match self.continue_pass(search, pass, &mut sorted).await?
+                {
+                    // No untimed event can match a filter on the event time.
                     Position::Untimed(_) if search.event.period().is_some() => break None,
                     next @ Position::Untimed(_) if sorted.found.entries.is_empty() => next,
                     next => break Some(next),
@@ -167,33 +189,40 @@ impl Api {
         Ok((sorted, next))
     }
 
+    /// Returns the position after the entry at `at`, in the order of event times.
     async fn position_of(&self, search: &Search, at: Cursor) -> Result<Position, ApiError> {
         let entries = self.read_positions(search, &mut vec![at]).await?;
-        match self.describe(search, entries).await?.first().map(|one| one.entry.event_time_ms) {
+        let described = self.describe(search, entries).await?;
+        match described.first().map(|first| first.entry.event_time_ms) {
             Some(Some(time_ms)) => Ok(Position::after(SortKey { time_ms, at })),
             _ => Ok(Position::Untimed(Some(at))),
         }
     }
 
-    /// Continues a pass, and fills the page if that ends.
-    async fn timed(
+    /// Continues a pass, and fills the page if the pass finishes. Returns where to continue.
+    async fn continue_pass(
         &self,
         search: &Search,
         Pass { after, scanned, mut keys, limit }: Pass,
         Matches { found, is_other_version }: &mut Matches,
     ) -> Result<Position, ApiError> {
-        let (started, limit) = (Instant::now(), search.limit.min(limit.unwrap_or(usize::MAX)));
+        let started = Instant::now();
+        let limit = search.limit.min(limit.unwrap_or(usize::MAX));
         let mut scan = Scan {
             search: Search { cursor: scanned, limit, skip_parts: false, ..search.clone() },
             goal: Goal::Keys(after),
             budget: scaled(FIRST_BUDGET, search),
         };
+
         loop {
-            let (last, scan_started) = (keys.get(limit - 1).copied(), Instant::now());
+            // Only events between the previous page and the last key so far can enter this page.
+            let last = keys.get(limit - 1).copied();
+            let scan_started = Instant::now();
             let (low, high) = if search.descending { (last, after) } else { (after, last) };
             let end = high.map_or(u64::MAX, |key| key.time_ms.saturating_add(1));
             let period = low.map_or(0, |key| key.time_ms)..end;
             scan.search.event.selection = Some(Selection::Period(period));
+
             let page = self.scan(&scan).await?;
             *is_other_version |= page.is_other_revision;
             keys.extend(page.keys);
@@ -201,6 +230,7 @@ impl Api {
             found.unreadable = found.unreadable.or(page.unreadable);
             // Every pass meets all events whose time is unknown, so only the first counts them.
             found.unevaluated += if after.is_none() { page.counts.unevaluated } else { 0 };
+
             if page.next.is_none() {
                 break;
             }
@@ -211,6 +241,7 @@ impl Api {
             scan.search.cursor = page.next;
             scan.budget = next_budget(&scan, scan_started.elapsed());
         }
+
         let mut positions = keys.iter().map(|key| key.at).collect();
         found.entries = self.read_positions(search, &mut positions).await?;
         let has_more = keys.len() == limit || positions.len() < keys.len();
@@ -218,7 +249,9 @@ impl Api {
         Ok(last.map_or(Position::Untimed(None), |key| Position::after(*key)))
     }
 
-    /// Reads entries in the given order. It removes the last positions if they overfill a page.
+    /// Reads the entries at `positions`, in that order, and removes the last positions if they
+    /// overfill a page.
+    ///
     /// A caller can forge positions, so all of the search's filters still apply.
     async fn read_positions(
         &self,
@@ -228,12 +261,13 @@ impl Api {
         let mut read = BTreeMap::<Cursor, ListedEntry>::new();
         let mut cursor = None;
         loop {
-            let mut wanted = positions.clone();
-            wanted.retain(|at| Some(*at) > cursor);
-            wanted.sort_unstable();
-            wanted.truncate(READ_POSITIONS);
-            let Some((&first, &last)) = wanted.first().zip(wanted.last()) else { break };
-            let selection = Some(Selection::Positions(wanted));
+            let mut batch = positions.clone();
+            batch.retain(|at| Some(*at) > cursor);
+            batch.sort_unstable();
+            batch.truncate(READ_POSITIONS);
+            let Some((&first, &last)) = batch.first().zip(batch.last()) else { break };
+
+            let selection = Some(Selection::Positions(batch));
             let search = Search {
                 event: EventFilter { selection, ..search.event.clone() },
                 from: search.from.max(first.sequence),
@@ -249,6 +283,8 @@ impl Api {
             }
             cursor = Some(page.next.map_or(last, |next| next.clamp(first, last)));
             read.extend(page.entries.into_iter().map(|entry| (entry.cursor(), entry)));
+
+            // Drop the positions beyond the page's limit of bytes.
             let mut bytes = 0;
             positions.retain(|at| {
                 if bytes >= SEARCH_BYTES {
@@ -259,6 +295,7 @@ impl Api {
                 true
             });
         }
+
         let absent = |at: &Cursor| {
             bad("cursor", &at.to_string(), "is no entry of this search", "start without a cursor")
         };

@@ -1,8 +1,13 @@
-//! The advice that a question on a derived field cannot see some entries, because no profile finds
-//! that field in them. Without it, an unread source looks like "nothing happened".
+//! Advises a caller that a filter on a derived field cannot see some entries.
 //!
-//! Each scan here has a fixed budget, so the cost does not grow with the period. Each keeps the
-//! topics of the caller's search, so the advice tells nothing about others.
+//! An *entry* is a stored event, under a *topic* (a label), in a *record* (a numbered batch).
+//! *Fields* such as the actor are derived from it by *profiles*, the rules for one log format. An
+//! entry is *unrecognized* if no profile finds the field in it. Without this advice, a log in an
+//! unknown format looks like "nothing happened".
+//!
+//! Each *scan* here has a fixed *budget* (the number of entries that it examines), so the cost does
+//! not grow with the period. Each keeps the topics of the caller's search, so the advice reveals
+//! nothing about others.
 
 use crate::{
     backend::context::Api,
@@ -26,7 +31,7 @@ const SAMPLE_BUDGET: u64 = 1 << 16;
 pub(crate) const INDEXED_BUDGET: u64 = 1 << 22;
 /// The time for all fields of a search. The search itself runs meanwhile.
 const SEARCH_TIME: Duration = Duration::from_secs(2);
-/// The names of so many senders fit into a request.
+/// The most senders whose names fit into a request.
 const MAX_BUSY_SENDERS: usize = 32;
 
 /// The entries that lack some fields which they should have.
@@ -39,7 +44,8 @@ struct Unrecognized {
 }
 
 impl Unrecognized {
-    /// It names the example and does not quote it, because advice ends up in logs.
+    /// Words the advice. It identifies the example entry without quoting it, because advice ends up
+    /// in logs.
     fn notice(&self, fields: &[Field]) -> Notice {
         let Self { entries, is_partial, newest } = self;
         let names: Vec<_> = fields.iter().map(Field::name).collect();
@@ -49,6 +55,7 @@ impl Unrecognized {
             if *is_partial { ("at least ", " (only the newest were examined)") } else { ("", "") };
         let sender = newest.sender.as_deref().map(quoted);
         let sender = sender.map_or("without a sender".into(), |name| format!("by sender {name}"));
+
         let message = format!(
             "{bound}{entries} {subject} {verb} the {noun} {}{extent}, \
              such as entry {} {sender} in topic {}, with the id {}; add a profile for that source, \
@@ -62,28 +69,35 @@ impl Unrecognized {
     }
 }
 
-fn late() -> ApiError {
+fn deadline_error() -> ApiError {
     ApiError::overloaded("the newest entries could not be examined in time")
 }
 
 impl Api {
-    /// Unlike [`Self::scan`], it does not turn to older nodes, which do not know the selection.
-    async fn sample(&self, search: &Search, goal: Goal, budget: u64) -> Result<Scanned, ApiError> {
-        self.ledger.scan(Scan { search: search.clone(), goal, budget }).await
+    /// Fetches one page of a scan. Unlike [`Self::scan`], it does not fall back on older nodes,
+    /// which cannot select unrecognized entries.
+    async fn sample(
+        &self,
+        search: &Search,
+        output: Goal,
+        budget: u64,
+    ) -> Result<Scanned, ApiError> {
+        self.ledger.scan(Scan { search: search.clone(), goal: output, budget }).await
     }
 
-    /// Returns the senders that have too many entries to run an own profile on each.
+    /// Returns the senders that have too many entries to run a custom profile on each.
     async fn busy_senders(&self, search: &Search) -> Result<Vec<String>, ApiError> {
         let all = Search { event: EventFilter::default(), ..search.clone() };
-        let goal = Goal::Counts(Grouping { by: vec![Field::Sender], ..Grouping::default() });
-        let mut counts = self.sample(&all, goal, INDEXED_BUDGET).await?.counts;
+        let by_sender = Goal::Counts(Grouping { by: vec![Field::Sender], ..Grouping::default() });
+        let mut counts = self.sample(&all, by_sender, INDEXED_BUDGET).await?.counts;
         counts.keep_top(MAX_BUSY_SENDERS);
+
         let senders = counts.fields.into_iter().flat_map(|field| field.values);
         let busy = senders.filter(|sender| sender.count > scaled(SAMPLE_BUDGET, search));
         Ok(busy.map(|sender| sender.value).collect())
     }
 
-    /// Looks for the newest match among many entries, of which it can afford to read few.
+    /// Finds the newest match through the index, among many entries of which only few can be read.
     async fn indexed_match(
         &self,
         mut search: Search,
@@ -94,6 +108,7 @@ impl Api {
             search.event.selection =
                 Some(Selection::Unrecognized { field: field.clone(), busy_senders });
         }
+
         let mut page = self.sample(&search, Goal::Entries, INDEXED_BUDGET).await?;
         // A scan ends at the nodes' first record. Without a second one, a source that only the
         // bucket has would go unnoticed, however few entries the nodes hold.
@@ -115,12 +130,15 @@ impl Api {
     ) -> Result<Option<Unrecognized>, ApiError> {
         let mut search = Search { descending: true, skip_parts: false, limit: 1, ..search.clone() };
         let selection = Selection::Unrecognized { field: field.clone(), busy_senders: Vec::new() };
-        (search.listing, search.event.selection) = (Listing::Plain, Some(selection));
+        search.listing = Listing::Plain;
+        search.event.selection = Some(selection);
         let budget = scaled(SAMPLE_BUDGET, &search);
-        // The index has no messages, and does not know what an own profile recognizes. For all
+
+        // The index has no messages, and does not know what a custom profile recognizes. For all
         // else the scan of the index suffices, because it ends at the newest match.
         let is_indexed = *field != Field::Message;
-        let (mut newest, mut rest) = (None, Some(search.clone()));
+        let mut newest = None;
+        let mut rest = Some(search.clone());
         if !is_indexed || !search.event.profiles.is_empty() {
             let mut page = self.sample(&search, Goal::Entries, budget).await?;
             newest = page.entries.pop().map(EntryView::from);
@@ -128,8 +146,9 @@ impl Api {
         }
         if let Some(rest) = rest.filter(|_| newest.is_none() && is_indexed) {
             let older = self.indexed_match(rest, field);
-            newest = timeout_at(index_deadline, older).await.map_err(|_| late())??;
+            newest = timeout_at(index_deadline, older).await.map_err(|_| deadline_error())??;
         }
+
         let Some(newest) = newest else { return Ok(None) };
         search.to = newest.sequence;
         let page = self.sample(&search, Goal::Counts(Grouping::default()), budget).await?;
@@ -137,7 +156,7 @@ impl Api {
         Ok(Some(Unrecognized { entries: page.counts.total.max(1), is_partial, newest }))
     }
 
-    /// Returns the advice for the derived fields that a search asks about or is `counted` by, except
+    /// Returns the advice for the derived fields that a search filters or is `counted` by, except
     /// for its optional ones.
     ///
     /// # Errors
@@ -155,6 +174,7 @@ impl Api {
             }
         }
         fields.retain(|field| !search.is_empty() && !search.event.optional_fields.contains(field));
+
         // The fields that the same entries lack share a sentence.
         let mut groups = Vec::<(Unrecognized, Vec<Field>)>::new();
         let mut failure = None;
@@ -166,31 +186,33 @@ impl Api {
             let index_deadline = if last.as_ref() == Some(&field) { deadline } else { halfway };
             let found = self.unrecognized(search, &field, index_deadline);
             let found = timeout_at(deadline, found).await;
-            let found = found.unwrap_or_else(|_| Err(late())).unwrap_or_else(|error| {
+            let found = found.unwrap_or_else(|_| Err(deadline_error())).unwrap_or_else(|error| {
                 failure = Some(error);
                 None
             });
+
             let Some(found) = found else { continue };
             match groups.iter_mut().find(|(other, _)| *other == found) {
                 Some((_, fields)) => fields.push(field),
                 None => groups.push((found, vec![field])),
             }
         }
+
         match failure {
             Some(error) if groups.is_empty() => Err(error),
             _ => Ok(groups.iter().map(|(found, fields)| found.notice(fields)).collect()),
         }
     }
 
-    /// As [`Self::examine_sources`], for the first response to a search. It returns `None` if the
-    /// entries could not be examined.
+    /// Returns the advice for the first response to a search, or `None` if the entries could not be
+    /// examined. Without `is_enabled`, nothing is examined and the list is empty.
     pub(crate) async fn unrecognized_advice(
         &self,
         search: &Search,
         counted: &[Field],
-        is_wanted: bool,
+        is_enabled: bool,
     ) -> Option<Vec<Notice>> {
-        if !is_wanted || !self.has_scans() {
+        if !is_enabled || !self.has_scans() {
             return Some(Vec::new());
         }
         self.examine_sources(search, counted, Instant::now() + SEARCH_TIME).await.ok()

@@ -1,8 +1,11 @@
-//! The clients that may write, for the list of sources.
+//! Lists the clients that may write, for the response of `GET /v1/sources`.
 //!
-//! A shipper that has never succeeded has no entry, so the ledger alone cannot show it. A gateway
-//! therefore adds its configured clients, each with its last refused write. The gateway remembers
-//! its own refusals. Those of other gateways, and those before its start, come from the access record.
+//! A log shipper that has never succeeded has no *entry* (stored event), so the ledger alone cannot
+//! show it. A *gateway*, the server that authenticates clients, therefore adds its configured
+//! clients, each with its last rejected write. The gateway remembers its own rejections. Those of
+//! other gateways, and those before its start, come from the *access record*: a *topic* (a labelled
+//! stream of entries) in which gateways log requests. A *record* is otherwise one of the ledger's
+//! numbered batches, and a *grant* is the set of topics that a client may use.
 
 use crate::{
     backend::{context::Api, grant::TopicGrant},
@@ -15,13 +18,14 @@ use cretoai_verify::time::parse_at;
 use serde::Deserialize;
 use std::{collections::BTreeMap, sync::Arc};
 
-/// The entries of the access record that describe a refused write.
+/// The query for the entries of the access record that describe a rejected write.
 const REFUSED_WRITES: &str = "action:write result:(denied OR failure)";
 /// The most pages of such entries that a request reads, from the newest one back. A page ends after
 /// about a second, so this also bounds the time.
 const MAX_PAGES: usize = 2;
 
-/// The clients with the role `submit`. A gateway adds them to the extensions of a request for sources.
+/// The clients with the role `submit`. A gateway adds them to the extensions of a request for
+/// sources.
 #[derive(Clone, Debug)]
 pub struct WritingClients {
     /// Each client with the last refusal at this gateway, and its topics unless it has all.
@@ -32,14 +36,14 @@ pub struct WritingClients {
 
 /// The members of an event of the access record that describe a refusal.
 #[derive(Deserialize)]
-struct RecordedRefusal {
+struct RecordedRejection {
     actor: String,
     time: u64,
     status: u16,
     target: Option<String>,
 }
 
-/// Whether a client with these topics may write to one that a search covers.
+/// Returns whether a client with `grant` may write to a topic that `search` covers.
 fn may_write_to(grant: Option<&TopicGrant>, search: &Search) -> bool {
     let mut common = search.clone();
     if let Some(grant) = grant {
@@ -64,8 +68,9 @@ impl Api {
             is_requested && may_write_to(topics.as_ref(), search)
         };
         let clients: Vec<_> = configured.clients.iter().filter(is_listed).collect();
+
         let mut recorded = match configured.access_topic.filter(|_| !clients.is_empty()) {
-            Some(topic) => self.recorded_refusals(topic, search).await?,
+            Some(topic) => self.recorded_rejections(topic, search).await?,
             None => BTreeMap::new(),
         };
 
@@ -77,24 +82,25 @@ impl Api {
             })
         };
         let [since, until] = period;
-        let is_in_period = |refusal: &RefusedWrite| {
-            (since.unwrap_or(0)..until.unwrap_or(u64::MAX)).contains(&refusal.time_ms)
+        let is_in_period = |rejection: &RefusedWrite| {
+            (since.unwrap_or(0)..until.unwrap_or(u64::MAX)).contains(&rejection.time_ms)
         };
 
         let mut listed = Vec::new();
         for (client, _) in clients {
-            let refusals = [client.last_refusal.clone(), recorded.remove(&client.sender)];
-            let refusals = refusals.into_iter().flatten().filter(is_in_period);
-            let last_refusal = refusals
-                .max_by_key(|refusal| refusal.time_ms)
-                .map(|refusal| RefusedWrite { topic: refusal.topic.filter(may_know), ..refusal });
-            listed.push(WritingClient { last_refusal, ..client.clone() });
+            let rejections = [client.last_refusal.clone(), recorded.remove(&client.sender)];
+            let rejections = rejections.into_iter().flatten().filter(is_in_period);
+            let last_rejection =
+                rejections.max_by_key(|rejection| rejection.time_ms).map(|rejection| {
+                    RefusedWrite { topic: rejection.topic.filter(may_know), ..rejection }
+                });
+            listed.push(WritingClient { last_refusal: last_rejection, ..client.clone() });
         }
         Ok(listed)
     }
 
     /// Returns each client's last refused write in the newest records of `range` that nodes hold.
-    async fn recorded_refusals(
+    async fn recorded_rejections(
         &self,
         topic: &str,
         range: &Search,
@@ -111,16 +117,16 @@ impl Api {
             ..Search::default()
         };
 
-        let mut refusals = BTreeMap::new();
+        let mut rejections = BTreeMap::new();
         for _ in 0..MAX_PAGES {
             let page = self.locate(&search).await?.found;
             for entry in page.entries {
                 // While the record was off, a client may have written other events to its topic.
                 let event = EntryView::from(entry).event().unwrap_or_default();
-                if let Ok(RecordedRefusal { actor, time, status, target }) =
+                if let Ok(RecordedRejection { actor, time, status, target }) =
                     serde_json::from_slice(&event)
                 {
-                    refusals.entry(actor).or_insert(RefusedWrite {
+                    rejections.entry(actor).or_insert(RefusedWrite {
                         time_ms: time,
                         status,
                         topic: target,
@@ -131,6 +137,6 @@ impl Api {
             let Some(next) = page.next else { break };
             search.cursor = Some(next);
         }
-        Ok(refusals)
+        Ok(rejections)
     }
 }
