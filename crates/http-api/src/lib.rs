@@ -1,7 +1,14 @@
 //! The HTTP API on port 8080: its routes, its errors, its streams and its OpenAPI document.
 //!
-//! A node serves it from its own store, and a gateway from the matching responses of several nodes.
-//! The two differ only in the [`Backends`] that they pass to [`api_router`].
+//! Creto is a replicated, append-only ledger. A client submits a *payload* (bytes with an expiry
+//! time and an optional label, its *topic*), and the nodes agree on the order of payloads. Each
+//! such decision is stored as a numbered *record*. A payload has *executed* once a record has added
+//! it to the ledger for good. An *entry* is a payload that holds one log event, and an *epoch* is a
+//! period with a fixed set of voting nodes.
+//!
+//! A node serves the API from its own store, and a gateway (the proxy in front of the nodes) from
+//! the matching responses of several nodes. The two differ only in the [`Backends`] that they pass
+//! to [`api_router`].
 //!
 //! # Layers
 //!

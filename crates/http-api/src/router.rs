@@ -1,4 +1,12 @@
-//! The router of port 8080: all paths together, with their document.
+//! Assembles the router of the public API (port 8080) from the routes and the middleware.
+//!
+//! A request passes these steps, from the outside in. A submission of a single payload (a client's
+//! bytes for the ledger) goes straight to its handler. Any other request has the topic (a payload's
+//! label) in its path repaired, and its response gets the caching headers. A read that came as a
+//! POST becomes a GET. Then `continuity` checks that the reader's position is valid in this ledger,
+//! `freshness` checks that the server is not behind, and axum routes the request.
+//!
+//! The *intake* is the set of routes that take events from log shippers.
 
 use crate::{
     backend::{
@@ -39,6 +47,7 @@ use futures::{FutureExt, future::ready};
 use std::sync::Arc;
 use utoipa_axum::router::OpenApiRouter;
 
+/// The list of routes that a 404 or 405 response suggests.
 const PATHS: &str = "POST /v1/payloads, POST /v1/payloads:batch, GET /v1/payloads/{id}, GET \
     /v1/receipts/{id}, GET /v1/records, GET /v1/records/{sequence}, GET /v1/stream, GET \
     /v1/vertices/{author}/{height}, GET /v1/evidence, GET /v1/evidence/{number}, GET /v1/genesis, \
@@ -51,8 +60,8 @@ const PATHS: &str = "POST /v1/payloads, POST /v1/payloads:batch, GET /v1/payload
     GET /v1/chains/{chain}/epochs, GET /v1/chains/{chain}/epochs/{epoch}/end, \
     GET /v1/epochs, GET /v1/validators, GET /v1/status, GET /openapi.json, GET /docs and GET /";
 
-/// The router of port 8080. `default_wait_ms` is how long a submission waits for its outcome unless
-/// it says otherwise.
+/// Builds the full router of a node or a gateway. `default_wait_ms` is how long a submission waits
+/// for its outcome unless it says otherwise.
 ///
 /// `open` returns the backends for a request, whose extensions name its caller. Streamed bodies
 /// call it with empty extensions. The intake counts its events and rejections in `metrics`.
@@ -73,20 +82,22 @@ pub fn api_router(
     layered(paths, shared, writes)
 }
 
-/// As [`api_router`], for a history reader. Routes that need a [`crate::WriteBackend`] return 404.
+/// Builds the router of a history reader, the process that serves old data from the archive. Routes
+/// that need a [`crate::WriteBackend`] return 404.
 pub fn read_router(
     open: impl Fn(&Extensions) -> Arc<dyn ReadBackend> + Send + Sync + 'static,
 ) -> Layered {
     undocumented_router(Box::new(move |request| (open(request), None)))
 }
 
-/// Leaves out the explorer and Swagger UI, which add over 4 MB to a binary.
+/// Builds a router without the explorer and Swagger UI, which add over 4 MB to a binary.
 pub(crate) fn undocumented_router(open: OpenBackends) -> Layered {
     let shared = Arc::new(SharedState::new(open, 0));
     let writes = Arc::new(WriteRouterState::new(Arc::clone(&shared), None));
     layered(api_routes(&writes).into(), shared, writes)
 }
 
+/// Merges the routes of all handlers, together with their OpenAPI descriptions.
 fn api_routes(writes: &Arc<WriteRouterState>) -> OpenApiRouter<Arc<SharedState>> {
     OpenApiRouter::new()
         .merge(submit::router().with_state(Arc::clone(writes)))
@@ -115,6 +126,7 @@ fn api_routes(writes: &Arc<WriteRouterState>) -> OpenApiRouter<Arc<SharedState>>
         .merge(status::router())
 }
 
+/// Adds the fallbacks to `paths`, and wraps it in the middleware. The layer added last runs first.
 fn layered(
     paths: Router<Arc<SharedState>>,
     shared: Arc<SharedState>,
@@ -131,6 +143,7 @@ fn layered(
         .fallback(fallback(no_such_path))
         .method_not_allowed_fallback(fallback(wrong_method))
         .with_state(Arc::clone(&shared));
+
     let check_freshness = {
         let shared = Arc::clone(&shared);
         move |router, request| freshness::guard(Arc::clone(&shared), router, request)
@@ -139,16 +152,19 @@ fn layered(
         let shared = Arc::clone(&shared);
         move |router, request| continuity::guard(Arc::clone(&shared), router, request)
     };
+
     // Single submissions are most requests, and need nothing of axum's routing and extractors.
     let submit = move |request: Request| match WriteApi::open(&writes, request.extensions()) {
         Ok(api) => submit::submit(api, request).left_future(),
         Err(error) => ready(error.into_response()).right_future(),
     };
+
     let route = |paths, mut request| {
         restore_topic_path(&mut request);
         with_response_headers(paths, request)
     };
     let guarded = Layered::from(paths).within(check_freshness).within(check_position);
+
     let is_posted = |request: &Request| is_posted_read(request.method(), request.uri().path());
     let posted = {
         let guarded = guarded.clone();
@@ -158,6 +174,7 @@ fn layered(
     routed.with_shortcut(submit::is_submission, submit)
 }
 
+/// Returns the 405 for a path that exists under another method.
 fn wrong_method(path: &str) -> ApiError {
     let error = ApiError::wrong_method(PATHS);
     // A layer serves POST on these routes, so axum would leave it out of the header.
@@ -167,6 +184,7 @@ fn wrong_method(path: &str) -> ApiError {
     error
 }
 
+/// Returns the 404 for an unknown path, with a hint if a slash in a topic may be the cause.
 fn no_such_path(path: &str) -> ApiError {
     let error = ApiError::no_such_path(PATHS);
     match topic_path::hint(path) {
@@ -175,7 +193,8 @@ fn no_such_path(path: &str) -> ApiError {
     }
 }
 
-/// A shipper with a wrong URL or method loses its events too.
+/// Responds to a request that matches no route. On an intake path it also counts the rejection,
+/// because a shipper with a wrong URL or method loses its events too.
 fn unrouted(metrics: Option<&IntakeMetrics>, request: &Request, error: ApiError) -> Response {
     match metrics.filter(|_| is_intake_path(request.uri().path())) {
         Some(metrics) => metrics.reject(request, error),

@@ -1,8 +1,13 @@
-//! The forms in which a gateway may ask for a node's stream of records.
+//! The compact encodings in which a gateway may request a node's server-sent stream of records.
 //!
-//! It names one in `Accept`. A node that does not know that form sends JSON, as to any other reader.
-//! The data of a binary event is a [`BinaryRecord`] in Borsh and Base64. A hash event has the
-//! BLAKE3 hash of that text, so one node can send the payload IDs and the others confirm them.
+//! A record is one numbered block of the ledger. It lists the IDs of the payloads (clients'
+//! submissions) that it ordered, each with its topic (a label) and its outcome. A gateway is the
+//! proxy that follows the streams of several nodes, and compares them.
+//!
+//! The gateway names a form in `Accept`. A node that does not know that form sends JSON, as to any
+//! other reader. The data of a binary event is a [`BinaryRecord`] in Borsh and Base64. A hash event
+//! has the BLAKE3 hash of that text, so one node can send the payload IDs and the others confirm
+//! them.
 
 use axum::http::{HeaderMap, header::ACCEPT};
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -28,7 +33,7 @@ pub enum StreamForm {
 }
 
 impl StreamForm {
-    /// Its name, which its events have too.
+    /// Returns the name of the form, which is also the type of its server-sent events.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -37,18 +42,19 @@ impl StreamForm {
         }
     }
 
-    /// Its media type in a request.
+    /// Returns the media type that requests this form in `Accept`.
     #[must_use]
     pub fn media_type(self) -> String {
         format!("text/event-stream;records={}", self.name())
     }
 
+    /// Returns the form that `Accept` names exactly, or `None` if the stream is to be JSON.
     pub(crate) fn requested(headers: &HeaderMap) -> Option<Self> {
         let accepted = headers.get(ACCEPT)?;
         [Self::Binary, Self::Hash].into_iter().find(|form| *accepted == form.media_type())
     }
 
-    /// Appends the event of a record.
+    /// Appends the server-sent event of a record to `events`.
     pub(crate) fn write_event(self, record: &BinaryRecord, events: &mut Vec<u8>) -> io::Result<()> {
         let text = STANDARD.encode(encode(record));
         let is_hashed = self == Self::Hash && record.payload_count() >= MIN_HASHED_PAYLOADS;
@@ -72,15 +78,20 @@ struct Run {
 /// A record with all its payloads.
 #[derive(Debug, BorshSerialize, BorshDeserialize)]
 pub struct BinaryRecord {
+    /// The record's number in the ledger.
     sequence: u64,
+    /// The number of the validator set that decided the record.
     epoch: u64,
+    /// The running hash over all records up to this one.
     chain_hash: Hash,
     time_ms: u64,
+    /// How far the record has ordered each validator's lane, which is its own chain of blocks.
     lanes: Vec<u64>,
     #[borsh(deserialize_with = "read_list::<MAX_PAYLOADS, _, _>")]
     runs: Vec<Run>,
 }
 
+/// Groups payloads into runs, so that a repeated topic and outcome are encoded only once.
 fn runs_of(leaves: impl IntoIterator<Item = OutcomeLeaf>) -> Vec<Run> {
     let mut runs = Vec::<Run>::new();
     for OutcomeLeaf { topic, payload, outcome, .. } in leaves {
@@ -101,7 +112,8 @@ impl From<Decided> for BinaryRecord {
 }
 
 impl BinaryRecord {
-    /// Converts a record that has all its payloads, unless it is malformed.
+    /// Converts the JSON view of a record, which must list all payloads. Returns `None` if it is
+    /// malformed.
     pub(crate) fn of_view(view: RecordView) -> Option<Self> {
         let leaves = view.payloads.iter().map(|payload| {
             Some(OutcomeLeaf {
@@ -121,7 +133,7 @@ impl BinaryRecord {
         self.runs.iter().map(|run| run.ids.len()).sum()
     }
 
-    /// Reads the data of a binary event, unless it is malformed.
+    /// Decodes the data of a binary event. Returns `None` if it is malformed or too large.
     #[must_use]
     pub fn parse(data: &str) -> Option<RecordView> {
         let record: Self = decode(&STANDARD.decode(data).ok()?).ok()?;
@@ -130,7 +142,8 @@ impl BinaryRecord {
         let mut payloads = Vec::with_capacity(count);
         for Run { topic, outcome, ids } in record.runs {
             for payload in ids {
-                let (index, topic) = (payloads.len() as u32, topic.clone());
+                let index = payloads.len() as u32;
+                let topic = topic.clone();
                 payloads.push(ordered_payload(OutcomeLeaf { index, topic, payload, outcome }));
             }
         }

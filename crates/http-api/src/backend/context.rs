@@ -1,4 +1,12 @@
-//! The state of port 8080 that all paths share, and the caller of a request.
+//! The state that all routes share, and the extractors that give a handler its backends.
+//!
+//! [`Api`] serves any read. [`LiveApi`] also has the write backend, which a history reader (the
+//! server of archived data) lacks. [`SharedState`] holds the memory budgets, of which each caller
+//! gets only a share.
+//!
+//! A *payload* is the bytes that a client submits, and its *outcome* says whether the ledger stored
+//! it. The *chain* is the ledger's sequence of numbered records, and its *genesis* is the signed
+//! file that defines it.
 
 use crate::{
     backend::{
@@ -37,8 +45,8 @@ const RECEIVING: usize = 64 << 20;
 /// Bytes of payloads whose clients wait for the outcome. A node has a lower limit of its own. A
 /// gateway has none, and a node that hangs may keep its clients waiting.
 const WAITING: usize = 256 << 20;
-/// Bytes of answers that their readers have not read yet. The largest answer has room.
-const ANSWERING: usize = LARGEST_ANSWER;
+/// Bytes of responses that their clients have not read yet. The largest response fits.
+const RESPONDING: usize = LARGEST_ANSWER;
 /// Bytes that exports reserve for their chunks. Slow exports thus delay no other read.
 const EXPORTING: usize = 64 << 20;
 /// The number of requests that derive costly fields at a time.
@@ -52,6 +60,7 @@ pub(crate) type OpenBackends =
 #[derive(Clone)]
 pub(crate) struct Api {
     shared: Arc<SharedState>,
+    /// The backend for reads.
     pub(crate) ledger: Arc<dyn ReadBackend>,
     pub(crate) writes: Option<Arc<dyn WriteBackend>>,
     /// Whether a page of a search is exactly the backend's page, and so never ends by time.
@@ -61,6 +70,7 @@ pub(crate) struct Api {
 }
 
 impl Api {
+    /// Opens the backends for the caller that the extensions of a request name.
     pub(crate) fn open(shared: &Arc<SharedState>, request: &Extensions) -> Self {
         let (ledger, writes) = (shared.open)(request);
         let stale = request.get().copied();
@@ -97,13 +107,15 @@ impl FromRequestParts<Arc<SharedState>> for Api {
     }
 }
 
-/// The context of a request that needs the running chain.
+/// The context of a request that needs the running chain, and so cannot be served from the archive.
 pub(crate) struct LiveApi {
     api: Api,
+    /// The backend for writes.
     pub(crate) live: Arc<dyn WriteBackend>,
 }
 
 impl LiveApi {
+    /// Opens the backends for a request. Fails with 404 at a server that has no write backend.
     pub(crate) fn open(shared: &Arc<SharedState>, request: &Extensions) -> Result<Self, ApiError> {
         let api = Api::open(shared, request);
         let live = api
@@ -133,7 +145,7 @@ impl FromRequestParts<Arc<SharedState>> for LiveApi {
     }
 }
 
-/// The state of port 8080.
+/// The router's state, which all requests share.
 pub(crate) struct SharedState {
     open: OpenBackends,
     default_wait_ms: u64,
@@ -143,13 +155,14 @@ pub(crate) struct SharedState {
     pub(crate) exporting: Arc<Budget>,
     pub(crate) evaluators: Arc<Semaphore>,
     pub(crate) streams: Arc<Streams>,
-    /// From this epoch on, the epochs alone are known to exceed the size limit of a receipt.
+    /// From this epoch (a period with one validator set) on, the proofs of the epoch changes alone
+    /// are known to exceed the size limit of a receipt, the offline proof of a payload's outcome.
     pub(crate) oversized_epoch: AtomicU64,
-    /// When the next marker may close a period.
+    /// The earliest time for the next marker, a payload that the server writes to close a period.
     pub(crate) next_marker: tokio::sync::Mutex<tokio::time::Instant>,
-    /// Until this time the backend is taken to know no scans, Unix milliseconds.
+    /// Until this time, in Unix milliseconds, the backend is assumed not to support scans.
     pub(crate) without_scans_ms: AtomicU64,
-    /// Whether a monitor has requested an anchor.
+    /// Whether an auditor's monitor has requested an anchor, which is a record's hash and time.
     pub(crate) is_monitored: std::sync::atomic::AtomicBool,
     /// The ID of the server's chain, once a request has needed it.
     pub(crate) chain_id: OnceLock<Hash>,
@@ -162,7 +175,7 @@ impl SharedState {
             default_wait_ms: default_wait_ms.min(MAX_WAIT_MS),
             receiving: Budget::new(RECEIVING),
             waiting: Budget::new(WAITING),
-            responding: Budget::new(ANSWERING),
+            responding: Budget::new(RESPONDING),
             exporting: Budget::new(EXPORTING),
             evaluators: Arc::new(Semaphore::new(EVALUATORS)),
             streams: Arc::default(),
@@ -174,13 +187,13 @@ impl SharedState {
         }
     }
 
-    /// How long a request waits for outcomes.
+    /// Parses the parameter `wait`, which says how long a request waits for outcomes.
     pub(crate) fn wait(&self, text: Option<&str>) -> Result<Duration, ApiError> {
         let ms = text.map(|text| number("wait", text, 0..=MAX_WAIT_MS)).transpose()?;
         Ok(Duration::from_millis(ms.unwrap_or(self.default_wait_ms)))
     }
 
-    /// A body that is charged to its reader until it has been read.
+    /// Returns a response body whose bytes are charged to the caller until it has read them.
     pub(crate) fn charged_body(
         &self,
         caller: Option<Extension<Caller>>,
@@ -195,7 +208,7 @@ impl SharedState {
         ))
     }
 
-    /// JSON that is charged to its reader until it has been read.
+    /// Returns a JSON response whose bytes are charged to the caller until it has read them.
     pub(crate) fn json(
         &self,
         caller: Option<Extension<Caller>>,
@@ -203,18 +216,19 @@ impl SharedState {
     ) -> Result<Response, ApiError> {
         let json = serde_json::to_vec(value)
             .map_err(|e| ApiError::internal(format!("the response: {e}")))?;
-        let kind = [(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))];
-        Ok((kind, self.charged_body(caller, json)?).into_response())
+        let content_type = [(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))];
+        Ok((content_type, self.charged_body(caller, json)?).into_response())
     }
 }
 
-/// The genesis of the server's chain.
+/// Decodes the genesis of the server's chain.
 pub(crate) fn own_genesis(api: &Api) -> Result<Genesis, ApiError> {
     let signed = SignedGenesis::decode(&api.ledger.genesis()?);
     Ok(signed.map_err(|e| ApiError::internal(format!("the genesis: {e}")))?.genesis)
 }
 
-/// The address that a request is charged to. Only a router without a port has none.
+/// Returns the address that a request is charged to. A request lacks one only if the router is
+/// called without a listener.
 pub(crate) fn caller_of(caller: Option<Extension<Caller>>) -> Caller {
     caller
         .map_or_else(|| Caller::from(IpAddr::V4(Ipv4Addr::UNSPECIFIED)), |Extension(caller)| caller)

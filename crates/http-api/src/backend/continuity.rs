@@ -1,4 +1,8 @@
-//! Keeps a reader from skipping events after a restore.
+//! Keeps a reader from skipping events after the ledger was restored from a backup.
+//!
+//! A *chain* is a series of records (blocks of events), each numbered by its *sequence*. A restore
+//! starts a new chain with a new ID. Its *genesis*, the file that defines it, names as its *origin*
+//! the old chain and the last record that was kept.
 //!
 //! A restored chain reuses the sequences after its restore point, so a position means something
 //! only together with its chain. Every response to a read names the chain in `X-Creto-Chain`, and a
@@ -7,7 +11,7 @@
 //!
 //! For example, chain B continues chain A after record 90. A position of A up to record 90 is the
 //! same in B, and is served. A reader that has reached record 95 of A would skip B's records 91 to
-//! 95, so it is told to resume at 91. A position without a chain is served as it is.
+//! 95, so the error tells it to resume at 91. A position without a chain is served as it is.
 
 use crate::{
     backend::{
@@ -33,6 +37,7 @@ pub(crate) async fn guard(shared: Arc<SharedState>, router: Layered, request: Re
     if !is_read || !request.uri().path().starts_with("/v1/") {
         return router.handle(request).await;
     }
+
     let position = match Position::of(&request) {
         Ok(position) => position,
         Err(error) => return error.into_response(),
@@ -43,6 +48,7 @@ pub(crate) async fn guard(shared: Arc<SharedState>, router: Layered, request: Re
             return error.into_response();
         }
     }
+
     let mut response = router.handle(request).await;
     // A node that has no genesis yet serves its status, which has no position.
     if response.status().is_success()
@@ -89,19 +95,24 @@ struct Position {
 }
 
 impl Position {
+    /// Reads the position from the query and `Last-Event-ID`. Returns `None` if the route takes no
+    /// position, or the request names no chain. Of several positions, the furthest counts.
     fn of(request: &Request) -> Result<Option<Self>, ApiError> {
         let uri = request.uri();
         if uri.query().is_none() || !takes_position(uri.path()) {
             return Ok(None);
         }
+
         let Query(pairs) = Query::<Vec<(String, String)>>::try_from_uri(uri).map_err(bad_query)?;
-        let values = |wanted: &'static str| {
-            pairs.iter().filter(move |(name, _)| name == wanted).map(|(_, value)| value)
+        let values = |parameter: &'static str| {
+            pairs.iter().filter(move |(name, _)| name == parameter).map(|(_, value)| value)
         };
+
         let mut chains = values("chain");
         let Some(text) = chains.next() else { return Ok(None) };
         let chain = text.parse().ok().filter(|_| chains.next().is_none());
         let chain = chain.ok_or_else(|| bad("chain", text, "one chain ID, as in X-Creto-Chain"))?;
+
         // The route itself refuses a malformed number.
         let starts = values("from").filter_map(|text| text.parse::<u64>().ok());
         let last_event = request.headers().get("last-event-id").and_then(|id| id.to_str().ok());
@@ -110,13 +121,16 @@ impl Position {
         Ok(Some(Self { chain, passed }))
     }
 
-    /// Refuses the position unless it is the same in the server's chain.
+    /// Rejects the position unless it means the same in the server's chain. That holds for the
+    /// server's own chain, and for an ancestor up to its restore point.
     async fn check(self, shared: &Arc<SharedState>, request: &Extensions) -> Result<(), ApiError> {
         let api = Api::open(shared, request);
-        let own = api.chain_id()?;
-        if self.chain == own {
+        let own_chain = api.chain_id()?;
+        if self.chain == own_chain {
             return Ok(());
         }
+
+        // Walks back through the restores, from the newest to the oldest.
         let mut origin = own_genesis(&api)?.origin;
         while let Some(restore) = origin {
             // Each restore point lies after the one before, so the oldest one on the way counts.
@@ -125,14 +139,15 @@ impl Position {
                 return if self.passed <= last_kept {
                     Ok(())
                 } else {
-                    Err(restored(own, last_kept))
+                    Err(restored(own_chain, last_kept))
                 };
             }
             let older = api.ledger.older_genesis(restore.chain_id).await?;
             origin = older.and_then(|signed| signed.genesis.origin);
         }
+
         let detail = format!(
-            "this server has chain {own}, and cannot confirm that it continues chain {}",
+            "this server has chain {own_chain}, and cannot confirm that it continues chain {}",
             self.chain
         );
         Err(ApiError::new(StatusCode::CONFLICT, "other_chain", detail)
@@ -148,6 +163,7 @@ fn last_record_of(cursor: &str) -> u64 {
     cursor.parse().ok().or_else(of_entry).unwrap_or(u64::MAX)
 }
 
+/// Returns the 409 that tells a reader where to resume in the restored chain.
 fn restored(own: Hash, last_kept: u64) -> ApiError {
     let from = last_kept.saturating_add(1);
     let detail = format!(

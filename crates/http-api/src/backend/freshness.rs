@@ -1,12 +1,17 @@
-//! Refuses reads at a server that may be behind, unless the caller asks for a stale read.
+//! Refuses reads at a server that may be behind, unless the caller requests a stale read.
+//!
+//! The ledger grows by *records*, which are numbered blocks of events. An *erasure order* is a
+//! signed instruction in a later record that hides an earlier event. A *stale read* (`?stale=true`)
+//! accepts an outdated result, and is marked with its age.
 //!
 //! An absence is wrong if a newer record has the event. Content is wrong if a newer record has an
 //! erasure order for it. Both therefore need a server that is current, whatever period the caller
 //! names. This layer checks that once, before the route runs, because a server that catches up
 //! during a read may have served its first part from old records.
 //!
-//! Records, receipts, anchors and epochs never change, so any server may return them. Their routes
-//! only must not deny one; see [`Api::absence`].
+//! Records, their proofs (receipts and anchors) and past validator sets (epochs) never change, so
+//! any server may return them. But a server that is behind must not claim that one does not exist;
+//! see [`Api::absence`].
 
 use crate::{
     backend::{
@@ -35,7 +40,7 @@ pub(crate) const STALE_SINCE: HeaderName = HeaderName::from_static("x-creto-stal
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Whether the response to a GET of `target` can be outdated by a later record.
+/// Returns true if the response to a GET of `target` can be outdated by a later record.
 #[must_use]
 pub fn needs_current_server(target: &str) -> bool {
     let path = target.split('?').next().unwrap_or(target);
@@ -56,7 +61,7 @@ pub fn needs_current_server(target: &str) -> bool {
 /// A stream outlives the state that a stale read describes, so it needs a current server.
 const ENTRY_STREAM: &str = "/v1/stream/entries";
 
-/// Whether a route serves stale reads.
+/// Returns true if a route honours `stale=true`.
 pub(crate) fn offers_stale_reads(path: &str) -> bool {
     needs_current_server(path) && path != ENTRY_STREAM
 }
@@ -88,7 +93,10 @@ pub(crate) async fn guard(
     response
 }
 
-/// Returns the state of a stale read, or `None` for an ordinary one.
+/// Decides how a read is served. Returns the state of a stale read, or `None` for an ordinary one.
+///
+/// If the caller does not accept a stale read, this waits up to [`CATCH_UP_TIMEOUT`] for the server
+/// to become current, and then fails.
 async fn admit(
     shared: &Arc<SharedState>,
     request: &mut Request,
@@ -156,7 +164,7 @@ impl Api {
         self.stale.map(StaleRead::warning)
     }
 
-    /// Returns the notices of a response that has no other ones than [`Self::stale_warning`].
+    /// Returns the notices for a response whose only possible one is [`Self::stale_warning`].
     pub(crate) fn stale_notices(&self) -> Notices {
         Notices { warnings: Vec::from_iter(self.stale_warning()), advice: Vec::new() }
     }

@@ -1,4 +1,7 @@
-//! The topics that a caller may use.
+//! Authorization by topic: which topics a caller's token may read or write.
+//!
+//! A *topic* is the optional label of a *payload*, the bytes that a client submits to the ledger. A
+//! search is narrowed to the granted topics before it runs, so it returns nothing of the others.
 
 use crate::http::json::abridged;
 use cretoai_search::{Query, Search, WantedTopic};
@@ -23,7 +26,7 @@ pub enum TopicGrant {
 }
 
 impl TopicGrant {
-    /// Whether the caller may use payloads with this topic, or without one.
+    /// Returns true if the caller may use payloads with this topic, or without one for `None`.
     #[must_use]
     pub fn permits(&self, topic: Option<&str>) -> bool {
         match self {
@@ -34,7 +37,7 @@ impl TopicGrant {
         }
     }
 
-    /// The topic, if exactly one is granted.
+    /// Returns the topic if exactly one is granted.
     pub(crate) fn single_topic(&self) -> Option<&String> {
         match self {
             Self::Only { names, prefixes } if names.len() == 1 && prefixes.is_empty() => {
@@ -44,33 +47,37 @@ impl TopicGrant {
         }
     }
 
-    /// Whether no granted topic has a name, or matches a pattern.
-    fn forbids(&self, wanted: &WantedTopic<'_>) -> bool {
+    /// Returns true if no granted topic matches the name or the pattern that a query requests.
+    fn forbids(&self, requested: &WantedTopic<'_>) -> bool {
         match self {
-            _ if wanted.is_exact => !self.permits(Some(wanted.start)),
+            _ if requested.is_exact => !self.permits(Some(requested.start)),
             Self::Only { names, prefixes } => {
-                let overlaps =
-                    |own: &String| own.starts_with(wanted.start) || wanted.start.starts_with(own);
-                !names.iter().any(|name| wanted.matches(name)) && !prefixes.iter().any(overlaps)
+                let overlaps = |prefix: &String| {
+                    prefix.starts_with(requested.start) || requested.start.starts_with(prefix)
+                };
+                !names.iter().any(|name| requested.matches(name)) && !prefixes.iter().any(overlaps)
             }
             Self::AllExcept(_) => false,
         }
     }
 
-    /// Describes the topics that a query asks for in vain, if there are any. That is an error if
-    /// the query can match no other.
+    /// Checks the topics that a query names against the grant.
+    ///
+    /// Returns `Ok(None)` if none is forbidden. Otherwise it describes the forbidden ones: as `Ok`
+    /// if the query can still match another topic, and as `Err` if it cannot.
     pub(crate) fn check(&self, query: &Query) -> Result<Option<String>, String> {
         let mut forbidden = query.wanted_topics();
-        forbidden.retain(|wanted| self.forbids(wanted));
+        forbidden.retain(|requested| self.forbids(requested));
         if forbidden.is_empty() {
             return Ok(None);
         }
+
         let names: Vec<String> = forbidden.iter().map(ToString::to_string).collect();
         let names = format!("topic {}", abridged(&names.join(", ")));
         if query.may_match_outside(&forbidden) { Ok(Some(names)) } else { Err(names) }
     }
 
-    /// Whether a query can match a granted topic.
+    /// Returns true if a query can match a granted topic.
     pub(crate) fn may_match(&self, query: &Query) -> bool {
         match self {
             Self::Only { names, prefixes } if prefixes.is_empty() => {
@@ -91,15 +98,19 @@ impl TopicGrant {
                 return search.excluded_topics.extend(selected);
             }
         };
-        let wanted = search.topics.iter().flatten().filter(|topic| self.permits(Some(topic)));
+
+        // A topic remains if one side names it, and the other covers it by a name or a prefix.
+        let requested = search.topics.iter().flatten().filter(|topic| self.permits(Some(topic)));
         let granted = names.iter().filter(|topic| search.has_topic(topic));
-        let topics = wanted.chain(granted).cloned().collect();
+        let topics = requested.chain(granted).cloned().collect();
+
         search.topic_prefixes = if search.topics.is_none() {
             BTreeSet::clone(prefixes)
         } else {
             // Two prefixes have topics in common only if one begins with the other.
             let within = |inner: &BTreeSet<String>, outer: &BTreeSet<String>| {
-                let is_within = |own: &&String| outer.iter().any(|other| own.starts_with(other));
+                let is_within =
+                    |prefix: &&String| outer.iter().any(|other| prefix.starts_with(other));
                 inner.iter().filter(is_within).cloned().collect::<BTreeSet<_>>()
             };
             &within(prefixes, &search.topic_prefixes) | &within(&search.topic_prefixes, prefixes)
@@ -114,14 +125,15 @@ impl TopicGrant {
 pub struct ResolvedTopic(Arc<OnceLock<Option<String>>>);
 
 impl ResolvedTopic {
-    /// `None` if no payload was found, and `Some(None)` for one without a topic.
+    /// Returns `None` if no payload was found, and `Some(None)` for one without a topic.
     #[must_use]
     pub fn get(&self) -> Option<Option<&str>> {
         self.0.get().map(Option::as_deref)
     }
 }
 
-/// As [`allowed`], and reports the topic to the layer that asks for it.
+/// Returns true if the caller may use the topic of a payload that it has named by ID. Also stores
+/// that topic in `resolved`, for the middleware that reads it after the response.
 pub(crate) fn allowed_by_id(
     grant: Option<&TopicGrant>,
     resolved: Option<&ResolvedTopic>,
@@ -133,7 +145,7 @@ pub(crate) fn allowed_by_id(
     allowed(grant, topic)
 }
 
-/// Whether a caller may use a topic.
+/// Returns true if a caller may use a topic. A caller without a grant may use all.
 pub(crate) fn allowed(grant: Option<&TopicGrant>, topic: Option<&str>) -> bool {
     grant.is_none_or(|grant| grant.permits(topic))
 }

@@ -1,4 +1,8 @@
-//! Finds out whether erasure orders hide entries of the topics and records that a request covers.
+//! Detects whether a result may be incomplete because some entries are hidden.
+//!
+//! An *entry* is a stored log event with a *topic* (its label), in one of the ledger's numbered
+//! *records*. Nothing can be deleted from the ledger, but an *erasure order* from the admins hides
+//! entries from all reads. The backend's *masks* say, for each topic, which spans are hidden.
 
 use crate::{backend::context::Api, http::error::ApiError};
 use cretoai_search::{Notice, Search};
@@ -10,7 +14,7 @@ const UNKNOWN_WARNING: &str =
     "the erasure orders cannot be read, so the period may hold hidden entries";
 
 impl Api {
-    /// Whether some records have a hidden payload of a topic.
+    /// Returns true if a record in the range has a hidden entry of `topic`.
     pub(crate) async fn has_hidden(
         &self,
         topic: &Topic,
@@ -21,12 +25,13 @@ impl Api {
         if masks.topics(records.start.0..=last).all(|hidden| hidden != topic.as_str()) {
             return Ok(false);
         }
-        // A span begins and ends with a payload, but the records may lie between two.
+
+        // A hidden span begins and ends with an entry, but the range may lie between two of them.
         let page = self.ledger.records(records.start, 1, Some(topic.clone())).await?;
         Ok(page.records.first().map_or(page.next, |record| record.sequence) <= last)
     }
 
-    /// Whether an order hides an entry of a topic, or the orders cannot be read.
+    /// Returns true if an order hides an entry of `topic`, or if the orders cannot be read.
     pub(crate) async fn may_have_hidden(&self, topic: &Topic) -> bool {
         !matches!(self.ledger.has_hidden_entries(topic).await, Ok(false))
     }
@@ -37,10 +42,13 @@ impl Api {
         if search.is_empty() {
             return None;
         }
+
         let Ok(masks) = self.ledger.masks(Sequence(search.from)).await else {
             return Some(Notice::new("orders_unreadable", UNKNOWN_WARNING));
         };
-        let has_hidden = masks.topics(search.from..=search.to).any(|it| search.may_match_topic(it));
+
+        let has_hidden =
+            masks.topics(search.from..=search.to).any(|topic| search.may_match_topic(topic));
         has_hidden.then(|| Notice::new("hidden_entries", HIDDEN_WARNING))
     }
 }

@@ -1,4 +1,9 @@
-//! A vertex with its edges in the DAG.
+//! The JSON form of a vertex together with its edges.
+//!
+//! A *vertex* is a block of client submissions that one validator (a voting node), its author, has
+//! signed. Each author's vertices form a chain, its *lane*, in which a vertex's position is its
+//! *height*. A vertex refers to its parent in that lane, and links to vertices of other lanes, so
+//! all of them form a directed acyclic graph.
 //!
 //! Callers of the client library may construct a [`VertexView`], so the edges are kept beside it.
 
@@ -20,7 +25,8 @@ pub(crate) struct VertexLink {
 }
 
 impl VertexLink {
-    /// Returns `None` for the start of a lane, where there is no vertex.
+    /// Returns a link to the given vertex of a lane, or `None` at height 0, where there is no
+    /// vertex.
     pub(crate) fn to(author: NodeId, Tip { height, id }: Tip) -> Option<Self> {
         (height.0 > 0).then(|| Self { author: author.0, height: height.0, id: id.to_string() })
     }

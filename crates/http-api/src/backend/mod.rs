@@ -1,8 +1,9 @@
 //! The traits behind the routes, and what several groups of routes share.
 //!
 //! A server implements [`traits::ReadBackend`] and [`traits::WriteBackend`], and a handler reaches
-//! them through [`context::Api`]. `freshness` and `continuity` check every read before its handler
-//! runs.
+//! them through [`context::Api`]. Two middlewares check every read before its handler runs:
+//! `freshness` that the server is not behind, and `continuity` that the reader's position has
+//! survived any restore from a backup.
 
 pub(crate) mod binary_record;
 pub(crate) mod body;

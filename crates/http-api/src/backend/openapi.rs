@@ -1,7 +1,13 @@
-//! The OpenAPI 3.1 document of port 8080, and Swagger UI beside it. The server serves both itself,
-//! so that they work without a way to the internet.
+//! Builds and serves the API's OpenAPI 3.1 document, and Swagger UI beside it. The server serves
+//! both itself, so that they work without internet access.
 //!
-//! The document is made from the handlers. `docs/openapi.json` is a copy that a test compares.
+//! utoipa derives the document from the handlers. The `describe_*` functions then add what no
+//! handler declares: the parameters and errors of middleware, and members that a response has
+//! beside those of its Rust type. `docs/openapi.json` is a copy that a test compares.
+//!
+//! In the descriptions, a *payload* is the bytes that a client submits, an *entry* is a payload
+//! that holds a log event, a *vertex* is one node's block of payloads, and a *record* is one
+//! numbered step of the ledger's *chain*. A *stale read* is served by a server that may be behind.
 
 use crate::{
     backend::{
@@ -26,7 +32,8 @@ use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 use utoipa::{
     IntoResponses, OpenApi, PartialSchema, ToSchema,
     openapi::{
-        Content, Header, OpenApi as Written, Ref, RefOr, Response as Documented, ResponseBuilder,
+        Content, Header, OpenApi as OpenApiDocument, Ref, RefOr, Response as ApiResponse,
+        ResponseBuilder,
         path::{ParameterBuilder, ParameterIn},
         request_body::RequestBodyBuilder,
         schema::{ArrayBuilder, KnownFormat, ObjectBuilder, Schema, SchemaFormat, Type},
@@ -69,19 +76,19 @@ impl PartialSchema for Binary {
 
 impl ToSchema for Binary {}
 
-/// A refusal that a path may answer with: a problem document. Each status has one description for
-/// all paths.
+/// Documents an error status of a route, whose body is a problem document. Each status has one
+/// description for all routes.
 pub(crate) struct ErrorResponse<const STATUS: u16>;
 
 impl<const STATUS: u16> IntoResponses for ErrorResponse<STATUS> {
-    fn responses() -> BTreeMap<String, RefOr<Documented>> {
-        let again = Some(("Retry-After", u64::schema()));
+    fn responses() -> BTreeMap<String, RefOr<ApiResponse>> {
+        let retry_after = Some(("Retry-After", u64::schema()));
         let outcome = Some(("X-Creto-Outcome", String::schema()));
         let (description, header) = match STATUS {
             400 => ("A header, a parameter or the body is wrong", None),
             401 => ("The request has no valid token", None),
             403 => ("The token does not allow this", None),
-            404 => ("The server does not have it, or not yet", again),
+            404 => ("The server does not have it, or not yet", retry_after),
             408 => ("The body arrived too slowly", None),
             409 => (
                 "The position is of another chain. After a restore, `resume` is where to go on",
@@ -94,15 +101,19 @@ impl<const STATUS: u16> IntoResponses for ErrorResponse<STATUS> {
             413 => ("The body is too large", None),
             414 => ("The URL is too long", None),
             415 => ("The body has another content type", None),
-            429 => ("Too many payloads are pending, or this caller sends too many requests", again),
+            429 => (
+                "Too many payloads are pending, or this caller sends too many requests",
+                retry_after,
+            ),
             431 => ("The request line and the headers are too long", None),
             503 => (
                 "The server is not ready, behind, overloaded or stopping, or a write is undecided",
-                again,
+                retry_after,
             ),
             507 => ("The server's disk has too little free space", None),
             _ => ("The server failed", None),
         };
+
         let problem = Content::new(Some(Ref::from_schema_name("Problem")));
         let response =
             ResponseBuilder::new().description(description).content(Problem::CONTENT_TYPE, problem);
@@ -118,7 +129,7 @@ impl<const STATUS: u16> IntoResponses for ErrorResponse<STATUS> {
 pub(crate) struct OtlpFailure;
 
 impl IntoResponses for OtlpFailure {
-    fn responses() -> BTreeMap<String, RefOr<Documented>> {
+    fn responses() -> BTreeMap<String, RefOr<ApiResponse>> {
         let response = ResponseBuilder::new()
             .description("A google.rpc.Status in the encoding of the request")
             .content("application/x-protobuf", Content::new(Some(Binary::schema())))
@@ -131,19 +142,22 @@ impl IntoResponses for OtlpFailure {
     }
 }
 
-/// The server's description in its document.
+/// The properties of a server that change its OpenAPI document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Description {
     /// The document's title.
     pub title: &'static str,
     /// Whether requests need a bearer token.
     pub tokens: bool,
-    /// Whether a caller may make only so many requests per second.
+    /// Whether callers are rate-limited.
     pub rates: bool,
 }
 
-/// Notes these refusals at every path.
-fn refuse(document: &mut Written, responses: &BTreeMap<String, RefOr<Documented>>) {
+/// Adds these error responses to every operation that does not declare their status itself.
+fn add_to_all_operations(
+    document: &mut OpenApiDocument,
+    responses: &BTreeMap<String, RefOr<ApiResponse>>,
+) {
     for path in document.paths.paths.values_mut() {
         for operation in [&mut path.get, &mut path.post].into_iter().flatten() {
             for (status, response) in responses.clone() {
@@ -154,7 +168,7 @@ fn refuse(document: &mut Written, responses: &BTreeMap<String, RefOr<Documented>
 }
 
 /// Adds the fields that only nodes report to `NodeStatus`, the name that generated clients use.
-fn describe_node(document: &mut Written) {
+fn describe_node(document: &mut OpenApiDocument) {
     let schemas = &mut document.components.get_or_insert_default().schemas;
     if let Some(RefOr::T(Schema::Object(status))) = schemas.get_mut("NodeStatus")
         && let RefOr::T(Schema::AllOf(report)) = NodeReport::schema()
@@ -164,6 +178,7 @@ fn describe_node(document: &mut Written) {
                 status.properties.extend(fields.properties);
             }
         }
+
         let catching_up = ObjectBuilder::new().schema_type(Type::Boolean).description(Some(
             "Whether the server may lack the newest records, and therefore serves only stale reads.",
         ));
@@ -177,7 +192,7 @@ fn describe_node(document: &mut Written) {
 }
 
 /// Adds the edges of a vertex to `VertexView`, the name that generated clients use.
-fn describe_vertex(document: &mut Written) {
+fn describe_vertex(document: &mut OpenApiDocument) {
     let schemas = &mut document.components.get_or_insert_default().schemas;
     if let Some(RefOr::T(Schema::Object(vertex))) = schemas.get_mut("VertexView")
         && let RefOr::T(Schema::Object(edges)) = Edges::schema()
@@ -186,8 +201,8 @@ fn describe_vertex(document: &mut Written) {
     }
 }
 
-/// Adds the fields for which the Rust types `EntryView` and `EntryPage` have no place.
-fn describe_entry(document: &mut Written) {
+/// Adds the members that responses have beside those of the Rust types `EntryView` and `EntryPage`.
+fn describe_entry(document: &mut OpenApiDocument) {
     let schemas = &mut document.components.get_or_insert_default().schemas;
     if let Some(RefOr::T(Schema::Object(entry))) = schemas.get_mut("EntryView")
         && let RefOr::T(Schema::Object(details)) = EntryDetails::schema()
@@ -202,6 +217,7 @@ fn describe_entry(document: &mut Written) {
             ));
         entry.properties.insert("columns".to_owned(), columns.into());
     }
+
     if let Some(RefOr::T(Schema::Object(page))) = schemas.get_mut("EntryPage") {
         let count = ObjectBuilder::new().schema_type(Type::Integer).minimum(Some(1)).description(Some(
             "The events that may match but are left out, because a profile exceeded its budget.",
@@ -210,8 +226,9 @@ fn describe_entry(document: &mut Written) {
     }
 }
 
-/// Adds the members of a count's notices to the responses whose Rust types have no place for them.
-fn describe_notices(document: &mut Written) {
+/// Copies the members for warnings and advice from the schema of `Counts` to the other responses
+/// that have them, but whose Rust types lack them.
+fn describe_notices(document: &mut OpenApiDocument) {
     let schemas = &mut document.components.get_or_insert_default().schemas;
     let RefOr::T(Schema::Object(counts)) = cretoai_entry::Counts::schema() else { return };
     for (name, members) in [
@@ -219,14 +236,16 @@ fn describe_notices(document: &mut Written) {
         ("SourceList", &["warningCodes"]),
     ] {
         if let Some(RefOr::T(Schema::Object(response))) = schemas.get_mut(name) {
-            let own = counts.properties.iter().filter(|(own, _)| members.contains(&own.as_str()));
-            response.properties.extend(own.map(|(name, schema)| (name.clone(), schema.clone())));
+            let copied =
+                counts.properties.iter().filter(|(member, _)| members.contains(&member.as_str()));
+            response.properties.extend(copied.map(|(name, schema)| (name.clone(), schema.clone())));
         }
     }
 }
 
-/// Adds the chain of a position, which a layer checks and no handler declares.
-fn describe_positions(document: &mut Written) {
+/// Adds the parameter, the header and the members that tie a reader's position to its chain. A
+/// middleware checks them, so no handler declares them.
+fn describe_positions(document: &mut OpenApiDocument) {
     let chain_id =
         || ObjectBuilder::new().schema_type(Type::String).pattern(Some("^[0-9a-f]{64}$"));
     let parameter = ParameterBuilder::new().name("chain").parameter_in(ParameterIn::Query);
@@ -235,6 +254,7 @@ fn describe_positions(document: &mut Written) {
          would skip events after a restore is refused.",
     ));
     let parameter = parameter.build();
+
     let paths = document.paths.paths.iter_mut().filter(|(path, _)| takes_position(path));
     for operation in paths.filter_map(|(_, path)| path.get.as_mut()) {
         operation.parameters.get_or_insert_default().push(RefOr::T(parameter.clone()));
@@ -244,6 +264,7 @@ fn describe_positions(document: &mut Written) {
             success.headers.insert("X-Creto-Chain".to_owned(), RefOr::T(Header::new(chain_id())));
         }
     }
+
     let schemas = &mut document.components.get_or_insert_default().schemas;
     for name in ["Counts", "EntryPage", "RecordPage"] {
         if let Some(RefOr::T(Schema::Object(page))) = schemas.get_mut(name) {
@@ -251,6 +272,7 @@ fn describe_positions(document: &mut Written) {
             page.properties.insert("chain".to_owned(), member.into());
         }
     }
+
     let from = ObjectBuilder::new().schema_type(Type::Integer).minimum(Some(1));
     let resume = ObjectBuilder::new()
         .description(Some(
@@ -267,7 +289,7 @@ fn describe_positions(document: &mut Written) {
 }
 
 /// Adds the parameter and the header of a stale read, which a layer handles.
-fn describe_stale_reads(document: &mut Written) {
+fn describe_stale_reads(document: &mut OpenApiDocument) {
     let parameter = ParameterBuilder::new()
         .name("stale")
         .parameter_in(ParameterIn::Query)
@@ -291,7 +313,7 @@ fn describe_stale_reads(document: &mut Written) {
 }
 
 /// Adds the members with which the error of a write says how to repeat it.
-fn describe_retries(document: &mut Written) {
+fn describe_retries(document: &mut OpenApiDocument) {
     let schemas = &mut document.components.get_or_insert_default().schemas;
     let Some(RefOr::T(Schema::Object(problem))) = schemas.get_mut("Problem") else { return };
 
@@ -301,19 +323,22 @@ fn describe_retries(document: &mut Written) {
     let valid_until = ObjectBuilder::new()
         .schema_type(Type::Integer)
         .description(Some("The `Valid-Until` of that retry."));
-    let answers = ArrayBuilder::new()
+    let results = ArrayBuilder::new()
         .items(Ref::from_schema_name("BatchAnswer"))
         .description(Some("The result for each payload of a batch that has not executed whole."));
+
     problem.properties.insert("idempotencyKey".to_owned(), key.into());
     problem.properties.insert("validUntil".to_owned(), valid_until.into());
-    problem.properties.insert("answers".to_owned(), answers.into());
+    problem.properties.insert("answers".to_owned(), results.into());
 }
 
 /// Adds the POST of each read that also takes its parameters in a form. It is derived from the GET.
-fn describe_posted_reads(document: &mut Written) {
+fn describe_posted_reads(document: &mut OpenApiDocument) {
     for route in posted_read::ROUTES {
         let Some(path) = document.paths.paths.get_mut(route) else { continue };
         let Some(mut operation) = path.get.clone() else { continue };
+
+        // Query parameters become fields of the form, and the others stay parameters.
         let mut form = ObjectBuilder::new();
         for parameter in operation.parameters.take().into_iter().flatten() {
             match parameter {
@@ -327,6 +352,7 @@ fn describe_posted_reads(document: &mut Written) {
                 other => operation.parameters.get_or_insert_default().push(other),
             }
         }
+
         let body = RequestBodyBuilder::new().content(FORM, Content::new(Some(form)));
         operation.request_body = Some(body.build().into());
         operation.operation_id = operation.operation_id.map(|id| format!("{id}_by_post"));
@@ -336,18 +362,19 @@ fn describe_posted_reads(document: &mut Written) {
              rights as the GET, and has the same response. The body has at most 32 KiB."
                 .to_owned(),
         );
-        let refusals = [
+
+        let body_errors = [
             ErrorResponse::<408>::responses(),
             ErrorResponse::<413>::responses(),
             ErrorResponse::<415>::responses(),
         ];
-        operation.responses.responses.extend(refusals.into_iter().flatten());
+        operation.responses.responses.extend(body_errors.into_iter().flatten());
         path.post = Some(operation);
     }
 }
 
 /// Adds what a gateway's middleware returns, which no handler declares.
-fn describe_gateway(document: &mut Written) {
+fn describe_gateway(document: &mut OpenApiDocument) {
     let components = document.components.get_or_insert_default();
     let problem = Content::new(Some(Ref::from_schema_name("Problem")));
     let forbidden = ResponseBuilder::new().content(Problem::CONTENT_TYPE, problem).description(
@@ -357,8 +384,8 @@ fn describe_gateway(document: &mut Written) {
     components.responses.insert("ForbiddenOrigin".to_owned(), forbidden.build().into());
 }
 
-/// The document as JSON with line breaks, in the form of `docs/openapi.json`.
-fn text(mut document: Written, description: Description) -> String {
+/// Completes the document, and renders it as indented JSON in the form of `docs/openapi.json`.
+fn render(mut document: OpenApiDocument, description: Description) -> String {
     description.title.clone_into(&mut document.info.title);
     describe_node(&mut document);
     describe_vertex(&mut document);
@@ -369,33 +396,37 @@ fn text(mut document: Written, description: Description) -> String {
     describe_retries(&mut document);
     describe_posted_reads(&mut document);
     describe_gateway(&mut document);
+
     if description.tokens {
         let bearer = Http::new(HttpAuthScheme::Bearer);
         let components = document.components.get_or_insert_default();
         components.add_security_scheme("token", SecurityScheme::Http(bearer));
         document.security = Some(vec![SecurityRequirement::new("token", Vec::<String>::new())]);
-        refuse(&mut document, &ErrorResponse::<401>::responses());
-        refuse(&mut document, &ErrorResponse::<403>::responses());
-        refuse(&mut document, &ErrorResponse::<503>::responses());
+        add_to_all_operations(&mut document, &ErrorResponse::<401>::responses());
+        add_to_all_operations(&mut document, &ErrorResponse::<403>::responses());
+        add_to_all_operations(&mut document, &ErrorResponse::<503>::responses());
     }
     if description.rates {
-        refuse(&mut document, &ErrorResponse::<429>::responses());
+        add_to_all_operations(&mut document, &ErrorResponse::<429>::responses());
     }
+
     // The listener sends these. A valid query can be too long once it is percent-encoded.
-    refuse(&mut document, &ErrorResponse::<414>::responses());
-    refuse(&mut document, &ErrorResponse::<431>::responses());
+    add_to_all_operations(&mut document, &ErrorResponse::<414>::responses());
+    add_to_all_operations(&mut document, &ErrorResponse::<431>::responses());
     document.to_pretty_json().unwrap_or_default() + "\n"
 }
 
-/// The router of these paths, with their document and Swagger UI.
+/// Returns a router that serves `paths`, their document at `/openapi.json`, and Swagger UI at
+/// `/docs`.
 pub(crate) fn with_documents<S: Clone + Send + Sync + 'static>(
     paths: OpenApiRouter<S>,
     description: Description,
 ) -> Router<S> {
     let (router, document) =
         OpenApiRouter::with_openapi(Document::openapi()).merge(paths).split_for_parts();
-    let text = Bytes::from(text(document, description));
+    let text = Bytes::from(render(document, description));
     let tag = etag_headers(&text);
+
     // Without this setting the page would send the address of the document to a validator
     // elsewhere.
     let config = Arc::new(Config::from("../openapi.json").validator_url("none").use_base_layout());
@@ -404,6 +435,7 @@ pub(crate) fn with_documents<S: Clone + Send + Sync + 'static>(
         async move { swagger(&path, config) }
     };
     let index = page.clone();
+
     router
         .route(
             "/openapi.json",
@@ -417,18 +449,20 @@ pub(crate) fn with_documents<S: Clone + Send + Sync + 'static>(
         )
 }
 
+/// Serves one of the embedded files of Swagger UI.
 fn swagger(path: &str, config: Arc<Config<'static>>) -> Response {
     match utoipa_swagger_ui::serve(path, config) {
         Ok(Some(file)) => {
-            let kind = HeaderValue::from_str(&file.content_type);
-            let kind = kind.unwrap_or(HeaderValue::from_static("application/octet-stream"));
+            let content_type = HeaderValue::from_str(&file.content_type);
+            let content_type =
+                content_type.unwrap_or(HeaderValue::from_static("application/octet-stream"));
             let tag = etag_headers(&file.bytes);
             // The largest file has 1.5 MB. Readers that do not read must not hold a copy each.
             let content = match file.bytes {
                 Cow::Borrowed(bytes) => Bytes::from_static(bytes),
                 Cow::Owned(bytes) => bytes.into(),
             };
-            ([(header::CONTENT_TYPE, kind)], tag, content).into_response()
+            ([(header::CONTENT_TYPE, content_type)], tag, content).into_response()
         }
         Ok(None) => ApiError::new(StatusCode::NOT_FOUND, "no_such_path", "there is no such page")
             .field("path")
@@ -453,7 +487,8 @@ mod tests {
             let body = swagger("swagger-ui-bundle.js", config).into_body();
             body.collect().now_or_never().unwrap().unwrap().to_bytes()
         };
-        let (one, other) = (read(), read());
+        let one = read();
+        let other = read();
         assert!(one.len() > 1 << 20);
         assert_eq!(one.as_ptr(), other.as_ptr());
     }

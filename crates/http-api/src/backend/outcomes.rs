@@ -1,6 +1,14 @@
-//! Answers about payloads that were ordered and did not execute.
+//! The errors for a payload that has not executed or cannot be returned, and their headers.
 //!
-//! The rule: each answer says how to submit the same bytes again so that they execute at most once.
+//! A *payload* is the bytes that a client submits. The nodes *order* it by a *decision*, which is
+//! stored as a *record* with a number, its *sequence*. The payload then *executes* (is added to the
+//! ledger), unless it came too early or after its `Valid-Until`. An outcome is *final* if it cannot
+//! change, which holds for executed and expired payloads. A payload's ID covers its
+//! `Idempotency-Key` and `Valid-Until` (together a [`Naming`]), and an ID executes at most once. A
+//! [`Place`] is the position and the outcome of an ordered payload.
+//!
+//! Invariant: an error that invites a retry says how to submit the same bytes again so that they
+//! execute at most once.
 
 use crate::{
     backend::{context::unix_ms, validity::MIN_AHEAD_MS},
@@ -15,7 +23,7 @@ use cretoai_types::{Hash, Sequence};
 
 pub(crate) const OUTCOME: HeaderName = HeaderName::from_static("x-creto-outcome");
 
-/// Tells the client how to repeat a submission so that it executes at most once.
+/// Returns the text that tells a client how to repeat a submission without storing a copy.
 pub(crate) fn retry_instructions(idempotency: Naming) -> String {
     format!(
         "send the same bytes again, here or elsewhere, with Idempotency-Key: {} and Valid-Until: \
@@ -36,7 +44,8 @@ pub(crate) fn with_retry_key(error: ApiError, idempotency: Naming) -> ApiError {
         .member("validUntil", idempotency.valid_until_ms.into())
 }
 
-/// The error for a write that is not final when its wait ends, if its sender reads only the status.
+/// Returns the 503 for a write that is not final when its wait ends, if its sender reads only the
+/// status. `subject` starts the sentence, as in "payload X is".
 pub(crate) fn not_final_yet(subject: &str, idempotency: Naming) -> ApiError {
     let detail = format!("{subject} not final yet, and may still execute or expire");
     ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "undecided", detail)
@@ -44,6 +53,7 @@ pub(crate) fn not_final_yet(subject: &str, idempotency: Naming) -> ApiError {
         .retry_after_ms(1_000)
 }
 
+/// Returns the 503 for a payload that the server has given up without knowing its outcome.
 pub(crate) fn not_kept(id: &Hash, idempotency: Naming) -> ApiError {
     let detail = format!("payload {id} was given up, and no decision is known to have executed it");
     let mut fix = retry_instructions(idempotency);
@@ -55,8 +65,8 @@ pub(crate) fn not_kept(id: &Hash, idempotency: Naming) -> ApiError {
         .retry_after_ms(1_000)
 }
 
-/// The refusal of a payload whose time is over, and which did not execute up to `newest`, the newest
-/// record that this server has. A server that is behind knows no more.
+/// Returns the 400 for a payload whose validity has ended, and which did not execute up to
+/// `newest`, the newest record that this server has. A server that is behind knows no more.
 pub(crate) fn late(id: &Hash, idempotency: Naming, now_ms: u64, newest: u64) -> ApiError {
     let until = idempotency.valid_until_ms;
     let detail = format!(
@@ -70,7 +80,7 @@ pub(crate) fn late(id: &Hash, idempotency: Naming, now_ms: u64, newest: u64) -> 
     ))
 }
 
-/// The answer about a payload whose time is over, and which a decision may still execute.
+/// Returns the 503 for a payload whose validity has ended, but which a decision may still execute.
 pub(crate) fn undecided(id: &Hash, idempotency: Naming) -> ApiError {
     let detail = format!(
         "Valid-Until: {} has passed, but a proposal from before may still be decided, and execute \
@@ -83,8 +93,8 @@ pub(crate) fn undecided(id: &Hash, idempotency: Naming) -> ApiError {
         .retry_after_ms(1_000)
 }
 
-/// The refusal of a payload whose time is over, and which may have executed in a record that this
-/// server deleted.
+/// Returns the 400 for a payload whose validity has ended, and which may have executed in a record
+/// that this server has pruned (deleted for its age).
 pub(crate) fn maybe_pruned(id: &Hash, idempotency: Naming, first: Sequence) -> ApiError {
     let detail = format!(
         "Valid-Until: {} has passed, and payload {id} may have executed before record \
@@ -97,38 +107,42 @@ pub(crate) fn maybe_pruned(id: &Hash, idempotency: Naming, first: Sequence) -> A
     )
 }
 
-fn with_place(error: ApiError, place: &Place) -> ApiError {
-    match position_headers(place) {
+/// Adds the headers of [`position_headers`] to an error.
+fn with_position(error: ApiError, position: &Place) -> ApiError {
+    match position_headers(position) {
         Ok(headers) => headers.into_iter().fold(error, |error, (name, value)| match name {
             Some(name) => error.header(name, value),
             None => error,
         }),
-        Err(broken) => broken,
+        Err(internal_error) => internal_error,
     }
 }
 
-pub(crate) fn expired(id: &Hash, place: &Place) -> ApiError {
+/// Returns the 410 for a payload that was ordered after its validity had ended.
+pub(crate) fn expired(id: &Hash, position: &Place) -> ApiError {
     let detail = format!(
         "payload {id} was ordered at sequence {}, after its Valid-Until, and will never execute",
-        place.sequence
+        position.sequence
     );
     let error = ApiError::new(StatusCode::GONE, "expired", detail)
         .field("Valid-Until")
         .fix("submit the bytes again under a new Idempotency-Key and a later Valid-Until");
-    with_place(error, place)
+    with_position(error, position)
 }
 
-pub(crate) fn erased(id: &Hash, place: &Place) -> ApiError {
+/// Returns the 410 for a payload that executed, but that the admins have hidden since.
+pub(crate) fn erased(id: &Hash, position: &Place) -> ApiError {
     let detail = format!(
         "payload {id} executed at sequence {}, and an erasure order hides it",
-        place.sequence
+        position.sequence
     );
     let error = ApiError::new(StatusCode::GONE, "erased", detail)
         .field("id")
         .fix("do not submit it again; its receipt is still served, and GET /v1/erasures lists the orders");
-    with_place(error, place)
+    with_position(error, position)
 }
 
+/// Returns the 503 for a submission that was ordered before its validity began.
 pub(crate) fn early(id: &Hash, idempotency: Naming) -> ApiError {
     let detail = format!(
         "payload {id} was ordered too early and did not execute: Valid-Until: {} is more than 60 s \
@@ -142,27 +156,28 @@ pub(crate) fn early(id: &Hash, idempotency: Naming) -> ApiError {
         .retry_after_ms(5_000)
 }
 
-pub(crate) fn early_before(id: &Hash, place: &Place) -> ApiError {
+/// Returns the 404 for the lookup of a payload that was ordered before its validity began.
+pub(crate) fn early_before(id: &Hash, position: &Place) -> ApiError {
     let detail = format!(
         "payload {id} was ordered at sequence {}, too early, and did not execute",
-        place.sequence
+        position.sequence
     );
     let error = ApiError::new(StatusCode::NOT_FOUND, "early", detail)
         .field("id")
         .fix("submit the same bytes again with the same Idempotency-Key and Valid-Until");
-    with_place(error, place)
+    with_position(error, position)
 }
 
-/// The headers with the place of a payload, for an answer whose body does not say it.
-pub(crate) fn position_headers(place: &Place) -> Result<HeaderMap, ApiError> {
-    let chain_hash = HeaderValue::from_str(&place.chain_hash.to_string())
+/// Returns the headers with a payload's position and outcome, for a response whose body lacks them.
+pub(crate) fn position_headers(position: &Place) -> Result<HeaderMap, ApiError> {
+    let chain_hash = HeaderValue::from_str(&position.chain_hash.to_string())
         .map_err(|e| ApiError::internal(e.to_string()))?;
     let name = HeaderName::from_static;
     Ok(HeaderMap::from_iter([
-        (OUTCOME, HeaderValue::from_static(OutcomeWord::from(place.outcome).as_str())),
-        (name("x-creto-sequence"), HeaderValue::from(place.sequence.0)),
-        (name("x-creto-index"), HeaderValue::from(place.index)),
+        (OUTCOME, HeaderValue::from_static(OutcomeWord::from(position.outcome).as_str())),
+        (name("x-creto-sequence"), HeaderValue::from(position.sequence.0)),
+        (name("x-creto-index"), HeaderValue::from(position.index)),
         (name("x-creto-chain-hash"), chain_hash),
-        (name("x-creto-time-ms"), HeaderValue::from(place.time_ms)),
+        (name("x-creto-time-ms"), HeaderValue::from(position.time_ms)),
     ]))
 }

@@ -1,6 +1,10 @@
-//! Parameters of a request, in its path and its query.
+//! Parses and validates the parameters in a request's path and query.
 //!
-//! The rule: a refusal names the parameter, shows a bounded part of its value, and says what to
+//! A *sequence* is the number of a record, a block of the ledger. A *topic* is the label of a
+//! *payload*, the bytes that a client submits. A *vertex* is one node's block of payloads,
+//! addressed by that node's ID (its *lane*) and a *height*.
+//!
+//! Invariant: an error names the parameter, shows a bounded part of its value, and says what to
 //! send instead.
 
 use crate::{
@@ -21,7 +25,7 @@ use std::ops::RangeInclusive;
 /// `docs/openapi.json`.
 pub(crate) const MAX_INTEGER: u64 = i64::MAX.unsigned_abs();
 
-/// Whether a route takes a position in the ledger.
+/// Returns true if a route takes a position in the ledger, such as `from` or `cursor`.
 pub(crate) fn takes_position(path: &str) -> bool {
     let routes = [
         "/v1/counts",
@@ -37,6 +41,7 @@ pub(crate) fn takes_position(path: &str) -> bool {
     routes.contains(&path) || path.starts_with("/v1/extracts")
 }
 
+/// Converts axum's rejection of a query string into a 400.
 pub(crate) fn bad_query(rejection: QueryRejection) -> ApiError {
     let detail = format!("the query cannot be read: {}", abridged(&rejection.body_text()));
     ApiError::new(StatusCode::BAD_REQUEST, "bad_query", detail)
@@ -44,6 +49,7 @@ pub(crate) fn bad_query(rejection: QueryRejection) -> ApiError {
         .fix("send each parameter of /openapi.json at most once, percent-encoded")
 }
 
+/// Converts axum's rejection of a path parameter into a 400.
 pub(crate) fn bad_path(rejection: PathRejection) -> ApiError {
     let detail = format!("the path cannot be read: {}", abridged(&rejection.body_text()));
     ApiError::new(StatusCode::BAD_REQUEST, "bad_path", detail)
@@ -51,32 +57,35 @@ pub(crate) fn bad_path(rejection: PathRejection) -> ApiError {
         .fix("percent-encode UTF-8 in the path")
 }
 
-pub(crate) fn bad(field: &'static str, text: &str, wanted: &str) -> ApiError {
+/// Returns the 400 for a parameter whose value `text` is not what `expected` describes.
+pub(crate) fn bad(field: &'static str, text: &str, expected: &str) -> ApiError {
     let shown: String = text.chars().take(80).collect();
-    let detail = format!("{field}={shown:?} is not {wanted}");
+    let detail = format!("{field}={shown:?} is not {expected}");
     ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", detail)
         .field(field)
-        .fix(format!("send {wanted}, or leave it out"))
+        .fix(format!("send {expected}, or leave it out"))
 }
 
-/// A whole number within a range.
+/// Parses a whole number that must lie within `range`.
 pub(crate) fn number(
     field: &'static str,
     text: &str,
     range: RangeInclusive<u64>,
 ) -> Result<u64, ApiError> {
     text.parse().ok().filter(|number| range.contains(number)).ok_or_else(|| {
-        let (first, last) = (range.start(), range.end());
-        let wanted = if *last == MAX_INTEGER {
+        let first = range.start();
+        let last = range.end();
+        let expected = if *last == MAX_INTEGER {
             format!("a whole number of at least {first}")
         } else {
             format!("a whole number from {first} to {last}")
         };
-        bad(field, text, &wanted)
+        bad(field, text, &expected)
     })
 }
 
-/// Unix milliseconds, given as such or in RFC 3339. The error completes a sentence about the text.
+/// Parses Unix milliseconds or an RFC 3339 time into Unix milliseconds. The error completes a
+/// sentence whose subject is the text.
 pub(crate) fn timestamp(text: &str) -> Result<u64, &'static str> {
     // As milliseconds these are in early 1970; as seconds they are the years 2001 to 2286.
     const SECONDS: std::ops::Range<u64> = 1_000_000_000..10_000_000_000;
@@ -90,7 +99,8 @@ pub(crate) fn timestamp(text: &str) -> Result<u64, &'static str> {
     }
 }
 
-/// The start and the exclusive end of a period, each given with its parameter's name.
+/// Parses the start and the exclusive end of a period, each given with its parameter's name. A date
+/// without a zone is in UTC.
 pub(crate) fn period(
     ends: [(&'static str, Option<&str>); 2],
     now_ms: u64,
@@ -98,7 +108,7 @@ pub(crate) fn period(
     period_in(ends, now_ms, &TimeZone::UTC)
 }
 
-/// As [`period`], with the zone of a date that names none.
+/// Parses a period that must not be empty. A date without a zone is in `zone`.
 pub(crate) fn period_in(
     ends: [(&'static str, Option<&str>); 2],
     now_ms: u64,
@@ -114,7 +124,7 @@ pub(crate) fn period_in(
     }
 }
 
-/// As [`period`], but the two ends may be equal.
+/// Parses a period whose two ends may be equal. A date without a zone is in UTC.
 pub(crate) fn period_or_instant(
     ends: [(&'static str, Option<&str>); 2],
     now_ms: u64,
@@ -127,11 +137,12 @@ pub(crate) fn period_or_instant(
     }
 }
 
-fn bad_time((field, text): (&'static str, Option<&str>), why: &str, fix: &str) -> ApiError {
-    let detail = format!("{field}={:?} {why}", abridged(text.unwrap_or_default()));
+fn bad_time((field, text): (&'static str, Option<&str>), reason: &str, fix: &str) -> ApiError {
+    let detail = format!("{field}={:?} {reason}", abridged(text.unwrap_or_default()));
     ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", detail).field(field).fix(fix)
 }
 
+/// Parses both ends of a period, and rejects a start after the year 9999 or an end before 2000.
 fn plausible_times(
     ends: [(&'static str, Option<&str>); 2],
     now_ms: u64,
@@ -141,10 +152,11 @@ fn plausible_times(
     const PLAUSIBLE: std::ops::Range<u64> = 946_684_800_000..253_402_300_800_000;
     let [since, until] = ends.map(|end| {
         end.1
-            .map(|text| typed_time(text, now_ms, zone))
+            .map(|text| parse_human_time(text, now_ms, zone))
             .transpose()
             .map_err(|fix| bad_time(end, "is not a time", &fix))
     });
+
     let fix = "send a date such as 2026-03-01; a number means Unix milliseconds";
     match [since?, until?] {
         [Some(since), _] if since >= PLAUSIBLE.end => {
@@ -157,7 +169,8 @@ fn plausible_times(
     }
 }
 
-fn typed_time(text: &str, now_ms: u64, zone: &TimeZone) -> Result<u64, String> {
+/// Parses a time as people type it, such as a date, `yesterday` or `1h`. The error is the fix.
+fn parse_human_time(text: &str, now_ms: u64, zone: &TimeZone) -> Result<u64, String> {
     // A query turns the unescaped plus sign of an offset into a space.
     parse_in(text, now_ms, zone).or_else(|fix| {
         let restored = text.rsplit_once(' ').filter(|(time, _)| time.contains(':'));
@@ -167,23 +180,23 @@ fn typed_time(text: &str, now_ms: u64, zone: &TimeZone) -> Result<u64, String> {
     })
 }
 
-/// A parameter that names a point in time.
+/// Parses a parameter that names a point in time into Unix milliseconds.
 pub(crate) fn time(field: &'static str, text: &str) -> Result<u64, ApiError> {
     timestamp(text)
-        .or_else(|why| typed_time(text, unix_ms(), &TimeZone::UTC).map_err(|_| why))
-        .map_err(|why| {
+        .or_else(|reason| parse_human_time(text, unix_ms(), &TimeZone::UTC).map_err(|_| reason))
+        .map_err(|reason| {
             let shown: String = text.chars().take(80).collect();
             ApiError::new(
                 StatusCode::BAD_REQUEST,
                 "bad_parameter",
-                format!("{field}={shown:?} {why}"),
+                format!("{field}={shown:?} {reason}"),
             )
             .field(field)
             .fix("send Unix milliseconds, or a time such as 2026-01-01T00:00:00Z, yesterday or 1h")
         })
 }
 
-/// A sequence, if the client names one. Sequence 0 is the genesis, which is no record.
+/// Parses an optional sequence. It starts at 1, because 0 is the chain's definition and no record.
 pub(crate) fn sequence(
     field: &'static str,
     text: Option<&str>,
@@ -191,33 +204,36 @@ pub(crate) fn sequence(
     text.map(|text| number(field, text, 1..=MAX_INTEGER).map(Sequence)).transpose()
 }
 
-/// The place of a vertex: its lane, and its height there.
+/// Parses the address of a vertex, `LANE/HEIGHT`.
 pub(crate) fn vertex(text: &str) -> Result<(NodeId, Height), ApiError> {
-    let is_number =
-        |text: &str, most| text.len() <= most && text.bytes().all(|byte| byte.is_ascii_digit());
+    let is_number = |text: &str, max_digits| {
+        text.len() <= max_digits && text.bytes().all(|byte| byte.is_ascii_digit())
+    };
     let read = |(lane, height): (&str, &str)| {
         let fits = is_number(lane, 9) && is_number(height, 18) && !height.starts_with('0');
         fits.then_some((NodeId(lane.parse().ok()?), Height(height.parse().ok()?)))
     };
+
     text.split_once('/').and_then(read).ok_or_else(|| {
         bad("vertex", text, "the id of a validator and a height from 1 on, such as 2/77")
     })
 }
 
-/// A topic, if the client names one.
+/// Parses an optional topic.
 pub(crate) fn topic(text: Option<&str>) -> Result<Option<Topic>, ApiError> {
     let read = |text: &str| {
-        let most = Topic::MAX_BYTES;
-        let wanted = format!("a topic: 1 to {most} bytes of UTF-8 without control characters");
+        let max_bytes = Topic::MAX_BYTES;
+        let expected =
+            format!("a topic: 1 to {max_bytes} bytes of UTF-8 without control characters");
         // This character stands for bytes of the query that are not UTF-8. Topics in another
         // encoding would all become the same one.
         let is_whole = !text.contains(char::REPLACEMENT_CHARACTER);
-        Topic::new(text).ok().filter(|_| is_whole).ok_or_else(|| bad("topic", text, &wanted))
+        Topic::new(text).ok().filter(|_| is_whole).ok_or_else(|| bad("topic", text, &expected))
     };
     text.map(read).transpose()
 }
 
-/// The topic under which a caller submits.
+/// Parses the topic of a submission, and fails with 403 unless the caller may write to it.
 pub(crate) fn permitted_topic(
     text: Option<&str>,
     topics: Option<&TopicGrant>,
@@ -226,6 +242,7 @@ pub(crate) fn permitted_topic(
     if allowed(topics, topic.as_ref().map(Topic::as_str)) {
         return Ok(topic);
     }
+
     let detail = match topic {
         Some(topic) => format!("this token may not submit under topic={:?}", topic.as_str()),
         None => {
@@ -235,8 +252,8 @@ pub(crate) fn permitted_topic(
     Err(forbidden_topic(detail))
 }
 
-/// The topic that a caller wants to read, if it names one. Even a list without payloads would tell
-/// others when the topic is used.
+/// Parses the optional topic of a read, and fails with 403 unless the caller may read it. Even a
+/// list without payloads would reveal when the topic is used.
 pub(crate) fn readable_topic(
     text: Option<&str>,
     topics: Option<&TopicGrant>,
@@ -256,7 +273,7 @@ fn forbidden_topic(detail: String) -> ApiError {
         .fix("name one of the topics that the token was given, as ?topic=")
 }
 
-/// The id of a payload.
+/// Parses the ID of a payload.
 pub(crate) fn payload_id(text: &str) -> Result<Hash, ApiError> {
     text.parse().map_err(|e| {
         ApiError::new(StatusCode::BAD_REQUEST, "bad_id", abridged(&format!("{e}")))

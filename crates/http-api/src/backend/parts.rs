@@ -1,4 +1,7 @@
-//! Reassembles the events that are stored in parts.
+//! Reassembles log events that were too large for one payload, the ledger's unit of storage.
+//!
+//! Such an event is stored as several *parts*, followed by an *entry* that lists their IDs with the
+//! event's size and SHA-256 digest. Each of these is a payload under the same topic (label).
 //!
 //! An entry is written after its parts, so retention, a snapshot or a late restore can leave it
 //! without them. Such an event is *incomplete* for good, and fails only itself. That is different
@@ -12,29 +15,32 @@ use cretoai_entry::{Content, Entry, EntryView, MAX_EVENT_BYTES, Stored, read, sh
 use cretoai_types::{Hash, Outcome};
 use futures::{StreamExt, stream};
 
+/// The number of parts that are read concurrently.
 const PART_READS: usize = 8;
 
-/// Whether a lookup failed because its record is pruned, expired, or given up as lost.
+/// Returns true if a lookup failed because the data is pruned, expired, or given up as lost.
 pub(crate) fn is_gone(error: &ApiError) -> bool {
     error.is_before_first() || error.code() == "records_lost"
 }
 
 impl Api {
-    /// The event of an entry in parts, if all of them can be read now.
+    /// Returns the reassembled event, or `None` if any of its parts cannot be read now.
     pub(crate) async fn assemble(&self, view: &EntryView) -> Option<Vec<u8>> {
         self.read_parts(view).await.ok().flatten()
     }
 
-    /// The event of an entry in parts, or `None` if it is incomplete.
+    /// Returns the reassembled event, or `None` if it is incomplete or does not match its digest.
     pub(crate) async fn read_parts(&self, view: &EntryView) -> Result<Option<Vec<u8>>, ApiError> {
         let Some(Entry { content: Content::Parts { size, ids }, digest, .. }) =
             self.entry_of(view).await?
         else {
             return Ok(None);
         };
+
         let reads = stream::iter(ids).map(|id| self.stored_in(&view.topic, id));
         let mut parts = reads.buffered(PART_READS).boxed();
         let mut event = Vec::with_capacity(MAX_EVENT_BYTES.min(size));
+
         while let Some(part) = parts.next().await {
             match part? {
                 Some(Stored::Part(part)) if event.len() + part.data.len() <= size => {
@@ -46,7 +52,7 @@ impl Api {
         Ok((event.len() == size && sha256(&event) == digest).then_some(event))
     }
 
-    /// Whether the oldest part of an event is still here. Retention deletes that one first.
+    /// Returns true if the oldest part of an event is still here. Retention deletes that one first.
     pub(crate) async fn has_first_part(&self, view: &EntryView) -> Result<bool, ApiError> {
         let Some(Entry { content: Content::Parts { ids, .. }, .. }) = self.entry_of(view).await?
         else {
@@ -56,6 +62,7 @@ impl Api {
         Ok(matches!(self.stored_in(&view.topic, first).await?, Some(Stored::Part(_))))
     }
 
+    /// Reads the stored entry behind a search result.
     async fn entry_of(&self, view: &EntryView) -> Result<Option<Entry>, ApiError> {
         let Ok(id) = view.id.parse() else { return Ok(None) };
         Ok(match self.stored_in(&view.topic, id).await? {
@@ -72,7 +79,8 @@ impl Api {
         }
     }
 
-    /// An executed payload of a topic. The caller may have no right to read others.
+    /// Reads an entry or a part by its ID, if it has executed (was stored) under `topic`. The
+    /// caller may not be permitted to read other topics.
     async fn stored_in(&self, topic: &str, id: Hash) -> Result<Option<Stored>, ApiError> {
         let found = match self.ledger.lookup(id, None).await {
             Err(error) if is_gone(&error) => None,
@@ -81,10 +89,14 @@ impl Api {
         if found.is_none() {
             self.check_backfill()?;
         }
+
         Ok(match found {
-            Some(Lookup::Final { place, payload })
-                if place.outcome == Outcome::Executed
-                    && payload.topic.as_ref().is_some_and(|own| own.as_str() == topic) =>
+            Some(Lookup::Final { place: position, payload })
+                if position.outcome == Outcome::Executed
+                    && payload
+                        .topic
+                        .as_ref()
+                        .is_some_and(|stored_topic| stored_topic.as_str() == topic) =>
             {
                 read(&payload.data)
             }

@@ -1,4 +1,8 @@
-//! The admission of an intake request by a backend that has a queue.
+//! Admission control for the intake, the routes that take events from log shippers.
+//!
+//! Each event becomes an *entry*, which is submitted to the ledger as a *payload*. A request states
+//! its [`Demand`] to a backend that has a queue, and waits for a [`Permit`]. With that it submits
+//! its payloads in bounded groups, called *windows*.
 
 use crate::backend::submission::Submission;
 use cretoai_types::{Hash, Payload, Topic};
@@ -18,24 +22,24 @@ pub struct Demand {
     pub topic: Option<Topic>,
     /// A hash that each retry of the request has too.
     pub fingerprint: Hash,
-    /// The number of its entries.
+    /// The number of entries to submit.
     pub entries: usize,
-    /// Their approximate size in all.
+    /// The approximate total size of those entries.
     pub bytes: usize,
     /// The bytes of memory that the request holds while it waits.
     pub memory: usize,
     /// Whether an earlier attempt has stored a part of the request.
     pub is_resumed: bool,
-    /// Whether its caller has named it. Its retry then submits the same ids, so nobody needs an
-    /// outcome that comes after the request has ended.
+    /// Whether the caller sent an idempotency key. A retry then submits the same ids, so nobody
+    /// needs an outcome that comes after the request has ended.
     pub is_idempotent: bool,
     /// How long the request may wait to be admitted.
     pub timeout: Duration,
 }
 
-/// The right of an admitted request to submit all its windows. Dropping it ends the request.
+/// Lets an admitted request submit all its windows. Dropping the permit ends the request.
 pub trait Permit: Send + Sync {
-    /// Submits one window, whose payloads have the same validity. They may wait for up to `linger`
-    /// to share a decision with others.
+    /// Submits one window, whose payloads all expire at the same time. They may wait for up to
+    /// `linger` to share a round of consensus with others.
     fn submit(&self, payloads: Vec<Payload>, linger: Duration) -> Submission;
 }

@@ -1,9 +1,9 @@
 //! Searches, counts and exports whose parameters are in the body of a POST.
 //!
 //! Proxies log URLs, so a search for a password would copy it into another log. Such a request is
-//! rewritten into the equivalent GET before anything else examines it. Rights, the access record
-//! and the routes therefore cannot tell the two forms apart. For example, `POST /v1/counts?topic=a`
-//! with the body `q=ada` becomes `GET /v1/counts?topic=a&q=ada`.
+//! rewritten into the equivalent GET before anything else examines it. Authorization, the access
+//! log and the routes therefore cannot tell the two forms apart. For example, `POST
+//! /v1/counts?topic=a` with the body `q=ada` becomes `GET /v1/counts?topic=a&q=ada`.
 
 use crate::{
     backend::{
@@ -35,7 +35,7 @@ static RECEIVING: LazyLock<Arc<Budget>> = LazyLock::new(|| Budget::new(16 << 20)
 #[derive(Clone, Copy, Debug)]
 pub struct PostedRead;
 
-/// Whether a request is a read that has its parameters in its body.
+/// Returns true if a request is a read that has its parameters in its body.
 #[must_use]
 pub fn is_posted_read(method: &Method, path: &str) -> bool {
     method == Method::POST && ROUTES.contains(&path)
@@ -50,11 +50,13 @@ pub fn is_posted_read(method: &Method, path: &str) -> bool {
 pub async fn rewrite_posted_read(request: &mut Request) -> Result<(), ApiError> {
     *request.method_mut() = Method::GET;
     request.extensions_mut().insert(PostedRead);
+
     let body = std::mem::replace(request.body_mut(), Body::empty());
     let length = content_length(request.headers());
     if body.is_end_stream() || length == Some(0) {
         return Ok(());
     }
+
     check_content_type(request.headers(), &PARAMETERS)?;
     let caller = caller_of(request.extensions().get::<Caller>().copied().map(Extension));
     let form = match read_body_with_length(&PARAMETERS, length, body, &mut RECEIVING.charge(caller))
@@ -63,6 +65,7 @@ pub async fn rewrite_posted_read(request: &mut Request) -> Result<(), ApiError> 
         Err(error) if error.code() == "empty" => return Ok(()),
         form => form?,
     };
+
     let uri = with_parameters(request.uri(), &form).ok_or_else(|| {
         let detail = "the parameters are too long once they are percent-encoded";
         ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", detail)
@@ -83,6 +86,7 @@ fn with_parameters(uri: &Uri, form: &[u8]) -> Option<Uri> {
         Some(query) => format!("{}?{query}&{form}", uri.path()),
         None => format!("{}?{form}", uri.path()),
     };
+
     let mut parts = uri.clone().into_parts();
     parts.path_and_query = Some(target.parse().ok()?);
     Uri::from_parts(parts).ok()

@@ -1,7 +1,7 @@
-//! The slots for streams, which are bounded by caller and in all.
+//! Limits the number of open streaming responses, for each caller and in total.
 //!
-//! The rule: no caller keeps others from following the chain. When all slots are taken, the oldest
-//! stream of the caller that has most ends, and another caller gets its slot.
+//! Invariant: no caller keeps others from following the ledger. When all slots are in use, the
+//! oldest stream of the caller that has most ends, and another caller gets its slot.
 
 use cretoai_serve::Caller;
 use std::{
@@ -10,9 +10,10 @@ use std::{
 };
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
-/// The number of streams at a time, of all callers together, and of one caller.
-const STREAMS: usize = 128;
-const STREAMS_OF_ONE: usize = 64;
+/// The most streams that are open at a time, of all callers together.
+const MAX_STREAMS: usize = 128;
+/// The most streams that one caller has open at a time.
+const MAX_STREAMS_PER_CALLER: usize = 64;
 
 /// The streams of each caller, in the order in which they began.
 #[derive(Debug, Default)]
@@ -20,6 +21,7 @@ pub(crate) struct Streams(Mutex<Slots>);
 
 #[derive(Debug, Default)]
 struct Slots {
+    /// The number that the next stream gets.
     next: u64,
     /// Dropping the sender of a stream takes its slot away.
     by_caller: HashMap<Caller, BTreeMap<u64, oneshot::Sender<()>>>,
@@ -31,15 +33,18 @@ pub(crate) struct StreamSlot {
     streams: Arc<Streams>,
     pub(crate) caller: Caller,
     number: u64,
-    kept: oneshot::Receiver<()>,
+    /// Closes when the slot is revoked.
+    revocation: oneshot::Receiver<()>,
 }
 
 impl Slots {
-    /// Takes a slot away for a caller that has so many. All callers then get equally many.
-    fn revoke_one(&mut self, own: usize) -> bool {
-        let most = self.by_caller.values_mut().max_by_key(|streams| streams.len());
-        let most = most.filter(|streams| streams.len() > own + 1);
-        most.is_some_and(|streams| streams.pop_first().is_some())
+    /// Revokes the oldest slot of the caller that has most, for one that holds `held` slots.
+    /// Returns false unless the former has at least two more, so the shares converge and do not
+    /// swap.
+    fn revoke_one(&mut self, held: usize) -> bool {
+        let largest = self.by_caller.values_mut().max_by_key(|streams| streams.len());
+        let largest = largest.filter(|streams| streams.len() > held + 1);
+        largest.is_some_and(|streams| streams.pop_first().is_some())
     }
 }
 
@@ -48,42 +53,43 @@ impl Streams {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A slot for one more stream of the caller, if there is one.
+    /// Returns a slot for one more stream of the caller, or `None` if it has its share already.
     pub(crate) fn acquire(self: &Arc<Self>, caller: Caller) -> Option<StreamSlot> {
         let mut slots = self.slots();
-        let own = slots.by_caller.get(&caller).map_or(0, BTreeMap::len);
-        let all: usize = slots.by_caller.values().map(BTreeMap::len).sum();
-        if own >= STREAMS_OF_ONE || (all >= STREAMS && !slots.revoke_one(own)) {
+        let held = slots.by_caller.get(&caller).map_or(0, BTreeMap::len);
+        let total: usize = slots.by_caller.values().map(BTreeMap::len).sum();
+        if held >= MAX_STREAMS_PER_CALLER || (total >= MAX_STREAMS && !slots.revoke_one(held)) {
             return None;
         }
+
         let number = slots.next;
         slots.next += 1;
-        let (sender, kept) = oneshot::channel();
+        let (sender, revocation) = oneshot::channel();
         slots.by_caller.entry(caller).or_default().insert(number, sender);
         drop(slots);
-        Some(StreamSlot { streams: Arc::clone(self), caller, number, kept })
+        Some(StreamSlot { streams: Arc::clone(self), caller, number, revocation })
     }
 }
 
 impl StreamSlot {
-    /// Whether another caller has the slot now.
+    /// Returns true if the slot has gone to another caller, so that the stream must end.
     pub(crate) fn is_revoked(&mut self) -> bool {
-        self.kept.try_recv() == Err(TryRecvError::Closed)
+        self.revocation.try_recv() == Err(TryRecvError::Closed)
     }
 
     /// Waits until another caller has the slot.
     pub(crate) async fn revoked(&mut self) {
-        // Nothing is ever sent, so this is the end of the sender.
-        drop((&mut self.kept).await);
+        // Nothing is ever sent, so this resolves when the sender is dropped.
+        drop((&mut self.revocation).await);
     }
 }
 
 impl Drop for StreamSlot {
     fn drop(&mut self) {
         let mut slots = self.streams.slots();
-        if let Some(own) = slots.by_caller.get_mut(&self.caller) {
-            own.remove(&self.number);
-            if own.is_empty() {
+        if let Some(caller_streams) = slots.by_caller.get_mut(&self.caller) {
+            caller_streams.remove(&self.number);
+            if caller_streams.is_empty() {
                 slots.by_caller.remove(&self.caller);
             }
         }
@@ -105,11 +111,11 @@ mod tests {
         let take = |number: u8, count: usize| -> Vec<StreamSlot> {
             (0..count).filter_map(|_| streams.acquire(caller(number))).collect()
         };
-        let one = take(1, STREAMS_OF_ONE + 1);
-        assert_eq!(one.len(), STREAMS_OF_ONE, "one caller has its share");
-        let other = take(2, STREAMS_OF_ONE);
-        assert_eq!(other.len(), STREAMS - STREAMS_OF_ONE);
-        let third = take(3, STREAMS_OF_ONE);
+        let one = take(1, MAX_STREAMS_PER_CALLER + 1);
+        assert_eq!(one.len(), MAX_STREAMS_PER_CALLER, "one caller has its share");
+        let other = take(2, MAX_STREAMS_PER_CALLER);
+        assert_eq!(other.len(), MAX_STREAMS - MAX_STREAMS_PER_CALLER);
+        let third = take(3, MAX_STREAMS_PER_CALLER);
         let mut all = [one, other, third];
         let kept = all.each_mut().map(|slots| {
             slots.iter_mut().map(StreamSlot::is_revoked).filter(|is_revoked| !is_revoked).count()

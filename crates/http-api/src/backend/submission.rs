@@ -1,4 +1,9 @@
-//! Entries that a backend has taken, and whose outcome it reports even if their request has ended.
+//! Tracks a group of submitted payloads to their outcome, even if their HTTP request has ended.
+//!
+//! A *payload* here holds one log event, or a part of one. It has *executed* once the ledger has
+//! stored it for good, which makes its event *final*. The intake (the routes for log shippers)
+//! submits one group, a *window*, at a time. The backend *settles* the [`Submission`] by reporting
+//! which payloads executed, so that a retry can store only the rest.
 
 use crate::http::error::ApiError;
 use axum::http::StatusCode;
@@ -13,10 +18,10 @@ use tokio::{
 };
 
 /// How long a request waits to be admitted, and then for each window after it was sent.
-/// OpenTelemetry exporters, the least patient shippers, wait 10 s.
+/// OpenTelemetry exporters, which have the shortest timeout among shippers, wait 10 s.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The error for entries that did not execute in time.
+/// Returns the 503 for events that did not execute in time.
 #[must_use]
 pub fn not_final() -> ApiError {
     let detail = format!("the events did not become final within {} s", TIMEOUT.as_secs());
@@ -30,6 +35,7 @@ pub fn not_final() -> ApiError {
 pub struct Settlement {
     /// The id of each payload that is known to have executed, in the order of the submission.
     pub ids: Vec<Option<Hash>>,
+    /// When the submission was settled.
     pub(crate) at: Instant,
 }
 
@@ -46,7 +52,7 @@ struct State {
 pub struct Submission(Arc<State>);
 
 impl Submission {
-    /// Starts the time that a request waits for these payloads.
+    /// Records that the payloads were sent, which starts the timeout of [`Self::executed`].
     pub fn mark_sent(&self, now: Instant) {
         self.0.sent_at.get_or_init(|| now);
     }
@@ -87,6 +93,7 @@ impl Submission {
                     return ids.iter().copied().collect::<Option<_>>().ok_or_else(error);
                 }
                 () = sleep_until(sent_at.unwrap_or_else(Instant::now) + timeout) => {
+                    // Payloads that were still queued have not used up their timeout.
                     if sent_at.is_some() {
                         return Err(not_final());
                     }
@@ -95,7 +102,7 @@ impl Submission {
         }
     }
 
-    /// Whether this is the last handle, so that nobody can read the settlement.
+    /// Returns true if this is the last handle, so that nobody can read the settlement.
     pub(crate) fn is_orphaned(&self) -> bool {
         Arc::strong_count(&self.0) == 1
     }

@@ -1,4 +1,18 @@
-//! The interface of port 8080 to the ledger behind it.
+//! The traits through which the routes read and write the ledger.
+//!
+//! A node implements them on its own store, a gateway on the matching responses of a *weak quorum*
+//! (enough nodes to include an honest one), and a history reader on the archive in a bucket.
+//!
+//! A *payload* is the bytes that a client submits, with an optional label (its *topic*) and a
+//! validity window. An *entry* is a payload that holds a log event, as the *intake* routes write
+//! it. Each validator (voting node) packs payloads into blocks, its *vertices*, which form its
+//! *lane*. A *decision* of the validators orders vertices, and is stored as a *record* with a
+//! number, its *sequence*. An ordered payload *executes*, that is, joins the ledger, unless it is a
+//! duplicate or outside its validity. A [`Place`] is its position and that outcome.
+//!
+//! The records form a *chain*, which a signed *genesis* defines. A restore from a backup starts a
+//! new chain that *continues* the old one. An *epoch* is a period with a fixed set of validators.
+//! Nodes *prune* (delete) old records, and the admins hide entries by *erasure orders*.
 
 use crate::{
     backend::{
@@ -41,7 +55,7 @@ pub trait ReadBackend: Send + Sync {
     /// Looks a payload up. With the end of its validity window, other records may be skipped.
     fn lookup(&self, id: Hash, valid_until_ms: Option<u64>) -> BackendFuture<'_, Located>;
 
-    /// Returns the refusal for a payload that the caller may not read. It must equal that of
+    /// Returns the error for a payload that the caller may not read. It must equal that of
     /// [`Located::Absent`], so that the caller does not learn that the payload exists.
     fn hidden_payload(&self, id: Hash) -> BoxFuture<'_, ApiError> {
         ready(unknown_payload(self, &id)).boxed()
@@ -55,19 +69,20 @@ pub trait ReadBackend: Send + Sync {
         ready(Err(ApiError::no_such_path("searches without q"))).boxed()
     }
 
-    /// Whether a search may be served by scans where that is faster. A node must not do that,
-    /// because gateways of 0.3 compare the pages of its searches.
+    /// Returns true if a search may be served by scans where that is faster. A node must not do
+    /// that, because gateways of 0.3 compare the pages of its searches.
     fn prefers_scans(&self) -> bool {
         false
     }
 
-    /// The records before this one come from a bucket. Their pages end on a timer, and cost several
-    /// round trips however few entries they have, so they are not asked for in small steps.
+    /// Returns the first sequence that does not come from a bucket. Pages of earlier records end on
+    /// a timer, and cost several round trips however few entries they have, so they are not
+    /// requested in small steps.
     fn archived_before(&self) -> u64 {
         0
     }
 
-    /// Whether the backend may lack a record that a weak quorum had two seconds ago.
+    /// Returns true if the backend may lack a record that a weak quorum had two seconds ago.
     ///
     /// # Errors
     /// The backend is not ready.
@@ -75,8 +90,8 @@ pub trait ReadBackend: Send + Sync {
         Ok(false)
     }
 
-    /// The state from which the backend would serve a stale read now. By default, that is as old as
-    /// its newest record.
+    /// Returns the state from which the backend would serve a read now, although it may be behind.
+    /// By default, that is as old as its newest record.
     ///
     /// # Errors
     /// The read could return an entry that the server knows to be hidden.
@@ -92,33 +107,40 @@ pub trait ReadBackend: Send + Sync {
         interval_ms: Option<NonZeroU64>,
     ) -> BackendFuture<'_, SourceList>;
 
-    /// Returns masks that include every order for the records from `from` on. The backend has
-    /// applied them to all its results. The default is for a backend that hides nothing.
+    /// Returns the spans that erasure orders hide, complete for the records from `from` on. The
+    /// backend has applied them to all its results. The default is for a backend that hides
+    /// nothing.
     fn masks(&self, _from: Sequence) -> BackendFuture<'_, Arc<Masks>> {
         ready(Ok(Arc::default())).boxed()
     }
 
-    /// Whether an order hides an entry of a topic, even one whose record is pruned.
+    /// Returns true if an order hides an entry of a topic, even one whose record is pruned.
     fn has_hidden_entries<'a>(&'a self, topic: &'a Topic) -> BackendFuture<'a, bool> {
         async move {
-            Ok(self.masks(self.first()?).await?.topics(1..=u64::MAX).any(|it| it == topic.as_str()))
+            Ok(self
+                .masks(self.first()?)
+                .await?
+                .topics(1..=u64::MAX)
+                .any(|hidden| hidden == topic.as_str()))
         }
         .boxed()
     }
 
-    /// The receipt of a payload. It may be short if [`Self::epochs`] has its epochs.
+    /// Returns a payload's receipt, the offline proof of its outcome. The receipt may leave out the
+    /// epoch changes that [`Self::epochs`] returns.
     fn receipt(&self, id: Hash) -> BackendFuture<'_, Box<Receipt>>;
 
-    /// The proposal of an executed record, unless retention has deleted it.
+    /// Returns the proposal that the validators voted on for a record, unless it is pruned.
     fn proposal(&self, sequence: Sequence) -> BackendFuture<'_, Option<Proposal>>;
 
-    /// The frames of an extract's records from a cursor on.
+    /// Returns one page of an extract, the proof of all entries of a topic in a period.
     fn extract_page(&self, scope: Scope, cursor: Cursor) -> BackendFuture<'_, Page>;
 
-    /// The genesis of a chain that this one continues, if the server has it.
+    /// Returns the genesis of a chain that this one continues, if the server has it.
     fn older_genesis(&self, chain_id: Hash) -> BackendFuture<'_, Option<SignedGenesis>>;
 
-    /// As [`Self::epochs`], for a chain that this one continues, if the server has its certificates.
+    /// Returns the ends of the epochs of a chain that this one continues, if the server has its
+    /// certificates. The limits of [`Self::epochs`] apply.
     #[doc(hidden)]
     fn older_epochs(
         &self,
@@ -128,8 +150,8 @@ pub trait ReadBackend: Send + Sync {
         ready(Ok(None)).boxed()
     }
 
-    /// The header of the record that leads to `end`, which is the last state of an epoch of the
-    /// chain `chain_id`. A server keeps it when it deletes the record.
+    /// Returns the header of the record that leads to `end`, which is the last state of an epoch of
+    /// the chain `chain_id`. A server keeps it when it deletes the record.
     #[doc(hidden)]
     fn epoch_end_record(
         &self,
@@ -139,8 +161,9 @@ pub trait ReadBackend: Send + Sync {
         ready(Ok(None)).boxed()
     }
 
-    /// Records in order, from this sequence on: at most `limit`, and none after the one that brings
-    /// them to [`crate::PAGE_PAYLOADS`]. With a topic, records without such payloads are passed over.
+    /// Returns records in order, starting at `from`: at most `limit`, and none after the one that
+    /// brings them to [`crate::PAGE_PAYLOADS`]. With a topic, records without such payloads are
+    /// skipped.
     fn records(
         &self,
         from: Sequence,
@@ -148,7 +171,8 @@ pub trait ReadBackend: Send + Sync {
         topic: Option<Topic>,
     ) -> BackendFuture<'_, RecordPage>;
 
-    /// As [`Self::records`] without a topic, for the stream of a gateway.
+    /// Returns the records of [`Self::records`], for all topics, in the binary form that gateways
+    /// stream.
     fn binary_records(&self, from: Sequence, limit: usize) -> BackendFuture<'_, Vec<BinaryRecord>> {
         let convert = |page: RecordPage| {
             let records: Option<_> = page.records.into_iter().map(BinaryRecord::of_view).collect();
@@ -157,19 +181,19 @@ pub trait ReadBackend: Send + Sync {
         self.records(from, limit, None).map(move |page| convert(page?)).boxed()
     }
 
-    /// The first sequence from `from` on whose record is not before a time, Unix milliseconds. If
-    /// there is none, the one after the newest.
+    /// Returns the first sequence from `from` on whose record is not before `time_ms` (Unix
+    /// milliseconds). If there is none, it returns the one after the newest.
     fn first_since(&self, from: Sequence, time_ms: u64) -> BackendFuture<'_, Sequence>;
 
-    /// The sequence that ordered the vertex at this height of a lane. If no sequence has ordered it
-    /// yet, the one after the newest. If its record was deleted, any sequence before the first one
-    /// that is kept.
+    /// Returns the sequence that ordered the vertex at this height of a lane. If none has yet, it
+    /// returns the one after the newest. If the record was deleted, it returns any sequence before
+    /// the first one that is kept.
     fn ordered(&self, lane: NodeId, height: Height) -> BackendFuture<'_, Sequence>;
 
-    /// The vertex at this height of a lane, if a record that is kept ordered it.
+    /// Returns the vertex at this height of a lane, if a record that is kept ordered it.
     fn vertex(&self, lane: NodeId, height: Height) -> BackendFuture<'_, Option<VertexView>>;
 
-    /// [`Self::vertex`] with its parent and links. The default knows neither.
+    /// Returns a vertex with its parent and its links to other lanes. The default knows neither.
     fn linked_vertex(
         &self,
         lane: NodeId,
@@ -178,24 +202,24 @@ pub trait ReadBackend: Send + Sync {
         self.vertex(lane, height).map(|found| Ok(found?.map(LinkedVertex::from))).boxed()
     }
 
-    /// The signed genesis of the chain, in its one encoding.
+    /// Returns the signed genesis of the chain, in its canonical encoding.
     ///
     /// # Errors
     /// The reason why no client is served now.
     fn genesis(&self) -> Result<Vec<u8>, ApiError>;
 
-    /// The ends of the epochs from this one on, at most [`EPOCHS_BYTES`], but at least one if there
-    /// is one.
+    /// Returns the ends of the epochs from `from` on: at most [`EPOCHS_BYTES`], but at least one if
+    /// there is one.
     fn epochs(&self, from: Epoch) -> BackendFuture<'_, Vec<EpochStep>>;
 
-    /// The first sequence that is here: 1, or the one after the end of the chain that this one
-    /// continues, or the first one that is not pruned.
+    /// Returns the first sequence that this server has: 1, or the one after the end of the chain
+    /// that this one continues, or the first one that is not pruned.
     ///
     /// # Errors
     /// The reason why no client is served now.
     fn first(&self) -> Result<Sequence, ApiError>;
 
-    /// The first sequence that this server keeps, if the chain has older ones.
+    /// Returns the first sequence that this server keeps, if the chain has older ones.
     ///
     /// # Errors
     /// The reason why no client is served now.
@@ -203,12 +227,13 @@ pub trait ReadBackend: Send + Sync {
         Ok(Some(self.first()?).filter(|first| first.0 > 1))
     }
 
-    /// The error for a record before `first`.
+    /// Returns the error for a record before `first`.
     fn pruned_error(&self, field: &'static str, first: Sequence) -> ApiError {
         ApiError::pruned(field, first)
     }
 
-    /// The error for a reader that must not skip the record that [`Found::unreadable`] names.
+    /// Returns the error for a reader that must not skip the record that [`Found::unreadable`]
+    /// names.
     fn unreadable_error(&self, sequence: u64) -> ApiError {
         let detail = format!("record {sequence} is damaged here");
         ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "unreadable", detail)
@@ -216,16 +241,16 @@ pub trait ReadBackend: Send + Sync {
             .retry_after_ms(1_000)
     }
 
-    /// The newest sequence, as it grows, or nothing once the server stops.
+    /// Subscribes to the newest sequence. The value becomes `None` once the server stops.
     ///
     /// # Errors
     /// The reason why no client is served now.
     fn newest(&self) -> Result<watch::Receiver<Option<Sequence>>, ApiError>;
 
-    /// The server's account of itself.
+    /// Returns the server's status report.
     fn status(&self) -> NodeStatus;
 
-    /// [`Self::status`], with the fields that only nodes report.
+    /// Returns [`Self::status`] together with the fields that only nodes report.
     fn report(&self) -> NodeReport {
         self.status().into()
     }
@@ -233,22 +258,22 @@ pub trait ReadBackend: Send + Sync {
 
 /// Submissions, and the state that only a server of the running chain has.
 pub trait WriteBackend: Send + Sync {
-    /// The time by which a payload that arrives now will be judged, Unix milliseconds. It is never
-    /// before the newest record.
+    /// Returns the time against which the validity of a payload that arrives now is checked, in
+    /// Unix milliseconds. It is never before the newest record.
     ///
     /// # Errors
     /// The reason why no client is served now.
     fn time_ms(&self) -> Result<u64, ApiError>;
 
-    /// Whether no later decision can execute this payload. A decision has the time of its proposal,
-    /// which may be from before the quorum was lost.
+    /// Returns true if no later decision can execute this payload. The clock cannot tell that: a
+    /// decision has the time of its proposal, which may be from before the quorum was lost.
     fn is_too_late(&self, payload: Payload) -> BackendFuture<'_, bool>;
 
     /// Accepts a payload, and waits for its outcome at most `wait`.
     fn submit(&self, payload: Payload, wait: Duration) -> BackendFuture<'_, Submitted>;
 
-    /// Accepts payloads that came together, and answers for each as [`Self::submit`] does. The
-    /// answers have the order of the payloads.
+    /// Accepts payloads that came together, and returns for each what [`Self::submit`] would. The
+    /// results have the order of the payloads.
     fn submit_all(
         &self,
         payloads: Vec<Payload>,
@@ -269,7 +294,7 @@ pub trait WriteBackend: Send + Sync {
     /// Checks that the caller may submit new payloads, so that a refused batch is not decoded.
     ///
     /// # Errors
-    /// The refusal that [`Self::submit_all`] would give each of them.
+    /// The error that [`Self::submit_all`] would return for each of them.
     fn admit_payloads(&self) -> Result<(), ApiError> {
         Ok(())
     }
@@ -288,20 +313,21 @@ pub trait WriteBackend: Send + Sync {
         ready(Ok(None)).boxed()
     }
 
-    /// How long a small intake request for this topic may wait to share a decision with others.
+    /// Returns how long a small intake request for this topic may wait to share a decision with
+    /// others.
     fn linger(&self, _topic: &Topic) -> Duration {
         Duration::ZERO
     }
 
-    /// The topics that are reserved for the intake.
+    /// Returns the intake's rules, which also name the topics that are reserved for it.
     fn intake_rules(&self) -> Option<Rules>;
 
-    /// Whether a gateway may write its entries here, with the header [`crate::RELAYED`].
+    /// Returns true if a gateway may write its entries here, with the header [`crate::RELAYED`].
     fn accepts_relayed_entries(&self) -> bool {
         false
     }
 
-    /// The bytes of memory that a payload takes here beside its own while its client waits.
+    /// Returns the memory that a payload takes here beside its own bytes while its client waits.
     fn overhead(&self) -> usize {
         0
     }
@@ -309,22 +335,24 @@ pub trait WriteBackend: Send + Sync {
     /// Counts a refused submission.
     fn count_rejection(&self) {}
 
-    /// The id of a payload that was valid only before the chain was restored from a backup. It
-    /// covers the id of the chain of that time. Any other payload has no such id.
+    /// Returns the id of a payload that was valid only before the chain was restored from a backup.
+    /// It covers the id of the chain of that time. Any other payload has no such id.
     fn older_id<'a>(&'a self, payload: &'a Payload) -> BackendFuture<'a, Option<Hash>>;
 
-    /// The evidence that the chain counted, at most `count` pieces from number `first` on.
+    /// Returns proofs that validators broke a rule, at most `count` from number `first` on.
     fn evidence(&self, first: usize, count: usize) -> BackendFuture<'_, EvidenceList>;
 
-    /// The archiver that serves the witnessed anchors.
+    /// Returns the archiver that serves the log of anchors, the record hashes that outside
+    /// witnesses have signed.
     fn anchor_log(&self) -> Option<&cretoai_client::Server> {
         None
     }
 }
 
+/// The pause before payloads that have not executed are submitted again.
 const BACKOFF: Duration = Duration::from_millis(50);
 
-/// [`WriteBackend::commit`] in terms of [`WriteBackend::submit_all`].
+/// Implements [`WriteBackend::commit`] by repeating [`WriteBackend::submit_all`].
 pub(crate) async fn resubmit_until_final<B: WriteBackend + ?Sized>(
     ledger: &B,
     payloads: &[Payload],
@@ -335,6 +363,9 @@ pub(crate) async fn resubmit_until_final<B: WriteBackend + ?Sized>(
 }
 
 /// Submits the payloads that have no id in `ids`, and enters each id when its payload executes.
+///
+/// Repeats that until all have executed or `timeout` has passed. Any error but a 429 ends it at
+/// once.
 pub(crate) async fn resubmit<B: WriteBackend + ?Sized>(
     ledger: &B,
     payloads: &[Payload],
@@ -347,10 +378,14 @@ pub(crate) async fn resubmit<B: WriteBackend + ?Sized>(
         let pending: Vec<Payload> = pending.map(|(payload, _)| payload.clone()).collect();
         let wait = deadline.saturating_duration_since(Instant::now());
         let results = ledger.submit_all(pending, wait).await;
+
         for (slot, result) in ids.iter_mut().filter(|id| id.is_none()).zip(results) {
             match result {
-                Ok(Submitted { id, progress: Progress::Ordered(place) })
-                    if matches!(place.outcome, Outcome::Executed | Outcome::Duplicate { .. }) =>
+                Ok(Submitted { id, progress: Progress::Ordered(position) })
+                    if matches!(
+                        position.outcome,
+                        Outcome::Executed | Outcome::Duplicate { .. }
+                    ) =>
                 {
                     *slot = Some(id);
                 }
@@ -358,6 +393,7 @@ pub(crate) async fn resubmit<B: WriteBackend + ?Sized>(
                 _ => {}
             }
         }
+
         if let Some(all) = ids.iter().copied().collect() {
             return Ok(all);
         }
@@ -390,7 +426,7 @@ impl Backends {
 pub enum Located {
     /// The backend knows the payload.
     Found(Lookup),
-    /// The payload is not in the records that were searched. The refusal says where those start.
+    /// The payload is not in the records that were searched. The error says where those start.
     Absent(ApiError),
 }
 
@@ -404,16 +440,16 @@ impl Located {
         }
     }
 
-    /// Returns the state of the payload, or the refusal for an absent one.
+    /// Returns the state of the payload, or the error for an absent one.
     pub(crate) fn required(self) -> Result<Lookup, ApiError> {
         match self {
             Self::Found(lookup) => Ok(lookup),
-            Self::Absent(refusal) => Err(refusal),
+            Self::Absent(error) => Err(error),
         }
     }
 }
 
-/// Returns the refusal for a payload that is in none of a backend's records.
+/// Returns the error for a payload that is in none of a backend's records.
 pub fn unknown_payload(backend: &(impl ReadBackend + ?Sized), id: &Hash) -> ApiError {
     let unknown = ApiError::unknown_payload(id);
     match (backend.pruned(), backend.first()) {
@@ -429,22 +465,22 @@ pub fn epoch_page<'a>(
     from: Epoch,
     bytes: usize,
 ) -> Vec<EpochStep> {
-    let mut taken = 0;
+    let mut total_bytes = 0;
     let fits = |step: &&EpochStep| {
-        let is_first = taken == 0;
-        taken += encode(*step).len();
-        is_first || taken <= bytes
+        let is_first = total_bytes == 0;
+        total_bytes += encode(*step).len();
+        is_first || total_bytes <= bytes
     };
     all.skip(usize::try_from(from.0).unwrap_or(usize::MAX)).take_while(fits).cloned().collect()
 }
 
-/// The most bytes in an answer with several ends of epochs.
+/// The most bytes in a response with several ends of epochs.
 pub const EPOCHS_BYTES: usize = 512 << 10;
 
-/// A payload that was taken in.
+/// A payload that the backend has accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Submitted {
-    /// Its id.
+    /// The payload's id.
     pub id: Hash,
     /// The progress of the payload while its client waited.
     pub progress: Progress,
@@ -469,7 +505,7 @@ pub enum Lookup {
     Pending,
     /// The payload was ordered, and does not wait to be ordered again.
     Final {
-        /// The payload's place and outcome.
+        /// The payload's position and outcome.
         place: Place,
         /// The payload itself.
         payload: Payload,
@@ -483,7 +519,9 @@ impl Lookup {
     /// Returns the position at which the payload executed, also if it is hidden.
     #[must_use]
     pub fn execution(&self) -> Option<Place> {
-        let (Self::Final { place, .. } | Self::Void(place)) = self else { return None };
-        (place.outcome == Outcome::Executed).then_some(*place)
+        let (Self::Final { place: position, .. } | Self::Void(position)) = self else {
+            return None;
+        };
+        (position.outcome == Outcome::Executed).then_some(*position)
     }
 }

@@ -1,4 +1,7 @@
 //! The range of `Valid-Until` that a server accepts, relative to the current time.
+//!
+//! A payload (the bytes that a client submits) expires at its `Valid-Until`. The ledger stores it
+//! only if the nodes order it within a fixed window that ends at that time.
 
 /// The longest time ahead for `Valid-Until`: less than the chain's window, so that no payload is
 /// ordered too early.

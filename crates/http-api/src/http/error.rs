@@ -1,8 +1,12 @@
-//! Refusals as problem documents (RFC 9457): `type`, `title`, `status` and `detail`, and our
-//! `code`, `field` and `fix`.
+//! The API's error type, rendered as a problem document (RFC 9457): `type`, `title`, `status` and
+//! `detail`, and our own `code`, `field` and `fix`.
 //!
 //! Every response that is not a success is a problem document, on every path of every port. `code`
 //! is a fixed word for programs, and `fix` says what to do.
+//!
+//! In the constructors, a *payload* is the bytes that a client submits. It is *pending* until a
+//! *decision* of the nodes orders it. Each decision is stored as a *record*, whose number is its
+//! *sequence*. A server may have *pruned* (deleted) its oldest records.
 
 use axum::{
     body::Body,
@@ -14,10 +18,10 @@ use cretoai_types::{Hash, Sequence};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-const ASK_ELSEWHERE: &str =
+const OLDER_PAYLOAD_FIX: &str =
     "check the id; for an older payload, ask a server that holds older records";
 
-/// An answer that is not a success.
+/// An error response, built with [`Self::new`] or a named constructor and refined by chained calls.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ApiError {
     status: StatusCode,
@@ -25,6 +29,7 @@ pub struct ApiError {
     field: Option<&'static str>,
     detail: String,
     fix: Option<String>,
+    /// The number of characters before the mistake in a search query.
     position: Option<u16>,
     /// The extension members of the problem document.
     members: Option<Box<Map<String, Value>>>,
@@ -32,25 +37,33 @@ pub struct ApiError {
 }
 
 impl ApiError {
-    /// An error with a fixed word and a sentence.
+    /// Creates an error with a stable `code` for programs, and a `detail` for people.
     pub fn new(status: StatusCode, code: &'static str, detail: impl Into<String>) -> Self {
-        let (detail, fix, headers) = (detail.into(), None, Vec::new());
-        Self { status, code, field: None, detail, fix, position: None, members: None, headers }
+        Self {
+            status,
+            code,
+            field: None,
+            detail: detail.into(),
+            fix: None,
+            position: None,
+            members: None,
+            headers: Vec::new(),
+        }
     }
 
-    /// The status of the response.
+    /// Returns the status of the response.
     #[must_use]
     pub const fn status(&self) -> StatusCode {
         self.status
     }
 
-    /// The stable word for programs.
+    /// Returns the stable code that programs match on.
     #[must_use]
     pub const fn code(&self) -> &'static str {
         self.code
     }
 
-    /// Whether the request reaches before the oldest record.
+    /// Returns true if the request failed because it reaches before the oldest record that is kept.
     #[must_use]
     pub fn is_before_first(&self) -> bool {
         matches!(self.code, "pruned" | "records_expired")
@@ -62,12 +75,13 @@ impl ApiError {
         if !self.status.is_server_error() && !matches!(self.status.as_u16(), 408 | 429) {
             return self;
         }
+
         self.status = StatusCode::SERVICE_UNAVAILABLE;
         let has_delay = self.headers.iter().any(|(name, _)| *name == header::RETRY_AFTER);
         if has_delay { self } else { self.retry_after_ms(1_000) }
     }
 
-    /// Says what to do, as an imperative.
+    /// Sets the advice on what to do, as an imperative.
     #[must_use]
     pub fn fix(mut self, fix: impl Into<String>) -> Self {
         self.fix = Some(fix.into());
@@ -87,7 +101,7 @@ impl ApiError {
         self
     }
 
-    /// Names the place at which a reader resumes after a restore.
+    /// Names the position at which a reader resumes after the ledger was restored from a backup.
     pub(crate) fn resume_at(self, resume: &ResumePoint) -> Self {
         self.member("resume", json!(resume))
     }
@@ -98,7 +112,8 @@ impl ApiError {
         self
     }
 
-    /// Says when to try again, in whole seconds, at least 1. It replaces an earlier time.
+    /// Sets `Retry-After`, rounded up to whole seconds and at least 1. It replaces an earlier
+    /// value.
     #[must_use]
     pub fn retry_after_ms(mut self, ms: u64) -> Self {
         self.headers.retain(|(name, _)| *name != header::RETRY_AFTER);
@@ -112,14 +127,14 @@ impl ApiError {
         self
     }
 
-    /// There is nothing at this path.
+    /// Returns the 404 for an unknown path. `paths` lists what the port serves.
     pub fn no_such_path(paths: &str) -> Self {
         Self::new(StatusCode::NOT_FOUND, "no_such_path", "there is nothing at this path")
             .field("path")
             .fix(format!("use what this port serves: {paths}"))
     }
 
-    /// The path is right and the method is not.
+    /// Returns the 405 for a known path with the wrong method.
     pub fn wrong_method(paths: &str) -> Self {
         Self::new(
             StatusCode::METHOD_NOT_ALLOWED,
@@ -130,27 +145,27 @@ impl ApiError {
         .fix(format!("use one of the methods in the Allow header; this port serves {paths}"))
     }
 
-    /// The server itself failed.
+    /// Returns the 500 for a failure of the server itself.
     pub fn internal(detail: impl Into<String>) -> Self {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", detail)
             .fix("ask another server, and read this one's log")
     }
 
-    /// The server has as much to do for its callers as it may.
-    pub fn overloaded(what: &str) -> Self {
-        Self::new(StatusCode::SERVICE_UNAVAILABLE, "overloaded", what)
+    /// Returns the 503 for a server that has reached one of its resource limits.
+    pub fn overloaded(detail: &str) -> Self {
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, "overloaded", detail)
             .fix("send the request again after Retry-After, or to another server")
             .retry_after_ms(1_000)
     }
 
-    /// The server serves nobody now.
-    pub fn not_ready(why: &str) -> Self {
-        Self::new(StatusCode::SERVICE_UNAVAILABLE, "not_ready", why)
+    /// Returns the 503 for a server that can serve no client now.
+    pub fn not_ready(reason: &str) -> Self {
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, "not_ready", reason)
             .fix("try another server, or this one after Retry-After")
             .retry_after_ms(1_000)
     }
 
-    /// The server may lack a record that would change the response.
+    /// Returns the 503 for a server that may lack a record that would change the response.
     #[must_use]
     pub fn not_current() -> Self {
         let detail = "this server is behind, or cannot tell because it reaches no quorum, so it may \
@@ -160,20 +175,20 @@ impl ApiError {
             .retry_after_ms(1_000)
     }
 
-    /// The server's disk has too little free space for payloads.
+    /// Returns the 507 for a disk that has too little free space for payloads.
     pub fn no_space(detail: impl Into<String>) -> Self {
         Self::new(StatusCode::INSUFFICIENT_STORAGE, "no_space", detail)
             .fix("send the payload to another server, or enlarge the volume")
     }
 
-    /// The server has reached its limit of pending payloads.
+    /// Returns the 429 for a server that has reached its limit of pending payloads.
     pub fn full(detail: &str, retry_after_ms: u64) -> Self {
         Self::new(StatusCode::TOO_MANY_REQUESTS, "full", detail)
             .fix("send this one again after Retry-After, or to another server")
             .retry_after_ms(retry_after_ms)
     }
 
-    /// The payload is unknown.
+    /// Returns the 404 for a payload that is neither ordered nor pending here.
     pub fn unknown_payload(id: &Hash) -> Self {
         let detail = format!("this server has no payload {id}, neither ordered nor pending");
         Self::new(StatusCode::NOT_FOUND, "unknown_payload", detail)
@@ -182,24 +197,24 @@ impl ApiError {
             .retry_after_ms(1_000)
     }
 
-    /// Says that the answer may lie in records that this server does not keep.
+    /// Adds that the payload may be in records before `first`, which this server does not keep.
     #[must_use]
     pub fn possibly_pruned(mut self, first: Sequence) -> Self {
         self.detail = format!("{}; records before {first} are pruned here", self.detail);
-        self.fix(ASK_ELSEWHERE)
+        self.fix(OLDER_PAYLOAD_FIX)
     }
 
-    /// Says that this server joined a restored chain, and never had its first records.
+    /// Adds that this server joined the ledger after a restore, and never had its first records.
     pub(crate) fn without_chain_start(mut self, first: Sequence) -> Self {
         self.detail = format!(
             "{}; it does not hold the start of the chain, so the payload may be in a record before \
              {first}",
             self.detail
         );
-        self.fix(ASK_ELSEWHERE)
+        self.fix(OLDER_PAYLOAD_FIX)
     }
 
-    /// The record is older than all that this server keeps.
+    /// Returns the 404 for a record before `first`, the oldest that this server keeps.
     pub fn pruned(field: &'static str, first: Sequence) -> Self {
         let detail = format!("records before {first} are pruned here");
         Self::new(StatusCode::NOT_FOUND, "pruned", detail)
@@ -207,7 +222,7 @@ impl ApiError {
             .fix(format!("start at {first}, or ask a server that keeps older records"))
     }
 
-    /// The server has not executed the last record that a cursor names.
+    /// Returns the 404 for a cursor that names a record which this server does not have yet.
     pub fn unknown_record(sequence: Sequence) -> Self {
         let detail = format!("this server does not have record {sequence} yet");
         Self::new(StatusCode::NOT_FOUND, "unknown_record", detail)
@@ -216,7 +231,7 @@ impl ApiError {
             .retry_after_ms(1_000)
     }
 
-    /// Nothing proves the place of a payload yet.
+    /// Returns the 404 for a payload whose receipt, the proof of its position, does not exist yet.
     pub fn receipt_not_ready(id: &Hash) -> Self {
         let detail = format!(
             "payload {id} was ordered, but its receipt does not exist until the next decision"
@@ -230,7 +245,8 @@ impl ApiError {
 
 impl From<&ApiError> for Problem {
     fn from(error: &ApiError) -> Self {
-        let (detail, fix) = (error.detail.clone(), error.fix.clone());
+        let detail = error.detail.clone();
+        let fix = error.fix.clone();
         Self::new(error.status.as_u16(), error.code, error.field.map(Into::into), detail, fix)
     }
 }
@@ -246,9 +262,11 @@ impl IntoResponse for ApiError {
             #[serde(flatten)]
             members: Option<Box<Map<String, Value>>>,
         }
+
         let problem = Problem::from(&self);
         let document = Document { problem, position: self.position, members: self.members };
         let body = serde_json::to_vec(&document).unwrap_or_default();
+
         let mut response = Response::new(Body::from(body));
         *response.status_mut() = self.status;
         let headers = response.headers_mut();

@@ -1,20 +1,25 @@
-//! What a gateway and a history reader exchange beside the API itself.
+//! The headers and errors that a gateway and a history reader exchange beside the API itself.
+//!
+//! The ledger is a *chain* of *records*, each numbered by its *sequence*. Nodes *prune* (delete)
+//! their oldest records, which stay in the *archive*, a set of objects in a bucket. The *history
+//! reader* serves those to the *gateway*, the proxy that clients talk to. Records can also *expire*
+//! from the archive, and are then gone for good.
 
 use crate::http::error::ApiError;
 use axum::http::StatusCode;
 use cretoai_types::{Hash, Sequence};
 use std::{fmt, ops::RangeInclusive};
 
-/// The archive from which a reader made a response.
+/// The range of records in the archive from which a history reader served a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HistoryRange {
-    /// The newest chain.
+    /// The ID of the newest chain. Each restore from a backup starts a new one.
     pub chain_id: Hash,
     /// The first sequence.
     pub first: u64,
     /// The last sequence.
     pub last: u64,
-    /// The chain hash after it.
+    /// The running hash over all records up to the last.
     pub chain_hash: Hash,
     /// Whether the records before the first have expired.
     pub expired: bool,
@@ -28,11 +33,12 @@ impl fmt::Display for HistoryRange {
 }
 
 impl HistoryRange {
-    /// The response header that carries it.
+    /// The response header that carries the range.
     pub const HEADER: &str = "x-creto-history";
     /// The request header with the last sequence that the nodes have pruned.
     pub const NEEDED: &str = "x-creto-history-needed";
-    /// The request header that limits a lookup to the validity window with this end.
+    /// The request header that limits the lookup of a submission to the records of its validity
+    /// window, which ends at this time.
     pub const VALID_UNTIL: &str = "x-creto-history-valid-until";
 
     /// Parses the header. Later versions may append words.
@@ -48,7 +54,7 @@ impl HistoryRange {
         })
     }
 
-    /// The error for a record before the first.
+    /// Returns the error for a record before the first: 410 if it has expired, and otherwise 404.
     #[must_use]
     pub fn out_of_range(&self, field: &'static str) -> ApiError {
         let first = Sequence(self.first);
@@ -65,17 +71,19 @@ impl HistoryRange {
     }
 }
 
-/// The holes of an archive whose loss an administrator has accepted, oldest first.
+/// The ranges of records that the archive has lost, and whose loss an administrator has accepted.
+/// The oldest is first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LostRanges(Vec<RangeInclusive<u64>>);
 
 impl LostRanges {
     /// The response header that carries them, as `FIRST-LAST` separated by commas.
     pub const HEADER: &str = "x-creto-history-lost";
-    /// A search that reaches a further one fails instead of skipping it.
+    /// The most ranges that are listed. A search that reaches a further one fails instead of
+    /// skipping it.
     const LIMIT: usize = 64;
 
-    /// Takes ranges that are ordered and do not overlap.
+    /// Creates the list from ranges that are ordered and do not overlap.
     pub fn new(ranges: impl IntoIterator<Item = RangeInclusive<u64>>) -> Self {
         Self(ranges.into_iter().take(Self::LIMIT).collect())
     }
@@ -106,7 +114,8 @@ impl fmt::Display for LostRanges {
 /// Returns the error for records whose loss an administrator has accepted.
 #[must_use]
 pub fn records_lost(records: &RangeInclusive<u64>) -> ApiError {
-    let (first, last) = (records.start(), records.end());
+    let first = records.start();
+    let last = records.end();
     let detail =
         format!("records {first} to {last} are lost, and an administrator has accepted that");
     ApiError::new(StatusCode::GONE, "records_lost", detail)
@@ -118,7 +127,7 @@ pub fn records_lost(records: &RangeInclusive<u64>) -> ApiError {
 pub enum HistoryFault {
     /// The reader or the bucket does not respond.
     Unavailable,
-    /// Too many objects have no summary.
+    /// Too many objects have no summary, which is their search index.
     Indexing,
     /// An object is not in the bucket.
     Missing,
@@ -135,8 +144,8 @@ pub enum HistoryFault {
 }
 
 impl HistoryFault {
-    /// The code and the fix.
-    const fn words(self) -> (&'static str, &'static str) {
+    /// Returns the error code and the fix of this fault.
+    const fn code_and_fix(self) -> (&'static str, &'static str) {
         match self {
             Self::Unavailable => ("history_unavailable", "retry, or see the history reader's log"),
             Self::Indexing => ("history_indexing", "retry once the archiver has written summaries"),
@@ -151,24 +160,24 @@ impl HistoryFault {
         }
     }
 
-    /// The fault that has this code.
+    /// Returns the fault that has this error code, if any.
     #[must_use]
     pub fn of(code: &str) -> Option<Self> {
         use HistoryFault::{
             Archived, Damaged, Encrypted, Forked, Gap, Indexing, Missing, Unavailable,
         };
         let all = [Unavailable, Indexing, Missing, Damaged, Archived, Encrypted, Forked, Gap];
-        all.into_iter().find(|fault| fault.words().0 == code)
+        all.into_iter().find(|fault| fault.code_and_fix().0 == code)
     }
 
-    /// The response.
+    /// Returns the 503 that reports this fault.
     pub fn error(self, detail: impl Into<String>) -> ApiError {
-        let (code, fix) = self.words();
+        let (code, fix) = self.code_and_fix();
         ApiError::new(StatusCode::SERVICE_UNAVAILABLE, code, detail).fix(fix).retry_after_ms(5_000)
     }
 }
 
-/// Whether a stream ends with this error's code, instead of waiting for it to pass.
+/// Returns true if a stream must end with this error, instead of waiting for it to pass.
 pub(crate) fn ends_stream(error: &ApiError) -> bool {
     error.status() == StatusCode::GONE
         || HistoryFault::of(error.code()).is_some_and(|fault| fault != HistoryFault::Unavailable)

@@ -1,9 +1,9 @@
-//! The host names of a port that only its own machine reaches.
+//! Protects a listener on a loopback address against DNS rebinding, by checking the header `Host`.
 //!
-//! The rule: a page of a stranger reads nothing at such a port through the browser of its reader.
-//! The name of that page may lead to 127.0.0.1 once it is open, and the browser then takes this
-//! server for the page's own. Only the header `Host` tells them apart. A port that other machines
-//! reach may have any name, such as that of a Service.
+//! Invariant: a foreign web page reads nothing at such a port through its visitor's browser. The
+//! page's host name may resolve to 127.0.0.1 once it is open, and the browser then treats this
+//! server as the page's own origin. Only `Host` tells them apart. A port that other machines reach
+//! may have any name, such as that of a Kubernetes Service, and is not checked.
 
 use crate::http::{error::ApiError, layer::Layered};
 use axum::{
@@ -20,19 +20,19 @@ use std::{
     sync::Arc,
 };
 
-/// The host names under which a port is served. The default are all names.
+/// The host names under which a port is served. The default allows all names.
 #[derive(Clone, Debug, Default)]
 pub struct Hosts(Option<Arc<[String]>>);
 
 impl Hosts {
-    /// All names, unless the port listens at a loopback address. Then `localhost`, every address,
-    /// and the allowed names.
+    /// Returns the hosts for a listener. On a loopback address these are `localhost`, every IP
+    /// address and the `allowed` names. On any other address all names are allowed.
     #[must_use]
     pub fn of(listen: IpAddr, allowed: &[String]) -> Self {
         Self(listen.to_canonical().is_loopback().then(|| allowed.into()))
     }
 
-    /// The router's answer to a request, or the refusal of the host that it names.
+    /// Passes a request to the router, or responds with 421 if its `Host` is not allowed.
     pub fn handle(&self, router: &Layered, request: Request) -> BoxFuture<'static, Response> {
         match self.check(request.headers()) {
             Ok(()) => router.handle(request),
@@ -40,6 +40,7 @@ impl Hosts {
         }
     }
 
+    /// Rejects a `Host` that is not allowed. A request without one passes, as in HTTP/1.0.
     fn check(&self, headers: &HeaderMap) -> Result<(), ApiError> {
         let Some((allowed, host)) = self.0.as_ref().zip(headers.get(header::HOST)) else {
             return Ok(());
@@ -47,6 +48,7 @@ impl Hosts {
         if host.to_str().is_ok_and(|host| host.parse::<SocketAddr>().is_ok()) {
             return Ok(());
         }
+
         let host = String::from_utf8_lossy(host.as_bytes()).to_ascii_lowercase();
         let authority = host.parse::<Authority>().ok();
         let name = authority.as_ref().map_or(host.as_str(), Authority::host);
@@ -58,6 +60,7 @@ impl Hosts {
         {
             return Ok(());
         }
+
         let name: String = name.chars().take(80).collect();
         let detail = format!("Host {name:?} is not allowed on a loopback listener");
         Err(ApiError::new(StatusCode::MISDIRECTED_REQUEST, "foreign_host", detail)
@@ -77,14 +80,14 @@ mod tests {
     #[test]
     fn a_port_of_this_machine_alone_is_served_under_no_foreign_name() {
         let allowed = ["Ledger.example".to_owned()];
-        let takes = |listen: IpAddr, host: &'static str| {
+        let accepts = |listen: IpAddr, host: &'static str| {
             let headers = HeaderMap::from_iter([(header::HOST, HeaderValue::from_static(host))]);
             Hosts::of(listen, &allowed).check(&headers).is_ok()
         };
         let mapped = Ipv4Addr::LOCALHOST.to_ipv6_mapped();
         let local: [IpAddr; 3] =
             [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into(), mapped.into()];
-        for own in local {
+        for listen_address in local {
             for host in [
                 "localhost:8080",
                 "LOCALHOST",
@@ -93,13 +96,13 @@ mod tests {
                 "[::1]:8080",
                 "ledger.example",
             ] {
-                assert!(takes(own, host), "{host} at {own}");
+                assert!(accepts(listen_address, host), "{host} at {listen_address}");
             }
             for host in ["rebound.example:8080", "localhost.example", "127.0.0.1.example", "a b"] {
-                assert!(!takes(own, host), "{host} at {own}");
+                assert!(!accepts(listen_address, host), "{host} at {listen_address}");
             }
         }
-        assert!(takes(Ipv4Addr::UNSPECIFIED.into(), "prod-api.apps.svc:8080"));
+        assert!(accepts(Ipv4Addr::UNSPECIFIED.into(), "prod-api.apps.svc:8080"));
         assert!(Hosts::of(mapped.into(), &[]).check(&HeaderMap::new()).is_ok(), "HTTP/1.0");
     }
 }

@@ -1,9 +1,10 @@
-//! Layers around a whole router.
+//! Middleware that wraps a whole router, as a cheaper replacement for axum's layers.
 //!
-//! The layers of axum stand around each path by itself. For each request a layer of functions copies
-//! all that are below it, and does so several times. Three of them cost more than the rest of the
-//! way to a handler. A router in a router costs less, and still looks for its only path, and moves
-//! each request through three futures of a few KB.
+//! axum applies a layer to each route separately. For each request, a `from_fn` layer clones all
+//! the services below it, several times. Three such layers cost more than the rest of the way to a
+//! handler. Nesting one router in another costs less, but still matches its only route, and moves
+//! each request through three futures of a few KB. Here, a layer costs one `Arc` clone and one
+//! boxed future.
 
 use axum::{Router, extract::Request, response::Response};
 use futures::{FutureExt, future::BoxFuture};
@@ -15,7 +16,7 @@ use tower::Service;
 pub struct Layered(Arc<dyn Fn(Request) -> BoxFuture<'static, Response> + Send + Sync>);
 
 impl Layered {
-    /// The same within one more layer, which gets every request and may pass it on.
+    /// Wraps this router in one more layer, which gets every request and may pass it on.
     #[must_use]
     pub fn within<F: Future<Output = Response> + Send + 'static>(
         self,
@@ -24,7 +25,8 @@ impl Layered {
         Self(Arc::new(move |request: Request| layer(self.clone(), request).boxed()))
     }
 
-    /// The same with a shortcut ahead of it, which takes the requests that `is_for` selects.
+    /// Adds a shortcut ahead of this router: `respond` handles the requests that `is_for` selects,
+    /// and they skip all inner layers.
     pub(crate) fn with_shortcut<F: Future<Output = Response> + Send + 'static>(
         self,
         is_for: fn(&Request) -> bool,
@@ -35,7 +37,7 @@ impl Layered {
         }))
     }
 
-    /// The answer to a request.
+    /// Passes a request through the layers to the router, and returns its response.
     pub fn handle(&self, request: Request) -> BoxFuture<'static, Response> {
         (self.0)(request)
     }
@@ -45,8 +47,8 @@ impl From<Router> for Layered {
     fn from(router: Router) -> Self {
         Self(Arc::new(move |request: Request| {
             // A router is always ready for a request.
-            let answer = router.clone().call(request);
-            answer.map(|answer| answer.unwrap_or_else(|never| match never {})).boxed()
+            let response = router.clone().call(request);
+            response.map(|result| result.unwrap_or_else(|never| match never {})).boxed()
         }))
     }
 }

@@ -1,5 +1,5 @@
-//! Building blocks of HTTP that need no backend: problem documents, middleware, caching headers and
-//! warnings.
+//! The lowest layer of the crate: building blocks of HTTP that need no access to the ledger, such
+//! as problem documents, middleware, caching headers and the warnings of a search.
 
 pub(crate) mod caching;
 pub(crate) mod cancel;

@@ -1,9 +1,10 @@
 //! The warnings and the advice of a response, in JSON members and in headers.
 //!
-//! The two must never mix. A *warning* says that entries may be missing, and programs that write
-//! reports treat it as an error. *Advice* says that a complete result may answer another question
-//! than the one that was meant. For example, `actor:ada` gets advice once some event mentions Ada
-//! in another member. As a warning, that would fail a correct report on the day of that event.
+//! The two must never mix. A *warning* says that entries (stored log events) may be missing from a
+//! result, and programs that write reports treat it as an error. *Advice* says that a complete
+//! result may answer another question than the one that was meant. For example, the search
+//! `actor:ada` gets advice once some event mentions Ada in another member. As a warning, that would
+//! fail a correct report on the day of that event.
 
 use axum::response::AppendHeaders;
 use cretoai_client::encoded;
@@ -11,10 +12,11 @@ use cretoai_entry::Counts;
 use cretoai_search::Notice;
 use serde::Serialize;
 
-/// Encoding may triple a text, there are two texts, and proxies allow 4 KiB for all headers.
+/// The longest text in a header. Percent-encoding may triple a text, there are two texts, and
+/// proxies allow 4 KiB for all headers.
 const MAX_HEADER_TEXT_BYTES: usize = 500;
 
-/// What a server has to say about the result of a search.
+/// The warnings and the advice about the result of a search.
 #[derive(Default)]
 pub(crate) struct Notices {
     pub(crate) warnings: Vec<Notice>,
@@ -53,6 +55,7 @@ fn codes(notices: &[Notice]) -> Vec<String> {
 }
 
 impl Notices {
+    /// Returns the members to flatten into a JSON response.
     pub(crate) fn members(&self) -> NoticeMembers {
         NoticeMembers {
             warning: joined(&self.warnings),
@@ -62,13 +65,16 @@ impl Notices {
         }
     }
 
+    /// Copies the notices into a count's response, whose type has fields for them.
     pub(crate) fn assign_to(&self, counts: &mut Counts) {
         let NoticeMembers { warning, warning_codes, advice, advice_codes } = self.members();
-        (counts.warning, counts.warning_codes) = (warning, warning_codes);
-        (counts.advice, counts.advice_codes) = (advice, advice_codes);
+        counts.warning = warning;
+        counts.warning_codes = warning_codes;
+        counts.advice = advice;
+        counts.advice_codes = advice_codes;
     }
 
-    /// The headers of an export, whose body has no place for notices.
+    /// Returns the notices as headers, for an export, whose body cannot hold them.
     pub(crate) fn headers(&self) -> AppendHeaders<Vec<(&'static str, String)>> {
         let mut headers = Vec::new();
         for (text_header, codes_header, notices) in [

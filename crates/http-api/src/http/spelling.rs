@@ -1,7 +1,11 @@
-//! Query parameters that are misspelt.
+//! Rejects query parameters that look like misspellings of important ones.
 //!
 //! Unknown parameters are ignored, because proxies and browsers add their own. The exception is a
 //! near miss of a parameter whose absence loses data or changes the result.
+//!
+//! For example, `?topics=a` would store a submission without its topic (its label), and `?start=5`
+//! would list the ledger's records from the beginning. Each group of routes has a list of the
+//! parameters that it guards.
 
 use crate::http::error::ApiError;
 use axum::http::{StatusCode, Uri};
@@ -9,12 +13,14 @@ use percent_encoding::percent_decode_str;
 
 /// A parameter that must not be dropped silently.
 pub(crate) struct Guarded {
-    /// The name that the route reads, unless the value belongs in a header.
+    /// The name that the route reads. It is `None` if the route takes no such parameter, for
+    /// example because the value belongs in a header.
     name: Option<&'static str>,
-    /// Its name in lower case, without punctuation. One edit away from it is a near miss.
+    /// The name in lower case, without punctuation. One edit away from it is a near miss.
     stem: &'static str,
-    /// Other words for it, in the same form.
+    /// Other words for the parameter, in the same form as `stem`.
     synonyms: &'static [&'static str],
+    /// The advice in the error.
     fix: &'static str,
 }
 
@@ -84,16 +90,22 @@ const FILTER: Guarded = Guarded {
     fix: "an extract proves a whole topic and period; GET /v1/entries has filters",
 };
 
+/// The guarded parameters of an extract, the proof of all events of a topic in a period.
 pub(crate) const EXTRACT: &[Guarded] = &[SINCE, UNTIL, FILTER];
+/// The guarded parameters of a submission.
 pub(crate) const SUBMIT: &[Guarded] = &[TOPIC, KEY, VALID_UNTIL, SUBJECT];
+/// The guarded parameters of the list of records.
 pub(crate) const RECORDS: &[Guarded] = &[FROM, TOPIC, TIME, VERTEX];
+/// The guarded parameters of the stream of records.
 pub(crate) const STREAM: &[Guarded] = &[FROM, TOPIC, STREAM_START];
+/// The guarded parameters of any other paged list.
 pub(crate) const PAGED: &[Guarded] = &[FROM];
 
-/// Longer names are near no stem.
+/// The longest name that is compared. Longer ones are near no stem.
 const LONGEST_NAME: usize = 40;
 
 impl Guarded {
+    /// Returns true if `name` is a synonym, or at most one edit away from the stem.
     fn is_near(&self, name: &str) -> bool {
         let name = percent_decode_str(name).filter(u8::is_ascii_alphanumeric);
         let name: String = name.map(|byte| char::from(byte.to_ascii_lowercase())).collect();
@@ -107,12 +119,15 @@ pub(crate) fn check_spelling(uri: &Uri, guarded: &[Guarded]) -> Result<(), ApiEr
         uri.query().unwrap_or_default().split('&').filter_map(|pair| pair.split('=').next());
     // `wait` comes with nearly every submission, and is near nothing.
     let names = names.filter(|name| !matches!(*name, "" | "wait") && name.len() <= LONGEST_NAME);
+
     for parameter in guarded {
-        let is_exact =
-            |name: &str| parameter.name.is_some_and(|own| percent_decode_str(name).eq(own.bytes()));
+        let is_exact = |name: &str| {
+            parameter.name.is_some_and(|exact| percent_decode_str(name).eq(exact.bytes()))
+        };
         if names.clone().any(is_exact) {
             continue;
         }
+
         let is_known = |name: &str| guarded.iter().any(|other| other.name == Some(name));
         if let Some(name) = names.clone().find(|name| !is_known(name) && parameter.is_near(name)) {
             let detail = format!("this route has no query parameter {name:?}");

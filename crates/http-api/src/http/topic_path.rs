@@ -1,9 +1,10 @@
-//! Topics with a slash in a path.
+//! Repairs request paths whose topic, the label under which events are stored, contains a slash.
 //!
 //! The topic `acme/orders` is the segment `acme%2Forders`, but proxies such as nginx decode that. A
 //! server must not guess the topic from `/v1/intake/acme/orders`: the last segment may as well be a
-//! suffix, as in `/batch`, or a mistake, and an entry in a wrong topic cannot be deleted. So the
-//! client repeats the topic in the parameter `topic`, and the server encodes the segment again.
+//! suffix, as in `/batch`, or a mistake, and an event stored under a wrong topic cannot be deleted.
+//! So the client repeats the topic in the parameter `topic`, and the server encodes the segment
+//! again.
 
 use axum::{
     extract::{Query, Request},
@@ -12,11 +13,11 @@ use axum::{
 use cretoai_client::encoded;
 use percent_encoding::percent_decode_str;
 
-/// What precedes the topic in a route, and what may follow it.
+/// The routes with a topic in their path: the prefix before it, and the suffixes that may follow.
 const ROUTES: [(&str, &[&str]); 2] =
     [("/v1/intake/", &["", "/batch", "/v1/logs"]), ("/v1/extracts/", &[""])];
 
-/// The advice for a path without a route, if its topic may have a slash.
+/// Returns advice for a path that matches no route, if its topic may have a slash.
 pub(crate) fn hint(path: &str) -> Option<String> {
     let (prefix, _) = ROUTES.iter().find(|(prefix, _)| path.starts_with(prefix))?;
     path[prefix.len()..].trim_end_matches('/').contains('/').then(|| {
@@ -24,7 +25,7 @@ pub(crate) fn hint(path: &str) -> Option<String> {
     })
 }
 
-/// The segments of a path after a proxy has merged its slashes and resolved its dots.
+/// Returns the segments of a path after a proxy has merged its slashes and resolved its dots.
 fn normalized(path: &str) -> Vec<&str> {
     let mut segments = Vec::new();
     for segment in path.split('/') {
@@ -37,20 +38,26 @@ fn normalized(path: &str) -> Vec<&str> {
     segments
 }
 
+/// Returns the URI with its topic encoded again. Returns `None` if it needs no repair, or if the
+/// path is not what a proxy would have turned the parameter's topic into.
 fn restored(uri: &Uri) -> Option<Uri> {
-    let (path, query) = (uri.path(), uri.query()?);
+    let path = uri.path();
+    let query = uri.query()?;
     let (prefix, suffixes) = ROUTES.iter().find(|(prefix, _)| path.starts_with(prefix))?;
     let rest = &path[prefix.len()..];
     // Nothing has decoded this path, so its first segment is the whole topic.
     if rest.contains("%2F") || rest.contains("%2f") {
         return None;
     }
+
     let Query(parameters) = Query::<Vec<(String, String)>>::try_from_uri(uri).ok()?;
     let (_, topic) =
         parameters.iter().find(|(name, value)| name == "topic" && value.contains('/'))?;
+
     let rest = percent_decode_str(rest).decode_utf8().ok()?;
     let fits = |suffix: &&&str| normalized(&format!("{topic}{suffix}")) == normalized(&rest);
     let suffix = suffixes.iter().find(fits)?;
+
     let mut parts = uri.clone().into_parts();
     let target = format!("{prefix}{}{suffix}?{query}", encoded(topic));
     parts.path_and_query = Some(target.parse().ok()?);

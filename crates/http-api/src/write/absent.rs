@@ -1,5 +1,10 @@
 //! Tells a sender which events of an expired request were not stored, so that it can send exactly
 //! those again.
+//!
+//! Each event becomes an *entry*, a *payload* (the ledger's unit of storage) with a fixed ID and a
+//! validity that ends at `Valid-Until`. It is stored if it has *executed* in one of the ledger's
+//! *records*, the blocks that are numbered by *sequence*. An entry counts as *absent* only if it
+//! has not executed and never can. While that is open, the request gets a 503.
 
 use crate::{
     backend::submission::not_final,
@@ -12,15 +17,16 @@ use cretoai_types::{Payload, Sequence, VALIDITY_WINDOW_MS};
 use futures::{StreamExt, TryStreamExt, stream};
 use std::collections::HashSet;
 
+/// The header of a 410 that lists the positions of the absent events.
 const ABSENT: HeaderName = HeaderName::from_static("x-creto-absent");
 const CONCURRENT_CHECKS: usize = 16;
-/// Beyond so many pages of records, a lookup of each entry is cheaper.
+/// Beyond this many pages of records, a lookup of each entry is cheaper.
 const MAX_PAGES: usize = 64;
 const PAGE_RECORDS: usize = 256;
 
-/// Sorted positions as ranges, such as `0-17,40`.
+/// Formats sorted positions as ranges, such as `0-17,40`.
 fn ranges(positions: &[usize]) -> String {
-    let runs = positions.chunk_by(|one, next| one + 1 == *next).map(|run| match run {
+    let runs = positions.chunk_by(|previous, next| previous + 1 == *next).map(|run| match run {
         [first, .., last] => format!("{first}-{last}"),
         _ => run[0].to_string(),
     });
@@ -28,35 +34,39 @@ fn ranges(positions: &[usize]) -> String {
 }
 
 impl WriteApi {
-    /// Whether an expired payload did not execute and never will.
+    /// Returns true if an expired payload did not execute and never will.
     async fn is_absent(&self, payload: Payload, now_ms: u64) -> Result<bool, ApiError> {
         let idempotency = Naming::of(&payload);
         match self.resolve_expired(payload, idempotency, now_ms).await {
             Ok((StatusCode::OK, _)) => Ok(false),
             Ok(_) => Err(not_final()),
+
+            // `bad_header` is the code for a payload that was never ordered before its time passed.
             Err(error) if matches!(error.code(), "bad_header" | "expired") => Ok(true),
             Err(error) => Err(error),
         }
     }
 
-    /// The sequence after the last record in which a payload of this validity can have executed,
-    /// unless such a record may still be decided.
+    /// Returns the sequence after the last record in which a payload of this validity can have
+    /// executed, or `None` if such a record may still be decided.
     async fn end_of_validity(&self, valid_until_ms: u64) -> Result<Option<Sequence>, ApiError> {
         let newest = *self.ledger.newest()?.borrow();
         let end = self.ledger.first_since(self.ledger.first()?, valid_until_ms + 1).await?;
         Ok(Some(end).filter(|end| Some(*end) <= newest))
     }
 
-    /// Whether each entry is absent from the records of their common validity. `None` means that
-    /// those are pruned, of an earlier chain, or too many to read.
+    /// Reads the records of the entries' common validity, and returns for each entry whether it is
+    /// absent. `None` means that those records are deleted, from before a restore, or too many.
     async fn scan(&self, entries: &[Payload], now_ms: u64) -> Result<Option<Vec<bool>>, ApiError> {
         let Some(last) = entries.last() else { return Ok(None) };
-        let (first, valid_until_ms) = (self.ledger.first()?, last.valid_until_ms);
+        let first = self.ledger.first()?;
+        let valid_until_ms = last.valid_until_ms;
         let earliest_ms = valid_until_ms.saturating_sub(VALIDITY_WINDOW_MS);
         let mut from = self.ledger.first_since(first, earliest_ms).await?;
         if (from <= first && first > Sequence(1)) || self.live.older_id(last).await?.is_some() {
             return Ok(None);
         }
+
         let end = self.end_of_validity(valid_until_ms).await?;
         let ids = Payload::ids(entries, chain_id(&*self.ledger)?);
         let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();
@@ -65,13 +75,16 @@ impl WriteApi {
             if absent.is_empty() || end.is_some_and(|end| end <= from) {
                 return Ok(Some(ids.iter().map(|id| absent.contains(id.as_str())).collect()));
             }
+
             let page = self.ledger.records(from, PAGE_RECORDS, last.topic.clone()).await?;
             let payloads = page.records.iter().flat_map(|record| &record.payloads);
             for executed in payloads.filter(|payload| payload.outcome == OutcomeWord::Executed) {
                 absent.remove(executed.id.as_str());
             }
+
             if page.next <= from.0 && !absent.is_empty() {
-                // The time of an idle chain stands still. This question moves it for the retry.
+                // The ledger's time stands still while it is idle. This check advances it, so that
+                // the retry can succeed.
                 let missing = entries.iter().zip(&ids).find(|(_, id)| absent.contains(id.as_str()));
                 if let Some((entry, _)) = missing {
                     self.is_absent(entry.clone(), now_ms).await?;
@@ -86,23 +99,28 @@ impl WriteApi {
     /// Succeeds if all of a request's expired entries executed. Otherwise its 410 lists the others.
     pub(crate) async fn check_expired(&self, entries: Vec<Payload>) -> Result<(), ApiError> {
         let now_ms = self.live.time_ms()?;
-        let verdicts: Vec<bool> = match self.scan(&entries, now_ms).await {
-            Ok(Some(verdicts)) => verdicts,
+        let is_absent: Vec<bool> = match self.scan(&entries, now_ms).await {
+            Ok(Some(is_absent)) => is_absent,
             Err(error) if !error.is_before_first() => return Err(error),
+
+            // The records cannot be scanned, so each entry is looked up.
             _ => {
                 let checks = stream::iter(entries).map(|entry| self.is_absent(entry, now_ms));
                 checks.buffered(CONCURRENT_CHECKS).boxed().try_collect().await?
             }
         };
-        let absent: Vec<usize> = (0..verdicts.len()).filter(|at| verdicts[*at]).collect();
+
+        let absent: Vec<usize> =
+            (0..is_absent.len()).filter(|position| is_absent[*position]).collect();
         if absent.is_empty() {
             return Ok(());
         }
+
         let detail = format!(
             "Valid-Until has passed, and {} of {} events were not stored; by the validators' \
              clocks it is {}",
             absent.len(),
-            verdicts.len(),
+            is_absent.len(),
             self.live.time_ms()?
         );
         let list = HeaderValue::try_from(ranges(&absent));

@@ -1,4 +1,9 @@
-//! What a caller may write through the payload routes.
+//! Decides what a caller may write through the routes for raw payloads.
+//!
+//! A *payload* is the bytes that the ledger stores, under an optional label, its *topic*. An
+//! *entry* is a payload that wraps a log event in an *envelope*, which names its sender. The
+//! *intake* is the set of routes that turn events into entries. A *gateway* is a proxy that runs
+//! its own intake, and *relays* the resulting entries to the nodes as raw payloads.
 //!
 //! Only the intake writes envelopes, so that an entry's sender is the server's statement and not
 //! the caller's. A node makes an exception for a request that is marked with [`RELAYED`], and
@@ -33,7 +38,7 @@ pub struct AuthenticatedGateway;
 #[derive(Clone, Copy, Debug)]
 pub struct ReservedTopics(pub &'static [&'static str]);
 
-/// Rejects a write to one of those topics, or to that of erasure orders.
+/// Rejects a write to a reserved topic, or to the topic of the admins' orders that hide entries.
 pub(crate) fn check_reserved(
     reserved: Option<&ReservedTopics>,
     topic: Option<&Topic>,
@@ -55,18 +60,23 @@ pub(crate) fn check_reserved(
 /// Whether a request relays entries, and from whom.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Relay {
+    /// The request is not marked as relayed.
     No,
-    /// It does, but the server is its own intake.
+    /// The request is marked, but this server is its own intake.
     Refused,
-    /// It may name no sender. Such a caller could get the same entries from the node's own intake.
+    /// The request is marked by an unknown caller, so its entries may name no sender. Such a caller
+    /// could get the same entries from the node's own intake.
     Unauthenticated,
+    /// The request comes from the node's gateway, so its entries may name any sender.
     Authenticated,
 }
 
 /// The write permissions of a request.
 pub(crate) struct WritePermissions {
+    /// The topics that the caller may write to, or `None` for all.
     pub(crate) topics: Option<TopicGrant>,
     reserved: Option<ReservedTopics>,
+    /// The intake's rules. A topic that has one is reserved for the intake.
     rules: Option<Rules>,
     relay: Relay,
 }
@@ -83,6 +93,7 @@ impl FromRequestParts<Arc<WriteRouterState>> for WritePermissions {
 }
 
 impl WritePermissions {
+    /// Reads the permissions from a request's headers, and from what middleware added to it.
     pub(crate) fn of(parts: &Parts, api: &WriteApi) -> Self {
         let is_marked = parts.headers.contains_key(RELAYED);
         let relay = match (is_marked, parts.extensions.get::<AuthenticatedGateway>()) {
@@ -91,12 +102,13 @@ impl WritePermissions {
             (true, None) => Relay::Unauthenticated,
             (true, Some(_)) => Relay::Authenticated,
         };
+
         let topics = parts.extensions.get::<TopicGrant>().cloned();
         let reserved = parts.extensions.get().copied();
         Self { topics, reserved, rules: api.live.intake_rules(), relay }
     }
 
-    /// Whether the request relays entries, and may write to any topic.
+    /// Returns true if the request relays entries, and may write to any topic.
     pub(crate) fn is_relay(&self) -> bool {
         matches!(self.relay, Relay::Unauthenticated | Relay::Authenticated) && self.topics.is_none()
     }
@@ -104,6 +116,7 @@ impl WritePermissions {
     /// Rejects a raw payload that a reader could mistake for an entry.
     pub(crate) fn check(&self, topic: Option<&Topic>, data: &[u8]) -> Result<(), ApiError> {
         check_reserved(self.reserved.as_ref(), topic)?;
+
         // This precedes the rules of topics, so that a gateway learns that no retry will succeed.
         if self.relay == Relay::Refused && cretoai_entry::is_reserved(data) {
             let detail = "this server is its own intake, and accepts no entries from a gateway";
@@ -111,7 +124,9 @@ impl WritePermissions {
                 .field(RELAYED_FIELD)
                 .fix("send the event to POST /v1/intake/{topic}"));
         }
-        let is_reserved = |topic: &&Topic| self.rules.iter().any(|all| all.get(topic).is_some());
+
+        let is_reserved =
+            |topic: &&Topic| self.rules.iter().any(|rules| rules.get(topic).is_some());
         let (code, field, detail) = if self.relay == Relay::Authenticated {
             return Ok(());
         } else if let Some(topic) = topic.filter(is_reserved) {
@@ -126,6 +141,7 @@ impl WritePermissions {
         } else {
             return Ok(());
         };
+
         Err(ApiError::new(StatusCode::BAD_REQUEST, code, detail)
             .field(field)
             .fix("send the event to POST /v1/intake/{topic}"))

@@ -1,8 +1,13 @@
-//! Several payloads in one request, each with its own answer.
+//! `POST /v1/payloads:batch`: several payloads in one request, each with its own result.
 //!
-//! The rule: a batch has the same effect as one request for each of its payloads, and counts as so
-//! many. Each payload becomes final, or is refused, by itself. A sender that names no key may read
-//! only the status, so its batch succeeds only if every payload has executed.
+//! A *payload* is the bytes that a client submits. It has *executed* once the ledger has stored it
+//! for good, and it is *final* once its outcome cannot change. Its *key* (`Idempotency-Key`) and
+//! its `Valid-Until`, together a [`Naming`], make a retry safe. A gateway *relays* its clients'
+//! writes to a node through this route.
+//!
+//! Invariant: a batch has the same effect as one request for each of its payloads, and counts as
+//! that many. Each payload becomes final, or is rejected, by itself. A sender that names no key may
+//! read only the status, so its batch succeeds only if every payload has executed.
 
 use crate::{
     backend::{
@@ -43,19 +48,19 @@ use std::sync::Arc;
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
-/// Payloads in one batch.
-const MOST: usize = 256;
-/// The same path as generated clients may write it.
-const ENCODED: [&str; 2] = ["/v1/payloads%3Abatch", "/v1/payloads%3abatch"];
+/// The most payloads in one batch.
+const MAX_PAYLOADS: usize = 256;
+/// The route's path with its colon percent-encoded, as generated clients may write it.
+const ENCODED_PATHS: [&str; 2] = ["/v1/payloads%3Abatch", "/v1/payloads%3abatch"];
 
 /// Marks the error response to a batch of which some payloads have executed, or may still.
 #[derive(Clone, Copy, Debug)]
 pub struct PartlyAccepted;
 
-/// The path with its document.
+/// Returns the route with its OpenAPI description.
 pub(crate) fn router() -> OpenApiRouter<Arc<WriteRouterState>> {
     let router = OpenApiRouter::new().routes(routes!(submit_batch));
-    ENCODED.into_iter().fold(router, |router, path| router.route(path, post(submit_batch)))
+    ENCODED_PATHS.into_iter().fold(router, |router, path| router.route(path, post(submit_batch)))
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -101,7 +106,7 @@ async fn submit_batch(
     query: Result<Query<BatchQuery>, QueryRejection>,
     caller: Option<Extension<Caller>>,
     permissions: WritePermissions,
-    tally: Option<Extension<RequestCounter>>,
+    request_counter: Option<Extension<RequestCounter>>,
     request: Request,
 ) -> Result<Response, ApiError> {
     let caller = caller_of(caller);
@@ -109,17 +114,21 @@ async fn submit_batch(
         let status = relay::submit(&api, caller, &permissions, request).await;
         return Ok(status.inspect_err(|_| api.live.count_rejection())?.into_response());
     }
-    let answers = async {
+
+    let submit = async {
         let Query(query) = query.map_err(bad_query)?;
         check_spelling(request.uri(), SUBMIT)?;
-        // A server that takes nothing says so before it reads the body.
+        // A server that is not ready says so before it reads the body.
         let now_ms = api.live.time_ms()?;
         let wait = api.wait(query.wait.as_deref())?;
         let mut defaults = BatchDefaults::read(query.topic, request.headers(), now_ms)?;
-        let mut batch = read(&api, caller, request).await?;
-        if let Some(Extension(RequestCounter(count))) = tally {
+
+        let mut batch = read_batch(&api, caller, request).await?;
+        if let Some(Extension(RequestCounter(count))) = request_counter {
             count(batch.payloads.len() - 1);
         }
+
+        // Reading the body may have taken seconds.
         let now_ms = api.live.time_ms()?;
         let reads_outcomes = wait.is_zero() || permissions.is_relay();
         let generated =
@@ -130,24 +139,26 @@ async fn submit_batch(
         let settled =
             api.settle_all(caller, batch.payloads, is_new, &permissions, now_ms, wait).await;
         let failure = generated.and_then(|idempotency| batch_failure(&settled, idempotency));
-        let answers = settled.into_iter().map(|settled| told(&api, settled)).collect();
-        Ok::<_, ApiError>((BatchAnswers { answers }, failure))
+        let results = settled.into_iter().map(|settled| batch_item(&api, settled)).collect();
+        Ok::<_, ApiError>((BatchAnswers { answers: results }, failure))
     };
-    let (answers, failure) = answers.await.inspect_err(|_| api.live.count_rejection())?;
+    let (results, failure) = submit.await.inspect_err(|_| api.live.count_rejection())?;
 
-    let answers = unless_not_ready(answers)?;
+    let results = unless_not_ready(results)?;
     if let Some(failure) = failure {
-        let is_accepted = |answer: &BatchAnswer| answer.payload.is_some();
-        let mark = answers.answers.iter().any(is_accepted).then_some(Extension(PartlyAccepted));
-        let failure = failure.member("answers", serde_json::json!(answers.answers));
+        let is_accepted = |result: &BatchAnswer| result.payload.is_some();
+        let mark = results.answers.iter().any(is_accepted).then_some(Extension(PartlyAccepted));
+        let failure = failure.member("answers", serde_json::json!(results.answers));
         return Ok((mark, failure).into_response());
     }
+
+    // This tells a gateway that it may send its next batches in the binary form.
     let offer = permissions.is_relay().then_some([(ACCEPT_POST, PAYLOAD_LIST)]);
-    Ok((offer, Json(answers)).into_response())
+    Ok((offer, Json(results)).into_response())
 }
 
 /// Returns the error for a batch of which some payloads have not executed. It is 503 while a retry
-/// can help any of them, and otherwise the first payload's refusal.
+/// can help any of them, and otherwise the error of the first rejected payload.
 fn batch_failure(settled: &[SubmitResult], idempotency: Naming) -> Option<ApiError> {
     let is_temporary = |result: &&SubmitResult| match result {
         Ok((status, _)) => *status != StatusCode::OK,
@@ -175,23 +186,27 @@ fn batch_failure(settled: &[SubmitResult], idempotency: Naming) -> Option<ApiErr
     Some(with_retry_key(error, idempotency))
 }
 
-/// Refuses the whole batch if the server takes nothing now: clients and proxies turn to another one
-/// only if the status of the answer says so.
-fn unless_not_ready(told: BatchAnswers) -> Result<BatchAnswers, ApiError> {
-    let is_not_ready = |answer: &BatchAnswer| {
-        answer.problem.as_ref().is_some_and(|problem| problem.code == "not_ready")
+/// Fails the whole batch if the server was not ready for any of its payloads. Clients and proxies
+/// turn to another server only if the status of the response says so.
+fn unless_not_ready(results: BatchAnswers) -> Result<BatchAnswers, ApiError> {
+    let is_not_ready = |result: &BatchAnswer| {
+        result.problem.as_ref().is_some_and(|problem| problem.code == "not_ready")
     };
-    match told.answers.first().and_then(|answer| answer.problem.as_ref()) {
-        Some(why) if told.answers.iter().all(is_not_ready) => Err(ApiError::not_ready(&why.detail)),
-        _ => Ok(told),
+    match results.answers.first().and_then(|result| result.problem.as_ref()) {
+        Some(problem) if results.answers.iter().all(is_not_ready) => {
+            Err(ApiError::not_ready(&problem.detail))
+        }
+        _ => Ok(results),
     }
 }
 
-async fn read(api: &WriteApi, caller: Caller, request: Request) -> Result<Batch, ApiError> {
+/// Reads and parses the JSON body, which must have 1 to [`MAX_PAYLOADS`] payloads.
+async fn read_batch(api: &WriteApi, caller: Caller, request: Request) -> Result<Batch, ApiError> {
     let (Parts { headers, .. }, body) = request.into_parts();
     check_content_type(&headers, &BATCH)?;
     let mut charge = api.receiving.charge(caller);
     let bytes = read_body(&BATCH, &headers, body, &mut charge).await?;
+
     let bad = |detail: String| {
         ApiError::new(StatusCode::BAD_REQUEST, "bad_batch", detail).field("payloads").fix(
             "send {\"payloads\": [{\"data\": \"BASE64\"}]} with 1 to 256 of them, as /openapi.json \
@@ -199,14 +214,15 @@ async fn read(api: &WriteApi, caller: Caller, request: Request) -> Result<Batch,
         )
     };
     let batch: Batch =
-        json::object(&bytes).map_err(|why| bad(format!("the body is not a batch: {why}")))?;
+        json::object(&bytes).map_err(|reason| bad(format!("the body is not a batch: {reason}")))?;
     match batch.payloads.len() {
-        1..=MOST => Ok(batch),
+        1..=MAX_PAYLOADS => Ok(batch),
         count => Err(bad(format!("the batch has {count} payloads"))),
     }
 }
 
-fn told(api: &WriteApi, settled: SubmitResult) -> BatchAnswer {
+/// Converts the result of one payload into its item of the response, and counts a rejection.
+fn batch_item(api: &WriteApi, settled: SubmitResult) -> BatchAnswer {
     match settled {
         Ok((code, payload)) => {
             BatchAnswer { status: code.as_u16(), payload: Some(payload), problem: None }

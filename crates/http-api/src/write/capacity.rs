@@ -1,4 +1,7 @@
-//! The memory and the decoders that intake requests share.
+//! Bounds the memory and the CPU of the intake, the routes that take events from log shippers.
+//!
+//! A [`Budget`] is a number of bytes of which each caller may use only a share. A [`Charge`] holds
+//! some of them until it is dropped. A *decoder* decompresses a body and splits it into events.
 
 use crate::{http::error::ApiError, write::retries::Retries};
 use cretoai_serve::{Budget, Caller, Charge};
@@ -9,10 +12,12 @@ use tokio::sync::Semaphore;
 const BUDGET: usize = 192 << 20;
 /// Further bytes for small requests, so that large ones cannot lock them out.
 const RESERVE: usize = 16 << 20;
-/// The largest charge that may use the reserve, and the largest body that is received into it.
+/// The largest charge that may use the reserve.
 const SMALL_CHARGE: usize = 64 << 10;
+/// The largest body that is received into the reserve.
 const SMALL_BODY: u64 = 4 << 10;
-/// Requests that are decoded at a time. Their memory is charged only once its size is known.
+/// The most requests that are decoded at a time. Their memory is charged only once its size is
+/// known.
 const DECODERS: usize = 2;
 
 /// The resources that intake requests share.
@@ -20,6 +25,7 @@ pub(crate) struct Capacity {
     budget: Arc<Budget>,
     reserve: Arc<Budget>,
     pub(crate) decoders: Arc<Semaphore>,
+    /// The progress of writes whose clients got no 200, kept for their retries.
     pub(crate) retries: Retries,
 }
 
@@ -34,6 +40,7 @@ impl Default for Capacity {
     }
 }
 
+/// Returns the 503 for a request that the intake has no memory for.
 pub(crate) fn out_of_memory() -> ApiError {
     ApiError::overloaded("the intake has reached its memory limit")
 }
@@ -42,9 +49,12 @@ impl Capacity {
     /// Returns an empty charge for a body that announces this length.
     pub(crate) fn charge_for_body(&self, caller: Caller, content_length: Option<u64>) -> Charge {
         let is_small = content_length.is_some_and(|bytes| bytes <= SMALL_BODY);
-        if is_small { &self.reserve } else { &self.budget }.charge(caller)
+        let budget = if is_small { &self.reserve } else { &self.budget };
+        budget.charge(caller)
     }
 
+    /// Charges `bytes` to the caller. A small charge falls back to the reserve if the budget is
+    /// full.
     pub(crate) fn charge(&self, caller: Caller, bytes: usize) -> Result<Charge, ApiError> {
         let charge = |budget: &Arc<Budget>| {
             let mut charge = budget.charge(caller);
@@ -62,7 +72,8 @@ mod tests {
 
     #[test]
     fn small_request_finds_memory_beside_large_ones_of_its_own_caller() {
-        let (capacity, caller) = (Capacity::default(), Caller::from(IpAddr::from([10, 0, 0, 1])));
+        let capacity = Capacity::default();
+        let caller = Caller::from(IpAddr::from([10, 0, 0, 1]));
         let large: Vec<Charge> =
             (0..).map_while(|_| capacity.charge(caller, 1 << 20).ok()).collect();
         assert_eq!(large.len() << 20, BUDGET / 4);

@@ -1,12 +1,19 @@
-//! Turns events into entries, and waits until they are final.
+//! Turns the log events of a request into entries, submits them, and waits until they are final.
+//!
+//! A *payload* is the ledger's unit of storage. Its id covers its bytes, its key and the end of its
+//! validity, and an id *executes* (is stored) at most once. An *entry* is a payload that wraps one
+//! event in an *envelope* of metadata, and it is *final* once it has executed. An event that is too
+//! large for one payload is stored as *parts*, followed by an entry that lists them. A request is
+//! *named* if its caller sent `Idempotency-Key` and `Valid-Until`.
 //!
 //! An envelope names its request and its position, so equal events are separate entries. The id of
 //! a request is random, unless its caller names it to make retries idempotent. Each payload of an
 //! unnamed request has its own random key, so that one payload does not help to confirm a guess of
 //! another from its id. A named request gets the same from [`Keys::Derived`].
 //!
-//! Payloads go to the ledger one window at a time, which bounds memory and keeps their order. The
-//! timeout applies to each window, because one for the whole request would fail every large one.
+//! Payloads go to the ledger one *window* (a bounded group) at a time, which bounds memory and
+//! keeps their order. The timeout applies to each window, because one for the whole request would
+//! fail every large one.
 
 use crate::{
     backend::{
@@ -30,15 +37,18 @@ use futures::future::try_join_all;
 use std::{fmt::Write, sync::Arc, time::Duration};
 use tokio::task::spawn_blocking;
 
-/// Short, because a retry has to wait until the payloads of its first attempt execute or expire.
+/// The validity of a payload whose caller chose none. It is short, because a retry has to wait
+/// until the payloads of its first attempt execute or expire.
 const VALIDITY_MS: u64 = 10_000;
 
+/// Returns the ID of the server's chain, which every payload id covers.
 pub(crate) fn chain_id(ledger: &dyn ReadBackend) -> Result<Hash, ApiError> {
     let chain_id: Option<Hash> = ledger.status().chain_id.and_then(|id| id.parse().ok());
     chain_id.ok_or_else(|| ApiError::internal("the chain id is missing"))
 }
 
-/// The ids of payloads whose validity is over, if an earlier attempt stored all of them.
+/// Returns the ids of expired payloads if an earlier attempt stored all of them. Fails with 503 if
+/// one is still pending, and otherwise with 410.
 async fn executed_earlier(
     ledger: &dyn ReadBackend,
     payloads: &[Payload],
@@ -47,9 +57,9 @@ async fn executed_earlier(
     let ids = Payload::ids(payloads, chain_id(ledger)?);
     for group in ids.chunks(4) {
         let lookups = group.iter().map(|id| ledger.lookup(*id, Some(valid_until_ms)));
-        for found in try_join_all(lookups).await? {
-            match found.found() {
-                Some(found) if found.execution().is_some() => {}
+        for located in try_join_all(lookups).await? {
+            match located.found() {
+                Some(lookup) if lookup.execution().is_some() => {}
                 Some(Lookup::Pending) => return Err(not_final()),
                 _ => {
                     let detail = "Valid-Until has passed, and not all events are known to be final";
@@ -63,9 +73,10 @@ async fn executed_earlier(
     Ok(ids)
 }
 
-/// The keys of a request's payloads.
+/// How the payloads of a request get their keys.
 #[derive(Clone, Copy)]
 pub(crate) enum Keys {
+    /// A new random key for each payload.
     Random,
     /// The caller's key, which each payload then reveals.
     Shared([u8; 16]),
@@ -74,7 +85,8 @@ pub(crate) enum Keys {
 }
 
 impl Keys {
-    /// An envelope names its position, so no two are equal. Retries depend on this derivation.
+    /// Returns the key of the payload with this envelope. An envelope names its position, so no two
+    /// are equal. Retries depend on this derivation.
     fn of(self, envelope: &[u8]) -> [u8; 16] {
         match self {
             Self::Random => rand::random(),
@@ -93,13 +105,14 @@ pub(crate) struct Entries {
     pub(crate) topic: Topic,
     /// What the events have in common, and the default subject.
     pub(crate) shared: Metadata,
+    /// If set, each event is withheld, and its entry holds only a digest with this salt.
     pub(crate) salt: Option<Arc<[u8]>>,
     pub(crate) events: Vec<Event>,
     pub(crate) idempotency: Option<Naming>,
     pub(crate) keys: Keys,
     /// Whether the entries of an expired request are returned instead of being looked up.
     pub(crate) lists_absent: bool,
-    /// How long the payloads may wait for others.
+    /// How long the payloads may wait to share a round of consensus with others.
     pub(crate) linger: Duration,
 }
 
@@ -132,11 +145,14 @@ impl Window<'_> {
         self.flush().await
     }
 
+    /// Submits the collected payloads, and waits until they have executed. Payloads whose validity
+    /// has ended are only collected in `expired`, or looked up.
     async fn flush(&mut self) -> Result<(), ApiError> {
         if self.data.is_empty() {
             return Ok(());
         }
-        let (ledger, now_ms) = (&*self.api.ledger, self.api.live.time_ms()?);
+        let ledger = &*self.api.ledger;
+        let now_ms = self.api.live.time_ms()?;
         let valid_until_ms = self.valid_until_ms.unwrap_or(now_ms + VALIDITY_MS);
         let topic = Some(self.topic.clone());
         let payload = |(slot, data): (Slot, Vec<u8>)| {
@@ -144,6 +160,7 @@ impl Window<'_> {
         };
         let (slots, payloads): (Vec<Slot>, Vec<Payload>) = self.data.drain(..).map(payload).unzip();
         self.bytes = 0;
+
         let ids = if let Some(expired) = &mut self.expired {
             let ids = Payload::ids(&payloads, chain_id(ledger)?);
             expired.extend(payloads);
@@ -156,6 +173,8 @@ impl Window<'_> {
             let submission = self.permit.submit(payloads, linger);
             self.state.open(slots, submission.clone());
             submission.executed(TIMEOUT).await?;
+
+            // `unsettled` also records the ids of a settled window in the state.
             return self.state.unsettled().map_or(Ok(()), |_| Err(not_final()));
         };
         self.state.record(&slots, ids.into_iter().map(Some));
@@ -173,34 +192,50 @@ pub(crate) async fn store(
     state: &mut WriteState,
     Entries { topic, shared, salt, events, idempotency, keys, lists_absent, linger }: Entries,
 ) -> Result<Vec<Payload>, ApiError> {
-    let (live, topic) = (&*api.live, &topic);
+    let live = &*api.live;
+    let topic = &topic;
     let valid_until_ms = idempotency.map(|idempotency| idempotency.valid_until_ms);
+
+    // Derives the request id, which each envelope has before its position.
     let name = idempotency.filter(|_| !matches!(keys, Keys::Random));
     let (key, until) = name.map_or((state.key, None), |name| (name.key, valid_until_ms));
     // Retries depend on this derivation, also across an upgrade.
-    let request = Hash::of_bytes(&encode(&(&shared.sender, topic.as_str(), key, until)));
-    let request = hex::encode(&request.0[..12]);
+    let request_id = Hash::of_bytes(&encode(&(&shared.sender, topic.as_str(), key, until)));
+    let request_id = hex::encode(&request_id.0[..12]);
+
     let now_ms = live.time_ms()?;
     let expired = valid_until_ms.filter(|end| lists_absent && *end <= now_ms).map(|_| Vec::new());
-    let (data, bytes) = (Vec::new(), 0);
-    let mut window =
-        Window { api, permit, state, topic, keys, linger, valid_until_ms, expired, data, bytes };
+    let mut window = Window {
+        api,
+        permit,
+        state,
+        topic,
+        keys,
+        linger,
+        valid_until_ms,
+        expired,
+        data: Vec::new(),
+        bytes: 0,
+    };
+
     let mut metadata = shared.clone();
     let mut batch_attributes = None;
     for (position, event) in events.into_iter().enumerate() {
         if window.state.id(Slot::Entry(position)).is_some() {
             continue;
         }
+
         let data = event.data();
         metadata.id.clear();
         // Writing to memory cannot fail.
-        write!(metadata.id, "{request}-{position}").unwrap_or_default();
+        write!(metadata.id, "{request_id}-{position}").unwrap_or_default();
         metadata.subject = event.subject.map(String::from).or_else(|| shared.subject.clone());
         if event.attributes != batch_attributes {
             batch_attributes = event.attributes;
             metadata.attributes.clone_from(&shared.attributes);
             metadata.attributes.extend(batch_attributes.as_deref().cloned().unwrap_or_default());
         }
+
         let entry = match &salt {
             Some(salt) => Some(metadata.withheld(&data, salt)),
             None => metadata.inline(&data),
@@ -208,6 +243,8 @@ pub(crate) async fn store(
         let entry = match entry {
             Some(entry) => entry,
             None => {
+                // The event is too large for one payload. Its parts must execute first, because the
+                // entry lists their ids.
                 window.flush().await?;
                 for (number, part) in metadata.parts(&data).enumerate() {
                     window.push(Slot::Part(position, number), part).await?;
@@ -215,20 +252,25 @@ pub(crate) async fn store(
                 window.flush().await?;
                 let ids = window.state.parts(position);
                 // An entry is stored only after its parts, so it alone is checked.
-                window.expired.iter_mut().for_each(|all| all.truncate(position));
+                window.expired.iter_mut().for_each(|expired| expired.truncate(position));
+
+                // The entry does not hold the event, so it carries the searchable fields as
+                // attributes.
                 let rules = live.intake_rules().unwrap_or_default();
                 // A retry must derive the same year.
                 let recorded_ms = valid_until_ms.unwrap_or(now_ms);
-                let (topic, mut metadata) = (topic.clone(), metadata.clone());
+                let topic = topic.clone();
+                let mut metadata = metadata.clone();
                 let entry = spawn_blocking(move || {
                     let mapping = Mapping { rules: &rules.fields, profiles: &rules.profiles };
-                    let (topic, content_type) = (topic.as_str(), &metadata.content_type);
-                    let of = |mapping| {
+                    let topic = topic.as_str();
+                    let content_type = &metadata.content_type;
+                    let derive_fields = |mapping| {
                         Fields::of_event(topic, content_type, &data, recorded_ms, mapping)
                     };
-                    let mut fields = of(mapping);
+                    let mut fields = derive_fields(mapping);
                     if fields.is_unevaluated {
-                        fields = of(Mapping { profiles: &[], ..mapping });
+                        fields = derive_fields(Mapping { profiles: &[], ..mapping });
                     }
                     metadata.attributes.extend(fields.into_attributes());
                     metadata.in_parts(&data, &ids)
@@ -238,6 +280,7 @@ pub(crate) async fn store(
         };
         window.push(Slot::Entry(position), entry).await?;
     }
+
     window.flush().await?;
     Ok(window.expired.unwrap_or_default())
 }

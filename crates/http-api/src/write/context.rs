@@ -1,4 +1,7 @@
-//! The state that the write routes share, and the context of a write request.
+//! The state that the write routes share, and the extractor that gives a handler access to it.
+//!
+//! [`WriteApi`] dereferences to [`LiveApi`], which has the backends: `ledger` for reads and `live`
+//! for writes. The *intake* is the set of routes that take events from log shippers.
 
 use crate::{
     backend::context::{LiveApi, SharedState},
@@ -14,7 +17,9 @@ use std::{ops::Deref, sync::Arc};
 /// The router state of the write routes.
 pub(crate) struct WriteRouterState {
     shared: Arc<SharedState>,
+    /// The memory and the decoders of the intake.
     capacity: Capacity,
+    /// The batches from gateways that wait to be submitted together.
     gathering: Gathering,
     metrics: Option<Arc<IntakeMetrics>>,
 }
@@ -36,7 +41,7 @@ pub(crate) struct WriteApi {
 }
 
 impl WriteApi {
-    /// Fails with 404 at a server that has no write backend.
+    /// Opens the context of a request. Fails with 404 at a server that has no write backend.
     pub(crate) fn open(
         state: &Arc<WriteRouterState>,
         request: &Extensions,

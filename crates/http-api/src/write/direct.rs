@@ -1,4 +1,9 @@
 //! Submits entries to a backend without a queue, such as a node, and follows them to their outcome.
+//!
+//! An *entry* is a log event as a *payload*, the ledger's unit of storage. A request submits them
+//! in groups, called *windows*. A payload either *executes* (is stored) within its validity, or
+//! never does. A background task finds out which, even after the request has timed out, and
+//! *settles* the [`Submission`] with the result. The shipper's retry then stores only the rest.
 
 use crate::{
     backend::{
@@ -15,17 +20,19 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// A payload that cannot be looked up counts as not stored, because its retry must end some time.
+/// After this many failed lookups a payload counts as not stored, because its retry must end some
+/// time.
 const LOOKUP_ATTEMPTS: usize = 8;
 
-/// The permit that every request gets from such a backend.
+/// The permit that every request gets from a backend without a queue.
 #[derive(Clone)]
 pub(crate) struct DirectPermit {
     pub(crate) ledger: Arc<dyn ReadBackend>,
     pub(crate) live: Arc<dyn WriteBackend>,
     /// The memory of one window, which stays charged while its payloads outlive their request.
     pub(crate) charge: Arc<Charge>,
-    /// Whether a retry needs the outcome. That of a named request submits the same ids again.
+    /// Whether a retry needs the outcome. With an idempotency key it does not, because it submits
+    /// the same ids again.
     pub(crate) is_remembered: bool,
 }
 
@@ -39,13 +46,17 @@ impl Permit for DirectPermit {
 }
 
 impl DirectPermit {
+    /// Commits a window. If that fails, it reports the error to the request at once, and settles
+    /// the submission when it knows which payloads executed all the same.
     async fn follow(self, payloads: Vec<Payload>, submission: Submission) {
         let error = match self.live.commit(&payloads, TIMEOUT).await {
             Ok(ids) => return submission.settle(ids.into_iter().map(Some).collect()),
             Err(error) => error,
         };
+
         let is_pending = error.code() == not_final().code();
         submission.fail(error);
+
         let mut executed = vec![None; payloads.len()];
         if self.is_remembered
             && let Err(error) = self.resolve(payloads, is_pending, &mut executed, &submission).await
@@ -56,7 +67,8 @@ impl DirectPermit {
     }
 
     /// Submits pending payloads again while they are valid, and then looks the remaining ones up.
-    /// After a refusal they are only looked up, because some may have executed before it.
+    /// After a rejection they are only looked up, because some may have executed before it. The ids
+    /// of those that executed go into `executed`.
     async fn resolve(
         self,
         payloads: Vec<Payload>,
@@ -67,19 +79,24 @@ impl DirectPermit {
         let Self { ledger, live, charge, .. } = self;
         let valid_until_ms = payloads.first().map_or(0, |first| first.valid_until_ms);
         let is_awaited = || is_pending && !submission.is_orphaned();
+
         while is_awaited() && live.time_ms()? < valid_until_ms {
             if resubmit(&*live, &payloads, executed, POLL_INTERVAL).await.is_ok() {
                 return Ok(());
             }
             sleep(POLL_INTERVAL).await;
         }
+
         let ids = Payload::ids(&payloads, chain_id(&*ledger)?);
         drop((payloads, charge));
-        // The chain's time decides this for all payloads of one validity, so none of them is kept.
+
+        // Waits until no payload can execute any more. The ledger's time decides that for all
+        // payloads of one validity, so a dummy stands in for them, and their memory is freed.
         let expired = Payload { key: [0; 16], valid_until_ms, topic: None, data: vec![0] };
         while is_awaited() && !live.is_too_late(expired.clone()).await? {
             sleep(POLL_INTERVAL).await;
         }
+
         for (id, slot) in ids.into_iter().zip(executed) {
             if slot.is_none() && !submission.is_orphaned() {
                 *slot = has_executed(&*ledger, id, valid_until_ms).await?.then_some(id);
@@ -89,6 +106,7 @@ impl DirectPermit {
     }
 }
 
+/// Returns true if the payload has executed. Tries the lookup up to [`LOOKUP_ATTEMPTS`] times.
 async fn has_executed(
     ledger: &dyn ReadBackend,
     id: Hash,
@@ -97,7 +115,9 @@ async fn has_executed(
     let mut attempts = 1;
     loop {
         match ledger.lookup(id, Some(valid_until_ms)).await {
-            Ok(located) => return Ok(located.found().is_some_and(|it| it.execution().is_some())),
+            Ok(located) => {
+                return Ok(located.found().is_some_and(|lookup| lookup.execution().is_some()));
+            }
             Err(error) if attempts == LOOKUP_ATTEMPTS => return Err(error),
             Err(_) => attempts += 1,
         }

@@ -1,9 +1,12 @@
 //! Joins the batches that several gateways have held back for the same moment.
 //!
-//! An idle node seals the first payloads that it gets at once. A batch that came a millisecond
-//! later would need a decision of its own, so such batches wait here, and reach the ledger
-//! together. The node charges all of them to the caller of the first. Gateways keep such batches
-//! small.
+//! A *gateway* is a proxy that sends its clients' writes to a node as batches of *payloads*. The
+//! nodes order payloads by *decisions*, rounds of consensus that each cost traffic and disk space.
+//!
+//! An idle node starts a decision for the first payloads that it gets at once. A batch that came a
+//! millisecond later would need a decision of its own, so such batches wait here, and reach the
+//! ledger together. The node charges all of them to the caller of the first. Gateways keep such
+//! batches small.
 
 use crate::{
     backend::traits::{Submitted, WriteBackend},
@@ -16,7 +19,7 @@ use std::{
 };
 use tokio::{sync::oneshot, time::sleep};
 
-/// The longest wait that a gateway can ask for.
+/// The longest wait that a gateway can request.
 const MAX_DELAY: Duration = Duration::from_millis(50);
 
 type Results = Vec<Result<Submitted, ApiError>>;
@@ -46,14 +49,18 @@ impl Gathering {
         results.await.map_err(|_| ApiError::internal("a gathered batch got no result"))
     }
 
+    /// Waits for `delay`, submits all gathered batches in one call, and sends each its own results.
     async fn flush(self, live: Arc<dyn WriteBackend>, delay: Duration) {
         sleep(delay).await;
         let batches = std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner));
-        let (mut all, mut replies) = (Vec::new(), Vec::new());
+
+        let mut all = Vec::new();
+        let mut replies = Vec::new();
         for (payloads, reply) in batches {
             replies.push((payloads.len(), reply));
             all.extend(payloads);
         }
+
         let mut results = live.submit_all(all, Duration::ZERO).await.into_iter();
         for (count, reply) in replies {
             // The gateway may have left.

@@ -1,4 +1,7 @@
-//! `Idempotency-Key` and `Valid-Until`, of one payload and of a batch.
+//! Parses and validates `Idempotency-Key` and `Valid-Until`, for one payload and for a batch.
+//!
+//! A *payload* is the bytes that a client submits. The ledger *executes* (stores) each payload id
+//! at most once, and only until its `Valid-Until`. A [`Naming`] is the pair of key and time.
 //!
 //! Both are part of a payload's id, so a key needs its time: a time chosen by the server would give
 //! each retry another id. A client that sends neither is given both. A payload with a key may be a
@@ -24,12 +27,13 @@ const DEFAULT_AHEAD_MS: u64 = 30_000;
 const KEY: &str = "Idempotency-Key";
 const VALID_UNTIL: &str = "Valid-Until";
 
-fn bad(field: &'static str, text: &str, why: &str) -> ApiError {
-    let detail = format!("{field}: {text:.80} {why}");
+/// Returns the 400 for a header with an invalid value.
+fn bad_header(field: &'static str, text: &str, reason: &str) -> ApiError {
+    let detail = format!("{field}: {text:.80} {reason}");
     ApiError::new(StatusCode::BAD_REQUEST, "bad_header", detail).field(field)
 }
 
-/// The value of a header that may come once.
+/// Returns the value of a header, and fails if it is repeated.
 fn header<'a>(
     headers: &'a HeaderMap,
     field: &'static str,
@@ -38,13 +42,14 @@ fn header<'a>(
     let mut values = values.map(|value| String::from_utf8_lossy(value.as_bytes()));
     match (values.next(), values.next()) {
         (Some(one), Some(other)) => {
-            Err(bad(field, &format!("{one}, {other}"), "is not one value").fix("send it once"))
+            Err(bad_header(field, &format!("{one}, {other}"), "is not one value")
+                .fix("send it once"))
         }
         (value, _) => Ok(value),
     }
 }
 
-/// Reads the two headers; `now_ms` is the time by which the payload will be judged.
+/// Parses the two headers. `now_ms` is the time against which the validity is checked.
 pub(crate) fn parse_idempotency(headers: &HeaderMap, now_ms: u64) -> Result<Naming, ApiError> {
     validate_idempotency(
         header(headers, KEY)?.as_deref(),
@@ -53,8 +58,9 @@ pub(crate) fn parse_idempotency(headers: &HeaderMap, now_ms: u64) -> Result<Nami
     )
 }
 
-/// The two headers of an intake request, and what its retry does. Webhooks send a key without a
-/// time, and would drop their events if that were refused.
+/// Parses the two headers of a log shipper's request, and returns the delivery guarantee that its
+/// key gives, if it has one. A key without a time is accepted as at-least-once: webhooks send that,
+/// and would drop their events if it were rejected.
 pub(crate) fn intake_idempotency(
     headers: &HeaderMap,
     now_ms: u64,
@@ -68,50 +74,54 @@ pub(crate) fn intake_idempotency(
     Ok((idempotency, headers.contains_key(KEY).then_some(delivery)))
 }
 
-/// The values of `Idempotency-Key` as they were sent. Two deliveries of a webhook may differ in
-/// nothing else.
+/// Returns the values of `Idempotency-Key` as they were sent. Two deliveries of a webhook may
+/// differ in nothing else.
 pub(crate) fn idempotency_keys(headers: &HeaderMap) -> Vec<&[u8]> {
     headers.get_all(KEY).iter().map(|value| value.as_bytes()).collect()
 }
 
-/// Whether a request has the header `Idempotency-Key`.
+/// Returns true if a request has the header `Idempotency-Key`.
 pub(crate) fn has_key(headers: &HeaderMap) -> bool {
     headers.contains_key(KEY)
 }
 
-/// One of the two headers, if the request has it.
+/// Returns the name of one of the two headers, if the request has either.
 pub(crate) fn idempotency_header(headers: &HeaderMap) -> Option<&'static str> {
     [KEY, VALID_UNTIL].into_iter().find(|field| headers.contains_key(*field))
 }
 
+/// Converts the text of a key into the 16 bytes that a payload holds.
 fn parse_key(text: &str) -> Result<[u8; 16], ApiError> {
     idempotency_key(text).ok_or_else(|| {
-        bad(KEY, text, "is not 1 to 255 bytes of UTF-8 without control characters")
+        bad_header(KEY, text, "is not 1 to 255 bytes of UTF-8 without control characters")
             .fix("send a UUID, or another short string that identifies this submission")
     })
 }
 
+/// Parses `Valid-Until`, and checks that it is 1 to 45 s ahead. A possible retry may be earlier.
 fn valid_until(text: &str, may_be_a_retry: bool, now_ms: u64) -> Result<u64, ApiError> {
-    let refuse = |why: &str| {
+    let invalid = |reason: &str| {
         let example = now_ms + DEFAULT_AHEAD_MS;
-        bad(VALID_UNTIL, text, why).fix(format!(
+        bad_header(VALID_UNTIL, text, reason).fix(format!(
             "send Unix milliseconds, 1 to 45 s ahead, such as {example}; by the validators' \
              clocks it is {now_ms}, so correct your clock if it shows another time"
         ))
     };
-    let ms = timestamp(text).map_err(refuse)?;
+
+    let ms = timestamp(text).map_err(invalid)?;
     if ms <= now_ms && !may_be_a_retry {
-        return Err(refuse("has passed, so the payload could never execute"));
+        return Err(invalid("has passed, so the payload could never execute"));
     }
     if ms < now_ms + MIN_AHEAD_MS && !may_be_a_retry {
-        return Err(refuse("is less than 1 s ahead, too soon to be ordered in time"));
+        return Err(invalid("is less than 1 s ahead, too soon to be ordered in time"));
     }
     if ms > now_ms + MAX_AHEAD_MS {
-        return Err(refuse("is more than 45 s ahead"));
+        return Err(invalid("is more than 45 s ahead"));
     }
     Ok(ms)
 }
 
+/// Returns the 400 for a key that comes without `Valid-Until`.
 fn key_without_time(now_ms: u64) -> ApiError {
     let detail = "Idempotency-Key needs Valid-Until: both are part of the payload's id, so a retry \
                   without the same Valid-Until would execute again";
@@ -144,6 +154,7 @@ pub(crate) struct BatchDefaults {
 }
 
 impl BatchDefaults {
+    /// Validates the topic (the payloads' label) of the query, and parses the two headers.
     pub(crate) fn read(
         topic: Option<String>,
         headers: &HeaderMap,
@@ -184,6 +195,7 @@ impl BatchDefaults {
                 topic.clone_from(&self.topic);
             }
             *valid_until = valid_until.or(self.valid_until_ms);
+
             if let (None, Some(key)) = (&idempotency_key, self.key) {
                 let until = valid_until.ok_or_else(|| key_without_time(now_ms))?;
                 let equal = seen.entry((data.as_str(), topic.as_deref(), until)).or_default();
@@ -195,7 +207,8 @@ impl BatchDefaults {
     }
 }
 
-/// The key of a payload after so many equal ones. Stored ids depend on this derivation.
+/// Returns the key of a payload that follows `preceding` equal ones in its batch. Stored ids depend
+/// on this derivation.
 fn key_of_copy(key: [u8; 16], preceding: u32) -> String {
     if preceding == 0 {
         return hex::encode(key);

@@ -1,4 +1,9 @@
-//! The routes for log shippers.
+//! The *intake*: the routes through which log shippers send events.
+//!
+//! They speak plain HTTP, OTLP and Splunk's HTTP Event Collector (HEC). `parse` splits a body into
+//! events, and `write` stores each as an *entry* of the ledger, under the *topic* (label) that the
+//! request names. An event is *final* once the nodes have agreed to store it, which cannot be
+//! undone. A request is *named* if it has an `Idempotency-Key` and a `Valid-Until`.
 //!
 //! 200 means that every event of the request is final. A 4xx concerns the request as a whole, never
 //! one event. Everything else is 503 with `Retry-After`, the only failure that all shippers retry.
@@ -36,24 +41,31 @@ use utoipa::{Path, openapi::path::Operation};
 use utoipa_axum::{router::OpenApiRouter, routes};
 use write::write_events;
 
+/// Returns the intake's routes, with the aliases and health probes that shippers expect.
 pub(crate) fn router() -> OpenApiRouter<Arc<WriteRouterState>> {
-    // The two paths differ only in their descriptions, and in the keys that they derive.
+    // `/batch` differs from the plain path only in its description and in the keys that it derives,
+    // so its OpenAPI operation copies the rest.
     let (schemas, mut batch, handler) = routes!(intake_batch);
     for operation in batch.paths.values_mut().filter_map(|path| path.post.as_mut()) {
         let Operation { parameters, request_body, responses, .. } = __path_intake::operation();
-        (operation.parameters, operation.request_body) = (parameters, request_body);
+        operation.parameters = parameters;
+        operation.request_body = request_body;
         operation.responses = responses;
     }
+
     let mut router = OpenApiRouter::new()
         .routes(routes!(intake))
         .routes(routes!(intake_otlp_logs))
         .merge(coalesced::router())
         .routes((schemas, batch, handler))
         .route("/v1/intake/{topic}/batch", head(probe).options(probe));
+
+    // The plain and OTLP paths take probes, and also work with a trailing slash.
     for path in ["/v1/intake/{topic}", "/v1/intake/{topic}/v1/logs"] {
         let probes = head(probe).options(probe);
         router = router.route(path, probes.clone()).route(&format!("{path}/"), probes.post(intake));
     }
+
     for suffix in ["", "/", "/1.0"] {
         for path in ["", "/event", "/raw"] {
             router = router
@@ -80,6 +92,7 @@ async fn probe(api: WriteApi, request: Request) -> Response {
     }
 }
 
+/// Serves HEC's health check, which succeeds while the server can accept writes.
 async fn hec_health(api: WriteApi) -> Response {
     match api.live.time_ms() {
         Ok(_) => Json(serde_json::json!({ "text": "HEC is healthy", "code": 17 })).into_response(),
@@ -132,6 +145,7 @@ async fn intake(api: WriteApi, request: Request) -> Response {
     })
 }
 
+/// Counts a failed request, both in the backend's metrics and in the intake's.
 fn count_rejection(api: &WriteApi, shipper: &Shipper, error: &ApiError) {
     api.live.count_rejection();
     if let Some(metrics) = api.intake_metrics() {

@@ -1,4 +1,10 @@
-//! Counters and warnings of the intake. Shippers drop a refused batch, often in silence.
+//! Prometheus counters and rate-limited warnings for the intake, the routes that take events from
+//! log shippers. Shippers drop a rejected batch, often silently, so the server has to report it.
+//!
+//! A *sender* is the authenticated caller, and a *topic* is the label of its events. An event is
+//! *opaque* if it could not be parsed, and a request is *unsplit* if it seems to hold a batch that
+//! was stored as one event. Callers can grow neither the number of series nor the log without
+//! bound.
 
 use crate::{
     http::{error::ApiError, json::abridged},
@@ -15,8 +21,9 @@ use std::{
 
 /// The most pairs of topic and sender with series of their own. The rest share empty labels.
 const MAX_SOURCES: usize = 256;
-/// A sender's refusals for one reason are logged once in this interval.
+/// A sender's rejections for one reason are logged once in this interval.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
+/// The values of the label `reason` of a rejected request.
 const REASONS: [&str; 7] = [
     "unauthorized",
     "forbidden",
@@ -27,7 +34,8 @@ const REASONS: [&str; 7] = [
     "unavailable",
 ];
 
-/// Why an unacknowledged write was forgotten before a retry took it over.
+/// The reason why the progress of a write whose client got no 200 was dropped before a retry took
+/// it over.
 #[derive(Clone, Copy)]
 pub(crate) enum ForgetReason {
     Expired,
@@ -43,7 +51,9 @@ pub struct IntakeMetrics {
     retries: IntCounter,
     expired: IntCounter,
     evicted: IntCounter,
+    /// The pairs of topic and sender that have their own series.
     sources: Mutex<HashSet<(String, Arc<str>)>>,
+    /// When each sender was last logged for each reason.
     logged: Mutex<HashMap<(Arc<str>, &'static str), Instant>>,
 }
 
@@ -62,18 +72,22 @@ impl IntakeMetrics {
             "Intake requests that failed; shippers retry only those that were unavailable",
             &["reason"],
         )?;
+
         // Prometheus sees no increase in a series that begins with 1.
         REASONS.iter().for_each(|reason| refused.with_label_values(&[reason]).inc_by(0));
+
         let retries = IntCounter::new(
             "cretoai_intake_recognized_retries_total",
             "Intake requests that took over the write of an earlier attempt",
         )?;
         registry.register(Box::new(retries.clone()))?;
+
         let forgotten = counters(
             "cretoai_intake_forgotten_writes_total",
             "Unacknowledged writes that no retry took over; a later retry stores copies",
             &["reason"],
         )?;
+
         Ok(Self {
             events: counters(
                 "cretoai_intake_events_total",
@@ -116,6 +130,7 @@ impl IntakeMetrics {
         self.opaque.with_label_values(&labels).inc_by(opaque);
         self.unsplit.with_label_values(&labels).inc_by(warning.is_some().into());
         drop(sources);
+
         if let Some(cause) = warning
             && self.should_log(sender, "unsplit", Instant::now())
         {
@@ -123,17 +138,20 @@ impl IntakeMetrics {
         }
     }
 
+    /// Counts a request that took over the write of an earlier attempt.
     pub(crate) fn recognized_retry(&self) {
         self.retries.inc();
     }
 
-    pub(crate) fn forgot(&self, why: ForgetReason) {
-        match why {
+    /// Counts a write that was dropped before any retry took it over.
+    pub(crate) fn forgot(&self, reason: ForgetReason) {
+        match reason {
             ForgetReason::Expired => self.expired.inc(),
             ForgetReason::Evicted => self.evicted.inc(),
         }
     }
 
+    /// Counts a rejected request by its reason, and logs it unless that was done recently.
     pub(crate) fn record_rejection(
         &self,
         Shipper { sender, topic, .. }: &Shipper,
@@ -148,14 +166,16 @@ impl IntakeMetrics {
             _ if error.code() == "truncated" => "incomplete",
             _ => "invalid",
         };
+
         self.refused.with_label_values(&[reason]).inc();
         if self.should_log(sender, reason, Instant::now()) {
-            let (topic, cause) = (abridged(topic), Problem::from(error).detail);
+            let topic = abridged(topic);
+            let cause = Problem::from(error).detail;
             tracing::warn!(?sender, ?topic, reason, ?cause, "intake request refused");
         }
     }
 
-    /// Records the refusal of an intake request, and responds in the shipper's protocol.
+    /// Records the rejection of an intake request, and responds in the shipper's protocol.
     pub fn reject(&self, request: &Request, error: ApiError) -> Response {
         let shipper = Shipper::of(request);
         // A failed probe loses no event.
@@ -165,6 +185,8 @@ impl IntakeMetrics {
         shipper.protocol.failure(error)
     }
 
+    /// Returns true at most once in [`LOG_INTERVAL`] for a sender and a reason, and for at most
+    /// [`MAX_SOURCES`] such pairs.
     fn should_log(&self, sender: &Arc<str>, reason: &'static str, now: Instant) -> bool {
         let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
         logged.retain(|_, at| now.duration_since(*at) < LOG_INTERVAL);

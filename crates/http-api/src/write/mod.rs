@@ -1,4 +1,5 @@
-//! The routes that submit payloads (`submit`, `batch`, `relay`) and events (`intake`).
+//! The routes that write to the ledger. `submit`, `batch` and `relay` take *payloads*, the raw
+//! bytes that the ledger stores. `intake` takes events from log shippers.
 //!
 //! The intake parses a request into events, and `commit` turns these into payloads. `retries`
 //! remembers how far an unacknowledged write has come, so that its retry stores only the rest.

@@ -1,8 +1,11 @@
 //! The binary form of a batch, in which a gateway relays payloads to a node.
 //!
-//! The body is the canonical encoding of a list of payloads. The gateway learns their outcomes from
-//! the records, so the response is an empty 202, or the first refusal with [`ACCEPTED`]. A node
-//! offers this form with [`ACCEPT_POST`] in its response to a relayed JSON batch.
+//! A *payload* is the bytes that the ledger stores, with a key and an expiry time. A *gateway* is
+//! the proxy in front of the nodes.
+//!
+//! The body is the canonical encoding of a list of payloads. The gateway learns their outcomes by
+//! following the ledger, so the response is an empty 202, or the first error with [`ACCEPTED`]. A
+//! node offers this form with [`ACCEPT_POST`] in its response to a relayed JSON batch.
 
 use crate::{
     backend::{
@@ -23,28 +26,34 @@ use std::time::Duration;
 
 /// The header in which a node names [`crate::PAYLOAD_LIST`].
 pub const ACCEPT_POST: HeaderName = HeaderName::from_static("accept-post");
-/// The header of a refusal that has one digit for each payload: `110` says that the first two were
+/// The header of an error that has one digit for each payload: `110` says that the first two were
 /// accepted. Nodes of 0.6 also accept a part of a batch, but do not say which.
 pub const ACCEPTED: HeaderName = HeaderName::from_static("x-creto-accepted");
 /// The header with the milliseconds for which a batch may wait for those of other gateways. Nodes
 /// of 0.7 ignore it.
 pub const GATHER: HeaderName = HeaderName::from_static("x-creto-gather-ms");
 
+/// Decodes a batch, and checks the number of its payloads and the size and validity of each.
 fn parse(body: &[u8], now_ms: u64) -> Result<Vec<Payload>, String> {
     // The count comes first, and bounds the memory that decoding takes.
     let count = body.first_chunk().map_or(0, |count| u32::from_le_bytes(*count) as usize);
     if !(1..=WINDOW_PAYLOADS).contains(&count) {
         return Err(format!("the batch has {count} payloads"));
     }
+
     let payloads: Vec<Payload> = decode(body).map_err(|error| error.to_string())?;
-    let times = now_ms + 1..=now_ms + MAX_AHEAD_MS;
-    match payloads.iter().position(|it| !it.has_valid_size() || !times.contains(&it.valid_until_ms))
-    {
+    let valid_times = now_ms + 1..=now_ms + MAX_AHEAD_MS;
+    let is_invalid = |payload: &Payload| {
+        !payload.has_valid_size() || !valid_times.contains(&payload.valid_until_ms)
+    };
+    match payloads.iter().position(is_invalid) {
         Some(at) => Err(format!("the size or the validity of payload {at} is out of range")),
         None => Ok(payloads),
     }
 }
 
+/// Reads a binary batch and submits it, without waiting for outcomes. If any payload is malformed
+/// or not permitted, none is submitted.
 pub(crate) async fn submit(
     api: &WriteApi,
     caller: Caller,
@@ -55,21 +64,26 @@ pub(crate) async fn submit(
     check_content_type(&head.headers, &BINARY_BATCH)?;
     let mut charge = api.receiving.charge(caller);
     let body = read_body(&BINARY_BATCH, &head.headers, body, &mut charge).await?;
-    let payloads = parse(&body, api.live.time_ms()?).map_err(|why| {
-        ApiError::new(StatusCode::BAD_REQUEST, "bad_batch", why).fix("send the batch as JSON")
+
+    let payloads = parse(&body, api.live.time_ms()?).map_err(|reason| {
+        ApiError::new(StatusCode::BAD_REQUEST, "bad_batch", reason).fix("send the batch as JSON")
     })?;
-    payloads.iter().try_for_each(|it| permissions.check(it.topic.as_ref(), &it.data))?;
+    payloads
+        .iter()
+        .try_for_each(|payload| permissions.check(payload.topic.as_ref(), &payload.data))?;
+
     let results = match head.headers.get(GATHER).and_then(|ms| ms.to_str().ok()?.parse().ok()) {
         Some(ms) => api.gathering().submit(&api.live, payloads, Duration::from_millis(ms)).await?,
         None => api.live.submit_all(payloads, Duration::ZERO).await,
     };
-    let Some(refusal) = results.iter().find_map(|result| result.as_ref().err()) else {
+
+    let Some(first_error) = results.iter().find_map(|result| result.as_ref().err()) else {
         return Ok(StatusCode::ACCEPTED);
     };
     let digits: String =
         results.iter().map(|result| if result.is_ok() { '1' } else { '0' }).collect();
     let digits = HeaderValue::try_from(digits).map_err(|e| ApiError::internal(e.to_string()))?;
-    Err(refusal.clone().header(ACCEPTED, digits))
+    Err(first_error.clone().header(ACCEPTED, digits))
 }
 
 #[cfg(test)]

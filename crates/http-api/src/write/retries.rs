@@ -1,6 +1,10 @@
 //! Remembers the writes whose clients got no 200, so that a retry stores only what is missing.
 //!
-//! Shippers cannot name their requests, and two equal requests may well be two events, such as
+//! A *write* is the progress of one request of a log shipper: which of its events are stored as
+//! *entries*, and which *payloads* (submitted units) still await their outcome. Requests are equal
+//! if they have the same sender and *fingerprint*, a hash of their content.
+//!
+//! Shippers cannot send an idempotency key, and two equal requests may well be two events, such as
 //! heartbeats. So a write is never matched by its content alone. It is remembered only if its
 //! client waited and certainly got no 200, and it moves to the one equal request that takes it
 //! over. Each 200 thus has entries of its own, even if the request that took over was no retry: the
@@ -34,6 +38,7 @@ pub(crate) type SharedWrite = Arc<tokio::sync::Mutex<WriteState>>;
 pub(crate) struct Unacknowledged {
     pub(crate) sender: Arc<str>,
     pub(crate) fingerprint: Hash,
+    /// The ledger's chain ID at the time, which changes with a restore from a backup.
     pub(crate) chain_id: Option<String>,
     pub(crate) write: SharedWrite,
     /// The memory of its ids, or an upper bound while its request still runs.
@@ -48,13 +53,14 @@ struct Remembered {
 }
 
 impl Remembered {
+    /// Returns true if the request has ended, and its outcome has been known for [`RETENTION`].
     fn is_expired(&self, now: Instant) -> bool {
         let Ok(mut state) = self.write.write.try_lock() else { return false };
         state.unsettled().is_none()
             && now >= state.settled_at().map_or(self.since, |at| at.max(self.since)) + RETENTION
     }
 
-    /// Whether none of its payloads was stored after all.
+    /// Returns true if none of the write's payloads was stored after all.
     fn is_void(&self) -> bool {
         let state = self.write.write.try_lock();
         state.is_ok_and(|mut state| state.unsettled().is_none() && state.is_empty())
@@ -70,6 +76,7 @@ struct SenderWrites {
     bytes: usize,
 }
 
+/// All remembered writes, and the total of their memory.
 #[derive(Default)]
 struct Memory {
     senders: HashMap<Arc<str>, SenderWrites>,
@@ -82,43 +89,46 @@ struct Memory {
 
 impl Memory {
     fn remove(&mut self, sender: &str, number: u64) -> Option<Remembered> {
-        let own = self.senders.get_mut(sender)?;
-        let removed = own.by_number.remove(&number)?;
-        own.by_fingerprint.remove(&(removed.write.fingerprint, number));
-        own.bytes -= OVERHEAD + removed.write.bytes;
+        let writes = self.senders.get_mut(sender)?;
+        let removed = writes.by_number.remove(&number)?;
+        writes.by_fingerprint.remove(&(removed.write.fingerprint, number));
+        writes.bytes -= OVERHEAD + removed.write.bytes;
         self.bytes -= OVERHEAD + removed.write.bytes;
-        if own.by_number.is_empty() {
+        if writes.by_number.is_empty() {
             self.senders.remove(sender);
         }
         Some(removed)
     }
 
-    fn forget(&mut self, sender: &str, number: u64, why: ForgetReason, metrics: Metrics<'_>) {
+    /// Drops a write, and counts that unless it had stored nothing.
+    fn forget(&mut self, sender: &str, number: u64, reason: ForgetReason, metrics: Metrics<'_>) {
         let removed = self.remove(sender, number).filter(|removed| !removed.is_void());
         if let Some((metrics, _)) = metrics.zip(removed) {
-            metrics.forgot(why);
+            metrics.forgot(reason);
         }
     }
 
+    /// Drops the writes that are expired or stored nothing, at most once in [`SWEEP_INTERVAL`].
     fn sweep(&mut self, now: Instant, metrics: Metrics<'_>) {
         if self.last_sweep.is_some_and(|at| now < at + SWEEP_INTERVAL) {
             return;
         }
         self.last_sweep = Some(now);
-        let all = self.senders.values().flat_map(|own| &own.by_number);
+
+        let all = self.senders.values().flat_map(|writes| &writes.by_number);
         let ended: Vec<_> = all
-            .filter(|(_, one)| one.is_void() || one.is_expired(now))
-            .map(|(number, one)| (Arc::clone(&one.write.sender), *number))
+            .filter(|(_, remembered)| remembered.is_void() || remembered.is_expired(now))
+            .map(|(number, remembered)| (Arc::clone(&remembered.write.sender), *number))
             .collect();
         for (sender, number) in ended {
             self.forget(&sender, number, ForgetReason::Expired, metrics);
         }
     }
 
-    /// The oldest write of the sender that holds the most memory.
+    /// Returns the write to evict: the oldest of the sender that holds the most memory.
     fn victim(&self) -> Option<(Arc<str>, u64)> {
-        let (sender, own) = self.senders.iter().max_by_key(|(_, own)| own.bytes)?;
-        Some((Arc::clone(sender), *own.by_number.keys().next()?))
+        let (sender, writes) = self.senders.iter().max_by_key(|(_, writes)| writes.bytes)?;
+        Some((Arc::clone(sender), *writes.by_number.keys().next()?))
     }
 }
 
@@ -156,20 +166,24 @@ impl Retries {
         Probing { retries: self, fingerprint }
     }
 
-    /// Whether an equal request is about to leave its write to a retry, if its client has left.
+    /// Returns true if an equal request is about to leave its write to a retry, should its client
+    /// have left.
     pub(crate) fn is_probing(&self, fingerprint: Hash) -> bool {
         self.memory().probed.contains_key(&fingerprint)
     }
 
+    /// Remembers a write, and evicts others while the total exceeds [`CAPACITY`].
     pub(crate) fn remember(&self, now: Instant, write: Unacknowledged, metrics: Metrics<'_>) {
         let memory = &mut *self.memory();
         memory.sweep(now, metrics);
+
         memory.last_number += 1;
         memory.bytes += OVERHEAD + write.bytes;
-        let own = memory.senders.entry(Arc::clone(&write.sender)).or_default();
-        own.bytes += OVERHEAD + write.bytes;
-        own.by_fingerprint.insert((write.fingerprint, memory.last_number));
-        own.by_number.insert(memory.last_number, Remembered { write, since: now });
+        let writes = memory.senders.entry(Arc::clone(&write.sender)).or_default();
+        writes.bytes += OVERHEAD + write.bytes;
+        writes.by_fingerprint.insert((write.fingerprint, memory.last_number));
+        writes.by_number.insert(memory.last_number, Remembered { write, since: now });
+
         while memory.bytes > CAPACITY
             && let Some((sender, number)) = memory.victim()
         {
@@ -225,7 +239,8 @@ mod tests {
 
         /// Remembers a write with one open payload.
         fn remember(&self, sender: &str, content: u8, bytes: usize) -> Submission {
-            let (mut state, submission) = (WriteState::default(), Submission::default());
+            let mut state = WriteState::default();
+            let submission = Submission::default();
             state.open(vec![Slot::Entry(0)], submission.clone());
             let write = Unacknowledged {
                 sender: sender.into(),
@@ -240,7 +255,8 @@ mod tests {
         }
 
         fn takes(&self, sender: &str, content: u8) -> bool {
-            let (request, own) = ((sender, Hash([content; 32])), SharedWrite::default());
+            let request = (sender, Hash([content; 32]));
+            let own = SharedWrite::default();
             self.retries.take(Instant::now(), request, &own, Some(&self.metrics)).is_some()
         }
 

@@ -1,4 +1,7 @@
-//! The protocols of log shippers, and the responses that each expects.
+//! Identifies the protocol of a log shipper's request, and renders the responses that it expects.
+//!
+//! The *intake* is the set of routes for log shippers. It speaks Creto's plain JSON, OTLP/HTTP, and
+//! Splunk's HTTP Event Collector (HEC). Each event is stored as an *entry* under a *topic* (label).
 
 use crate::{backend::grant::TopicGrant, http::error::ApiError};
 use axum::{
@@ -21,13 +24,15 @@ const COALESCED: &str = "/v1/intake:batch";
 
 /// The parameters in which HEC clients say where their events come from.
 const HEC_ATTRIBUTES: [&str; 4] = ["host", "source", "sourcetype", "time"];
-/// Keeps the envelope of the largest event within one payload.
+/// The longest value of such a parameter. It keeps the metadata of the largest event within the
+/// ledger's size limit for one payload, its unit of storage.
 const MAX_HEC_ATTRIBUTE_BYTES: usize = 2 << 10;
 
 /// The name of the authenticated caller. A layer before the router adds it to a request.
 #[derive(Clone, Debug)]
 pub struct Sender(pub Arc<str>);
 
+/// The wire protocol of an intake request, which decides the form of its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Protocol {
     Plain,
@@ -37,13 +42,13 @@ pub(crate) enum Protocol {
     HecRaw,
 }
 
-/// Whether a path belongs to the intake.
+/// Returns true if a path belongs to the intake.
 #[must_use]
 pub fn is_intake_path(path: &str) -> bool {
     path.starts_with("/v1/intake/") || path == COALESCED || path.starts_with(HEC)
 }
 
-/// Whether this is one of the probes that HEC clients send without a token.
+/// Returns true for the probes that HEC clients send without a token.
 #[must_use]
 pub fn is_hec_probe(method: &Method, path: &str) -> bool {
     path.strip_prefix(HEC).is_some_and(|rest| {
@@ -56,13 +61,15 @@ pub fn is_hec_probe(method: &Method, path: &str) -> bool {
 pub(crate) struct Shipper {
     pub(crate) protocol: Protocol,
     pub(crate) sender: Arc<str>,
-    /// Not validated yet.
+    /// The topic as the request names it, not validated yet.
     pub(crate) topic: String,
     /// Whether the route is the one that gives each event its own key.
     pub(crate) is_batch: bool,
 }
 
-/// Most HEC clients take only a host and a token, so the token's topic is the default.
+/// Returns the topic of a request whose path has none: `?topic=`, the token's only topic, `?index=`
+/// or `splunk`, in that order. Most HEC clients take only a host and a token, so the token's topic
+/// is the default.
 fn hec_topic(request: &Request) -> String {
     let parameter = |prefix: &str| {
         let value = request.uri().query()?.split('&').find_map(|pair| pair.strip_prefix(prefix))?;
@@ -76,9 +83,12 @@ fn hec_topic(request: &Request) -> String {
 }
 
 impl Shipper {
+    /// Identifies the shipper from a request's head. This cannot fail, so that even a rejected
+    /// request gets its error in the right protocol.
     pub(crate) fn of(request: &Request) -> Self {
         let sender = request.extensions().get::<Sender>();
         let sender = sender.map_or_else(|| ANONYMOUS.into(), |sender| Arc::clone(&sender.0));
+
         let path = request.uri().path();
         let Some(path) = path.strip_prefix("/v1/intake/") else {
             let protocol = match path {
@@ -88,9 +98,11 @@ impl Shipper {
             };
             return Self { protocol, sender, topic: hec_topic(request), is_batch: false };
         };
+
         let (topic, rest) = path.split_once('/').unwrap_or((path, ""));
         let content_type = request.headers().get(header::CONTENT_TYPE);
-        let protocol = match content_type.and_then(|it| Format::of(it.to_str().ok()?, false)) {
+        let protocol = match content_type.and_then(|value| Format::of(value.to_str().ok()?, false))
+        {
             Some(Format::OtlpProtobuf) => Protocol::OtlpProtobuf,
             _ if rest.starts_with("v1/logs") => Protocol::OtlpJson,
             _ => Protocol::Plain,
@@ -105,8 +117,8 @@ fn protobuf(message: Vec<u8>) -> Response {
 }
 
 impl Protocol {
-    /// The attributes that a query gives to each entry. No value is refused: one that is not UTF-8
-    /// stays percent-encoded, and repeated ones are joined by commas.
+    /// Returns the attributes that a HEC query gives to each entry. No value is rejected: one that
+    /// is not UTF-8 stays percent-encoded, and repeated ones are joined by commas.
     pub(crate) fn attributes(self, uri: &Uri) -> BTreeMap<String, String> {
         let mut attributes = BTreeMap::<String, String>::new();
         let query = uri.query().filter(|_| matches!(self, Self::HecRaw | Self::HecEvents));
@@ -114,13 +126,14 @@ impl Protocol {
         for (name, sent) in pairs.filter(|(name, _)| HEC_ATTRIBUTES.contains(name)) {
             let spaced = sent.replace('+', " ");
             let value = percent_decode_str(&spaced).decode_utf8().unwrap_or(sent.into());
-            let all = attributes.entry(name.into()).or_default();
-            all.extend([if all.is_empty() { "" } else { "," }, &value]);
-            all.truncate(all.floor_char_boundary(MAX_HEC_ATTRIBUTE_BYTES));
+            let joined = attributes.entry(name.into()).or_default();
+            joined.extend([if joined.is_empty() { "" } else { "," }, &value]);
+            joined.truncate(joined.floor_char_boundary(MAX_HEC_ATTRIBUTE_BYTES));
         }
         attributes
     }
 
+    /// Returns the 200 for a request whose events are all stored.
     pub(crate) fn success(self, result: &IntakeResult) -> Response {
         match self {
             Self::Plain => Json(result).into_response(),
@@ -133,6 +146,7 @@ impl Protocol {
         }
     }
 
+    /// Renders an error in this protocol. A temporary one becomes 503, which all shippers retry.
     pub(crate) fn failure(self, error: ApiError) -> Response {
         let error = error.retryable();
         let text = Problem::from(&error).sentence();
@@ -144,7 +158,8 @@ impl Protocol {
             StatusCode::SERVICE_UNAVAILABLE => (14, 9),
             _ => (3, 6),
         };
-        let own = match self {
+
+        let native = match self {
             Self::Plain => return error.into_response(),
             Self::OtlpProtobuf => protobuf(otlp::status(rpc, text)),
             Self::OtlpJson => Json(json!({ "code": rpc, "message": text })).into_response(),
@@ -152,8 +167,11 @@ impl Protocol {
                 Json(json!({ "text": text, "code": hec })).into_response()
             }
         };
-        let ((mut head, _), (own, body)) = (error.into_response().into_parts(), own.into_parts());
-        head.headers.extend(own.headers);
+
+        // The status and the headers come from the error, and the body from the protocol.
+        let (mut head, _) = error.into_response().into_parts();
+        let (native_head, body) = native.into_parts();
+        head.headers.extend(native_head.headers);
         Response::from_parts(head, body)
     }
 }

@@ -1,4 +1,14 @@
-//! Submitting a payload, and waiting for its outcome.
+//! `POST /v1/payloads`: submits a payload, and waits for its outcome. The batch route shares this
+//! logic.
+//!
+//! A *payload* is the bytes that a client submits, with an optional label, its *topic*. The nodes
+//! *order* it by a *decision*, which is stored as a numbered *record*. It then *executes* (joins
+//! the ledger), unless it is a duplicate, expired, too early, or crowded out for now. An outcome is
+//! *final* if it cannot change. A [`Place`] is the position and the outcome of an ordered payload.
+//!
+//! A payload's id covers its `Idempotency-Key` and `Valid-Until` (together a [`Naming`]), and an id
+//! executes at most once. A retry therefore gets the outcome of the first attempt, even after its
+//! validity has ended.
 
 mod head;
 
@@ -39,18 +49,19 @@ use std::{
 };
 use utoipa_axum::{router::OpenApiRouter, routes};
 
-/// Room for the JSON of any status.
+/// The buffer size that fits the JSON of any status.
 const RESPONSE_BYTES: usize = 512;
 
-/// The status of a payload with its code, or its refusal.
+/// The HTTP status and the response body for one payload, or its error.
 pub(crate) type SubmitResult = Result<(StatusCode, PayloadStatus), ApiError>;
 
-/// The path with its document.
+/// Returns the route with its OpenAPI description.
 pub(crate) fn router() -> OpenApiRouter<Arc<WriteRouterState>> {
     OpenApiRouter::new().routes(routes!(submit))
 }
 
 impl WriteApi {
+    /// Reads the body of a submission, submits the payload, and builds the response.
     async fn respond(&self, head: Head) -> Result<Response, ApiError> {
         let Head { caller, permissions, wait, prefix, form, mut has_key, content_length, body } =
             head;
@@ -58,24 +69,29 @@ impl WriteApi {
         let limits = if form.is_some() { &PAYLOAD } else { &JSON };
         let data = read_body_with_length(limits, content_length, body, &mut charge).await?;
         drop(charge);
-        // The body may have taken seconds.
+
+        // The time is read again, because the body may have taken seconds.
         let (now_ms, topic, idempotency, data) = match form {
             Some((topic, idempotency)) => {
                 permissions.check(topic.as_ref(), &data)?;
                 (self.live.time_ms()?, topic, idempotency, data)
             }
             None => {
-                let one = json::object::<BatchedPayload>(&data);
+                let parsed = json::object::<BatchedPayload>(&data);
                 drop(data);
-                let bad = |why| bad_payload("data", format!("the body is not a payload: {why}"));
-                let (one, now_ms) = (one.map_err(bad)?, self.live.time_ms()?);
-                has_key = one.idempotency_key.is_some();
-                let (topic, idempotency, data) = unpacked(one, &permissions, now_ms)?;
+                let bad =
+                    |reason| bad_payload("data", format!("the body is not a payload: {reason}"));
+                let item = parsed.map_err(bad)?;
+                let now_ms = self.live.time_ms()?;
+                has_key = item.idempotency_key.is_some();
+                let (topic, idempotency, data) = unpack(item, &permissions, now_ms)?;
                 (now_ms, topic, idempotency, data)
             }
         };
 
         let settled = self.settle(caller, topic, idempotency, data, now_ms, wait).await;
+
+        // A sender without a key may read only the status, and would mistake a 202 for success.
         let reads_outcome = has_key || wait.is_zero() || permissions.is_relay();
         let (code, status) =
             if reads_outcome { settled? } else { require_final(settled, idempotency)? };
@@ -95,8 +111,8 @@ impl WriteApi {
         Ok(response)
     }
 
-    /// Settles the payloads of a batch that came at `now_ms`. The ledger gets them together.
-    /// `is_new` says that the server has chosen their keys, so that none of them is a retry.
+    /// Submits the payloads of a batch that came at `now_ms` together, and returns their results in
+    /// order. `is_new` says that the server has chosen their keys, so that none of them is a retry.
     pub(crate) async fn settle_all(
         &self,
         caller: Caller,
@@ -107,17 +123,21 @@ impl WriteApi {
         wait: Duration,
     ) -> Vec<SubmitResult> {
         let arrived = Instant::now();
-        let (mut charge, overhead) = (self.waiting.charge(caller), self.live.overhead());
-        let (mut in_time, mut late) = (Vec::with_capacity(batch.len()), Vec::new());
+        let mut charge = self.waiting.charge(caller);
+        let overhead = self.live.overhead();
+        let mut in_time = Vec::with_capacity(batch.len());
+        let mut late = Vec::new();
         let admission = self.live.admit_payloads();
-        // The ledger gets the payloads that may be in time, and only their names stay here.
-        let take = |one: BatchedPayload| -> Result<Option<Naming>, ApiError> {
+
+        // Sorts each payload into `in_time`, of which only the key and the validity stay here, or
+        // into `late`, for which it returns `None`.
+        let classify = |item: BatchedPayload| -> Result<Option<Naming>, ApiError> {
             // A payload with a key may be a retry, and only its id shows whether the first try
             // can still execute.
-            if is_new || one.idempotency_key.is_none() {
+            if is_new || item.idempotency_key.is_none() {
                 admission.clone()?;
             }
-            let (topic, idempotency, data) = unpacked(one, permissions, now_ms)?;
+            let (topic, idempotency, data) = unpack(item, permissions, now_ms)?;
             let payload = charged_payload(&mut charge, overhead, topic, idempotency, data)?;
             if idempotency.valid_until_ms <= now_ms {
                 late.push(self.resolve_expired(payload, idempotency, now_ms));
@@ -126,19 +146,23 @@ impl WriteApi {
             in_time.push(payload);
             Ok(Some(idempotency))
         };
-        let taken: Vec<_> = batch.into_iter().map(take).collect();
+
+        let classified: Vec<_> = batch.into_iter().map(classify).collect();
         let (submitted, late) = join(self.live.submit_all(in_time, wait), join_all(late)).await;
-        let namings = taken.iter().flatten().flatten().copied();
+        let idempotency_keys = classified.iter().flatten().flatten().copied();
         let conclude = |(idempotency, submitted): (Naming, Result<Submitted, ApiError>)| async move {
             self.conclude(arrived, idempotency, submitted?).await
         };
-        let concluded = join_all(namings.zip(submitted).map(conclude).collect::<Vec<_>>());
-        let (mut concluded, mut late) = (concluded.await.into_iter(), late.into_iter());
-        let result = |taken: Result<Option<Naming>, ApiError>| {
-            let result = if taken?.is_some() { concluded.next() } else { late.next() };
+        let concluded = join_all(idempotency_keys.zip(submitted).map(conclude).collect::<Vec<_>>());
+
+        // Merges the two kinds of results back into the order of the batch.
+        let mut concluded = concluded.await.into_iter();
+        let mut late = late.into_iter();
+        let result = |class: Result<Option<Naming>, ApiError>| {
+            let result = if class?.is_some() { concluded.next() } else { late.next() };
             result.unwrap_or_else(|| Err(ApiError::internal("a payload got no result")))
         };
-        taken.into_iter().map(result).collect()
+        classified.into_iter().map(result).collect()
     }
 
     /// Hands a payload that came at `now_ms` to the ledger, and returns its state at the end of its
@@ -156,59 +180,67 @@ impl WriteApi {
         let mut charge = self.waiting.charge(caller);
         let payload = charged_payload(&mut charge, self.live.overhead(), topic, idempotency, data)?;
         if idempotency.valid_until_ms <= now_ms {
-            // This is rare, and would take most of the room of each submission.
+            // Boxed, because this rare future would make up most of the size of every submission's.
             return Box::pin(self.resolve_expired(payload, idempotency, now_ms)).await;
         }
         let submitted = self.live.submit(payload, wait).await?;
         self.conclude(arrived, idempotency, submitted).await
     }
 
-    /// The answer about a payload that the ledger took in.
+    /// Converts the progress that the backend reports for a payload into the result for its client.
     async fn conclude(
         &self,
         arrived: Instant,
         idempotency: Naming,
         Submitted { id, progress }: Submitted,
     ) -> SubmitResult {
-        let named =
+        let with_key =
             |status: PayloadStatus| status.named(idempotency.key, idempotency.valid_until_ms);
-        let told = match progress {
+        let reported = match progress {
             Progress::Pending => {
-                return Ok((StatusCode::ACCEPTED, named(PayloadStatus::pending(&id))));
+                return Ok((StatusCode::ACCEPTED, with_key(PayloadStatus::pending(&id))));
             }
-            Progress::Ordered(place) => Some(place),
+            Progress::Ordered(position) => Some(position),
             Progress::Abandoned => None,
         };
-        let place = match told.map(|place| place.outcome) {
-            Some(Outcome::Executed | Outcome::Crowded) => told,
+
+        let position = match reported.map(|position| position.outcome) {
+            Some(Outcome::Executed | Outcome::Crowded) => reported,
             // Another copy of the payload may have executed. The first outcome counts.
             Some(Outcome::Expired | Outcome::Duplicate { .. } | Outcome::Early) | None => {
-                // The client may not know the name of its payload, and needs it to ask again.
-                let Ok(first) = self.first(id, idempotency).await else {
+                // The client may not know the key of its payload, and needs it for a retry.
+                let Ok(first) = self.first_execution(id, idempotency).await else {
                     return Err(not_kept(&id, idempotency));
                 };
-                first.or(told)
+                first.or(reported)
             }
         };
-        let Some(place) = place else { return Err(not_kept(&id, idempotency)) };
-        let status = named(PayloadStatus::ordered(&id, &place));
-        match place.outcome {
-            Outcome::Expired => Err(expired(&id, &place)),
+
+        let Some(position) = position else { return Err(not_kept(&id, idempotency)) };
+        let status = with_key(PayloadStatus::ordered(&id, &position));
+        match position.outcome {
+            Outcome::Expired => Err(expired(&id, &position)),
             Outcome::Early => Err(early(&id, idempotency)),
             Outcome::Crowded => Ok((StatusCode::ACCEPTED, status)),
             _ => Ok((StatusCode::OK, status.after(arrived.elapsed()))),
         }
     }
 
-    /// The place where a payload executed, for a client that submitted it once more.
-    async fn first(&self, id: Hash, idempotency: Naming) -> Result<Option<Place>, ApiError> {
+    /// Returns the position at which a payload executed, if it did, marked as a duplicate for the
+    /// client that has submitted it again.
+    async fn first_execution(
+        &self,
+        id: Hash,
+        idempotency: Naming,
+    ) -> Result<Option<Place>, ApiError> {
         let found = self.ledger.lookup(id, Some(idempotency.valid_until_ms)).await?.found();
-        Ok(found.and_then(|found| found.execution()).map(repeated))
+        Ok(found.and_then(|found| found.execution()).map(as_duplicate))
     }
 
-    /// The state of a payload whose time is over. A client whose connection broke does not know
-    /// whether its first submission was in time. Without an answer it would submit the bytes under
-    /// a new name, and they would execute twice.
+    /// Returns the outcome of a payload whose validity has ended.
+    ///
+    /// A client whose connection broke does not know whether its first submission was in time.
+    /// Without this result it would submit the bytes under a new key, and they would execute twice.
     pub(crate) async fn resolve_expired(
         &self,
         payload: Payload,
@@ -220,34 +252,40 @@ impl WriteApi {
         let chain_id = chain_id.ok_or_else(|| ApiError::internal("the chain id is missing"))?;
         let older_id = self.live.older_id(&payload).await?;
         let id = older_id.unwrap_or_else(|| payload.id(chain_id));
+
         let late = late(&id, idempotency, now_ms, status.sequence);
-        let named =
+        let with_key =
             |status: PayloadStatus| status.named(idempotency.key, idempotency.valid_until_ms);
-        let executed = |place: Place| (StatusCode::OK, named(PayloadStatus::ordered(&id, &place)));
-        // Such a payload needs no decision that tells whether it is too late.
-        if let Some(place) = self.first(id, idempotency).await? {
-            return Ok(executed(place));
+        let executed =
+            |position: Place| (StatusCode::OK, with_key(PayloadStatus::ordered(&id, &position)));
+
+        // A payload that has executed needs no decision that tells whether it is too late.
+        if let Some(position) = self.first_execution(id, idempotency).await? {
+            return Ok(executed(position));
         }
-        // A payload that executes after this question is found by the lookup.
+
+        // The order matters: a payload that executes during this check is found by the lookup.
         let is_too_late = self.live.is_too_late(payload).await?;
-        let place = match self.ledger.lookup(id, Some(idempotency.valid_until_ms)).await?.found() {
+        let position = match self.ledger.lookup(id, Some(idempotency.valid_until_ms)).await?.found()
+        {
             Some(Lookup::Pending) => {
-                return Ok((StatusCode::ACCEPTED, named(PayloadStatus::pending(&id))));
+                return Ok((StatusCode::ACCEPTED, with_key(PayloadStatus::pending(&id))));
             }
-            Some(Lookup::Final { place, .. } | Lookup::Void(place)) => Some(place),
+            Some(Lookup::Final { place: position, .. } | Lookup::Void(position)) => Some(position),
             None => None,
         };
-        match place.map(|place| (place.outcome, place)) {
-            Some((Outcome::Executed, place)) => Ok(executed(repeated(place))),
-            Some((Outcome::Expired, place)) => Err(expired(&id, &place)),
+
+        match position.map(|position| (position.outcome, position)) {
+            Some((Outcome::Executed, position)) => Ok(executed(as_duplicate(position))),
+            Some((Outcome::Expired, position)) => Err(expired(&id, &position)),
             _ if !is_too_late => Err(undecided(&id, idempotency)),
             Some(_) => Err(late),
             None => Err(self.late_and_unknown(&id, idempotency, late, older_id.is_some()).await?),
         }
     }
 
-    /// The refusal of a payload whose time is over and that is not here. It came too late, unless it
-    /// executed in a record that was deleted. A node that joined a restored chain later has no
+    /// Returns the error for an expired payload that is not here. It came too late, unless it
+    /// executed in a record that was deleted. A node that joined the ledger after a restore has no
     /// records from `before_restore` either.
     async fn late_and_unknown(
         &self,
@@ -259,20 +297,22 @@ impl WriteApi {
         let first =
             if before_restore { Some(self.ledger.first()?) } else { self.ledger.pruned()? };
         let Some(first) = first.filter(|first| *first > Sequence(1)) else { return Ok(late) };
+
         let earliest_ms = idempotency.valid_until_ms.saturating_sub(VALIDITY_WINDOW_MS);
         let since = match self.ledger.first_since(first, earliest_ms).await {
             // The nodes behind a gateway refuse to say it if older records may be meant.
             Err(error) if error.is_before_first() => first,
             since => since?,
         };
+
         // More records may have been deleted meanwhile.
         let first = self.ledger.first()?;
         Ok(if since > first { late } else { maybe_pruned(id, idempotency, first) })
     }
 }
 
-/// Lets only a final payload succeed, for a sender such as `curl --fail` that reads just the status.
-/// The sender has chosen no key, so a temporary error tells it the one for a retry.
+/// Lets only a final payload succeed, for a sender such as `curl --fail` that reads just the
+/// status. The sender has chosen no key, so a temporary error tells it the one for a retry.
 fn require_final(settled: SubmitResult, idempotency: Naming) -> SubmitResult {
     let error = match settled {
         Ok((StatusCode::ACCEPTED, status)) => {
@@ -285,23 +325,24 @@ fn require_final(settled: SubmitResult, idempotency: Naming) -> SubmitResult {
     Err(with_retry_key(error, idempotency))
 }
 
-/// Reads a payload that came as JSON: its topic, its name and its bytes.
-fn unpacked(
-    one: BatchedPayload,
+/// Validates a payload that came as JSON, and returns its topic, its key and validity, and its
+/// bytes.
+fn unpack(
+    item: BatchedPayload,
     permissions: &WritePermissions,
     now_ms: u64,
 ) -> Result<(Option<Topic>, Naming, Vec<u8>), ApiError> {
-    let topic = permitted_topic(one.topic.as_deref(), permissions.topics.as_ref())?;
-    let until = one.valid_until.map(|ms| ms.to_string());
+    let topic = permitted_topic(item.topic.as_deref(), permissions.topics.as_ref())?;
+    let until = item.valid_until.map(|ms| ms.to_string());
     let idempotency =
-        validate_idempotency(one.idempotency_key.as_deref(), until.as_deref(), now_ms)?;
-    let data = json::data(&one.data)?;
+        validate_idempotency(item.idempotency_key.as_deref(), until.as_deref(), now_ms)?;
+    let data = json::data(&item.data)?;
     permissions.check(topic.as_ref(), &data)?;
     Ok((topic, idempotency, data))
 }
 
-/// The payload of a client that waits for its outcome, if there is room for one more. It takes
-/// `overhead` beside its bytes.
+/// Builds a payload, and charges its bytes and `overhead` to its client for the wait. Fails with
+/// 429 if the client's share of the memory is used up.
 fn charged_payload(
     charge: &mut Charge,
     overhead: usize,
@@ -315,9 +356,9 @@ fn charged_payload(
     Ok(Payload { key: idempotency.key, valid_until_ms: idempotency.valid_until_ms, topic, data })
 }
 
-/// The place of an executed payload, as the outcome of a repeated submission.
-fn repeated(place: Place) -> Place {
-    Place { outcome: Outcome::Duplicate { executed_at: place.sequence }, ..place }
+/// Marks the position of an executed payload as the outcome of a repeated submission.
+fn as_duplicate(position: Place) -> Place {
+    Place { outcome: Outcome::Duplicate { executed_at: position.sequence }, ..position }
 }
 
 /// Submits a payload, and waits for its outcome.
@@ -374,7 +415,7 @@ pub(crate) fn submit(api: WriteApi, request: Request) -> impl Future<Output = Re
     }
 }
 
-/// Whether [`submit`] is the handler of this request.
+/// Returns true if [`submit`] is the handler of this request.
 pub(crate) fn is_submission(request: &Request) -> bool {
     request.method() == Method::POST && request.uri().path() == "/v1/payloads"
 }

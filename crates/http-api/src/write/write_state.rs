@@ -1,11 +1,16 @@
-//! How far the write of one intake request has come. It holds ids, and nothing of an event.
+//! The progress of one request of a log shipper, which a retry can continue. It holds ids, and
+//! nothing of an event.
+//!
+//! Each event is stored as an *entry*, and a large one also as *parts* before it. Each of these is
+//! one *payload* of the ledger. Payloads are submitted in groups, called *windows*, one at a time.
+//! A window is *open* until the backend *settles* it by reporting which payloads were stored.
 
 use crate::backend::submission::Submission;
 use cretoai_types::Hash;
 use std::collections::BTreeMap;
 use tokio::time::Instant;
 
-/// The approximate memory for the id of one entry or part, and for its place in an open window.
+/// The approximate memory for the id of one entry or part, and for its slot in an open window.
 pub(crate) const SLOT_BYTES: usize = 96;
 
 /// One payload of a request.
@@ -20,12 +25,14 @@ pub(crate) enum Slot {
 /// The payloads of a write that are stored, and the window whose outcome is open.
 #[derive(Debug)]
 pub(crate) struct WriteState {
-    /// The source of the request id in the envelopes of an unnamed request. A retry keeps it, so
-    /// that the entries of both attempts form one request.
+    /// The source of the request id in the entries of a request without an idempotency key. A retry
+    /// keeps it, so that the entries of both attempts form one request.
     pub(crate) key: [u8; 16],
     /// Whether the metrics have counted the events.
     pub(crate) is_counted: bool,
+    /// The id of each stored entry, by the position of its event.
     entries: Vec<Option<Hash>>,
+    /// The id of each stored part, by the position of its event and its number.
     parts: BTreeMap<(usize, usize), Hash>,
     open: Option<(Vec<Slot>, Submission)>,
     /// When the last window was settled.
@@ -34,13 +41,19 @@ pub(crate) struct WriteState {
 
 impl Default for WriteState {
     fn default() -> Self {
-        let (key, entries, parts) = (rand::random(), Vec::new(), BTreeMap::new());
-        Self { key, is_counted: false, entries, parts, open: None, settled_at: None }
+        Self {
+            key: rand::random(),
+            is_counted: false,
+            entries: Vec::new(),
+            parts: BTreeMap::new(),
+            open: None,
+            settled_at: None,
+        }
     }
 }
 
 impl WriteState {
-    /// The id of a payload, if it is stored.
+    /// Returns the id of a payload, if it is stored.
     pub(crate) fn id(&self, slot: Slot) -> Option<Hash> {
         match slot {
             Slot::Entry(position) => self.entries.get(position).copied().flatten(),
@@ -48,12 +61,12 @@ impl WriteState {
         }
     }
 
-    /// The ids of the stored entries, in the order of their events.
+    /// Returns the ids of the stored entries, in the order of their events.
     pub(crate) fn entries(&self) -> impl Iterator<Item = Hash> {
         self.entries.iter().flatten().copied()
     }
 
-    /// The ids of the stored parts of one event, in their order.
+    /// Returns the ids of the stored parts of one event, in their order.
     pub(crate) fn parts(&self, position: usize) -> Vec<Hash> {
         self.parts.range((position, 0)..(position + 1, 0)).map(|(_, id)| *id).collect()
     }
@@ -84,6 +97,7 @@ impl WriteState {
         let Some(settlement) = submission.settlement() else {
             return Some(self.open.insert((slots, submission)).1.clone());
         };
+
         self.record(&slots, settlement.ids.iter().copied());
         self.settled_at = Some(settlement.at);
         None
@@ -93,12 +107,12 @@ impl WriteState {
         self.settled_at
     }
 
-    /// Whether nothing is stored or open, so that a retry can start from the beginning.
+    /// Returns true if nothing is stored or open, so that a retry can start from the beginning.
     pub(crate) fn is_empty(&self) -> bool {
         self.entries.is_empty() && self.parts.is_empty() && self.open.is_none()
     }
 
-    /// The approximate memory that the state takes, now or once its open window is settled.
+    /// Returns the approximate memory that the state takes, now or once its open window is settled.
     pub(crate) fn bytes(&self) -> usize {
         let open = self.open.as_ref().map_or(0, |(slots, _)| slots.len());
         self.entries.capacity() * size_of::<Option<Hash>>() + (self.parts.len() + open) * SLOT_BYTES

@@ -1,9 +1,12 @@
 //! Recognizes a connection that works off a backlog, so that its requests do not linger.
 //!
-//! Such a connection sends again right after each response. One prompt request proves nothing,
-//! because a shipper's timer may have fired while its last request lingered. A request that does
-//! not linger costs a decision, so a connection that only seemed to have a backlog needs a longer
-//! series of prompt requests the next time.
+//! A small request of a log shipper normally *lingers*: it waits a little, so that it shares a
+//! *decision* (a round of consensus) with others. That would slow down a shipper that is behind.
+//!
+//! A connection with a backlog sends again right after each response. One prompt request proves
+//! nothing, because a shipper's timer may have fired while its last request lingered. A request
+//! that does not linger costs a decision, so a connection that only seemed to have a backlog needs
+//! a longer series of prompt requests the next time.
 
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
@@ -13,7 +16,7 @@ const PROMPT: Duration = Duration::from_millis(25);
 /// A long series survives a pause up to this length, and loses [`PAUSE_COST`] rounds.
 const PAUSE: Duration = Duration::from_millis(250);
 const PAUSE_COST: u32 = 16;
-/// The prompt rounds in a row from which on requests do not linger, at first and at most.
+/// The number of consecutive prompt rounds that ends lingering, at first and at most.
 const MIN_ROUNDS: u32 = 2;
 const MAX_ROUNDS: u32 = 16;
 /// A series that goes on for this many more rounds was a real backlog.
@@ -27,7 +30,9 @@ pub(super) struct Cadence {
     responded: Option<(Instant, Arc<str>)>,
     /// Whether no request has come since. Concurrent HTTP/2 requests thus count as one round.
     is_new_round: bool,
+    /// The length of the current series of prompt rounds.
     rounds: u32,
+    /// The length from which a series counts as a backlog.
     required: u32,
 }
 
@@ -43,6 +48,7 @@ impl Cadence {
         let last = self.responded.as_ref().filter(|(_, last)| **last == *sender);
         let gap = last.map_or(Duration::MAX, |(at, _)| now - *at);
         let confirmed = self.required + CONFIRMING_ROUNDS;
+
         if gap <= PROMPT {
             let round = u32::from(std::mem::take(&mut self.is_new_round));
             self.rounds = (self.rounds + round).min(4 * PAUSE_COST);
@@ -50,16 +56,20 @@ impl Cadence {
                 self.required = MIN_ROUNDS;
             }
         } else {
+            // The series ended soon after it had stopped the lingering, so it was a false alarm.
             if (self.required..confirmed).contains(&self.rounds) {
                 self.required = MAX_ROUNDS.min(2 * self.required);
             }
             self.rounds = if gap <= PAUSE { self.rounds.saturating_sub(PAUSE_COST) } else { 0 };
         }
+
         self.rounds >= self.required
     }
 
+    /// Notes that a response went to `sender`, which starts the next round.
     pub(super) fn responded(&mut self, now: Instant, sender: &Arc<str>) {
-        (self.responded, self.is_new_round) = (Some((now, Arc::clone(sender))), true);
+        self.responded = Some((now, Arc::clone(sender)));
+        self.is_new_round = true;
     }
 }
 
@@ -70,7 +80,9 @@ mod tests {
     /// Sends rounds of `concurrent` requests after these gaps. Returns `L` for each round that
     /// lingers, and `-` for the others.
     fn rounds(gaps_ms: impl IntoIterator<Item = u64>, concurrent: usize) -> String {
-        let (mut cadence, mut now, sender) = (Cadence::default(), Instant::now(), "a".into());
+        let mut cadence = Cadence::default();
+        let mut now = Instant::now();
+        let sender = "a".into();
         let round = |gap_ms| {
             now += Duration::from_millis(gap_ms);
             let is_backlog = (0..concurrent).filter(|_| cadence.arrived(now, "a")).count() > 0;
@@ -103,7 +115,8 @@ mod tests {
 
     #[test]
     fn senders_that_share_a_connection_are_no_backlog() {
-        let (mut cadence, now) = (Cadence::default(), Instant::now());
+        let mut cadence = Cadence::default();
+        let now = Instant::now();
         for sender in ["a", "b", "c", "a", "b"] {
             assert!(!cadence.arrived(now, sender));
             cadence.responded(now, &sender.into());

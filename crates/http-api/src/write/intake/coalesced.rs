@@ -1,7 +1,12 @@
-//! Several named intake requests in one HTTP request, as the clients send concurrent `log` calls.
+//! `POST /v1/intake:batch`: several intake requests in one HTTP request, as the client libraries
+//! send concurrent `log` calls.
 //!
-//! The rule: each has the same effect and result as a request of its own. So its sender may retry it
-//! alone or in another batch, and adds no copy.
+//! An *intake request* stores log events as *entries* of the ledger, under a *topic* (label). Each
+//! one here is *named*: it has its own idempotency key and expiry time. Its events are *final* once
+//! they are stored for good.
+//!
+//! Invariant: each has the same effect and result as a request of its own. So its sender may retry
+//! it alone or in another batch, and adds no copy.
 
 use super::ingest;
 use crate::{
@@ -128,8 +133,8 @@ impl IntakeRequest {
     }
 }
 
-/// Stores the events of one request.
-async fn answer(api: &WriteApi, request: Request) -> IntakeAnswer {
+/// Runs one request through the intake's normal handler, and converts its response into a result.
+async fn ingest_one(api: &WriteApi, request: Request) -> IntakeAnswer {
     let shipper = Shipper::of(&request);
     let stored = async {
         let body = ingest(api, &shipper, request).await?.into_body();
@@ -176,14 +181,14 @@ async fn intake_requests(
     let (parts, body) = request.into_parts();
     let permitted = permitted_topic(Some(&topic), parts.extensions.get::<TopicGrant>())?;
     check_reserved(parts.extensions.get(), permitted.as_ref())?;
-    // A server that takes nothing says so before it reads the body.
+    // A server that is not ready says so before it reads the body.
     api.live.time_ms()?;
 
     check_content_type(&parts.headers, &BATCH)?;
     let mut charge = api.receiving.charge(caller_of(caller));
     let body = read_body(&BATCH, &parts.headers, body, &mut charge).await?;
-    let IntakeBatch { requests } =
-        json::object(&body).map_err(|why| bad_batch(format!("the body is not a batch: {why}")))?;
+    let IntakeBatch { requests } = json::object(&body)
+        .map_err(|reason| bad_batch(format!("the body is not a batch: {reason}")))?;
     if !(1..=MAX_REQUESTS).contains(&requests.len()) {
         return Err(bad_batch(format!("the batch has {} requests", requests.len())));
     }
@@ -192,8 +197,9 @@ async fn intake_requests(
     let requests = requests.into_iter().map(|request| request.into_http(&topic, &parts.extensions));
     let requests = requests.collect::<Result<Vec<_>, _>>()?;
 
-    // From here on, each request has its own charge of memory, and its own place in the rate limit.
+    // From here on, each request has its own charge of memory, and counts in the rate limit by
+    // itself.
     drop((body, charge));
-    let answers = join_all(requests.into_iter().map(|request| answer(&api, request))).await;
-    Ok(Json(IntakeAnswers { answers }))
+    let results = join_all(requests.into_iter().map(|request| ingest_one(&api, request))).await;
+    Ok(Json(IntakeAnswers { answers: results }))
 }

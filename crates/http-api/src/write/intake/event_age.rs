@@ -1,9 +1,13 @@
 //! Recognizes a sender that is behind by the time of its events, so that its request does not
 //! linger.
 //!
+//! A small request of a log shipper normally *lingers*: it waits for up to one period, so that it
+//! shares a round of consensus with others.
+//!
 //! A sender that waits for each response gets one request through in each period. For example,
 //! MinIO with ten events a second would fall behind by nine more every second, and lose them when
-//! it stops. A proxy hides that from the connection's cadence, but the events tell it on any path.
+//! it stops. A proxy hides that from the timing of the connection, but the events show it on any
+//! path.
 //!
 //! An event that is far ahead says nothing about its sender's backlog, so it does not linger
 //! either. A wrong clock or time zone thus costs traffic, and never an event.
@@ -12,12 +16,15 @@ use cretoai_entry::{EntryView, Metadata};
 use cretoai_intake::{Event, Rules};
 use cretoai_search::{Fields, Mapping};
 
-/// How far the newest event of a lingering request may be from the server's clock. It leaves room
-/// for a shipper that flushes every second, and for times without a fraction of a second.
+/// How far the newest event of a lingering request may be from the server's clock. It allows for a
+/// shipper that flushes every second, and for times without a fraction of a second.
 const MAX_DISTANCE_MS: u64 = 2_000;
 
-/// Whether a request's sender may be behind. Without any time in its events, it is not. An assumed
-/// zone may be hours off, so such a time tells nothing.
+/// Returns true if a request's sender may be behind, because its newest event is far from `now_ms`.
+///
+/// Without any time in its events, it is not. An assumed zone may be hours off, so such a time
+/// tells nothing. `shared` is the metadata that all the events have, and `rules` say where their
+/// times are.
 pub(super) fn may_be_behind(
     topic: &str,
     shared: &Metadata,
@@ -32,6 +39,7 @@ pub(super) fn may_be_behind(
         attributes: Some(shared.attributes.clone()),
         ..EntryView::default()
     };
+
     let mapping = Mapping { rules: &rules.fields, profiles: &rules.profiles };
     let time_of =
         |event: &Event| Fields::of_entry(&entry, Some(&event.data()), mapping).stated_time_ms();
@@ -49,7 +57,7 @@ mod tests {
     /// 2026-01-01T00:00:00Z.
     const EVENT_MS: u64 = 1_767_225_600_000;
 
-    /// Judges a request when it arrives 3 s before, 1 s after and 3 s after that time.
+    /// Evaluates a request when it arrives 3 s before, 1 s after and 3 s after that time.
     fn verdicts(format: &Format, body: &[u8], attributes: &[(&str, &str)]) -> [bool; 3] {
         let intake_field = vec!["audit=time:/when".parse().unwrap()];
         let rules = IntakeArguments { intake_field, ..IntakeArguments::default() }.rules().unwrap();

@@ -1,4 +1,8 @@
-//! The encoding and the format that the headers of an intake request declare.
+//! Reads the compression and the format of a log shipper's request from its headers.
+//!
+//! A shipper speaks plain HTTP, OTLP, or Splunk's HTTP Event Collector (HEC). A plain request with
+//! `ce-*` headers is one CloudEvent in *binary mode*: the headers are its attributes, and the body
+//! is its data.
 
 use crate::{
     http::{error::ApiError, json::abridged},
@@ -9,10 +13,12 @@ use cretoai_intake::{Encoding, Format};
 use percent_encoding::percent_decode;
 use std::collections::BTreeMap;
 
-/// Bounds that keep the envelope of the largest event within one payload.
+/// These bounds keep the metadata of the largest event within the ledger's size limit for one
+/// payload, its unit of storage.
 const MAX_ATTRIBUTE_BYTES: usize = 8 << 10;
 const MAX_CONTENT_TYPE_BYTES: usize = 256;
 
+/// Returns a header's value as text, which is empty if the header is missing.
 pub(super) fn text(headers: &HeaderMap, name: HeaderName) -> String {
     let value = headers.get(name).map(HeaderValue::as_bytes).unwrap_or_default();
     String::from_utf8_lossy(value).into_owned()
@@ -23,6 +29,7 @@ fn unsupported(field: &'static str, value: &str, fix: &str) -> ApiError {
     ApiError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "content_type", detail).field(field).fix(fix)
 }
 
+/// Parses `Content-Encoding`, and fails with 415 for an unknown compression.
 pub(super) fn encoding(headers: &HeaderMap) -> Result<Encoding, ApiError> {
     let value = text(headers, header::CONTENT_ENCODING);
     Encoding::parse(&value).ok_or_else(|| {
@@ -31,7 +38,7 @@ pub(super) fn encoding(headers: &HeaderMap) -> Result<Encoding, ApiError> {
     })
 }
 
-/// The format of a request, and the attributes of a CloudEvent in binary mode.
+/// Returns the format of a request, and the attributes if it is a CloudEvent in binary mode.
 pub(super) fn format(
     headers: &HeaderMap,
     protocol: Protocol,
@@ -42,12 +49,13 @@ pub(super) fn format(
         Protocol::HecRaw => return Ok((Format::Lines, BTreeMap::new())),
         other => other == Protocol::OtlpJson,
     };
+
     let content_type = text(headers, header::CONTENT_TYPE);
     let format = Format::of(&content_type, is_otlp);
-    let named = || {
+    let ce_headers = || {
         headers.iter().filter_map(|(name, value)| Some((name.as_str().strip_prefix("ce-")?, value)))
     };
-    if is_otlp || named().next().is_none() || format == Some(Format::CloudEvents) {
+    if is_otlp || ce_headers().next().is_none() || format == Some(Format::CloudEvents) {
         let fix = if is_otlp {
             "send OTLP logs as application/x-protobuf or application/json"
         } else {
@@ -57,16 +65,19 @@ pub(super) fn format(
         let format = format.ok_or_else(|| unsupported("Content-Type", &content_type, fix))?;
         return Ok((format, BTreeMap::new()));
     }
+
+    // The request is a CloudEvent in binary mode.
     let bad = |detail: String, fix: &str| {
         Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_header", detail).field("ce-*").fix(fix))
     };
     let mut attributes = BTreeMap::new();
-    for (name, value) in named() {
+    for (name, value) in ce_headers() {
         let Some(value) = attribute(value.as_bytes()) else {
             return bad(format!("ce-{} is not UTF-8", abridged(name)), "percent-encode UTF-8");
         };
         attributes.insert(name.to_owned(), value);
     }
+
     let required = ["specversion", "id", "source", "type"];
     if let Some(name) = required.iter().find(|name| !attributes.contains_key(**name)) {
         return bad(format!("the CloudEvent lacks ce-{name}"), "send all required attributes");
@@ -79,17 +90,19 @@ pub(super) fn format(
         );
         return bad(detail, "send the CloudEvent in structured mode");
     }
+
     let content_type = Some(content_type).filter(|content_type| !content_type.is_empty());
     Ok((Format::Whole(content_type.unwrap_or_else(|| cretoai_client::OCTETS.into())), attributes))
 }
 
-/// The value of a `ce-*` header: unquoted, then percent-decoded.
+/// Decodes the value of a `ce-*` header: unquotes it, then percent-decodes it.
 fn attribute(value: &[u8]) -> Option<String> {
     let mut text = value.to_vec();
     if let [b'"', quoted @ .., b'"'] = value {
         let mut bytes = quoted.iter().copied();
-        let unescaped =
-            || bytes.next().map(|it| if it == b'\\' { bytes.next().unwrap_or(it) } else { it });
+        let unescaped = || {
+            bytes.next().map(|byte| if byte == b'\\' { bytes.next().unwrap_or(byte) } else { byte })
+        };
         text = std::iter::from_fn(unescaped).collect();
     }
     String::from_utf8(percent_decode(&text).collect()).ok()

@@ -1,5 +1,10 @@
-//! Parses an intake request into events. It checks the query and the headers, receives the body, and
-//! decompresses and splits it.
+//! Parses a log shipper's request (an *intake* request) into events. It checks the query and the
+//! headers, receives the body, and decompresses and splits it.
+//!
+//! Each event later becomes an *entry* of the ledger, stored as one or more *payloads* under the
+//! request's *topic* (label). An event's *subject* says what it is about, such as an order number.
+//! A small request may *linger*, that is, wait to share a round of consensus with others. HEC is
+//! Splunk's HTTP Event Collector.
 //!
 //! Nothing is submitted here, so an error means that no event of this attempt was stored.
 
@@ -44,6 +49,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::{Instant, timeout};
 use utoipa::IntoParams;
 
+/// How long a request waits for a free decoder before it gets a 503.
 const DECODER_WAIT: Duration = Duration::from_secs(3);
 /// An uncompressed body up to this size is split in less time than another thread takes to wake.
 const INLINE_BYTES: usize = 4 << 10;
@@ -75,6 +81,7 @@ pub(super) struct ParsedRequest {
     pub(super) caller: Caller,
     /// The hash of everything that decides the request's entries.
     pub(super) fingerprint: Hash,
+    /// The guarantee for a retry, if the request has an idempotency key.
     pub(super) delivery: Option<Delivery>,
     /// The rules by which the body was split.
     pub(super) rules: Rules,
@@ -128,6 +135,7 @@ pub(super) async fn parse(
         events.iter_mut().for_each(|event| event.subject = None);
     }
 
+    // The fingerprint is how the server recognizes a retry of this request.
     let sender = shipper.sender.to_string();
     let content_type_header = headers::text(&parts.headers, header::CONTENT_TYPE);
     let declared = (content_type_header, &head.attributes, idempotency_keys(&parts.headers));
@@ -190,8 +198,10 @@ impl Head {
         let (format, mut attributes) = headers::format(&parts.headers, shipper.protocol)?;
         attributes.extend(shipper.protocol.attributes(&parts.uri));
 
-        let subject =
-            attributes.get("subject").or(query.subject.as_ref()).filter(|it| !it.is_empty());
+        let subject = attributes
+            .get("subject")
+            .or(query.subject.as_ref())
+            .filter(|subject| !subject.is_empty());
         let overrides = query.override_subject == Some(true);
         if overrides && (subject.is_none() || subject != query.subject.as_ref()) {
             let detail = "overrideSubject needs a non-empty subject, and no different ce-subject";
@@ -217,12 +227,12 @@ impl Head {
         })
     }
 
-    /// The bytes of attributes that each entry repeats.
+    /// Returns the bytes of attributes that each entry repeats.
     fn repeated_bytes(&self) -> usize {
         self.attributes.iter().map(|(key, value)| key.len() + value.len()).sum()
     }
 
-    /// The most events that keep the repeated attributes within [`MAX_REPEATED_BYTES`].
+    /// Returns the most events that keep the repeated attributes within [`MAX_REPEATED_BYTES`].
     fn max_events(&self) -> usize {
         MAX_REPEATED_BYTES / self.repeated_bytes().max(1)
     }
@@ -234,8 +244,9 @@ impl Head {
         rule: TopicRule,
         rules: Rules,
     ) -> impl FnOnce() -> Result<Decoded, Rejection> + Send + use<> {
-        // The sender of an idempotent request relies on the positions of its events, and the owner
-        // of a topic of digests on the bytes that were hashed.
+        // A nested batch is not split further in two cases. The sender of an idempotent request
+        // relies on the positions of its events. The owner of a topic that stores only salted
+        // digests relies on the bytes that were hashed.
         let cuts_batches = self.delivery != Some(Delivery::ExactlyOnce)
             && !self.lists_absent
             && rule.salt.is_none();
@@ -247,9 +258,11 @@ impl Head {
         let attributes = self.attributes.clone();
 
         move || {
-            // A shipper may compress each attempt again, with the time in gzip's header.
+            // The hash is of the decompressed body, because a shipper may compress each attempt
+            // again, with the time in gzip's header.
             let body = encoding.decode(body)?;
             let hash = Hash::of_bytes(&body);
+
             let charset = charset.as_deref();
             let mut events = if cuts_batches {
                 let mapping = Mapping { rules: &[], profiles: &rules.profiles };
@@ -259,6 +272,7 @@ impl Head {
             } else {
                 split(&format, body, charset, &rule)?
             };
+
             let list = events.unsplit.take();
             let warning = list.and_then(|list| unsplit::warning(&list, topic.as_str(), &rules));
             Ok(Decoded { events, hash, warning })
@@ -287,7 +301,7 @@ impl Head {
         Ok(())
     }
 
-    /// Chooses how the payloads get their keys.
+    /// Chooses how the payloads get their keys. Only an exactly-once request uses the caller's key.
     fn keys(&self, shipper: &Shipper) -> Keys {
         let idempotency = self.idempotency.filter(|_| self.delivery == Some(Delivery::ExactlyOnce));
         match idempotency.map(|idempotency| idempotency.key) {
@@ -308,7 +322,7 @@ async fn receive_body(
     body: Body,
     received: &mut Charge,
 ) -> Result<Bytes, ApiError> {
-    let upload = Upload(api.intake_metrics(), shipper);
+    let upload = UploadGuard(api.intake_metrics(), shipper);
     let body = read_body(&INTAKE, headers, body, received).await;
     upload.end();
 
@@ -320,15 +334,16 @@ async fn receive_body(
 }
 
 /// Reports an upload whose handler is cancelled, as it is when the client resets the stream.
-struct Upload<'a>(Option<&'a IntakeMetrics>, &'a Shipper);
+struct UploadGuard<'a>(Option<&'a IntakeMetrics>, &'a Shipper);
 
-impl Upload<'_> {
+impl UploadGuard<'_> {
+    /// Disarms the guard, because the upload has ended by itself.
     fn end(mut self) {
         self.0 = None;
     }
 }
 
-impl Drop for Upload<'_> {
+impl Drop for UploadGuard<'_> {
     fn drop(&mut self) {
         if let Some(metrics) = self.0 {
             let detail = "the client aborted the upload; nothing was stored";
@@ -350,7 +365,8 @@ struct Decoded {
 }
 
 impl Capacity {
-    /// Decompresses and splits a body, and charges its events in place of `received`.
+    /// Decompresses and splits a body, and charges its events instead of `received`. A large body
+    /// waits for a decoder, and runs on a blocking thread.
     async fn decode(
         &self,
         caller: Caller,
@@ -367,6 +383,7 @@ impl Capacity {
             let decoded = tokio::task::spawn_blocking(move || (decode(), Some(permit))).await;
             decoded.map_err(|e| ApiError::internal(e.to_string()))?
         };
+
         let decoded = decoded.map_err(rejected)?;
         drop(received);
         let charge = self.charge(caller, decoded.events.footprint)?;
@@ -374,6 +391,7 @@ impl Capacity {
     }
 }
 
+/// Converts the reason why a body could not be decoded into the error for the shipper.
 fn rejected(rejection: Rejection) -> ApiError {
     let smaller = "configure the shipper to send smaller batches";
     let (status, code, fix) = match rejection {

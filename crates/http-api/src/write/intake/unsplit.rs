@@ -1,5 +1,9 @@
-//! Decides whether a request looks like a batch although it becomes one entry, and says what would
-//! split it. Six failed sign-ins in one entry count as one, and entries cannot be changed.
+//! Warns if a log shipper's request looks like a batch of events although it becomes one *entry*,
+//! the ledger's stored form of a single event. The warning says what would split it, such as a rule
+//! for the request's *topic* (label).
+//!
+//! This matters because six failed sign-ins in one entry count as one, and entries cannot be
+//! changed.
 
 use crate::{backend::context::unix_ms, http::json::abridged};
 use cretoai_args::text::shell_word;
@@ -13,6 +17,7 @@ pub(super) fn warning(list: &UnsplitList, topic: &str, rules: &Rules) -> Option<
     if !fields(&list.document).is_batch_of(&fields(&list.first)) {
         return None;
     }
+
     let fix = match &list.pointer {
         None => "send the array with Content-Type: application/json".to_owned(),
         Some(pointer) => {

@@ -1,5 +1,14 @@
-//! Takes a parsed request to its response: it takes over an earlier attempt, waits to be admitted,
-//! stores what is missing, and leaves its write to a retry if it fails or its client times out.
+//! Writes the parsed events of a log shipper's request to the ledger, and builds its response.
+//!
+//! A request takes over the progress of an earlier attempt, waits for the backend to admit it, and
+//! stores what is missing. If it fails or its client times out, it leaves its own progress (its
+//! *write*) for a retry, which is recognized by its *fingerprint*, a hash of the request. A request
+//! with an idempotency key and an expiry time needs none of that: its retry submits the same ids.
+//!
+//! An *entry* is an event in an *envelope* of metadata, and a large event is stored in *parts*. An
+//! event is *final* once it is stored for good. A small request may *linger*, that is, wait to
+//! share a *decision* (a round of consensus) with others. When a client half-closes its connection,
+//! the server *probes* it to learn whether it has left.
 
 use super::{cadence::Cadence, event_age::may_be_behind, parse::ParsedRequest};
 use crate::{
@@ -33,7 +42,7 @@ use tokio::{
 
 /// The approximate size of an envelope without its event.
 const ENVELOPE_BYTES: usize = 320;
-/// An event in parts has at most one for this many bytes, and one more.
+/// An event that is stored in parts has at most one part for this many bytes, and one more.
 const BYTES_PER_PART: usize = 64 << 10;
 /// How long a request still waits to be admitted after its client has left. Some clients never wait
 /// for a response, and a brief wait must not lose their events.
@@ -73,7 +82,7 @@ pub(super) async fn write_events(
         entries.linger = Duration::ZERO;
     }
 
-    // A sender asks for the server's properties with an empty request.
+    // A sender requests the server's properties with an empty request.
     let describes_server = entries.lists_absent && entries.events.is_empty() && !lists_ids;
     let described_topic = describes_server.then(|| entries.topic.clone());
 
@@ -105,7 +114,8 @@ pub(super) async fn write_events(
     let mut response = write.run(entries, respond).await?;
 
     if topic_lingers {
-        with_connection_state(|own: &mut Cadence| own.responded(Instant::now(), &shipper.sender));
+        let record = |cadence: &mut Cadence| cadence.responded(Instant::now(), &shipper.sender);
+        with_connection_state(record);
     }
     if let Some(topic) = described_topic {
         add_server_headers(api, &topic, response.headers_mut()).await?;
@@ -113,8 +123,8 @@ pub(super) async fn write_events(
     Ok(response)
 }
 
-/// Whether a request may wait to share a decision with others. A large one does not, and neither
-/// does one whose sender is behind.
+/// Returns true if a request may wait to share a decision with others. A large one does not, and
+/// neither does one whose sender is behind.
 fn may_linger(api: &WriteApi, request: &ParsedRequest) -> Result<bool, ApiError> {
     let Entries { topic, shared, events, linger, .. } = &request.entries;
     let is_large = events.len() >= LARGE_EVENTS || request.footprint >= LARGE_BYTES;
@@ -141,25 +151,30 @@ async fn add_server_headers(
     Ok(())
 }
 
-/// The chain's id and its origin's. A token that may only submit cannot read them elsewhere.
+/// Returns the id of the chain (the ledger's current history), followed by that of the chain from
+/// which it was restored, if any. A token that may only submit cannot read them elsewhere.
 fn chain_ids(api: &WriteApi) -> Result<HeaderValue, ApiError> {
     let signed = SignedGenesis::decode(&api.ledger.genesis()?);
     let origin = signed.map_err(|error| ApiError::internal(error.to_string()))?.genesis.origin;
-    let own = api.ledger.status().chain_id.ok_or_else(|| ApiError::not_ready("it has no chain"))?;
-    let ids = origin.map(|origin| format!("{own} {}", origin.chain_id)).unwrap_or(own);
+    let chain_id =
+        api.ledger.status().chain_id.ok_or_else(|| ApiError::not_ready("it has no chain"))?;
+    let ids = origin.map(|origin| format!("{chain_id} {}", origin.chain_id)).unwrap_or(chain_id);
     ids.try_into().map_err(|_| ApiError::internal("a chain id is no header value"))
 }
 
-/// What is known of a request beside its entries.
+/// The write of one request, without its entries.
 struct Write<'a> {
     api: &'a WriteApi,
     shipper: &'a Shipper,
     caller: Caller,
     /// The hash of everything that decides the request's entries.
     fingerprint: Hash,
-    /// Whether the server has to recognize a retry, because the request has no name.
+    /// Whether the server has to recognize a retry, because the request is not idempotent by
+    /// itself.
     is_remembered: bool,
+    /// The number of events.
     events: usize,
+    /// The number of events that could not be parsed, and are stored as they came.
     opaque: usize,
     /// Set if the request seems to hold a batch that was not split.
     unsplit_warning: Option<&'a str>,
@@ -171,6 +186,7 @@ struct Write<'a> {
 struct RememberOnDrop<'a> {
     write: &'a Write<'a>,
     state: &'a SharedWrite,
+    /// Whether the write is still to be remembered.
     is_armed: bool,
     /// The earliest time at which a client that leaves counts as timed out.
     earliest_timeout: Instant,
@@ -180,6 +196,8 @@ struct RememberOnDrop<'a> {
 }
 
 impl RememberOnDrop<'_> {
+    /// Hands the write to the table of retries, at most once. `bytes` is its memory, and `stop`
+    /// ends the request if it is still running.
     fn remember(&mut self, bytes: usize, stop: Option<oneshot::Sender<()>>) {
         if !std::mem::take(&mut self.is_armed) {
             return;
@@ -198,19 +216,23 @@ impl RememberOnDrop<'_> {
 
     /// Offers the write to a retry as soon as the client has timed out, and resolves when one takes
     /// it. Until then the request goes on, because some clients never retry.
-    async fn taken_over(&mut self, departure: &Departure) {
+    async fn superseded(&mut self, departure: &Departure) {
         departure.probed().await;
         if Instant::now() < self.earliest_timeout {
+            // The client did not wait for a response, so it will not retry.
             departure.left().await;
             self.is_armed = false;
             return std::future::pending().await;
         }
+
         let Write { api, fingerprint, events, footprint, .. } = *self.write;
         let probing = api.capacity().retries.probe(fingerprint);
         departure.left().await;
         let (stop, stopped) = oneshot::channel();
         self.remember((events + 2 * footprint / BYTES_PER_PART) * SLOT_BYTES, Some(stop));
         drop(probing);
+
+        // The sender is dropped if the write is forgotten, and this request then carries on.
         if stopped.await.is_err() {
             std::future::pending::<()>().await;
         }
@@ -234,7 +256,8 @@ impl Write<'_> {
         entries: Entries,
         respond: impl FnOnce(Vec<Hash>) -> Result<R, ApiError>,
     ) -> Result<R, ApiError> {
-        let (state, departure) = (SharedWrite::default(), Departure::watch());
+        let state = SharedWrite::default();
+        let departure = Departure::watch();
         let mut guard = RememberOnDrop {
             write: self,
             state: &state,
@@ -242,31 +265,39 @@ impl Write<'_> {
             earliest_timeout: Instant::now() + MIN_CLIENT_TIMEOUT,
             has_result: false,
         };
+
         let ids = tokio::select! {
             biased;
-            () = guard.taken_over(&departure) => return Err(not_final()),
+            () = guard.superseded(&departure) => return Err(not_final()),
             ids = self.store(&state, entries, &departure) => ids,
         };
+
         guard.has_result = true;
         let response = respond(ids?)?;
+
+        // A client that is still there gets the 200, and will not retry.
         guard.is_armed &= departure.has_left();
         Ok(response)
     }
 
+    /// Stores the entries that no earlier attempt has stored, and returns the ids of all of them.
     async fn store(
         &self,
         shared: &SharedWrite,
         entries: Entries,
         departure: &Departure,
     ) -> Result<Vec<Hash>, ApiError> {
-        let (api, deadline) = (self.api, Instant::now() + TIMEOUT);
+        let api = self.api;
+        let deadline = Instant::now() + TIMEOUT;
         let state = &mut *shared.lock().await;
         self.take_over(shared, state, deadline).await?;
+
         // An expired request submits nothing, and only looks its entries up.
         let now_ms = api.live.time_ms()?;
         let is_expired =
             entries.idempotency.is_some_and(|idempotency| idempotency.valid_until_ms <= now_ms);
         let missing = if is_expired { 0 } else { self.events - state.entries().count() };
+
         // A client that has left may retry at another gateway, which would then store a copy.
         let abandoned = async {
             departure.left().await;
@@ -277,6 +308,8 @@ impl Write<'_> {
             permit = self.admit(missing, !state.is_empty(), deadline) => permit?,
             () = abandoned => return Err(not_final()),
         };
+
+        // An equal request may be about to offer its write, so this one waits for that probe.
         let until = Instant::now() + PROBE_WAIT;
         while self.is_remembered
             && api.capacity().retries.is_probing(self.fingerprint)
@@ -285,6 +318,7 @@ impl Write<'_> {
         {
             sleep(PROBE_POLL_INTERVAL).await;
         }
+
         // The first attempt may have failed only now, if a proxy gave up on it and left it running.
         self.take_over(shared, state, deadline).await?;
 
@@ -292,6 +326,7 @@ impl Write<'_> {
         if !expired.is_empty() {
             api.check_expired(expired).await?;
         }
+
         if !std::mem::replace(&mut state.is_counted, true)
             && let Some(metrics) = api.intake_metrics()
         {
@@ -312,20 +347,24 @@ impl Write<'_> {
         state: &mut WriteState,
         deadline: Instant,
     ) -> Result<(), ApiError> {
-        let (api, request) = (self.api, (&*self.shipper.sender, self.fingerprint));
+        let api = self.api;
+        let request = (&*self.shipper.sender, self.fingerprint);
         let metrics = api.intake_metrics();
         while self.is_remembered
             && state.is_empty()
             && let Some(earlier) =
                 api.capacity().retries.take(Instant::now(), request, shared, metrics)
         {
+            // After a restore, the entries of the old chain may be gone.
             if earlier.chain_id != api.ledger.status().chain_id {
                 continue;
             }
+
             // An error means that the earlier request has ended already.
             earlier.stop.into_iter().for_each(|stop| stop.send(()).unwrap_or_default());
             *state = std::mem::take(&mut *earlier.write.lock().await);
             metrics.iter().for_each(|metrics| metrics.recognized_retry());
+
             while let Some(submission) = state.unsettled() {
                 timeout_at(deadline, submission.settled()).await.map_err(|_| not_final())?;
             }
@@ -353,16 +392,19 @@ impl Write<'_> {
             is_idempotent: !is_remembered,
             timeout: deadline.saturating_duration_since(Instant::now()),
         };
+
         if entries > 0
             && let Some(permit) = api.live.admit_request(demand).await?
         {
             return Ok(permit);
         }
+
         // A window exists up to three times: as payloads, and twice on its way to the ledger. A
         // backend with a queue bounds that memory itself.
         let window = WINDOW_BYTES.min(footprint + self.events * ENVELOPE_BYTES);
         let charge = Arc::new(api.capacity().charge(self.caller, 3 * window)?);
-        let (ledger, live) = (Arc::clone(&api.ledger), Arc::clone(&api.live));
+        let ledger = Arc::clone(&api.ledger);
+        let live = Arc::clone(&api.live);
         Ok(Box::new(DirectPermit { ledger, live, charge, is_remembered }))
     }
 }

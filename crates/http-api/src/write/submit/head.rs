@@ -1,4 +1,8 @@
-//! The checks of a submission's query and headers, before its body is read.
+//! Checks the query and the headers of `POST /v1/payloads`, before its body is read.
+//!
+//! That route submits one *payload*: bytes for the ledger, with an optional label (its *topic*), an
+//! idempotency key and the end of its validity. A binary body gets these from the query and the
+//! headers. A JSON body has its own, and the head must not name any.
 
 use crate::{
     backend::{
@@ -47,21 +51,26 @@ pub(super) struct SubmitQuery {
 pub(super) struct Head {
     pub(super) caller: Caller,
     pub(super) permissions: WritePermissions,
+    /// How long the client waits for the outcome.
     pub(super) wait: Duration,
+    /// The path prefix that a reverse proxy removed, for the `Location` of a 202.
     pub(super) prefix: String,
     /// The topic, key and validity of a binary body. A JSON body has its own.
     pub(super) form: Option<(Option<Topic>, Naming)>,
     /// Whether a header names the key.
     pub(super) has_key: bool,
-    /// `Content-Length`.
+    /// The length that the request announces.
     pub(super) content_length: Option<u64>,
     pub(super) body: Body,
 }
 
 impl Head {
+    /// Validates the head of a request, and keeps its body unread.
     pub(super) fn read(api: &WriteApi, request: Request) -> Result<Self, ApiError> {
         let (parts, body) = request.into_parts();
-        let (headers, parsed) = (&parts.headers, plain_query(&parts.uri));
+
+        let headers = &parts.headers;
+        let parsed = plain_query(&parts.uri);
         let query: SubmitQuery;
         let (wait, topic) = match parsed {
             Some(parsed) => parsed,
@@ -71,10 +80,12 @@ impl Head {
                 (query.wait.as_deref(), query.topic.as_deref())
             }
         };
+
         let now_ms = api.live.time_ms()?;
         let is_json = has_type_of(headers, &JSON);
         check_content_type(headers, if is_json { &JSON } else { &PAYLOAD })?;
         let wait = api.wait(wait)?;
+
         let permissions = WritePermissions::of(&parts, api);
         let form = if is_json {
             if let Some(field) = topic.map(|_| "topic").or_else(|| idempotency_header(headers)) {
@@ -87,16 +98,20 @@ impl Head {
                 parse_idempotency(headers, now_ms)?,
             ))
         };
+
         let caller = caller_of(parts.extensions.get::<Caller>().copied().map(Extension));
-        let (prefix, content_length) = (forwarded_prefix(headers), content_length(headers));
+        let prefix = forwarded_prefix(headers);
+        let content_length = content_length(headers);
         let has_key = has_key(headers);
         Ok(Self { caller, permissions, wait, prefix, form, has_key, content_length, body })
     }
 }
 
-/// `wait` and `topic`, if the query has nothing else, neither twice, and nothing to decode.
+/// Returns `wait` and `topic` without allocating. Returns `None` if the query needs the full
+/// parser: it has another parameter, a repeated one, or something to decode.
 fn plain_query(uri: &Uri) -> Option<(Option<&str>, Option<&str>)> {
-    let (mut wait, mut topic) = (None, None);
+    let mut wait = None;
+    let mut topic = None;
     for pair in uri.query().into_iter().flat_map(|query| query.split('&')) {
         let (name, value) = pair.split_once('=')?;
         let slot = match name {
@@ -111,13 +126,15 @@ fn plain_query(uri: &Uri) -> Option<(Option<&str>, Option<&str>)> {
     Some((wait, topic))
 }
 
+/// Returns the 400 for a malformed JSON submission.
 pub(super) fn bad_payload(field: &'static str, detail: String) -> ApiError {
     ApiError::new(StatusCode::BAD_REQUEST, "bad_payload", detail)
         .field(field)
         .fix("send {\"data\": \"BASE64\"}, with topic, idempotencyKey and validUntil beside it")
 }
 
-/// The path prefix that a reverse proxy removed. Anything that could name another host is ignored.
+/// Returns the path prefix that a reverse proxy removed. Anything that could name another host is
+/// ignored.
 fn forwarded_prefix(headers: &HeaderMap) -> String {
     let is_path = |prefix: &&str| {
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/-._~%".contains(&byte);
