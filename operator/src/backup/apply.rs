@@ -1,4 +1,7 @@
-//! Carries out the step of a CretoBackup.
+//! The apply step of a CretoBackup's reconcile: creates and deletes Jobs and CretoBackups.
+//!
+//! An upload Job holds no key of the cluster. It gets a key of its own, and the operator uses the
+//! control key, with which it authenticates to the nodes, to open one node's archive for that key.
 
 use super::{
     observe,
@@ -22,7 +25,7 @@ use kube::{
 };
 use serde_json::json;
 
-/// Why a step was not done.
+/// Why a step failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum StepError {
     #[error(transparent)]
@@ -37,7 +40,8 @@ pub(super) async fn apply(
     builder: &JobBuilder<'_>,
     step: &Step,
 ) -> Result<(), StepError> {
-    let (client, namespace) = (&context.client, &builder.cluster.names.namespace);
+    let client = &context.client;
+    let namespace = &builder.cluster.names.namespace;
     match step {
         Step::CreateJob(job) => create_job(client, job).await?,
         Step::DeleteJob(job) => api::delete_job(client, namespace, job).await?,
@@ -46,6 +50,7 @@ pub(super) async fn apply(
     Ok(())
 }
 
+/// Deletes the given CretoBackups, but no newer object of the same name.
 pub(super) async fn delete_backups(
     client: &Client,
     namespace: &str,
@@ -53,18 +58,19 @@ pub(super) async fn delete_backups(
 ) -> kube::Result<()> {
     let api: Api<CretoBackup> = Api::namespaced(client.clone(), namespace);
     for backup in backups {
-        let same = Preconditions { uid: backup.uid(), resource_version: None };
-        api.delete(&backup.name_any(), &DeleteParams::background().preconditions(same)).await?;
+        let same_uid = Preconditions { uid: backup.uid(), resource_version: None };
+        api.delete(&backup.name_any(), &DeleteParams::background().preconditions(same_uid)).await?;
     }
     Ok(())
 }
 
+/// Creates a Job, and fails if its name is already in use.
 async fn create_job(client: &Client, job: &Job) -> Result<(), StepError> {
-    let why = format!("Job {} exists but is not of this backup; delete it", job.name_any());
-    create(client, job).await?.then_some(()).ok_or(StepError::Unavailable(why))
+    let message = format!("Job {} exists but is not of this backup; delete it", job.name_any());
+    create(client, job).await?.then_some(()).ok_or(StepError::Unavailable(message))
 }
 
-/// Opens the archive of a node, and creates the Job that reads it. Returns that node.
+/// Opens the archive of a node, and creates the Job that reads it. Returns the name of that node.
 pub(super) async fn upload(
     context: &Context,
     builder: &JobBuilder<'_>,
@@ -72,21 +78,25 @@ pub(super) async fn upload(
     control: Option<SecretKey>,
 ) -> Result<String, StepError> {
     let cluster = builder.cluster;
-    let why = format!("Secret {} with the control key is not usable", cluster.names.control_key());
-    let control = control.ok_or(StepError::Unavailable(why))?;
+    let message =
+        format!("Secret {} with the control key is not usable", cluster.names.control_key());
+    let control = control.ok_or(StepError::Unavailable(message))?;
+
     let name = jobs::upload_name(builder.name, number);
-    let why = format!("Secret {name} is not of this backup; delete it, if it stays");
-    let seed =
-        ensure_key(&context.client, builder, &name).await?.ok_or(StepError::Unavailable(why))?;
+    let message = format!("Secret {name} is not of this backup; delete it, if it stays");
+    let seed = ensure_key(&context.client, builder, &name)
+        .await?
+        .ok_or(StepError::Unavailable(message))?;
+
     let opened = open_archive(context, sources, &control, &seed).await;
     let (source, archive, opened_at) = opened.map_err(StepError::Unavailable)?;
 
     // The validators can confirm the end of the archive only once it is open.
-    let end = archive.progress().await.ok().map(|read| read.end);
-    let (seen, nodes) = observe::chain(context, cluster).await?;
+    let end = archive.progress().await.ok().map(|progress| progress.end);
+    let (observation, nodes) = observe::chain(context, cluster).await?;
     let nodes = Vec::from_iter(nodes.iter().map(|(_, status)| status));
-    let sizes = (seen.view.quorum().w, seen.view.pods.len());
-    let mut witness = Witness::new(&nodes, sizes, seen.view.epoch.as_deref(), end);
+    let sizes = (observation.view.quorum().w, observation.view.pods.len());
+    let mut witness = Witness::new(&nodes, sizes, observation.view.epoch.as_deref(), end);
     if !has_quorum {
         witness.survivors = nodes.iter().map(|node| (node.name.clone(), node.sequence)).collect();
     }
@@ -100,7 +110,8 @@ pub(super) async fn upload(
     Ok(source.pod)
 }
 
-/// Opens the archive of the first node that accepts, for the key with this `seed`.
+/// Opens the archive of the first node that accepts, for the key with this `seed`. If none does,
+/// the error describes the last failure.
 async fn open_archive(
     context: &Context,
     sources: Vec<Source>,
@@ -108,23 +119,26 @@ async fn open_archive(
     seed: &[u8; 32],
 ) -> Result<(Source, ArchiveClient, Timestamp), String> {
     let reader = SecretKey::from_seed(seed).map_err(|error| error.to_string())?;
-    let mut why = "no node of the chain responds to the operator".to_owned();
+    let mut message = "no node of the chain responds to the operator".to_owned();
     for source in sources {
         let node = source.pod.clone();
         let key =
             source.key.parse().map_err(|error| format!("{node} has no fingerprint: {error}"))?;
         let archive = context.connector.archive(control.clone(), source.address, Some(key));
+
         let opened_at = context.clock.now();
         match archive.open(reader.public_key().fingerprint()).await {
             Ok(()) => return Ok((source, archive, opened_at)),
-            Err(error) => why = format!("{node} does not open its archive: {error}"),
+            Err(error) => message = format!("{node} does not open its archive: {error}"),
         }
     }
-    Err(why)
+    Err(message)
 }
 
-/// The seed of the key for the Job `name`, made once. Nothing while the Secret of that name is of
-/// another owner, such as a deleted CretoBackup with which it is about to go.
+/// Returns the seed of the key for the Job `name`, and creates its Secret if needed.
+///
+/// Returns `None` while a Secret of that name has another owner, such as a deleted CretoBackup with
+/// which it is about to be garbage collected.
 pub(crate) async fn ensure_key(
     client: &Client,
     builder: &JobBuilder<'_>,
@@ -134,6 +148,7 @@ pub(crate) async fn ensure_key(
     if create(client, &builder.key(name, &fresh)).await? {
         return Ok(Some(fresh));
     }
+
     let secrets: Api<Secret> = Api::namespaced(client.clone(), &builder.cluster.names.namespace);
     Ok(builder.seed(&secrets.get(name).await?))
 }

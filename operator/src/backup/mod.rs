@@ -1,10 +1,14 @@
-//! The CretoBackup controller: one Job uploads the chain, and another verifies the backup.
+//! The CretoBackup controller: one Job uploads the chain to a bucket, and another verifies it.
 //!
 //! [`reconcile`] runs `observe`, `plan`, `apply` and `status`, of which plan and status are pure.
+//! The two Jobs form one attempt, and a failed attempt is followed by another.
 //!
-//! Invariants: no Job holds a key of the cluster; the state of a backup follows from its Jobs, so
-//! the operator may be killed at any moment; Completed means verified; a node that fails costs an
-//! attempt and not the backup.
+//! Invariants:
+//!
+//! - No Job holds a key of the cluster.
+//! - The state of a backup follows from its Jobs, so the operator may be killed at any moment.
+//! - A backup is Completed only once it is verified.
+//! - A node that fails costs one attempt, and not the backup.
 
 mod apply;
 mod observe;

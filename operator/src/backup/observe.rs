@@ -1,4 +1,6 @@
-//! All input of the plan for a CretoBackup.
+//! The observe step of a CretoBackup's reconcile: reads all that the plan depends on.
+//!
+//! The nodes are polled separately, and only to start an upload or to report its progress.
 
 use crate::{
     api,
@@ -20,6 +22,7 @@ use k8s_openapi::{
 use kube::{Api, Client, ResourceExt, api::ListParams, core::DeserializeGuard};
 use std::{collections::BTreeMap, net::SocketAddr};
 
+/// The Kubernetes objects that the plan for one backup depends on.
 pub(super) struct Snapshot {
     pub(super) now: Timestamp,
     /// All CretoBackups of the cluster.
@@ -32,14 +35,17 @@ pub(super) struct Snapshot {
     pub(super) pods: Vec<Pod>,
 }
 
+/// Reads the snapshot for the CretoBackup named `backup`.
 pub(super) async fn observe(
     client: &Client,
     cluster: &Cluster,
     backup: &str,
     now: Timestamp,
 ) -> kube::Result<Snapshot> {
-    let (names, namespace) = (&cluster.names, &cluster.names.namespace);
-    // Jobs come first, so that the pod of a finished one has its result.
+    let names = &cluster.names;
+    let namespace = &names.namespace;
+
+    // Jobs are listed before pods, so that the pod of a finished one has its result.
     let listed = list_jobs(client, namespace, backup).await?;
     let clusters: Api<DeserializeGuard<CretoCluster>> = Api::namespaced(client.clone(), namespace);
     let all = ListParams::default();
@@ -48,12 +54,14 @@ pub(super) async fn observe(
         api::list_backups(client, names),
         clusters.list(&all)
     )?;
+
     let restoring =
         clusters.items.into_iter().filter_map(|cluster| cluster.0.ok()).find(|cluster| {
             cluster.spec.bootstrap.is_some()
                 && cluster.metadata.deletion_timestamp.is_none()
                 && cluster.status.as_ref().is_none_or(|status| !status.bootstrapped)
         });
+
     let mut jobs = BTreeMap::new();
     for job in listed {
         jobs.insert(job.name_any(), inspect(client, namespace, job, &pods, now).await);
@@ -67,7 +75,7 @@ pub(super) async fn observe(
     })
 }
 
-/// The Jobs of all backups that have had this name.
+/// Lists the Jobs of all backups that have had this name.
 pub(super) async fn list_jobs(
     client: &Client,
     namespace: &str,
@@ -77,34 +85,37 @@ pub(super) async fn list_jobs(
     Ok(Api::namespaced(client.clone(), namespace).list(&selector).await?.items)
 }
 
-/// Observes the chain. Also returns its nodes that responded, with their addresses.
+/// Observes the cluster as its own reconcile does. Also returns the nodes of its chain that
+/// responded, with their addresses.
 pub(super) async fn chain(
     context: &Context,
     cluster: &Cluster,
 ) -> kube::Result<(Observation, Vec<(SocketAddr, NodeStatus)>)> {
     let Context { client, connector, states, .. } = context;
-    let known = states.epoch(&cluster.uid);
-    let seen =
-        observe::observe(client, connector.as_ref(), &context.clock, cluster.clone(), &known)
+    let known_epoch = states.epoch(&cluster.uid);
+    let observation =
+        observe::observe(client, connector.as_ref(), &context.clock, cluster.clone(), &known_epoch)
             .await?;
-    let nodes = Vec::from_iter(seen.view.reports.iter().filter_map(|(ordinal, report)| {
+
+    let nodes = Vec::from_iter(observation.view.reports.iter().filter_map(|(ordinal, report)| {
         let Report::Status(status) = report else { return None };
-        let address = control_address(seen.view.pods.get(ordinal)?.ip?);
+        let address = control_address(observation.view.pods.get(ordinal)?.ip?);
         (status.chain_id == cluster.status.chain_id).then(|| (address, status.as_ref().clone()))
     }));
-    Ok((seen, nodes))
+    Ok((observation, nodes))
 }
 
-/// How far an upload has read the archive of `node`, if that node responds.
+/// Describes how far an upload has read the archive of `node`, if that node responds.
 pub(super) async fn upload_progress(
     context: &Context,
     cluster: &Cluster,
     node: &str,
 ) -> Option<String> {
-    let (seen, nodes) = chain(context, cluster).await.ok()?;
+    let (observation, nodes) = chain(context, cluster).await.ok()?;
     let (address, status) = nodes.iter().find(|(_, status)| status.name == node)?;
     let key = status.key_fingerprint.parse().ok()?;
-    let archive = context.connector.archive(seen.control?, *address, Some(key));
-    let read = archive.progress().await.ok().filter(|read| read.sequence > 0)?;
-    Some(format!("has read {} of {} sequences", read.sequence, read.end))
+
+    let archive = context.connector.archive(observation.control?, *address, Some(key));
+    let progress = archive.progress().await.ok().filter(|progress| progress.sequence > 0)?;
+    Some(format!("has read {} of {} sequences", progress.sequence, progress.end))
 }

@@ -1,8 +1,15 @@
-//! The next step of a CretoBackup: a pure function of its cluster and its Jobs.
+//! Plans the next step of a CretoBackup, as a pure function of its cluster and its Jobs.
+//!
+//! A backup is a series of attempts. In each, one Job uploads the chain from a node, and a second
+//! Job verifies the upload and may prune, that is, remove outdated backups from the bucket. What an
+//! attempt has to remember is stored in the annotations of its Jobs.
+//!
+//! A sequence is the position of a record in the chain. The chain has a quorum while enough
+//! validators are up to commit records. Without one, the remaining nodes are called survivors.
 
 use super::{
     observe::Snapshot,
-    progress::{self, CreateOutput, MOST_TRIES, Next, Upload},
+    progress::{self, CreateOutput, MAX_ATTEMPTS, Next, Upload},
     survivors,
     witness::Witness,
 };
@@ -40,13 +47,15 @@ const FAILED_HISTORY_LIMIT: usize = 3;
 pub(super) enum Halt {
     /// No Job can start. The backup fails after [`MAX_WAIT`].
     Waiting(String),
-    /// The same, because another backup runs first.
+    /// Another backup runs first. This one fails after [`MAX_WAIT`] too.
     Queued(String),
     /// The backup has started, and its Job may still run.
     Blocked(String),
+    /// The backup has failed for good.
     Failed(String),
 }
 
+/// The one change that a reconcile makes, apart from starting an upload.
 pub(super) enum Step {
     CreateJob(Box<Job>),
     DeleteJob(Box<Job>),
@@ -55,12 +64,13 @@ pub(super) enum Step {
 
 /// The next attempt to upload.
 pub(super) struct UploadPlan {
+    /// The number of the attempt, from 0.
     pub(super) number: usize,
     /// The nodes to try, best first.
     pub(super) sources: Vec<Source>,
     /// The sequence that the backup has to reach.
     pub(super) reaches: i64,
-    /// Without a quorum, each survivor may have other final records.
+    /// Whether the chain has a quorum. Without one, each survivor may have different final records.
     pub(super) has_quorum: bool,
 }
 
@@ -68,11 +78,13 @@ pub(super) struct UploadPlan {
 pub(super) struct Attempts {
     pub(super) uploads: Vec<Upload>,
     pub(super) next: Next,
-    /// The evidence for the newest upload, and its destination.
+    /// The validators' evidence for the newest upload.
     witness: Witness,
+    /// The destination of the newest upload.
     pub(super) destination: Destination,
 }
 
+/// What one reconcile of a backup has to do, and what it reports in the status.
 #[derive(Default)]
 pub(super) struct Plan {
     /// The Jobs that only sidecars keep active. They are stopped before the step.
@@ -81,23 +93,27 @@ pub(super) struct Plan {
     pub(super) halt: Option<Halt>,
     /// The API server's rejection of the pods of a Job.
     pub(super) rejection: Option<Rejection>,
-    /// The chain, once it is this backup's turn.
+    /// The ID of the chain, once it is this backup's turn.
     pub(super) chain_id: Option<String>,
     /// The end of the previous backup or Job, from which [`MAX_WAIT`] counts.
     pub(super) waiting_since: Option<Timestamp>,
     pub(super) attempts: Option<Attempts>,
     /// Why a complete backup has pruned no older ones.
     pub(super) unpruned: Option<String>,
-    /// Says that its verification has missed the period for re-reading that the user has set.
+    /// A warning that the verification has missed the period that the user has set for re-reading.
     pub(super) reread_overdue: Option<String>,
 }
 
-/// Only a backup that has not started times out.
-fn suspended(backup: &CretoBackup, why: String) -> Halt {
-    if ["", PENDING].contains(&phase(backup)) { Halt::Waiting(why) } else { Halt::Blocked(why) }
+/// Returns the halt for a temporary problem. Only a backup that has not started times out.
+fn temporary_halt(backup: &CretoBackup, reason: String) -> Halt {
+    if ["", PENDING].contains(&phase(backup)) {
+        Halt::Waiting(reason)
+    } else {
+        Halt::Blocked(reason)
+    }
 }
 
-/// The cluster with its destination and chain ID, if it can be backed up now.
+/// Returns the cluster with its destination and chain ID, or why it cannot be backed up now.
 pub(super) fn validate(
     backup: &CretoBackup,
     cluster: Option<DeserializeGuard<CretoCluster>>,
@@ -112,18 +128,22 @@ pub(super) fn validate(
     let cluster = match resource.0.map(|resource| Cluster::new(&resource)) {
         Ok(Ok(cluster)) => cluster,
         Ok(Err(invalid)) => {
-            return Err(suspended(backup, format!("CretoCluster {name}: {invalid}")));
+            return Err(temporary_halt(backup, format!("CretoCluster {name}: {invalid}")));
         }
-        Err(_) => return Err(suspended(backup, format!("CretoCluster {name} cannot be read"))),
+        Err(_) => {
+            return Err(temporary_halt(backup, format!("CretoCluster {name} cannot be read")));
+        }
     };
+
     let Some(target) = cluster.spec.backup.clone() else {
         return Err(Halt::Failed(format!(
             "spec.backup of CretoCluster {name} is not set; name the bucket for backups there, \
              and create another CretoBackup"
         )));
     };
+
     if cluster.spec.paused {
-        return Err(suspended(backup, format!("CretoCluster {name} is paused")));
+        return Err(temporary_halt(backup, format!("CretoCluster {name} is paused")));
     }
     let Some(chain_id) = cluster.status.chain_id.clone() else {
         return Err(Halt::Waiting(format!(
@@ -132,9 +152,13 @@ pub(super) fn validate(
     };
     if cluster.holds_uploads() {
         let command = cluster.save_command();
-        return Err(suspended(backup, format!("the backup key is not saved; run `{command}`")));
+        return Err(temporary_halt(
+            backup,
+            format!("the backup key is not saved; run `{command}`"),
+        ));
     }
-    if backup.status.iter().flat_map(|status| &status.chain_id).any(|before| *before != chain_id) {
+    let started_on = backup.status.as_ref().and_then(|status| status.chain_id.as_ref());
+    if started_on.is_some_and(|before| *before != chain_id) {
         return Err(Halt::Failed(format!(
             "CretoCluster {name} was made again meanwhile, with another chain; create another \
              CretoBackup"
@@ -143,16 +167,21 @@ pub(super) fn validate(
     Ok((cluster, target.destination, chain_id))
 }
 
+/// Decides the next step from the Jobs in `snapshot`. A new upload is left to [`upload`].
 pub(super) fn plan(backup: &CretoBackup, builder: &JobBuilder<'_>, snapshot: &Snapshot) -> Plan {
     let mut plan = Plan::default();
+
     // One backup runs at a time, so that none prunes an object that another one counts on.
-    let turn = |backup: &CretoBackup| (created_at(backup), backup.name_any());
-    let first = snapshot.backups.iter().filter(|backup| is_unfinished(backup)).map(turn).min();
-    if let Some((_, other)) = first.filter(|first| *first < turn(backup)) {
+    let queue_position = |backup: &CretoBackup| (created_at(backup), backup.name_any());
+    let first =
+        snapshot.backups.iter().filter(|backup| is_unfinished(backup)).map(queue_position).min();
+    if let Some((_, other)) = first.filter(|first| *first < queue_position(backup)) {
         plan.halt = Some(Halt::Queued(format!("backup {other} of this cluster comes first")));
         return plan;
     }
-    // The timeout restarts no sooner, or backups that are requested too often would pile up.
+
+    // The timeout restarts only when a backup is verified or one of our Jobs ends. Otherwise
+    // backups that are requested too often would pile up.
     let verified = snapshot
         .backups
         .iter()
@@ -161,20 +190,24 @@ pub(super) fn plan(backup: &CretoBackup, builder: &JobBuilder<'_>, snapshot: &Sn
         verified.chain(snapshot.jobs.values().filter_map(|job| job.finished_at)).max();
     plan.chain_id = Some(builder.chain_id.into());
 
+    // A deleted CretoBackup of the same name may have left Jobs behind.
     let delete = |job: &ObservedJob| Step::DeleteJob(Box::new(job.job.clone()));
     let mut owners = snapshot.jobs.values().flat_map(|job| job.job.owner_references());
     let has_predecessor =
         owners.any(|owner| owner.kind == CretoBackup::kind(&()) && owner.uid != builder.owner.uid);
     plan.step = obsolete_job(builder, snapshot).filter(|_| !has_predecessor).map(delete);
     if has_predecessor || plan.step.is_some() {
-        plan.halt = Some(suspended(backup, "earlier Jobs of this name are not gone yet".into()));
+        plan.halt =
+            Some(temporary_halt(backup, "earlier Jobs of this name are not gone yet".into()));
         return plan;
     }
+
     plan.lingering =
         snapshot.jobs.values().filter(|job| job.stop_sidecars().is_some()).cloned().collect();
+
     let attempts = attempts(builder, snapshot);
     match &attempts.next {
-        // Only this needs the nodes, so `upload` plans it once they are observed.
+        // Only an upload needs the nodes, so `upload` plans it once they are observed.
         Next::Upload { .. } => {}
         Next::Verify { number, node, created } => {
             let mut job = verification(builder, snapshot, &attempts, *number, created);
@@ -182,46 +215,50 @@ pub(super) fn plan(backup: &CretoBackup, builder: &JobBuilder<'_>, snapshot: &Sn
             plan.step = Some(Step::CreateJob(Box::new(job)));
         }
         Next::Complete { created, checked, .. } => {
-            plan.unpruned = against_pruning(builder.cluster, snapshot, &attempts.witness, created);
+            plan.unpruned = pruning_blocker(builder.cluster, snapshot, &attempts.witness, created);
             let spec = builder.cluster.spec.backup.as_ref();
             plan.reread_overdue =
                 spec.and_then(|spec| rereads::overdue(spec, checked.reread_overdue));
             plan.step =
                 Some(Step::DeleteBackups(expired(&snapshot.backups, &checked.pruned.backups)));
         }
-        Next::Fail(why) => plan.halt = Some(Halt::Failed(why.clone())),
+        Next::Fail(reason) => plan.halt = Some(Halt::Failed(reason.clone())),
         Next::Uploads { .. } | Next::Verifies { .. } => {
             let active = snapshot.jobs.values().find(|job| job.run == Run::Active);
-            if let Some(job @ ObservedJob { blocker: Some(why), .. }) = active {
+            if let Some(job @ ObservedJob { blocker: Some(blocker), .. }) = active {
                 // Jobs have no deadline, and later backups wait for this one.
                 let mut since = backup.status.iter().flat_map(|status| &status.blocked_since);
-                plan.halt =
-                    Some(if since.any(|since| snapshot.now.duration_since(since.0) > MAX_WAIT) {
-                        plan.step = Some(delete(job));
-                        Halt::Failed(format!("blocked for {} hours: {why}", MAX_WAIT.as_hours()))
-                    } else {
-                        plan.rejection = why.rejection();
-                        Halt::Blocked(why.message.clone())
-                    });
+                let has_timed_out =
+                    since.any(|since| snapshot.now.duration_since(since.0) > MAX_WAIT);
+                plan.halt = Some(if has_timed_out {
+                    plan.step = Some(delete(job));
+                    Halt::Failed(format!("blocked for {} hours: {blocker}", MAX_WAIT.as_hours()))
+                } else {
+                    plan.rejection = blocker.rejection();
+                    Halt::Blocked(blocker.message.clone())
+                });
             }
         }
     }
     Plan { attempts: Some(attempts), ..plan }
 }
 
-/// Plans the attempt that follows those `tried`.
+/// Plans the attempt that follows those in `tried`: its source nodes, and the sequence to reach.
 pub(super) fn upload(
     view: &ClusterView,
     nodes: &[(SocketAddr, NodeStatus)],
     tried: &[Upload],
 ) -> UploadPlan {
-    let (cluster, number) = (&view.cluster, tried.len());
+    let cluster = &view.cluster;
+    let number = tried.len();
+
     // The condition lags behind the nodes, and is Unknown while too few of them respond. It is
     // still needed, because one faulty node can claim to be ready.
     let has_quorum = nodes.iter().any(|(_, status)| progress::votes(status))
         && cluster.condition(QUORUM).is_none_or(|quorum| quorum.status != "False");
+
     let mut eligible = progress::sources(nodes, has_quorum, |name| {
-        let history = cluster.names.ordinal(name).and_then(|at| view.histories.get(&at));
+        let history = cluster.names.ordinal(name).and_then(|ordinal| view.histories.get(&ordinal));
         history.is_some_and(|history| history.backfill_percent.is_some())
     });
     let sources = std::iter::from_fn(|| {
@@ -229,12 +266,14 @@ pub(super) fn upload(
         eligible.retain(|(_, status)| status.name != source.pod);
         Some(source)
     });
+
     let last = cluster.status.last_backup.as_ref().map_or(0, |backup| backup.sequence);
     let reaches = progress::checkpoint(nodes, view.quorum().w).max(last);
     UploadPlan { number, has_quorum, sources: sources.collect(), reaches }
 }
 
-/// Whether a finished backup has to delete this Job: a suspended one never reaches its TTL.
+/// Returns true if a finished backup has to delete this Job. A Job that was suspended to stop its
+/// sidecars never reaches its TTL.
 pub(super) fn is_leftover(backup: &CretoBackup, job: &Job) -> bool {
     job.annotations().contains_key(RESULT)
         && job.metadata.deletion_timestamp.is_none()
@@ -244,8 +283,8 @@ pub(super) fn is_leftover(backup: &CretoBackup, job: &Job) -> bool {
             .any(|owner| Some(&owner.uid) == backup.metadata.uid.as_ref())
 }
 
-/// The upload and the verification of an attempt. A verification that has the result of its upload
-/// stands in for it.
+/// Returns the upload Job and the verification Job of an attempt. If the upload Job is gone, a
+/// verification Job that carries its result stands in for it.
 fn jobs_of<'a>(
     builder: &JobBuilder<'_>,
     snapshot: &'a Snapshot,
@@ -256,13 +295,14 @@ fn jobs_of<'a>(
     [upload.or(verify.filter(|job| job.annotation(UPLOADED).is_some())), verify]
 }
 
-/// A Job that has to be deleted before the backup proceeds.
+/// Returns a Job that has to be deleted before the backup proceeds.
 fn obsolete_job<'a>(builder: &JobBuilder<'_>, snapshot: &'a Snapshot) -> Option<&'a ObservedJob> {
-    // It would make the next upload of its number count as verified.
-    let orphan = (0..MOST_TRIES).find_map(|number| match jobs_of(builder, snapshot, number) {
+    // A verification without its upload would make the next such upload count as verified.
+    let orphan = (0..MAX_ATTEMPTS).find_map(|number| match jobs_of(builder, snapshot, number) {
         [None, verify] => verify,
         _ => None,
     });
+
     let is_obsolete = |job: &&ObservedJob| match &job.run {
         // Without its result, the CretoBackups of what it pruned would stay Completed.
         Run::Succeeded(result) => result.is_empty() && prunes(&job.job),
@@ -270,22 +310,27 @@ fn obsolete_job<'a>(builder: &JobBuilder<'_>, snapshot: &'a Snapshot) -> Option<
         Run::Active => {
             // It may have started before a restore or a hold that needs an old backup.
             let may_prune = snapshot.restoring.is_none()
-                && jobs::knows_holds(&job.job, &held(&snapshot.backups));
+                && jobs::knows_holds(&job.job, &held_ids(&snapshot.backups));
             (prunes(&job.job) && !may_prune) || job.is_outdated(&builder.revision())
         }
     };
     orphan.or_else(|| snapshot.jobs.values().find(is_obsolete))
 }
 
+/// Reconstructs the attempts so far from the Jobs, and decides what comes next.
 fn attempts(builder: &JobBuilder<'_>, snapshot: &Snapshot) -> Attempts {
-    let mut jobs = Vec::from_iter((0..MOST_TRIES).map(|number| jobs_of(builder, snapshot, number)));
+    let mut jobs =
+        Vec::from_iter((0..MAX_ATTEMPTS).map(|number| jobs_of(builder, snapshot, number)));
+    // Drops the attempts that have not begun.
     while jobs.pop_if(|[upload, _]| upload.is_none()).is_some() {}
+
     let uploads = Vec::from_iter(jobs.iter().map(|[upload, verify]| {
         let Some(ObservedJob { job, run, .. }) = upload else {
             // Kubernetes deletes a Job a day after its end, and a person at any time.
             let run = Run::Failed("its Job was removed".into());
             return Upload { node: "unknown".into(), run, check: None, is_lost: false };
         };
+
         let node = job.annotations().get(NODE).cloned().unwrap_or_default();
         let result = verify.and_then(|job| job.annotation(UPLOADED).cloned());
         let run = result.map_or_else(|| run.clone(), Run::Succeeded);
@@ -294,6 +339,7 @@ fn attempts(builder: &JobBuilder<'_>, snapshot: &Snapshot) -> Attempts {
         let is_lost = matches!(run, Run::Failed(_)) && is_gone(&node, job, &snapshot.pods);
         Upload { node, run, check: verify.map(|job| job.run.clone()), is_lost }
     }));
+
     let newest = jobs.last().and_then(|[upload, _]| Some(&(*upload)?.job));
     let destination = newest.and_then(|job| annotation(job, LOCATION));
     let witnesses = jobs.iter().filter_map(|[upload, _]| annotation(&(*upload)?.job, WITNESS));
@@ -306,6 +352,7 @@ fn attempts(builder: &JobBuilder<'_>, snapshot: &Snapshot) -> Attempts {
     }
 }
 
+/// Builds the Job that verifies the upload `created`, and prunes if that is safe.
 fn verification(
     builder: &JobBuilder<'_>,
     snapshot: &Snapshot,
@@ -313,27 +360,29 @@ fn verification(
     number: usize,
     created: &CreateOutput,
 ) -> Job {
-    let may_prune = against_pruning(builder.cluster, snapshot, witness, created).is_none();
+    let may_prune = pruning_blocker(builder.cluster, snapshot, witness, created).is_none();
     let retention = builder.cluster.spec.backup.as_ref().map(|backup| &backup.retention);
     let mut job =
         builder.verify(number, &created.id, &created.chain_hash, retention.filter(|_| may_prune));
     job.annotations_mut().insert(WITNESS.into(), json!(witness).to_string());
     job.annotations_mut().insert(UPLOADED.into(), json!(created).to_string());
+
     let verified = snapshot.backups.iter().flat_map(|backup| &backup.status).filter(|other| {
         other.verified_at.is_some()
             && other.chain_id.as_deref() == Some(builder.chain_id)
             && other.place == Some(destination.location())
     });
-    // An ID begins with its time.
+    // An ID begins with its time, so the set is in chronological order.
     let ids: BTreeSet<String> = verified.filter_map(|other| other.id.clone()).collect();
     jobs::set_listed(&mut job, &Vec::from_iter(ids));
+
     let confirmed = (witness.verdict(created) == Some(true)).then_some(created.chain_hash.as_str());
-    jobs::set_retention_inputs(&mut job, confirmed, &held(&snapshot.backups));
+    jobs::set_retention_inputs(&mut job, confirmed, &held_ids(&snapshot.backups));
     job
 }
 
-/// Why no backup may be pruned in favour of `created`, as the end of a sentence.
-fn against_pruning(
+/// Returns why no backup may be pruned in favour of `created`, as the end of a sentence.
+fn pruning_blocker(
     cluster: &Cluster,
     snapshot: &Snapshot,
     witness: &Witness,
@@ -348,17 +397,19 @@ fn against_pruning(
         Some("while the chain has no quorum".to_owned())
     } else if witness.verdict(created) != Some(true) {
         Some("because the live validators did not confirm its chain hash".to_owned())
-    } else if !held(&snapshot.backups).is_empty() && created.version.is_none() {
+    } else if !held_ids(&snapshot.backups).is_empty() && created.version.is_none() {
         Some(format!("because this node image ignores {HOLD_ANNOTATION}; upgrade it"))
     } else {
         None
     }
 }
 
-/// The CretoBackups to delete: those of the `pruned` backups, and old failed ones.
+/// Returns the CretoBackups to delete: those of the `pruned` backups, and old failed ones.
 pub(super) fn expired(backups: &[CretoBackup], pruned: &[String]) -> Vec<CretoBackup> {
-    let (mut backups, mut failed) = (backups.to_vec(), 0);
+    let mut backups = backups.to_vec();
     backups.sort_by_key(|backup| std::cmp::Reverse(created_at(backup)));
+
+    let mut failed = 0;
     backups.retain(|backup| {
         failed += usize::from(phase(backup) == FAILED);
         backup.status.iter().flat_map(|status| &status.id).any(|id| pruned.contains(id))
@@ -367,34 +418,37 @@ pub(super) fn expired(backups: &[CretoBackup], pruned: &[String]) -> Vec<CretoBa
     backups
 }
 
-/// The IDs of the backups that are exempt from retention.
-fn held(backups: &[CretoBackup]) -> Vec<String> {
+/// Returns the IDs of the backups that a hold exempts from retention.
+fn held_ids(backups: &[CretoBackup]) -> Vec<String> {
     backups
         .iter()
-        .filter(|it| is_held(it))
+        .filter(|backup| is_held(backup))
         .filter_map(|backup| backup.status.as_ref()?.id.clone())
         .collect()
 }
 
-/// A Job's annotation that holds JSON.
+/// Parses an annotation of a Job as JSON. Returns `None` if it is missing or malformed.
 fn annotation<T: serde::de::DeserializeOwned>(job: &Job, name: &str) -> Option<T> {
     serde_json::from_str(job.annotations().get(name)?).ok()
 }
 
-/// Whether a Job removes old backups at its end.
+/// Returns true if a Job removes old backups at its end.
 fn prunes(job: &Job) -> bool {
     let pod = job.spec.iter().filter_map(|spec| spec.template.spec.as_ref());
     let containers = pod.flat_map(|pod| &pod.containers);
-    containers.flat_map(|one| one.args.iter().flatten()).any(|argument| argument == PRUNE)
+    containers
+        .flat_map(|container| container.args.iter().flatten())
+        .any(|argument| argument == PRUNE)
 }
 
-/// Whether the pod `node` from which a Job reads is not the one any more with which the Job began.
+/// Returns true if the pod `node`, from which `job` reads, was deleted or replaced since the Job
+/// was created.
 pub(crate) fn is_gone(node: &str, job: &Job, pods: &[Pod]) -> bool {
-    let began = &job.metadata.creation_timestamp;
-    let stays = |pod: &Pod| {
+    let job_created_at = &job.metadata.creation_timestamp;
+    let is_original = |pod: &Pod| {
         pod.metadata.name.as_deref() == Some(node)
             && pod.metadata.deletion_timestamp.is_none()
-            && pod.metadata.creation_timestamp <= *began
+            && pod.metadata.creation_timestamp <= *job_created_at
     };
-    !pods.iter().any(stays)
+    !pods.iter().any(is_original)
 }

@@ -1,4 +1,5 @@
-//! Reconciles one CretoBackup: observe, plan, apply, status.
+//! The reconcile function of the CretoBackup controller: observe, plan, apply, then write the
+//! status.
 
 use super::{
     apply::{StepError, apply, delete_backups, upload},
@@ -32,10 +33,10 @@ use kube::{
 use std::sync::Arc;
 use tracing::warn;
 
-/// The entry point of the controller.
+/// Reconciles one CretoBackup.
 ///
 /// # Errors
-/// If the API server does not answer.
+/// Fails if a request to the API server fails, or if the reconcile panics.
 pub async fn reconcile(
     cached: Arc<DeserializeGuard<CretoBackup>>,
     context: Arc<Context>,
@@ -53,52 +54,59 @@ pub fn on_error(
     Action::requeue(context.settings.timing.reconcile_backup)
 }
 
+/// Advances an unfinished backup by one step, or cleans up after a finished one.
 async fn reconcile_backup(
     cached: &DeserializeGuard<CretoBackup>,
     context: &Context,
 ) -> Result<Action, ReconcileError> {
-    let (client, namespace) = (&context.client, cached.namespace().unwrap_or_default());
+    let client = &context.client;
+    let namespace = cached.namespace().unwrap_or_default();
     let backups: Api<DeserializeGuard<CretoBackup>> = Api::namespaced(client.clone(), &namespace);
     let backup = backups.get_opt(&cached.name_any()).await?.and_then(|backup| backup.0.ok());
     let Some(backup) = backup else { return Ok(Action::await_change()) };
+
     if !is_unfinished(&backup) {
-        // Until the final status is stored, only the Jobs have the result.
+        // The Jobs are deleted only now: until the final status is stored, they have the result.
         let jobs = list_jobs(client, &namespace, &backup.name_any()).await?;
         for job in jobs.iter().filter(|job| plan::is_leftover(&backup, job)) {
             api::delete_job(client, &namespace, job).await?;
         }
         return Ok(Action::await_change());
     }
+
     let clusters: Api<DeserializeGuard<CretoCluster>> = Api::namespaced(client.clone(), &namespace);
     let cluster = clusters.get_opt(&backup.spec.cluster).await?;
-    let (cluster_uid, now) = (cluster.as_ref().and_then(ResourceExt::uid), context.clock.now());
+    let cluster_uid = cluster.as_ref().and_then(ResourceExt::uid);
+    let now = context.clock.now();
 
     let mut outcome = Outcome::default();
     match plan::validate(&backup, cluster) {
         Err(halt) => outcome.plan.halt = Some(halt),
         Ok(target) => {
             if let Err(error) = advance(context, &backup, &target, now, &mut outcome).await {
-                let completes = matches!(outcome.plan.step, Some(Step::DeleteBackups(_)));
-                // Other backups wait for this one, so it reports a refusal, and times out.
+                let is_final_step = matches!(outcome.plan.step, Some(Step::DeleteBackups(_)));
+                // Other backups wait for this one, so it reports a rejection, and times out.
                 outcome.failure = Some(match error {
-                    StepError::Unavailable(why) => why.into(),
+                    StepError::Unavailable(message) => message.into(),
                     StepError::Api(error) => match Failure::of_request(&error) {
-                        failure if failure.reason.is_some() && !completes => failure,
+                        failure if failure.reason.is_some() && !is_final_step => failure,
                         _ => return Err(error.into()),
                     },
                 });
             }
         }
     }
+
     let status = status::derive(&backup, outcome, now);
     if backup.status.as_ref() != Some(&status) {
         write_status(context, &backup, &status).await?;
-        // Only now would the cluster's reconcile read the new status.
+        // The cluster's reconcile can see the new status only now, so it checks its backups again.
         if let Some(uid) = cluster_uid {
             context.checks.invalidate_backups(&uid);
             context.changes.record(&namespace, &backup.spec.cluster);
         }
     }
+
     if status.phase.as_deref() == Some(FAILED) {
         let cleanup = async {
             let all =
@@ -109,7 +117,8 @@ async fn reconcile_backup(
             warn!(%error, "older failed CretoBackups stay until another one ends");
         }
     }
-    // Also after the final status, whose write triggers no reconcile that would delete the Jobs.
+
+    // Requeue even after the final status: its write triggers no reconcile to delete the Jobs.
     Ok(Action::requeue(context.settings.timing.reconcile_backup))
 }
 
@@ -128,8 +137,10 @@ async fn advance(
         owner,
         ..JobBuilder::new(cluster, &context.settings, destination, chain_id)
     };
+
     let snapshot = observe(&context.client, cluster, name, now).await?;
     outcome.plan = plan::plan(backup, &builder, &snapshot);
+
     for job in &outcome.plan.lingering {
         api::stop_sidecars(&context.client, &cluster.names.namespace, job).await;
     }
@@ -138,9 +149,10 @@ async fn advance(
     } else if let (Some(attempts), None) = (&outcome.plan.attempts, &outcome.plan.halt) {
         match &attempts.next {
             Next::Upload { .. } => {
-                let (seen, nodes) = chain(context, cluster).await?;
-                let planned = plan::upload(&seen.view, &nodes, &attempts.uploads);
-                outcome.started = Some(upload(context, &builder, planned, seen.control).await?);
+                let (observation, nodes) = chain(context, cluster).await?;
+                let planned = plan::upload(&observation.view, &nodes, &attempts.uploads);
+                outcome.started =
+                    Some(upload(context, &builder, planned, observation.control).await?);
             }
             Next::Uploads { node } => {
                 outcome.progress = upload_progress(context, cluster, node).await
@@ -159,6 +171,7 @@ async fn write_status(
 ) -> Result<(), ReconcileError> {
     let written = apply_status::<CretoBackup>(&context.client, &backup.metadata, status).await;
     let written = written.map_err(ReconcileError::of_status);
+
     let (type_, reason, note) = match (&written, status.phase.as_deref()) {
         (Err(error @ ReconcileError::OldDefinitions(_)), _) => {
             (EventType::Warning, "DefinitionsOutdated", Some(error.to_string()))
@@ -171,6 +184,7 @@ async fn write_status(
         (Ok(true), Some(FAILED)) => (EventType::Warning, "BackupFailed", status.message.clone()),
         _ => return written.map(drop),
     };
+
     let event =
         Event { type_, reason: reason.into(), action: "Backup".into(), note, secondary: None };
     if let Err(error) = context.recorder.publish(&event, &backup.object_ref(&())).await {

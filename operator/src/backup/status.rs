@@ -1,4 +1,6 @@
-//! `CretoBackup.status`: a phase for people, and conditions that say the same for kstatus.
+//! The last step of a CretoBackup's reconcile: derives its status from the plan and its outcome.
+//!
+//! The status has a phase for people, and conditions that say the same to tools that use kstatus.
 
 use super::{
     plan::{Attempts, Halt, MAX_WAIT, Plan},
@@ -20,7 +22,7 @@ use k8s_openapi::{
     jiff::Timestamp,
 };
 
-/// A plan after its step.
+/// A plan, and what came of applying it.
 #[derive(Default)]
 pub(super) struct Outcome {
     pub(super) plan: Plan,
@@ -28,51 +30,62 @@ pub(super) struct Outcome {
     pub(super) started: Option<String>,
     /// How far a running upload is.
     pub(super) progress: Option<String>,
-    /// Why the step was not taken.
+    /// Why the step failed.
     pub(super) failure: Option<Failure>,
 }
 
+/// Returns the new status. A backup that has waited for longer than [`MAX_WAIT`] fails here.
 pub(super) fn derive(backup: &CretoBackup, outcome: Outcome, now: Timestamp) -> CretoBackupStatus {
     let Outcome { plan, started, progress, failure } = outcome;
     let rejection = failure.as_ref().map_or(plan.rejection, Failure::rejection);
     let mut status = backup.status.clone().unwrap_or_default();
-    (status.message, status.chain_id) = (progress, plan.chain_id.or(status.chain_id));
+    status.message = progress;
+    status.chain_id = plan.chain_id.or(status.chain_id);
     if let Some(attempts) = plan.attempts {
-        record(&mut status, attempts, [plan.unpruned, plan.reread_overdue], now);
+        record_attempts(&mut status, attempts, [plan.unpruned, plan.reread_overdue], now);
     }
+
     if started.is_some() {
-        (status.phase, status.node) = (Some(RUNNING.into()), started);
+        status.phase = Some(RUNNING.into());
+        status.node = started;
         status.started_at.get_or_insert(Time(now));
         // The backup of an earlier attempt was not verified.
-        (status.id, status.uploaded_at, status.place, status.destination) =
-            (None, None, None, None);
+        status.id = None;
+        status.uploaded_at = None;
+        status.place = None;
+        status.destination = None;
     }
+
     let since = plan.waiting_since.max(created_at(backup));
     let has_timed_out = since.is_some_and(|since| now.duration_since(since) > MAX_WAIT);
     let halt = failure.map(|failure| Halt::Waiting(failure.message)).or(plan.halt);
     let halt = halt.map(|halt| match halt {
-        Halt::Waiting(why) | Halt::Queued(why) if has_timed_out => {
-            Halt::Failed(format!("waited {} hours: {why}", MAX_WAIT.as_hours()))
+        Halt::Waiting(reason) | Halt::Queued(reason) if has_timed_out => {
+            Halt::Failed(format!("waited {} hours: {reason}", MAX_WAIT.as_hours()))
         }
         other => other,
     });
+
     let is_blocked = matches!(halt, Some(Halt::Waiting(_) | Halt::Blocked(_)));
     status.blocked_since = status.blocked_since.or(Some(Time(now))).filter(|_| is_blocked);
     match halt {
-        Some(Halt::Failed(why)) => {
-            (status.phase, status.message) = (Some(FAILED.into()), Some(why))
+        Some(Halt::Failed(reason)) => {
+            status.phase = Some(FAILED.into());
+            status.message = Some(reason);
         }
-        Some(Halt::Waiting(why) | Halt::Queued(why) | Halt::Blocked(why)) => {
+        Some(Halt::Waiting(reason) | Halt::Queued(reason) | Halt::Blocked(reason)) => {
             status.phase.get_or_insert_with(|| PENDING.into());
-            status.message = Some(why);
+            status.message = Some(reason);
         }
         None => {}
     }
+
     set_conditions(&mut status, rejection.filter(|_| is_blocked), backup.metadata.generation, now);
     status
 }
 
-fn record(
+/// Records the state of the attempts. `unpruned` and `overdue` are notes for a completed backup.
+fn record_attempts(
     status: &mut CretoBackupStatus,
     attempts: Attempts,
     [unpruned, overdue]: [Option<String>; 2],
@@ -81,14 +94,17 @@ fn record(
     status.failures = progress::failures(&attempts.uploads);
     match attempts.next {
         Next::Upload { .. } | Next::Fail(_) => {}
-        Next::Uploads { node } => (status.phase, status.node) = (Some(RUNNING.into()), Some(node)),
+        Next::Uploads { node } => {
+            status.phase = Some(RUNNING.into());
+            status.node = Some(node);
+        }
         Next::Verify { node, created, .. } | Next::Verifies { node, created } => {
-            uploaded(status, node, &created, attempts.destination, now)
+            record_upload(status, node, &created, attempts.destination, now)
         }
         Next::Complete { node, created, checked } => {
-            uploaded(status, node, &created, attempts.destination, now);
-            let kept =
-                unpruned.map(|why| format!("the backup is verified; outdated ones stay {why}"));
+            record_upload(status, node, &created, attempts.destination, now);
+            let unpruned_note = unpruned
+                .map(|reason| format!("the backup is verified; outdated ones stay {reason}"));
             status.phase = Some(COMPLETED.into());
             status.verified_at = Some(Time(now));
             status.reread_overdue_bytes = checked.reread_overdue;
@@ -97,8 +113,9 @@ fn record(
                 checked.archive.as_ref().map(|archive| archive.replaces_others);
             status.archive_ids =
                 checked.archive.into_iter().flat_map(|archive| archive.ids).collect();
+
             let notes = checked.missing_records.into_iter().chain(created.warnings);
-            let notes = notes.chain(checked.pruned.failure().or(kept));
+            let notes = notes.chain(checked.pruned.failure().or(unpruned_note));
             let notes = notes.chain(overdue);
             let notes = notes.reduce(|all, next| format!("{all}; {next}"));
             status.message = notes.as_deref().map(shorten);
@@ -106,21 +123,25 @@ fn record(
     }
 }
 
-fn uploaded(
+/// Records a finished upload, and moves the backup to the phase Verifying.
+fn record_upload(
     status: &mut CretoBackupStatus,
     node: String,
     created: &CreateOutput,
-    to: Destination,
+    destination: Destination,
     now: Timestamp,
 ) {
     let end = status.uploaded_at.get_or_insert(Time(now)).0;
     let start = status.started_at.as_ref().map_or(end, |time| time.0);
+
     status.phase = Some(VERIFYING.into());
     status.node = Some(node);
     status.id = Some(created.id.clone());
-    (status.place, status.destination) = (Some(to.location()), Some(to));
+    status.place = Some(destination.location());
+    status.destination = Some(destination);
     status.sequence = Some(created.sequence);
-    (status.first_sequence, status.key_id) = (created.first, created.key.clone());
+    status.first_sequence = created.first;
+    status.key_id.clone_from(&created.key);
     status.expired_sequence = created.expired;
     status.chain_hash = Some(created.chain_hash.clone());
     status.payloads = Some(created.payloads);
@@ -134,6 +155,8 @@ fn uploaded(
     });
 }
 
+/// Sets the conditions from the phase, and adds `Admitted=False` for a `rejection` by the API
+/// server.
 fn set_conditions(
     status: &mut CretoBackupStatus,
     rejection: Option<Rejection>,
@@ -146,6 +169,7 @@ fn set_conditions(
         VERIFYING => "the backup is being verified",
         _ => "the backup is being made",
     });
+
     let conditions = [
         (condition::READY, phase == COMPLETED),
         (condition::RECONCILING, phase != COMPLETED && phase != FAILED),
@@ -167,6 +191,7 @@ fn set_conditions(
         observed_generation: generation,
         last_transition_time: since(&status.conditions, condition::ADMITTED, "False", now),
     });
+
     status.conditions = conditions.into_iter().chain(admitted).collect();
     status.observed_generation = generation;
 }

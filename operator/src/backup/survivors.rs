@@ -1,37 +1,46 @@
-//! Decides when a backup without a quorum has read enough survivors.
+//! Decides when a backup of a chain without a quorum has read enough of the surviving nodes.
 //!
-//! Each survivor may have other final records, and the one that reports the most may fail or lie.
-//! A backup therefore goes on while an unread survivor reports more records than are proved.
-//! Each attempt leaves its tail in the bucket, and a restore takes the longest.
+//! Each survivor may have different final records, and the one that reports the most may fail or
+//! lie. A backup therefore goes on while an unread survivor reports more records than are proved.
+//! Each attempt leaves its tail (the final records after the last checkpoint) in the bucket, and a
+//! restore takes the longest.
 
-use super::progress::{self, CreateOutput, MOST_TRIES, Next, Upload};
+use super::progress::{self, CreateOutput, MAX_ATTEMPTS, Next, Upload};
 
-/// Returns the last record that a backup proves, with its tail.
-fn proved(created: &CreateOutput) -> u64 {
+/// Returns the sequence of the last record that a backup proves, including its tail.
+fn last_proved(created: &CreateOutput) -> u64 {
     created.tail.map_or(created.sequence.unsigned_abs(), |tail| tail.last)
 }
 
-/// As [`progress::next`]. `reported` has the last sequences that survivors have reported, and is
-/// empty for a chain with a quorum.
+/// Returns the next step of a backup. `reported` has the last sequence that each survivor has
+/// reported, and is empty for a chain with a quorum, for which [`progress::next`] decides alone.
+///
+/// Otherwise the backup completes with the verified attempt that proves the most, and warns of
+/// reported records that no attempt proves.
 pub(super) fn next(uploads: &[Upload], reported: &[(String, u64)]) -> Next {
     let next = progress::next(uploads);
-    let is_idle = matches!(next, Next::Upload { .. } | Next::Complete { .. } | Next::Fail(_));
-    if reported.is_empty() || !is_idle {
+    let is_between_attempts =
+        matches!(next, Next::Upload { .. } | Next::Complete { .. } | Next::Fail(_));
+    if reported.is_empty() || !is_between_attempts {
         return next;
     }
+
     let verified = uploads.chunks(1).filter_map(|attempt| match progress::next(attempt) {
         Next::Complete { node, created, checked } => Some((node, created, checked)),
         _ => None,
     });
-    let best = verified.clone().max_by_key(|(_, created, _)| (proved(created), created.sequence));
+    let best =
+        verified.clone().max_by_key(|(_, created, _)| (last_proved(created), created.sequence));
     let Some((node, mut created, checked)) = best else { return next };
-    let last = proved(&created);
-    let further = reported.iter().filter(|(_, sequence)| *sequence > last);
+
+    let last = last_proved(&created);
+    let ahead = reported.iter().filter(|(_, sequence)| *sequence > last);
     let is_unread = |name: &String| verified.clone().all(|(node, ..)| node != *name);
-    if uploads.len() < MOST_TRIES && further.clone().any(|(name, _)| is_unread(name)) {
+    if uploads.len() < MAX_ATTEMPTS && ahead.clone().any(|(name, _)| is_unread(name)) {
         return Next::Upload { number: uploads.len() };
     }
-    if let Some((name, executed)) = further.max_by_key(|(_, sequence)| *sequence) {
+
+    if let Some((name, executed)) = ahead.max_by_key(|(_, sequence)| *sequence) {
         let warning = format!(
             "{name} reports the final records {} to {executed}, and this backup has no proof of \
              them; keep its volume, and back up again",
@@ -66,7 +75,7 @@ mod tests {
     #[test]
     fn backup_reads_each_survivor_that_reports_more_and_names_what_none_proves() {
         let reported = [("a".to_owned(), 94), ("b".to_owned(), 80)];
-        let never = [vec![("b", Some(80))], vec![("a", None); MOST_TRIES - 1]].concat();
+        let never = [vec![("b", Some(80))], vec![("a", None); MAX_ATTEMPTS - 1]].concat();
         for (attempts, expected) in [
             (vec![("a", Some(94))], Some(("a", ""))),
             (vec![("a", Some(85))], Some(("a", "86 to 94"))),
@@ -80,9 +89,12 @@ mod tests {
             let uploads = Vec::from_iter(attempts.iter().copied().map(attempt));
             match (next(&uploads, &reported), expected) {
                 (Next::Upload { number }, None) => assert_eq!(number, uploads.len()),
-                (Next::Complete { created, .. }, Some((id, named))) => {
-                    assert_eq!((&*created.id, created.warnings.is_empty()), (id, named.is_empty()));
-                    assert!(created.warnings.concat().contains(named), "{created:?}");
+                (Next::Complete { created, .. }, Some((id, warning))) => {
+                    assert_eq!(
+                        (&*created.id, created.warnings.is_empty()),
+                        (id, warning.is_empty())
+                    );
+                    assert!(created.warnings.concat().contains(warning), "{created:?}");
                 }
                 (next, _) => panic!("{attempts:?}: {next:?}"),
             }

@@ -1,8 +1,11 @@
-//! What the live validators say about the chain when an archive is opened.
+//! Checks an uploaded backup against what the live validators reported when the upload began.
 //!
-//! Keys of a closed epoch can sign a backup that verifies and is still a fork. Invariant: nothing
-//! is pruned for a backup unless `w` validators report its chain hash, or a quorum of the current
-//! validators signed it.
+//! An epoch is the period of one validator set. The keys of a closed epoch can sign a backup that
+//! verifies and is still a fork, so the operator collects evidence and stores it on the upload Job.
+//!
+//! Invariant: nothing is pruned for a backup unless `w` validators report its chain hash, or a
+//! quorum of the current validators signed it. Of any `w` validators at least one is honest, and
+//! the chain hash at a sequence covers all records up to it.
 
 use super::progress::CreateOutput;
 use crate::job::Run;
@@ -19,7 +22,8 @@ pub(super) struct Witness {
     /// The archive's last sequence, and the chain hash that `w` validators report for it. They
     /// report only their newest records, so a busy chain may have none.
     end: Option<(u64, String)>,
-    /// The current epoch as a pin, and the sequence after which it began.
+    /// The pin of the current epoch, which identifies its validator set, and the sequence after
+    /// which that epoch began.
     epoch: Option<(String, u64)>,
     /// Without a quorum, the last sequence that each survivor reports.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -35,36 +39,43 @@ impl Witness {
         epoch: Option<&ProvenEpoch>,
         end: Option<u64>,
     ) -> Self {
-        let agreed = |end: u64| {
+        let agreed_hash = |end: u64| {
             let hashes = nodes.iter().filter_map(|node| {
                 let recent = node.recent.iter().find(|record| record.sequence == end);
                 let newest = (node.sequence == end).then_some(&node.chain_hash);
                 newest.or(recent.map(|record| &record.chain_hash))
             });
-            let is_agreed = |hash: &&String| hashes.clone().filter(|it| it == hash).count() >= w;
+            let is_agreed =
+                |hash: &&String| hashes.clone().filter(|other| other == hash).count() >= w;
             Some((end, hashes.clone().find(is_agreed)?.clone()))
         };
+
         let is_current = |epoch: &&ProvenEpoch| {
-            let count = |order| {
-                nodes.iter().filter(|it| it.epoch.cmp(&epoch.validators.epoch.0) == order).count()
+            let count = |ordering| {
+                nodes
+                    .iter()
+                    .filter(|node| node.epoch.cmp(&epoch.validators.epoch.0) == ordering)
+                    .count()
             };
             let needed = w.min(owned).max(1);
             count(Ordering::Equal) >= needed && count(Ordering::Greater) < needed
         };
+
         let pin = |epoch: &ProvenEpoch| EpochPin::of(&epoch.validators).to_string();
         Self {
-            end: end.and_then(agreed),
+            end: end.and_then(agreed_hash),
             epoch: epoch.filter(is_current).map(|epoch| (pin(epoch), epoch.opened_at.0)),
             survivors: BTreeMap::new(),
         }
     }
 
-    /// Whether the backup is of the real chain, if the evidence decides that.
+    /// Returns whether the backup is of the real chain, or `None` if the evidence does not decide.
     pub(super) fn verdict(&self, created: &CreateOutput) -> Option<bool> {
         let sequence = u64::try_from(created.sequence).ok()?;
         if let Some((_, hash)) = self.end.as_ref().filter(|(end, _)| *end == sequence) {
             return Some(*hash == created.chain_hash);
         }
+
         let ((pin, opened_at), signed_by) = self.epoch.as_ref().zip(created.signed_by.as_ref())?;
         // Up to the epoch's start, earlier validators sign legitimately.
         (pin == signed_by || sequence > *opened_at).then(|| pin == signed_by)
@@ -109,6 +120,7 @@ mod tests {
             let nodes: Vec<_> = nodes.iter().collect();
             Witness::new(&nodes, (2, 4), None, Some(9)).verdict(&created(9, hash, None))
         };
+
         assert_eq!(verdict(&nodes, "real-9"), Some(true));
         assert_eq!(verdict(&nodes, "fork-9"), Some(false));
         assert_eq!(verdict(&nodes[..2], "fork-9"), None);

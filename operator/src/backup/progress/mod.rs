@@ -1,7 +1,11 @@
-//! The next step of a backup: a pure function of its Jobs.
+//! The state machine of a backup, and the choice of the node to read from. Both are pure.
 //!
-//! The state of a backup is that of its Jobs. The status only tells people, so that an operator
-//! that was killed between two steps goes on where the Jobs are.
+//! A backup is a series of attempts, each with an upload Job and a verification Job. Its state is
+//! that of these Jobs, and the status only informs people. An operator that was killed between two
+//! steps thus continues where the Jobs are.
+//!
+//! A sequence is the position of a record in the chain, and a checkpoint is a sequence that a
+//! quorum of validators has signed. A backup ends at a checkpoint.
 
 use crate::{job::Run, resources::backup::jobs::Source, text::shorten};
 use cretoai_control::api::{NodeStatus, Role};
@@ -11,25 +15,26 @@ use cretoai_types::believed;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 
-/// How many tries count. A node that is taken away meanwhile says nothing about the backup.
-const TRIES: usize = 3;
-/// How many tries there are at most. The status has room for so many failures.
-pub(super) const MOST_TRIES: usize = 8;
+/// The backup fails after this many attempts. Those whose node was removed meanwhile do not count,
+/// because they say nothing about the backup.
+const MAX_COUNTED_ATTEMPTS: usize = 3;
+/// The limit on all attempts, counted or not. The status holds this many failures.
+pub(super) const MAX_ATTEMPTS: usize = 8;
 
-/// A try to upload.
+/// One attempt to upload and verify the backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Upload {
     /// The pod that was read from.
     pub node: String,
-    /// How its Job is.
+    /// The state of the upload Job.
     pub run: Run,
-    /// How the Job is that verifies its backup, if there is one.
+    /// The state of the verification Job, if there is one.
     pub check: Option<Run>,
-    /// Whether it failed after the node's pod was taken away, such as by a rollout.
+    /// Whether the upload failed after the node's pod was removed, such as by a rollout.
     pub is_lost: bool,
 }
 
-/// The tail that a backup without a quorum has stored.
+/// The final records after the last checkpoint, which a backup without a quorum stores too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub struct Tail {
     /// The last record that a certificate proves.
@@ -42,32 +47,33 @@ pub struct Tail {
 pub struct CreateOutput {
     /// The id of the backup.
     pub id: String,
-    /// Its last sequence.
+    /// The last sequence in the backup.
     pub sequence: i64,
-    /// The chain hash there.
+    /// The chain hash at that sequence.
     pub chain_hash: String,
     /// The number of payloads.
     pub payloads: i64,
-    /// Its bytes in the bucket.
+    /// The size of the backup in the bucket, in bytes.
     pub size: i64,
-    /// Those of them that were new.
+    /// How many of those bytes were not in the bucket before.
     pub new_data: i64,
-    /// The epoch that signed its end, as a pin. Images before 0.2.0 report none of these fields.
+    /// The pin of the epoch (the validator set) that signed the end of the backup. Images before
+    /// 0.2.0 report neither this field nor the following ones.
     #[serde(default)]
     pub signed_by: Option<String>,
-    /// Its first sequence.
+    /// The first sequence in the backup.
     #[serde(default)]
     pub first: Option<i64>,
     /// The last sequence that has expired in the bucket.
     #[serde(default)]
     pub expired: Option<i64>,
-    /// The ID of its key, from 0.3.0 on.
+    /// The ID of the backup key. Images before 0.3.0 report none.
     #[serde(default)]
     pub key: Option<String>,
     /// The minimum size of a volume that restores it.
     #[serde(default)]
     pub restore_size: Option<i64>,
-    /// The final records after its last sequence, from 0.7.0 on.
+    /// The final records after `sequence`. Images before 0.7.0 report none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tail: Option<Tail>,
     /// The version of the program.
@@ -92,94 +98,100 @@ pub struct VerifyOutput {
     pub pruned: PruneOutput,
 }
 
-/// Backups that are in the bucket no more.
+/// The result of removing outdated backups from the bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct PruneOutput {
-    /// Their ids.
+    /// The IDs of the removed backups.
     pub backups: Vec<String>,
-    /// The reason why other outdated ones are still there.
+    /// Why other outdated backups could not be removed.
     pub failure: Option<String>,
     /// What was kept on purpose, and why.
     pub warning: Option<String>,
 }
 
 impl PruneOutput {
-    /// A sentence for the status, if outdated backups stay.
+    /// Returns a sentence for the status if outdated backups remain.
     #[must_use]
     pub fn failure(&self) -> Option<String> {
-        let why = self.failure.as_ref().or(self.warning.as_ref())?;
-        Some(shorten(&format!("the backup is verified, but outdated ones were not removed: {why}")))
+        let reason = self.failure.as_ref().or(self.warning.as_ref())?;
+        Some(shorten(&format!(
+            "the backup is verified, but outdated ones were not removed: {reason}"
+        )))
     }
 }
 
-/// The next step.
+/// The next step of a backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// Read from a node, with try `number`.
+    /// Start another attempt.
     Upload {
-        /// The number of the try, from 0.
+        /// The number of the attempt, from 0.
         number: usize,
     },
-    /// An upload goes on, from this node.
+    /// Wait for the running upload.
     Uploads {
-        /// Its pod.
+        /// The pod that is being read.
         node: String,
     },
     /// The backup is in the bucket: verify it.
     Verify {
-        /// The number of the try, from 0.
+        /// The number of the attempt, from 0.
         number: usize,
-        /// Where it came from.
+        /// The pod that was read from.
         node: String,
         /// The uploaded backup.
         created: CreateOutput,
     },
-    /// It is being verified.
+    /// Wait for the running verification.
     Verifies {
-        /// Where it came from.
+        /// The pod that was read from.
         node: String,
         /// The uploaded backup.
         created: CreateOutput,
     },
-    /// It is there, and whole.
+    /// The backup is in the bucket, and is verified.
     Complete {
-        /// Where it came from.
+        /// The pod that was read from.
         node: String,
         /// The uploaded backup.
         created: CreateOutput,
         /// The result of its verification.
         checked: VerifyOutput,
     },
-    /// There is none, or none that could be verified.
+    /// No attempt has produced a verified backup, and none is left.
     Fail(String),
 }
 
-/// Decides from the tries, in their order. A backup that was not verified is made again: the next
-/// try replaces what is damaged or missing in the bucket.
+/// Decides the next step from the attempts so far, oldest first.
+///
+/// A backup that fails its verification is uploaded again: the next attempt replaces what is
+/// damaged or missing in the bucket.
 #[must_use]
 pub fn next(uploads: &[Upload]) -> Next {
     let Some(newest) = uploads.last() else { return Next::Upload { number: 0 } };
-    let again = |why: &str| {
+    let retry_or_fail = |reason: &str| {
         let counted = uploads.iter().filter(|upload| !upload.is_lost).count();
-        if counted < TRIES && uploads.len() < MOST_TRIES {
+        if counted < MAX_COUNTED_ATTEMPTS && uploads.len() < MAX_ATTEMPTS {
             return Next::Upload { number: uploads.len() };
         }
         Next::Fail(shorten(&format!(
-            "no backup was verified in {} tries; the last one, from {}: {why}",
+            "no backup was verified in {} tries; the last one, from {}: {reason}",
             uploads.len(),
             newest.node
         )))
     };
+
     let result = match &newest.run {
         Run::Active => return Next::Uploads { node: newest.node.clone() },
-        Run::Failed(why) => return again(why),
+        Run::Failed(reason) => return retry_or_fail(reason),
         Run::Succeeded(result) => result,
     };
     let Ok(created) = serde_json::from_str::<CreateOutput>(result) else {
-        // Its uploads are in the bucket, so the next try has little to do.
-        return again("its pod is gone, and with it the id of the backup");
+        // Its uploads are in the bucket, so the next attempt has little to do.
+        return retry_or_fail("its pod is gone, and with it the id of the backup");
     };
+
     let node = newest.node.clone();
     match &newest.check {
         None => Next::Verify { number: uploads.len() - 1, node, created },
@@ -188,40 +200,42 @@ pub fn next(uploads: &[Upload]) -> Next {
             let checked = serde_json::from_str(result).unwrap_or_default();
             Next::Complete { node, created, checked }
         }
-        Some(Run::Failed(why)) => again(&unverified(&created, why)),
+        Some(Run::Failed(reason)) => retry_or_fail(&unverified_message(&created, reason)),
     }
 }
 
-fn unverified(created: &CreateOutput, why: &str) -> String {
+/// Returns the message for a backup whose verification has failed.
+fn unverified_message(created: &CreateOutput, reason: &str) -> String {
     let id = &created.id;
-    format!("backup {id} is in the bucket and was not verified, so do not rely on it: {why}")
+    format!("backup {id} is in the bucket and was not verified, so do not rely on it: {reason}")
 }
 
-/// The tries that failed, for the status.
+/// Returns the failed attempts, for the status.
 #[must_use]
 pub fn failures(uploads: &[Upload]) -> Vec<BackupFailure> {
     let failed = uploads.iter().filter_map(|upload| {
-        let why = match (&upload.run, &upload.check) {
-            (Run::Failed(why), _) => why.clone(),
-            (Run::Succeeded(result), Some(Run::Failed(why))) => {
-                unverified(&serde_json::from_str(result).ok()?, why)
+        let reason = match (&upload.run, &upload.check) {
+            (Run::Failed(reason), _) => reason.clone(),
+            (Run::Succeeded(result), Some(Run::Failed(reason))) => {
+                unverified_message(&serde_json::from_str(result).ok()?, reason)
             }
             _ => return None,
         };
-        Some(BackupFailure { node: upload.node.clone(), message: shorten(&why) })
+        Some(BackupFailure { node: upload.node.clone(), message: shorten(&reason) })
     });
     failed.collect()
 }
 
-/// The newest checkpoint that `w` nodes have, of which one is honest.
+/// Returns the newest checkpoint that at least `w` nodes have reached. Of any `w`, one is honest.
 #[must_use]
 pub fn checkpoint(nodes: &[(SocketAddr, NodeStatus)], w: usize) -> i64 {
     let known = believed(nodes.iter().map(|(_, status)| status.stable), w);
     i64::try_from(known.unwrap_or_default()).unwrap_or(i64::MAX)
 }
 
-/// The end of an upload as it counts. A backup that ends before the sequence `reaches`, which was
-/// final when its node was asked, is none: the node is behind, or it lies.
+/// Turns an upload that ends before the sequence `reaches` into a failure.
+///
+/// That sequence was final when the upload began, so the node is behind, or it lies.
 #[must_use]
 pub fn require_sequence(run: Run, reaches: i64) -> Run {
     if let Run::Succeeded(result) = &run
@@ -237,27 +251,32 @@ pub fn require_sequence(run: Run, reaches: i64) -> Run {
     run
 }
 
-/// The nodes that a backup may read. One that still backfills is the last resort, except that
-/// without a quorum it may have the newest records.
+/// Returns the nodes that a backup may read. One that still backfills old records is the last
+/// resort, except that without a quorum it may have the newest records.
 pub(super) fn sources(
     nodes: &[(SocketAddr, NodeStatus)],
     has_quorum: bool,
     is_backfilling: impl Fn(&str) -> bool,
 ) -> Vec<(SocketAddr, NodeStatus)> {
-    let complete: Vec<_> = nodes.iter().filter(|it| !is_backfilling(&it.1.name)).cloned().collect();
+    let complete: Vec<_> =
+        nodes.iter().filter(|(_, status)| !is_backfilling(&status.name)).cloned().collect();
     if has_quorum && !complete.is_empty() { complete } else { nodes.to_vec() }
 }
 
-/// Whether a node reports that it is a validator with a quorum. One with a full disk votes too.
+/// Returns true if a node reports that it is a validator with a quorum. One with a full disk is not
+/// ready, but votes too.
 pub(super) fn votes(status: &NodeStatus) -> bool {
     (status.ready || status.storage_low) && status.role == Role::Validator
 }
 
-/// The healthiest node to read from: one that votes and does not lead, that was not tried yet, and
-/// that is furthest. A leader or a node that was tried is better than none, and so is one whose disk
-/// is nearly full: it votes, although it takes no payloads. A node that began at a snapshot has no
-/// old records, and a whole backup needs them, so one with all records goes first. Without a quorum
-/// no node is ready, and each may have the newest records that are left.
+/// Chooses the node to read from.
+///
+/// With a quorum, the node has to vote. The preferences are, in this order: it was not tried yet;
+/// it has all records, which a full backup needs and a node that began at a snapshot lacks; its
+/// disk is not nearly full; it is not the leader; it is furthest ahead.
+///
+/// Without a quorum no node is ready, and each may have the newest records that are left. A node
+/// that has records and was not read yet then goes first, and among those the furthest.
 #[must_use]
 pub fn choose(
     nodes: &[(SocketAddr, NodeStatus)],
@@ -270,7 +289,8 @@ pub fn choose(
         .max_by_key(|(_, status)| {
             let was_tried = tried.iter().any(|upload| upload.node == status.name);
             let leads = has_quorum && status.leader.as_deref() == Some(status.name.as_str());
-            let (has_all, has_room) = (status.first <= 1, !status.storage_low);
+            let has_all_records = status.first <= 1;
+            let has_disk_space = !status.storage_low;
             // Without a quorum, the records after the checkpoint are backed up as a tail.
             let newest = if has_quorum { 0 } else { status.sequence };
             // A node whose volume was lost has returned without a chain.
@@ -279,8 +299,17 @@ pub fn choose(
                 && tried.iter().any(|upload| {
                     upload.node == status.name && matches!(upload.check, Some(Run::Succeeded(_)))
                 });
-            let turn = (has_records, !is_read, !was_tried);
-            (turn, newest, has_all, has_room, !leads, status.stable, status.sequence)
+
+            let priority = (has_records, !is_read, !was_tried);
+            (
+                priority,
+                newest,
+                has_all_records,
+                has_disk_space,
+                !leads,
+                status.stable,
+                status.sequence,
+            )
         })?;
     Some(Source {
         pod: status.name.clone(),

@@ -1,3 +1,5 @@
+//! Tests the state machine of a backup's attempts, and the choice of the node to read from.
+
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 use super::*;
@@ -15,14 +17,16 @@ fn created() -> (CreateOutput, String) {
 #[test]
 fn a_failed_node_means_another_node_and_not_a_failed_night() {
     let failed = |node: &str| upload(node, Run::Failed("the connection was cut".into()));
+
     assert_eq!(next(&[]), Next::Upload { number: 0 });
     assert_eq!(next(&[failed("a")]), Next::Upload { number: 1 });
     assert_eq!(next(&[failed("a"), failed("b")]), Next::Upload { number: 2 });
-    let Next::Fail(why) = next(&[failed("a"), failed("b"), failed("c")]) else {
+    let Next::Fail(message) = next(&[failed("a"), failed("b"), failed("c")]) else {
         panic!("three nodes are enough")
     };
-    assert!(why.contains('c') && why.contains("cut"), "{why}");
+    assert!(message.contains('c') && message.contains("cut"), "{message}");
     assert_eq!(failures(&[failed("a")]).first().unwrap().node, "a");
+
     // A rollout takes away one node after the other.
     let lost = |node: &str| Upload { is_lost: true, ..failed(node) };
     let mut tried = vec![lost("a"), lost("b"), lost("c"), failed("d")];
@@ -36,13 +40,16 @@ fn completed_means_verified() {
     let (created, text) = created();
     let first = upload("a", Run::Failed("x".into()));
     let second = |check| Upload { check, ..upload("b", Run::Succeeded(text.clone())) };
-    let (node, number) = ("b".to_owned(), 1);
+    let node = "b".to_owned();
+    let number = 1;
     let next = |check: Option<Run>| next(&[first.clone(), second(check)]);
+
     assert_eq!(next(None), Next::Verify { number, node: node.clone(), created: created.clone() });
     assert_eq!(
         next(Some(Run::Active)),
         Next::Verifies { node: node.clone(), created: created.clone() }
     );
+
     let pruned = r#"{"id":"a-1","pruned":{"backups":["old"],"objects":2}}"#;
     let Next::Complete { checked, .. } = next(Some(Run::Succeeded(pruned.into()))) else {
         panic!("it is verified")
@@ -60,8 +67,9 @@ fn a_bucket_that_lets_nobody_remove_backups_has_verified_ones() {
     else {
         panic!("it is verified")
     };
-    let told = checked.pruned.failure().unwrap();
-    assert!(told.contains("verified") && told.contains("403"), "{told}");
+
+    let message = checked.pruned.failure().unwrap();
+    assert!(message.contains("verified") && message.contains("403"), "{message}");
 }
 
 #[test]
@@ -73,9 +81,10 @@ fn a_backup_that_does_not_hold_is_made_again_and_never_called_good() {
     assert_eq!(next(&uploads), Next::Upload { number: 1 });
     let [failure] = failures(&uploads).try_into().unwrap();
     assert!(failure.message.contains("a-1") && failure.message.contains("object 12"));
+
     uploads.extend([damaged.clone(), damaged]);
-    let Next::Fail(why) = next(&uploads) else { panic!("three tries are enough") };
-    assert!(why.contains("a-1") && why.contains("object 12"), "{why}");
+    let Next::Fail(message) = next(&uploads) else { panic!("three tries are enough") };
+    assert!(message.contains("a-1") && message.contains("object 12"), "{message}");
 }
 
 #[test]
@@ -102,10 +111,11 @@ fn the_healthiest_follower_is_read() {
         node("c", "a", 70, true),
         node("d", "a", 99, false),
     ];
-    let of = |tried: &[Upload]| choose(&nodes, tried, true).map(|source| source.pod);
-    assert_eq!(of(&[]).as_deref(), Some("c"), "not the leader, not one that is not ready");
+    let chosen = |tried: &[Upload]| choose(&nodes, tried, true).map(|source| source.pod);
+
+    assert_eq!(chosen(&[]).as_deref(), Some("c"), "not the leader, not one that is not ready");
     let tried = [upload("c", Run::Failed(String::new()))];
-    assert_eq!(of(&tried).as_deref(), Some("b"));
+    assert_eq!(chosen(&tried).as_deref(), Some("b"));
     assert_eq!(choose(&nodes[3..], &[], true), None);
 }
 
@@ -137,10 +147,11 @@ fn a_node_with_all_records_goes_before_those_that_began_at_a_snapshot() {
     for (_, status) in &mut nodes[1..] {
         status.first = 65;
     }
-    let of = |tried: &[Upload]| choose(&nodes, tried, true).map(|source| source.pod);
-    assert_eq!(of(&[]).as_deref(), Some("a"), "three followers would have failed");
+    let chosen = |tried: &[Upload]| choose(&nodes, tried, true).map(|source| source.pod);
+
+    assert_eq!(chosen(&[]).as_deref(), Some("a"), "three followers would have failed");
     let tried = [upload("a", Run::Failed(String::new()))];
-    assert_ne!(of(&tried).as_deref(), Some("a"));
+    assert_ne!(chosen(&tried).as_deref(), Some("a"));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Ways to keep a scheduled backup from happening, and what BackupHealthy says about each.
+//! Tests what the condition BackupHealthy says about each cause of a missed scheduled backup.
 
 use super::*;
 use crate::cluster::{observe::jobs::scheduled, status::archiving::missed_backup::assess};
@@ -10,7 +10,8 @@ const SCHEDULED: &str = "2026-05-05T02:00:00Z";
 fn cron_job(schedule: &str, last_run: Option<&str>) -> Value {
     let created = "2026-05-01T12:00:00Z";
     let metadata = json!({ "name": "prod-backup", "uid": "cron", "creationTimestamp": created });
-    let (spec, status) = (json!({ "schedule": schedule }), json!({ "lastScheduleTime": last_run }));
+    let spec = json!({ "schedule": schedule });
+    let status = json!({ "lastScheduleTime": last_run });
     json!({ "metadata": metadata, "spec": spec, "status": status })
 }
 
@@ -20,6 +21,7 @@ fn backup_is_due_one_period_after_the_newest_verified_one() {
         let verified = verified.map(|time| time.parse().unwrap());
         schedule::due(&cron_job(schedule, last_run), verified).unwrap().to_string()
     };
+
     for schedule in ["0 2 * * *", "@daily", "@midnight", "0 0 ? * *"] {
         assert_eq!(due(schedule, None, Some(VERIFIED)), SCHEDULED, "{schedule}");
     }
@@ -32,7 +34,7 @@ fn backup_is_due_one_period_after_the_newest_verified_one() {
     assert_eq!(due("* * * * *", Some(SCHEDULED), Some(VERIFIED)), "2026-05-04T02:01:00Z");
 }
 
-/// What differs from a cluster whose schedule works.
+/// A deviation from a cluster whose schedule works.
 #[derive(Default)]
 struct Fault {
     /// A JSON pointer into the spec, whose value becomes true.
@@ -42,14 +44,16 @@ struct Fault {
     pod: Option<Value>,
     backup: Option<Value>,
     /// The message of a FailedCreate Event.
-    refusal: Option<&'static str>,
-    /// The status of the condition Hibernated, and since when it has that.
+    create_failure: Option<&'static str>,
+    /// The status of the condition Hibernated, and its last transition time.
     hibernated: Option<(&'static str, &'static str)>,
 }
 
+/// Returns the health of the backups with this fault, `after` the time of the scheduled run.
 async fn health(fault: &Fault, after: SignedDuration) -> health::Health {
     let mut spec = spec();
-    (spec["paused"], spec["backup"]["suspend"]) = (json!(false), json!(false));
+    spec["paused"] = json!(false);
+    spec["backup"]["suspend"] = json!(false);
     spec["hibernate"] = json!(false);
     if let Some(pointer) = fault.switch {
         *spec.pointer_mut(pointer).unwrap() = json!(true);
@@ -62,6 +66,7 @@ async fn health(fault: &Fault, after: SignedDuration) -> health::Health {
         });
         serde_json::from_value(condition).unwrap()
     }));
+
     let backup = |name: &str, time: &str, status: &Value| -> CretoBackup {
         let metadata = json!({ "name": name, "creationTimestamp": time });
         let backup =
@@ -71,6 +76,7 @@ async fn health(fault: &Fault, after: SignedDuration) -> health::Health {
     let good = json!({ "phase": "Completed", "id": "a", "sequence": 9, "verifiedAt": VERIFIED });
     let mut backups = vec![backup("monday", VERIFIED, &good)];
     backups.extend(fault.backup.iter().map(|status| backup("tuesday", SCHEDULED, status)));
+
     let metadata = json!({
         "name": "run", "uid": "job", "creationTimestamp": SCHEDULED, "labels": { (JOB): "run" },
         "ownerReferences": [{ "kind": "CronJob", "uid": "cron" }],
@@ -82,13 +88,17 @@ async fn health(fault: &Fault, after: SignedDuration) -> health::Health {
             let item = match request.uri().path().rsplit('/').next().unwrap() {
                 "jobs" => fault.job.as_ref().map(object),
                 "pods" => fault.pod.as_ref().map(object),
-                _ => fault.refusal.map(|why| json!({ "reason": "FailedCreate", "message": why })),
+                _ => fault
+                    .create_failure
+                    .map(|message| json!({ "reason": "FailedCreate", "message": message })),
             };
             let list = json!({ "apiVersion": "v1", "kind": "List", "items": Vec::from_iter(item) });
             response.send_response(Response::new(Body::from(list.to_string().into_bytes())));
         }
     };
-    let (cron_job, now) = (cron_job("0 2 * * *", None), SCHEDULED.parse::<Timestamp>().unwrap());
+
+    let cron_job = cron_job("0 2 * * *", None);
+    let now = SCHEDULED.parse::<Timestamp>().unwrap();
     let assessed = async {
         let pods = crate::api::list_pods(&context.client, &cluster.names).await.unwrap();
         let runs = scheduled(&context.client, &cluster.names, "cron", &pods, now).await.unwrap();
@@ -106,19 +116,20 @@ async fn missed_backup_is_unhealthy_after_its_grace_and_names_the_cause() {
     let pod = |status: Value| Fault { job: Some(json!({})), pod: Some(status), ..none() };
     let container = |status: Value| pod(json!({ "containerStatuses": [status] }));
     let backup = |status: Value| Fault { backup: Some(status), ..none() };
-    let blocked = |phase: &str, why: &str| {
-        backup(json!({ "phase": phase, "message": why, "blockedSince": SCHEDULED }))
+    let blocked = |phase: &str, message: &str| {
+        backup(json!({ "phase": phase, "message": message, "blockedSince": SCHEDULED }))
     };
     let failed = json!({ "type": "Failed", "status": "True", "message": "deadline exceeded" });
     let unscheduled = json!({ "type": "PodScheduled", "status": "False", "message": "0/3 nodes" });
     let crashed = json!({ "terminated": { "exitCode": 1, "message": "no route to the API" } });
     let no_image = json!({ "waiting": { "reason": "ImagePullBackOff" } });
+
     for (fault, grace_minutes, cause) in [
         (Fault { switch: Some("/paused"), ..none() }, 5, "spec.paused"),
         (Fault { switch: Some("/backup/suspend"), ..none() }, 5, "spec.backup.suspend"),
-        (Fault { refusal: Some("quota count/jobs"), ..none() }, 5, "quota count/jobs"),
+        (Fault { create_failure: Some("quota count/jobs"), ..none() }, 5, "quota count/jobs"),
         (
-            Fault { job: Some(json!({})), refusal: Some("minimum memory"), ..none() },
+            Fault { job: Some(json!({})), create_failure: Some("minimum memory"), ..none() },
             5,
             "minimum memory",
         ),
@@ -145,9 +156,11 @@ async fn missed_backup_is_unhealthy_after_its_grace_and_names_the_cause() {
 async fn metrics_have_each_clusters_newest_backup_and_its_age_limit() {
     let (context, _server) = api_server();
     let health = health(&Fault::default(), SignedDuration::ZERO).await;
-    context.checks.of("uid-1", |seen| {
-        (seen.cluster, seen.results.health) = (["apps".into(), "prod".into()], Some(health));
+    context.checks.of("uid-1", |checks| {
+        checks.cluster = ["apps".into(), "prod".into()];
+        checks.results.health = Some(health);
     });
+
     context.checks.count(&context.metrics);
     let text = context.metrics.text().unwrap();
     let labels = r#"{cluster_name="prod",cluster_namespace="apps"}"#;
@@ -162,10 +175,12 @@ async fn hibernation_suspends_the_schedule_without_making_a_backup_late() {
     let fault = Fault { switch: Some("/hibernate"), ..Fault::default() };
     let health = health(&fault, SignedDuration::from_hours(1000)).await;
     assert!(!health.is_unhealthy() && health.deadline.is_none());
+
     let mut spec = spec();
     spec["hibernate"] = json!(true);
     let objects = schedule::objects(&cluster(spec), &crate::testing::settings(), "node");
-    assert!(objects.iter().flat_map(|one| &one.object).any(|one| one["spec"]["suspend"] == true));
+    let mut objects = objects.iter().flat_map(|desired| &desired.object);
+    assert!(objects.any(|object| object["spec"]["suspend"] == true));
 }
 
 #[tokio::test]
@@ -186,9 +201,11 @@ async fn hibernation_does_not_excuse_a_backup_that_was_due_while_pods_ran() {
 async fn archiver_whose_pod_is_refused_is_unavailable_and_its_metric_is_overdue() {
     let mut spec = spec();
     // Nothing is written for a paused cluster.
-    (spec["backup"]["continuous"], spec["paused"]) = (json!({}), json!(true));
+    spec["backup"]["continuous"] = json!({});
+    spec["paused"] = json!(true);
     let mut cluster = cluster(spec);
     cluster.status.chain_id = Some("ff".into());
+
     let failure =
         json!({ "type": "ReplicaFailure", "status": "True", "message": "exceeded quota" });
     let secret = |name: &str| {
@@ -198,6 +215,7 @@ async fn archiver_whose_pod_is_refused_is_unavailable_and_its_metric_is_overdue(
         let metadata = json!({ "name": name, "labels": labels, "ownerReferences": [owner] });
         json!({ "metadata": metadata, "data": { (crate::names::SEED_KEY): seed } })
     };
+
     let (context, mut server) = api_server();
     let responses = async {
         while let Some((request, response)) = server.next_request().await {
@@ -211,15 +229,18 @@ async fn archiver_whose_pod_is_refused_is_unavailable_and_its_metric_is_overdue(
             response.send_response(Response::new(Body::from(object.to_string().into_bytes())));
         }
     };
+
     let mut status = CretoClusterStatus::default();
     tokio::select! {
         _ = components::reconcile(&context, &cluster, &mut status, Timestamp::now()) => {}
         () = responses => unreachable!(),
     }
+
     let mut conditions = status.conditions.iter();
     let condition = conditions.find(|found| found.type_ == "ContinuousArchiving").unwrap();
     assert_eq!((&*condition.status, &*condition.reason), ("False", "ArchiverUnavailable"));
     assert!(condition.message.contains("exceeded quota"), "{condition:?}");
+
     context.checks.count(&context.metrics);
     let text = context.metrics.text().unwrap();
     let labels = r#"{cluster_name="prod",cluster_namespace="apps"}"#;

@@ -1,4 +1,4 @@
-//! The nodes that a backup reads.
+//! Tests which nodes a backup reads when the chain has lost its quorum.
 
 use crate::{
     backup::plan::upload,
@@ -14,6 +14,7 @@ fn backup_reads_the_survivors_whenever_no_node_is_ready() {
         status.ready = false;
         (([10, 0, 0, 1], 9000).into(), status)
     });
+
     for value in ["True", "Unknown", "False"] {
         let mut conditions = view.cluster.status.conditions.iter_mut();
         conditions.find(|found| found.type_ == condition::QUORUM).unwrap().status = value.into();

@@ -1,17 +1,20 @@
-//! The status of a CretoBackup after one pass, for each state of its Jobs.
+//! Tests the status of a CretoBackup after one reconcile, for each state of its Jobs.
 
 use super::*;
 
-/// The Job `name` of the CretoBackup `owner`, which ended well, and its pod, which said `result`.
-fn ended(name: &str, owner: &str, result: &str) -> (Value, Value) {
+/// Returns a succeeded Job of the CretoBackup with the UID `owner`, and its pod with the
+/// termination message `result`.
+fn finished_job(name: &str, owner: &str, result: &str) -> (Value, Value) {
     let owner = json!({
         "apiVersion": "cretoai.io/v1alpha1", "kind": "CretoBackup", "name": "tonight", "uid": owner,
     });
-    let (cluster, settings) = (cluster(spec()), settings());
+    let cluster = cluster(spec());
+    let settings = settings();
     let destination = &cluster.spec.backup.as_ref().unwrap().destination;
     let revision =
         JobBuilder { name: "tonight", ..JobBuilder::new(&cluster, &settings, destination, "ff") }
             .revision();
+
     let job = json!({
         "metadata": {
             "name": name, "ownerReferences": [owner],
@@ -19,6 +22,7 @@ fn ended(name: &str, owner: &str, result: &str) -> (Value, Value) {
         },
         "status": { "conditions": [{ "type": "Complete", "status": "True" }] },
     });
+
     let state = json!({ "terminated": { "exitCode": 0, "message": result } });
     let pod = json!({
         "metadata": { "name": name, "labels": { (JOB): name } },
@@ -30,14 +34,17 @@ fn ended(name: &str, owner: &str, result: &str) -> (Value, Value) {
     (job, pod)
 }
 
-/// The status of the CretoBackup `tonight` after a pass that finds these Jobs with their pods, and
-/// these other CretoBackups or CretoClusters. A quota allows no object more, and no Secret can be
-/// read.
+/// Returns the status of the CretoBackup `tonight` after a reconcile that finds these Jobs with
+/// their pods, and these other CretoBackups or CretoClusters.
+///
+/// A quota rejects every new object, and no Secret can be read. The rejection quotes the container
+/// of a Job, so a test can see in the status what the operator tried to create.
 async fn status_after(found: Vec<(Value, Value)>, others: &[Value]) -> Value {
     status_with(found, others, |_, _| {}).await
 }
 
-/// The same after an edit of the CretoCluster and of the CretoBackup.
+/// Returns the status as [`status_after`] does, after an edit of the CretoCluster and the
+/// CretoBackup.
 async fn status_with(
     found: Vec<(Value, Value)>,
     others: &[Value],
@@ -51,13 +58,15 @@ async fn status_with(
     backup.metadata.uid = Some("new".into());
     backup.metadata.creation_timestamp = Some(Time(Timestamp::now()));
     edit(&mut cluster, &mut backup);
+
     let backups: Vec<Value> = others.iter().cloned().chain([json!(backup)]).collect();
     let (jobs, pods): (Vec<Value>, Vec<Value>) = found.into_iter().unzip();
     let list = |items: Value| json!({ "apiVersion": "v1", "kind": "List", "items": items });
+
     let (context, mut server) = api_server();
     let mut written = Value::Null;
-    let answers = async {
-        while let Some((request, answer)) = server.next_request().await {
+    let responses = async {
+        while let Some((request, response)) = server.next_request().await {
             let (head, body) = request.into_parts();
             let body = body.collect().await.unwrap().to_bytes();
             let mut body: Value = serde_json::from_slice(&body).unwrap_or_default();
@@ -67,11 +76,11 @@ async fn status_with(
                     let uploaded = body["metadata"]["annotations"][UPLOADED].as_str();
                     let uploaded = uploaded.unwrap_or_default();
                     let message = format!("exceeded quota: jobs, for {container} of {uploaded}");
-                    let refusal = json!({
+                    let rejection = json!({
                         "apiVersion": "v1", "kind": "Status", "status": "Failure",
                         "reason": "Forbidden", "code": 403, "message": message,
                     });
-                    (403, refusal)
+                    (403, rejection)
                 }
                 _ if head.method == Method::DELETE => {
                     (200, json!({ "apiVersion": "v1", "kind": "Status", "status": "Success" }))
@@ -91,15 +100,16 @@ async fn status_with(
             if head.uri.path().ends_with("/status") {
                 written = body["status"].take();
             }
-            let answered = Response::builder().status(code);
-            answer
-                .send_response(answered.body(Body::from(object.to_string().into_bytes())).unwrap());
+            let builder = Response::builder().status(code);
+            response
+                .send_response(builder.body(Body::from(object.to_string().into_bytes())).unwrap());
         }
     };
+
     let cached = Arc::new(DeserializeGuard(Ok(backup.clone())));
     let ended = tokio::select! {
         ended = reconcile(cached, context) => ended.is_ok(),
-        () = answers => false,
+        () = responses => false,
     };
     assert!(ended);
     written
@@ -110,7 +120,7 @@ const CREATED: &str =
 
 #[tokio::test]
 async fn a_backup_tells_tools_whether_to_wait() {
-    let told = async |jobs: Vec<(Value, Value)>, has_bucket: bool| {
+    let conditions = async |jobs: Vec<(Value, Value)>, has_bucket: bool| {
         let status = status_with(jobs, &[], |cluster, backup| {
             backup.metadata.generation = Some(1);
             if !has_bucket {
@@ -127,26 +137,27 @@ async fn a_backup_tells_tools_whether_to_wait() {
         });
         conditions.collect::<Vec<_>>().join(" ")
     };
-    let uploaded = || ended("tonight-upload-0", "new", CREATED);
-    let verified = ended("tonight-verify-0", "new", "{}");
+
+    let uploaded = || finished_job("tonight-upload-0", "new", CREATED);
+    let verified = finished_job("tonight-verify-0", "new", "{}");
     // This API server rejects the Job that would verify the upload.
-    let goes_on = told(vec![uploaded()], true).await;
-    assert_eq!(goes_on, "Ready=False Reconciling=True Stalled=False Admitted=False");
-    let completed = told(vec![uploaded(), verified], true).await;
+    let in_progress = conditions(vec![uploaded()], true).await;
+    assert_eq!(in_progress, "Ready=False Reconciling=True Stalled=False Admitted=False");
+    let completed = conditions(vec![uploaded(), verified], true).await;
     assert_eq!(completed, "Ready=True Reconciling=False Stalled=False");
-    let failed = told(Vec::new(), false).await;
+    let failed = conditions(Vec::new(), false).await;
     assert_eq!(failed, "Ready=False Reconciling=False Stalled=True");
 }
 
 #[tokio::test]
 async fn a_backup_whose_jobs_are_refused_says_so() {
-    let status = status_after(vec![ended("tonight-upload-0", "new", CREATED)], &[]).await;
+    let status = status_after(vec![finished_job("tonight-upload-0", "new", CREATED)], &[]).await;
     assert_eq!(status["phase"], "Verifying");
     assert!(status["message"].as_str().unwrap().contains("exceeded quota"), "{status}");
     assert_eq!(status["conditions"][3]["reason"], "QuotaExceeded");
 }
 
-/// A cluster that is restored from a backup, or was.
+/// Returns a cluster that is being restored from a backup, or, if `bootstrapped`, has been.
 fn restored(bootstrapped: bool) -> Value {
     let recovery = json!({ "recovery": { "backup": "last-week" } });
     let mut cluster = resource(json!({ "replicas": 4, "bootstrap": recovery }));
@@ -157,42 +168,45 @@ fn restored(bootstrapped: bool) -> Value {
 #[tokio::test]
 async fn no_backup_is_removed_while_a_cluster_of_the_namespace_is_restored() {
     let prunes = async |bootstrapped: bool| {
-        let uploaded = vec![ended("tonight-upload-0", "new", CREATED)];
+        let uploaded = vec![finished_job("tonight-upload-0", "new", CREATED)];
         let message =
             status_after(uploaded, &[restored(bootstrapped)]).await["message"].to_string();
         assert!(message.contains("--chain-hash=ff"), "{message}");
         message.contains("--prune")
     };
+
     assert!(!prunes(false).await);
     assert!(prunes(true).await);
 }
 
 #[tokio::test]
 async fn a_restore_for_which_outdated_backups_stay_is_named() {
-    let told = async |bootstrapped: bool| {
+    let names_restore = async |bootstrapped: bool| {
         let jobs = [("tonight-upload-0", CREATED), ("tonight-verify-0", "{}")];
-        let jobs = jobs.map(|(name, result)| ended(name, "new", result)).into();
+        let jobs = jobs.map(|(name, result)| finished_job(name, "new", result)).into();
         let status = status_after(jobs, &[restored(bootstrapped)]).await;
         assert_eq!(status["phase"], "Completed");
         status["message"].to_string().contains("as long as CretoCluster prod is being restored")
     };
-    // It may have a wrong id, and never end.
-    assert!(told(false).await);
-    assert!(!told(true).await);
+
+    // The restore may have a wrong ID, and never end.
+    assert!(names_restore(false).await);
+    assert!(!names_restore(true).await);
 }
 
 #[tokio::test]
 async fn a_verification_that_began_before_a_restore_removes_no_backup() {
     let is_stopped = async |bootstrapped: bool| {
-        let (mut job, mut pod) = ended("tonight-verify-0", "new", "");
+        let (mut job, mut pod) = finished_job("tonight-verify-0", "new", "");
         pod["status"]["containerStatuses"][1]["state"] = json!({ "running": {} });
         let container = json!({ "name": "backup", "args": ["verify", "--prune"] });
         job["spec"] = json!({ "template": { "spec": { "containers": [container] } } });
         job["status"] = Value::Null;
-        let jobs = vec![ended("tonight-upload-0", "new", CREATED), (job, pod)];
+        let jobs = vec![finished_job("tonight-upload-0", "new", CREATED), (job, pod)];
         let status = status_after(jobs, &[restored(bootstrapped)]).await;
         status["message"].to_string().contains("earlier Jobs of this name")
     };
+
     assert!(is_stopped(false).await);
     assert!(!is_stopped(true).await);
 }
@@ -204,14 +218,15 @@ async fn verification_that_began_before_a_hold_is_stopped() {
         "metadata": { "name": "audit", "annotations": { "cretoai.io/hold": "true" } },
         "spec": { "cluster": "prod" }, "status": { "phase": "Completed", "id": "audit-1" },
     })];
-    for (given, is_stopped) in [("other", true), ("other,audit-1", false)] {
-        let (mut job, mut pod) = ended("tonight-verify-0", "new", "");
+
+    for (held_ids, is_stopped) in [("other", true), ("other,audit-1", false)] {
+        let (mut job, mut pod) = finished_job("tonight-verify-0", "new", "");
         pod["status"]["containerStatuses"][1]["state"] = json!({ "running": {} });
-        let env = [json!({ "name": "CRETO_BACKUPS_HELD", "value": given })];
+        let env = [json!({ "name": "CRETO_BACKUPS_HELD", "value": held_ids })];
         let container = json!({ "name": "backup", "args": ["verify", "--prune"], "env": env });
         job["spec"] = json!({ "template": { "spec": { "containers": [container] } } });
         job["status"] = Value::Null;
-        let jobs = vec![ended("tonight-upload-0", "new", CREATED), (job, pod)];
+        let jobs = vec![finished_job("tonight-upload-0", "new", CREATED), (job, pod)];
         let message = status_after(jobs, &held).await["message"].to_string();
         assert_eq!(message.contains("earlier Jobs of this name"), is_stopped, "{message}");
     }
@@ -219,10 +234,11 @@ async fn verification_that_began_before_a_hold_is_stopped() {
 
 #[tokio::test]
 async fn a_verification_hears_which_backups_are_listed() {
-    let listed = |id: &str, phase: &str, chain: &str, place: &str| {
+    let listed = |id: &str, phase: &str, chain: &str, location: &str| {
         let verified_at = (phase == "Completed").then_some("2026-01-01T00:00:00Z");
         let status = json!({
-            "phase": phase, "id": id, "chainId": chain, "place": place, "verifiedAt": verified_at,
+            "phase": phase, "id": id, "chainId": chain, "place": location,
+            "verifiedAt": verified_at,
         });
         json!({
             "apiVersion": "cretoai.io/v1alpha1", "kind": "CretoBackup", "metadata": { "name": id },
@@ -237,38 +253,44 @@ async fn a_verification_hears_which_backups_are_listed() {
         // It is there still, in the bucket that the spec named before.
         listed("elsewhere", "Completed", "ff", "https://s3.example.com/chains"),
     ];
-    let status = status_after(vec![ended("tonight-upload-0", "new", CREATED)], &others).await;
+
+    let status =
+        status_after(vec![finished_job("tonight-upload-0", "new", CREATED)], &others).await;
     assert_eq!(status["place"], "s3://chains");
-    let told = r#"{"name":"CRETO_BACKUPS_LISTED","value":"monday,sunday"}"#;
-    assert!(status["message"].as_str().unwrap().contains(told), "{status}");
+    let expected = r#"{"name":"CRETO_BACKUPS_LISTED","value":"monday,sunday"}"#;
+    assert!(status["message"].as_str().unwrap().contains(expected), "{status}");
+
     for (others, base) in [(&others[..], "sunday"), (&others[2..], "none")] {
-        let status = status_after(vec![ended("tonight-upload-0", "new", CREATED)], others).await;
-        let told = json!({ "name": "CRETO_BACKUP_BASE", "value": base }).to_string();
-        assert!(status["message"].as_str().unwrap().contains(&told), "{status}");
+        let status =
+            status_after(vec![finished_job("tonight-upload-0", "new", CREATED)], others).await;
+        let expected = json!({ "name": "CRETO_BACKUP_BASE", "value": base }).to_string();
+        assert!(status["message"].as_str().unwrap().contains(&expected), "{status}");
     }
 }
 
 #[tokio::test]
 async fn a_verification_is_made_again_if_nobody_heard_what_it_removed() {
     let status = async |argument: &str| {
-        let (mut job, _) = ended("tonight-verify-0", "new", "");
+        let (mut job, _) = finished_job("tonight-verify-0", "new", "");
         let container = json!({ "name": "backup", "args": ["verify", argument] });
         job["spec"] = json!({ "template": { "spec": { "containers": [container] } } });
-        let (_, pod_of_another) = ended("another", "new", "");
-        let jobs = vec![ended("tonight-upload-0", "new", CREATED), (job, pod_of_another)];
+        let (_, pod_of_another) = finished_job("another", "new", "");
+        let jobs = vec![finished_job("tonight-upload-0", "new", CREATED), (job, pod_of_another)];
         status_after(jobs, &[]).await
     };
-    let unheard = status("--prune").await["message"].to_string();
-    assert!(unheard.contains("earlier Jobs of this name"), "{unheard}");
+
+    let message = status("--prune").await["message"].to_string();
+    assert!(message.contains("earlier Jobs of this name"), "{message}");
     assert_eq!(status("--chain-hash=ff").await["phase"], "Completed");
 }
 
 #[tokio::test]
 async fn a_backup_whose_pods_are_refused_says_so() {
-    let (mut job, _) = ended("tonight-upload-0", "new", "");
+    let (mut job, _) = finished_job("tonight-upload-0", "new", "");
     job["metadata"]["uid"] = json!("job");
     job["status"] = Value::Null;
-    let (_, pod_of_another) = ended("tonight-verify-0", "new", "");
+    let (_, pod_of_another) = finished_job("tonight-verify-0", "new", "");
+
     let status = status_after(vec![(job, pod_of_another)], &[]).await;
     assert_eq!(status["phase"], "Running");
     assert!(status["message"].as_str().unwrap().contains("exceeded quota: pods"), "{status}");
@@ -278,7 +300,7 @@ async fn a_backup_whose_pods_are_refused_says_so() {
 #[tokio::test]
 async fn a_backup_whose_pod_stays_on_a_lost_host_says_what_to_do() {
     let message = async |name: &str| {
-        let (mut job, mut pod) = ended("tonight-upload-0", "new", "");
+        let (mut job, mut pod) = finished_job("tonight-upload-0", "new", "");
         job["status"] = Value::Null;
         pod["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
         pod["metadata"]["labels"] = json!({ (JOB): name });
@@ -287,22 +309,25 @@ async fn a_backup_whose_pod_stays_on_a_lost_host_says_what_to_do() {
         pod["status"]["containerStatuses"] = json!([{ "name": "backup", "state": state }]);
         status_after(vec![(job, pod)], &[]).await["message"].to_string()
     };
-    let told = message("tonight-upload-0").await;
+
+    let reported = message("tonight-upload-0").await;
     let command = "kubectl delete job/tonight-upload-0 pod/tonight-upload-0 --force";
-    assert!(told.contains("host host-a") && told.contains(command), "{told}");
+    assert!(reported.contains("host host-a") && reported.contains(command), "{reported}");
     assert!(!message("tonight-verify-7").await.contains("--force"), "it holds nothing up");
 }
 
 #[tokio::test]
 async fn a_backup_begins_anew_once_the_spec_names_a_secret_that_exists() {
     let message = async |edit: fn(&mut CretoCluster)| {
-        let (mut job, mut pod) = ended("tonight-upload-0", "new", "");
+        let (mut job, mut pod) = finished_job("tonight-upload-0", "new", "");
 
         job["status"] = Value::Null;
-        let waits = json!({ "reason": "CreateContainerConfigError", "message": "no such Secret" });
-        pod["status"]["containerStatuses"][1]["state"] = json!({ "waiting": waits });
+        let waiting =
+            json!({ "reason": "CreateContainerConfigError", "message": "no such Secret" });
+        pod["status"]["containerStatuses"][1]["state"] = json!({ "waiting": waiting });
         status_with(vec![(job, pod)], &[], |cluster, _| edit(cluster)).await["message"].to_string()
     };
+
     assert!(message(|_| ()).await.contains("no such Secret"));
     let edits: [fn(&mut CretoCluster); 2] = [
         |cluster| {
@@ -318,8 +343,10 @@ async fn a_backup_begins_anew_once_the_spec_names_a_secret_that_exists() {
 
 #[tokio::test]
 async fn backup_completes_although_sidecars_keep_its_jobs_active() {
-    let mut jobs =
-        vec![ended("tonight-upload-0", "new", CREATED), ended("tonight-verify-0", "new", "{}")];
+    let mut jobs = vec![
+        finished_job("tonight-upload-0", "new", CREATED),
+        finished_job("tonight-verify-0", "new", "{}"),
+    ];
     jobs.iter_mut().for_each(|(job, _)| job["status"] = Value::Null);
     assert_eq!(status_after(jobs, &[]).await["phase"], "Completed");
 }
@@ -327,8 +354,12 @@ async fn backup_completes_although_sidecars_keep_its_jobs_active() {
 #[tokio::test]
 async fn the_jobs_of_a_deleted_backup_do_not_complete_the_next_one_of_its_name() {
     let jobs = |owner| {
-        vec![ended("tonight-upload-0", owner, CREATED), ended("tonight-verify-0", owner, "{}")]
+        vec![
+            finished_job("tonight-upload-0", owner, CREATED),
+            finished_job("tonight-verify-0", owner, "{}"),
+        ]
     };
+
     let status = status_after(jobs("old"), &[]).await;
     assert_eq!((&status["phase"], &status["id"]), (&json!("Pending"), &Value::Null));
     let status = status_after(jobs("new"), &[]).await;
@@ -339,7 +370,7 @@ async fn the_jobs_of_a_deleted_backup_do_not_complete_the_next_one_of_its_name()
 async fn a_backup_of_a_deleted_chain_does_not_become_one_of_the_next() {
     for (chain, phase) in [("ff", "Completed"), ("ee", "Failed")] {
         let jobs = [("tonight-upload-0", CREATED), ("tonight-verify-0", "{}")];
-        let jobs = jobs.map(|(name, result)| ended(name, "new", result)).into();
+        let jobs = jobs.map(|(name, result)| finished_job(name, "new", result)).into();
         let status = status_with(jobs, &[], |_, backup| {
             let chain_id = Some(chain.to_owned());
             backup.status = Some(CretoBackupStatus { chain_id, ..CretoBackupStatus::default() });
@@ -354,14 +385,15 @@ async fn a_node_that_gives_an_old_archive_makes_no_backup() {
     let status = async |reaches: &str| {
         let upload = |number| {
             let name = upload_name("tonight", number);
-            let (mut job, pod) = ended(&name, "new", CREATED);
+            let (mut job, pod) = finished_job(&name, "new", CREATED);
             job["metadata"]["annotations"] = json!({ (NODE): name, (REACHES): reaches });
             (job, pod)
         };
         let mut jobs: Vec<_> = (0..3).map(upload).collect();
-        jobs.push(ended("tonight-verify-2", "new", "{}"));
+        jobs.push(finished_job("tonight-verify-2", "new", "{}"));
         status_after(jobs, &[]).await
     };
+
     assert_eq!(status("9").await["phase"], "Completed");
     let status = status("10").await;
     assert_eq!(status["phase"], "Failed");
@@ -370,25 +402,27 @@ async fn a_node_that_gives_an_old_archive_makes_no_backup() {
 
 #[tokio::test]
 async fn a_backup_goes_on_with_its_newest_try_although_an_older_job_is_gone() {
-    let status = status_after(vec![ended("tonight-upload-1", "new", CREATED)], &[]).await;
+    let status = status_after(vec![finished_job("tonight-upload-1", "new", CREATED)], &[]).await;
     assert_eq!((&status["phase"], &status["id"]), (&json!("Verifying"), &json!("a-1")));
 }
 
 #[tokio::test]
 async fn a_verification_does_not_count_for_the_next_upload() {
     // Its upload is made again once the verification is gone.
-    let status = status_after(vec![ended("tonight-verify-0", "new", "{}")], &[]).await;
+    let status = status_after(vec![finished_job("tonight-verify-0", "new", "{}")], &[]).await;
     assert_eq!(status["phase"], "Pending");
     assert!(status["message"].as_str().unwrap().contains("earlier Jobs of this name"), "{status}");
 }
 
 #[tokio::test]
 async fn verification_outlasts_the_job_and_the_pod_of_its_upload() {
-    let refused = status_after(vec![ended("tonight-upload-0", "new", CREATED)], &[]).await;
+    let refused = status_after(vec![finished_job("tonight-upload-0", "new", CREATED)], &[]).await;
     let (_, uploaded) = refused["message"].as_str().unwrap().rsplit_once(" of ").unwrap();
-    let mut verification = ended("tonight-verify-0", "new", "{}");
+    let mut verification = finished_job("tonight-verify-0", "new", "{}");
     verification.0["metadata"]["annotations"][UPLOADED] = json!(uploaded);
-    let without_pod = (ended("tonight-upload-0", "new", "").0, ended("another", "new", "").1);
+    let without_pod =
+        (finished_job("tonight-upload-0", "new", "").0, finished_job("another", "new", "").1);
+
     for jobs in [vec![verification.clone()], vec![without_pod, verification]] {
         let status = status_after(jobs, &[]).await;
         assert_eq!((&status["phase"], &status["id"]), (&json!("Completed"), &json!("a-1")));
@@ -397,12 +431,12 @@ async fn verification_outlasts_the_job_and_the_pod_of_its_upload() {
 
 #[tokio::test]
 async fn a_long_backup_does_not_fail_because_its_cluster_is_paused_meanwhile() {
-    // One that has not begun gives up after six hours.
+    // A backup that has not begun fails after six hours.
     for (before, after) in [("Running", "Running"), ("Pending", "Failed")] {
         let status = status_with(Vec::new(), &[], |cluster, backup| {
             cluster.spec.paused = true;
-            let made = Timestamp::now() - Duration::from_secs(7 * 3600);
-            backup.metadata.creation_timestamp = Some(Time(made));
+            let created = Timestamp::now() - Duration::from_secs(7 * 3600);
+            backup.metadata.creation_timestamp = Some(Time(created));
             let phase = Some(before.to_owned());
             backup.status = Some(CretoBackupStatus { phase, ..CretoBackupStatus::default() });
         })
@@ -416,7 +450,7 @@ async fn a_long_backup_does_not_fail_because_its_cluster_is_paused_meanwhile() {
 async fn a_backup_waits_as_long_after_a_long_try_as_before_the_first() {
     let ago = |hours: u64| Time(Timestamp::now() - Duration::from_secs(hours * 3600));
     for (hours, phase) in [(1, "Running"), (7, "Failed")] {
-        let (mut job, pod) = ended("tonight-upload-0", "new", "");
+        let (mut job, pod) = finished_job("tonight-upload-0", "new", "");
         let end = json!({ "type": "Failed", "status": "True", "lastTransitionTime": ago(hours) });
         job["status"]["conditions"] = json!([end]);
         let status = status_with(vec![(job, pod)], &[], |_, backup| {
@@ -461,6 +495,7 @@ async fn backups_that_are_asked_for_faster_than_they_are_made_do_not_pile_up() {
         other("last", 10, json!({ "phase": "Completed", "verifiedAt": ago(1) })),
         other("present", 9, json!({ "phase": "Running" })),
     ];
+
     for (hours, phase) in [(5, "Pending"), (7, "Failed")] {
         let status = status_with(Vec::new(), &others, |_, backup| {
             backup.metadata.creation_timestamp = Some(ago(hours));
@@ -473,25 +508,26 @@ async fn backups_that_are_asked_for_faster_than_they_are_made_do_not_pile_up() {
 
 #[tokio::test]
 async fn a_backup_that_is_being_deleted_holds_no_other_one_up() {
-    let made = "2026-01-01T00:00:00Z";
+    let created = "2026-01-01T00:00:00Z";
     let message = async |deleted: Option<&str>| {
         let metadata =
-            json!({ "name": "stuck", "creationTimestamp": made, "deletionTimestamp": deleted });
+            json!({ "name": "stuck", "creationTimestamp": created, "deletionTimestamp": deleted });
         let stuck = json!({
             "apiVersion": "cretoai.io/v1alpha1", "kind": "CretoBackup", "metadata": metadata,
             "spec": { "cluster": "prod" }, "status": { "phase": "Running" },
         });
-        let jobs = vec![ended("tonight-upload-0", "new", CREATED)];
+        let jobs = vec![finished_job("tonight-upload-0", "new", CREATED)];
         status_after(jobs, &[stuck]).await["message"].to_string()
     };
+
     assert!(message(None).await.contains("backup stuck of this cluster comes first"));
-    assert!(message(Some(made)).await.contains("exceeded quota"), "it is its turn");
+    assert!(message(Some(created)).await.contains("exceeded quota"), "it is its turn");
 }
 
-/// The verification that the operator tries to create after an upload with this result and
-/// evidence.
+/// Returns the status after an upload with this result and evidence. Its message quotes the
+/// verification Job that the operator has tried to create.
 async fn verification(result: &str, witness: &str, others: &[Value]) -> Value {
-    let (mut job, pod) = ended("tonight-upload-0", "new", result);
+    let (mut job, pod) = finished_job("tonight-upload-0", "new", result);
     job["metadata"]["annotations"][WITNESS] = json!(witness);
     status_after(vec![(job, pod)], others).await
 }
@@ -509,6 +545,7 @@ async fn only_a_backup_that_the_validators_confirmed_prunes() {
             "{job}"
         );
     }
+
     let fork = verification(CREATED, r#"{"end":[9,"ee"]}"#, &[]).await;
     assert!(fork["failures"][0]["message"].as_str().unwrap().contains("is a fork"), "{fork}");
     assert_eq!(fork["id"], Value::Null);
@@ -522,6 +559,7 @@ async fn held_backup_is_not_pruned_even_by_an_image_that_ignores_holds() {
         "spec": { "cluster": "prod" }, "status": { "phase": "Completed", "id": "audit-1" },
     })];
     let current = CREATED.replace('}', r#","version":"0.2.0"}"#);
+
     for (result, prunes) in [(CREATED, false), (&current, true)] {
         let status = verification(result, r#"{"end":[9,"ff"]}"#, &held).await;
         let job = status["message"].as_str().unwrap();
@@ -532,9 +570,11 @@ async fn held_backup_is_not_pruned_even_by_an_image_that_ignores_holds() {
 
 #[tokio::test]
 async fn backup_records_the_destination_of_its_upload() {
-    let (mut job, pod) = ended("tonight-upload-0", "new", CREATED);
+    let (mut job, pod) = finished_job("tonight-upload-0", "new", CREATED);
     job["metadata"]["annotations"][LOCATION] = json!(r#"{"gcs":{"bucket":"earlier"}}"#);
-    let status = status_after(vec![(job, pod), ended("tonight-verify-0", "new", "{}")], &[]).await;
+
+    let status =
+        status_after(vec![(job, pod), finished_job("tonight-verify-0", "new", "{}")], &[]).await;
     assert_eq!(status["place"], "gs://earlier");
     assert_eq!(status["destination"]["gcs"]["bucket"], "earlier");
 }
@@ -544,17 +584,19 @@ async fn old_job_fails_only_if_it_has_been_blocked_for_hours() {
     let ago = |hours: u64| Time(Timestamp::now() - Duration::from_secs(hours * 3600));
     let waiting = json!({ "waiting": { "reason": "ImagePullBackOff" } });
     let running = json!({ "running": {} });
+
     for (state, hours, phase, is_blocked) in [
         (&running, 7, "Running", false),
         (&waiting, 1, "Running", true),
         (&waiting, 7, "Failed", false),
     ] {
-        let (mut job, mut pod) = ended("tonight-upload-0", "new", "");
+        let (mut job, mut pod) = finished_job("tonight-upload-0", "new", "");
         job["status"] = Value::Null;
         pod["status"]["containerStatuses"][1]["state"] = state.clone();
         let status = status_with(vec![(job, pod)], &[], |_, backup| {
             backup.metadata.creation_timestamp = Some(ago(100));
-            let (phase, blocked_since) = (Some("Running".into()), Some(ago(hours)));
+            let phase = Some("Running".into());
+            let blocked_since = Some(ago(hours));
             backup.status = Some(CretoBackupStatus { phase, blocked_since, ..Default::default() });
         })
         .await;

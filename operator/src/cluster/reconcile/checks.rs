@@ -1,6 +1,8 @@
-//! Paces the checks of the components, and keeps their results for the status and the metrics.
+//! Decides which checks of a cluster's components are due in a reconcile.
 //!
-//! An operator that has restarted runs all checks at once.
+//! The credentials, the archiver and the backups each have their own interval. The results of the
+//! last checks are kept for the status and the metrics. They are in memory only, so an operator
+//! that has restarted runs all checks at once.
 
 use crate::{
     cluster::{
@@ -22,7 +24,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A cluster that was not reconciled for this long is gone.
+/// An entry is dropped after this long without a reconcile, because its cluster is gone.
 const EXPIRY: Duration = Duration::from_secs(600);
 
 /// The interval at which inherited metadata that somebody has removed is restored.
@@ -35,37 +37,43 @@ pub(crate) struct Checks(Mutex<HashMap<String, LastChecks>>);
 /// The last checks of one cluster.
 #[derive(Debug, Default)]
 pub(crate) struct LastChecks {
-    /// Namespace and name.
+    /// The namespace and name of the cluster, which label its metrics.
     pub(crate) cluster: [String; 2],
     pub(crate) generation: i64,
     /// The effective spec changes without a new generation once a pending key is saved.
     key_was_pending: bool,
     used_at: Option<Instant>,
     pub(crate) credentials_at: Option<Instant>,
+    /// The inputs of the last check of the credentials. A change makes the next one due at once.
     pub(crate) credentials_inputs: Value,
     pub(crate) archive_at: Option<Instant>,
     pub(crate) backups_at: Option<Instant>,
     metadata_at: Option<Instant>,
     was_first_backup_due: bool,
     pub(crate) results: CheckResults,
-    /// The settings that `creto.admin` has, while the access record is on.
+    /// The settings last written to the topic `creto.admin`, while the access record is enabled.
     pub(crate) recorded: RecordedSettings,
 }
 
 impl LastChecks {
-    /// Returns the checks that are due, and restarts their intervals.
+    /// Returns the checks that are due, and restarts their intervals. `chain` is the status that
+    /// this reconcile has derived so far.
+    ///
+    /// A check is due if it has never run, its interval has passed, or the spec was edited.
     pub(super) fn start(
         &mut self,
         cluster: &Cluster,
         chain: &CretoClusterStatus,
         timing: &Timing,
     ) -> DueChecks {
-        let (spec, CheckResults { health, failed, lag, .. }) = (&cluster.spec, &self.results);
+        let spec = &cluster.spec;
+        let CheckResults { health, failed, lag, .. } = &self.results;
         let is_edited =
             self.generation != cluster.generation || self.key_was_pending != cluster.key_is_pending;
         self.generation = cluster.generation;
         self.key_was_pending = cluster.key_is_pending;
-        let start = |last: &mut Option<Instant>, interval: Duration, is_urgent: bool| {
+
+        let start_if_due = |last: &mut Option<Instant>, interval: Duration, is_urgent: bool| {
             let is_due =
                 is_edited || is_urgent || last.is_none_or(|last| last.elapsed() >= interval);
             if is_due {
@@ -73,22 +81,25 @@ impl LastChecks {
             }
             is_due
         };
+
         let is_urgent = awaits_credentials(chain)
             || self.credentials_inputs != credentials::inputs(cluster, chain);
-        let credentials = start(&mut self.credentials_at, timing.check_credentials, is_urgent);
+        let credentials =
+            start_if_due(&mut self.credentials_at, timing.check_credentials, is_urgent);
 
-        let known = lag.as_ref().map(|lag| &lag.status).or(cluster.status.archive.as_ref());
+        let archive_status =
+            lag.as_ref().map(|lag| &lag.status).or(cluster.status.archive.as_ref());
         let archive = if cluster.continuous().is_some() {
-            let is_calm = lag.as_ref().is_some_and(|lag| lag.is_healthy()) && !spec.hibernate;
+            let is_steady = lag.as_ref().is_some_and(|lag| lag.is_healthy()) && !spec.hibernate;
             let interval =
-                if is_calm { timing.poll_healthy_archiver } else { timing.poll_archiver };
-            start(&mut self.archive_at, interval, lag.is_none())
+                if is_steady { timing.poll_healthy_archiver } else { timing.poll_archiver };
+            start_if_due(&mut self.archive_at, interval, lag.is_none())
         } else {
-            !spec.paused && known.is_some_and(|archive| !archive.place.is_empty())
+            !spec.paused && archive_status.is_some_and(|archive| !archive.place.is_empty())
         };
 
         let inherits = !spec.inherited_metadata.is_empty();
-        // Otherwise nothing changes without an edit of the spec.
+        // If none of these applies, nothing changes without an edit of the spec.
         let is_polled = spec.backup.is_some()
             || spec.bootstrap.is_some()
             || health.as_ref().is_some_and(|health| health.last.is_some())
@@ -102,18 +113,22 @@ impl LastChecks {
         let is_first = is_first_backup_due(cluster);
         let is_urgent = std::mem::replace(&mut self.was_first_backup_due, is_first) != is_first;
         self.cluster = [cluster.names.namespace.clone(), cluster.names.cluster.clone()];
-        let backups = start(&mut self.backups_at, interval, is_urgent);
+        let backups = start_if_due(&mut self.backups_at, interval, is_urgent);
+
         let interval = if inherits { METADATA_INTERVAL } else { Duration::MAX };
         let has_failed = self.results.metadata_error.is_some();
         let metadata =
-            backups && !spec.paused && start(&mut self.metadata_at, interval, has_failed);
+            backups && !spec.paused && start_if_due(&mut self.metadata_at, interval, has_failed);
+
         DueChecks {
             credentials,
             archive,
             backups,
             metadata,
             ledger_search: ledger_search::is_due(cluster, chain),
-            destinations: known.map(|known| known.destinations.clone()).unwrap_or_default(),
+            destinations: archive_status
+                .map(|archive| archive.destinations.clone())
+                .unwrap_or_default(),
             recorded: self.recorded.clone(),
         }
     }
@@ -122,8 +137,8 @@ impl LastChecks {
 impl Checks {
     /// Accesses the entry of a cluster, which keeps it from expiring.
     pub(crate) fn of<T>(&self, uid: &str, access: impl FnOnce(&mut LastChecks) -> T) -> T {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let last = all.entry(uid.to_owned()).or_default();
+        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = entries.entry(uid.to_owned()).or_default();
         last.used_at = Some(Instant::now());
         access(last)
     }
@@ -133,19 +148,18 @@ impl Checks {
         self.of(uid, |last| last.backups_at = None);
     }
 
-    /// Updates the metrics of backups.
+    /// Drops expired entries, and sets the metrics of backups, archives and standby clusters.
     pub fn count(&self, metrics: &Metrics) {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        all.retain(|_, last| last.used_at.is_some_and(|at| at.elapsed() < EXPIRY));
-        let ill = all
+        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        entries.retain(|_, last| last.used_at.is_some_and(|at| at.elapsed() < EXPIRY));
+
+        let unhealthy = entries
             .values()
             .filter(|last| last.results.health.as_ref().is_some_and(Health::is_unhealthy));
-        metrics.backups_unhealthy.set(i64::try_from(ill.count()).unwrap_or(i64::MAX));
+        metrics.backups_unhealthy.set(i64::try_from(unhealthy.count()).unwrap_or(i64::MAX));
+
         metrics.backup_verified.reset();
         metrics.backup_max_age.reset();
-        // A deleted cluster lingers here, and its successor of the same name overwrites it.
-        let mut clusters: Vec<&LastChecks> = all.values().collect();
-        clusters.sort_by_key(|last| last.used_at);
         metrics.archived_until.reset();
         metrics.archive_max_lag.reset();
         metrics.archive_degraded.reset();
@@ -155,6 +169,10 @@ impl Checks {
         metrics.superseded.reset();
         metrics.standby_archived.reset();
         metrics.standby_max_age.reset();
+
+        // A deleted cluster lingers here. Sorting lets its successor of the same name overwrite it.
+        let mut clusters: Vec<&LastChecks> = entries.values().collect();
+        clusters.sort_by_key(|last| last.used_at);
         for LastChecks { cluster, results, .. } in clusters {
             let CheckResults { health, lag, is_superseded, replica, .. } = results;
             if lag.is_some() {
@@ -164,6 +182,7 @@ impl Checks {
                 metrics.standby_archived.with_label_values(cluster).set(archived_at);
                 metrics.standby_max_age.with_label_values(cluster).set(max_age);
             }
+
             if let Some(lag) = lag
                 && let Some((until, max_lag)) = lag.metrics()
             {
@@ -182,7 +201,10 @@ impl Checks {
                 metrics.archived_until.with_label_values(cluster).set(until);
                 metrics.archive_max_lag.with_label_values(cluster).set(max_lag);
             }
-            let Some(health) = health.as_ref().filter(|it| it.finding.is_some()) else { continue };
+
+            let Some(health) = health.as_ref().filter(|health| health.finding.is_some()) else {
+                continue;
+            };
             let verified = health.last.as_ref().map_or(0, |backup| backup.time.0.as_second());
             metrics.backup_verified.with_label_values(cluster).set(verified);
             if let Some(deadline) = health.deadline {

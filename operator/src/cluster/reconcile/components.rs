@@ -1,4 +1,8 @@
-//! Reconciles the components: credentials, key ring, archiver, history reader and schedule.
+//! The second part of a cluster's reconcile, after the chain: the components around the validators.
+//!
+//! These are the credentials of clients, the key ring, the archiver that copies the ledger to a
+//! bucket, the history reader that serves it from there, and the backup schedule. They go through
+//! an observe, plan, apply and status sequence of their own.
 
 use crate::{
     cluster::{
@@ -14,11 +18,12 @@ use crate::{
 use cretoai_crds::CretoClusterStatus;
 use k8s_openapi::jiff::Timestamp;
 
-/// More than the longest chain of dependent Secrets: seed, list, client, list again, its copy.
+/// The maximum number of rounds that write Secrets. It exceeds the longest chain of dependent
+/// Secrets: the seed, the client list, a client, the list again, and its copy.
 const MAX_SECRET_ROUNDS: usize = 8;
 
-/// Runs the checks that are due, and completes `status`, which has the chain's part. Returns
-/// Events.
+/// Runs the checks that are due, and adds the components to `status`, which already describes the
+/// chain. Returns the Events to publish.
 pub(crate) async fn reconcile(
     context: &Context,
     cluster: &Cluster,
@@ -29,7 +34,9 @@ pub(crate) async fn reconcile(
     let due = checks.of(&cluster.uid, |last| last.start(cluster, status, &settings.timing));
     let mut snapshot = observe(client, connector.as_ref(), cluster, settings, due, now).await;
 
-    let (mut planned, mut notices) = (plan(cluster, settings, status, &snapshot), Vec::new());
+    // Secrets depend on each other, so the plan is repeated until it has none left to write.
+    let mut planned = plan(cluster, settings, status, &snapshot);
+    let mut notices = Vec::new();
     for _ in 0..MAX_SECRET_ROUNDS {
         if planned.secrets.is_empty() {
             break;
@@ -39,6 +46,7 @@ pub(crate) async fn reconcile(
         write_secrets(client, cluster, &mut snapshot, planned.secrets).await;
         planned = plan(cluster, settings, status, &snapshot);
     }
+
     let Plan { assessment, writes, .. } = planned;
     let applied = apply(client, connector.as_ref(), clock, cluster, &snapshot, writes).await;
 
@@ -52,6 +60,7 @@ pub(crate) async fn reconcile(
             last.recorded.clone_from(recorded);
         }
     });
+
     if applied.changed_schedule {
         // The next backup is due by the new schedule.
         checks.invalidate_backups(&cluster.uid);

@@ -1,7 +1,8 @@
-//! Idle clusters: the operator polls their nodes, and reads nothing from the API server.
+//! Skips the reconcile of an idle cluster: the operator polls its nodes, and reads nothing from the
+//! API server.
 //!
 //! A full reconcile reads some twenty objects. For hundreds of healthy clusters, every few seconds,
-//! that would be most of the API server's work, and the reconciles that change something would wait.
+//! that would be most of the API server's work, and reconciles that change something would wait.
 //!
 //! Nothing is decided here. A reconcile is skipped only if the previous one found nothing to do, no
 //! watch has reported a change since that one began, and all nodes respond as they did then. A
@@ -32,7 +33,7 @@ use std::{
 /// that were created together are not reconciled together for ever.
 const RESYNC_PERIOD: Duration = Duration::from_secs(60);
 /// The number of counters that all clusters share.
-const COUNTS: usize = 4096;
+const COUNTER_COUNT: usize = 4096;
 
 /// Counts the watch events of each cluster, by a hash of its name. Clusters that share a counter
 /// cost each other a reconcile, and nothing else.
@@ -44,32 +45,32 @@ pub struct ChangeCounters {
 
 impl Default for ChangeCounters {
     fn default() -> Self {
-        let counts = (0..COUNTS).map(|_| AtomicU64::default()).collect();
+        let counts = (0..COUNTER_COUNT).map(|_| AtomicU64::default()).collect();
         Self { counts, hasher: RandomState::new() }
     }
 }
 
 impl ChangeCounters {
-    fn of(&self, namespace: &str, name: &str) -> Option<&AtomicU64> {
+    fn counter(&self, namespace: &str, name: &str) -> Option<&AtomicU64> {
         let hash = self.hasher.hash_one((namespace, name));
-        self.counts.get(usize::try_from(hash % COUNTS as u64).ok()?)
+        self.counts.get(usize::try_from(hash % COUNTER_COUNT as u64).ok()?)
     }
 
     /// Counts a change that concerns a cluster.
     pub fn record(&self, namespace: &str, name: &str) {
-        if let Some(count) = self.of(namespace, name) {
+        if let Some(count) = self.counter(namespace, name) {
             count.fetch_add(1, Ordering::Relaxed);
         }
     }
 
     /// Returns the number of changes that may have concerned a cluster.
     pub(super) fn count(&self, cluster_ref: &ClusterRef) -> u64 {
-        self.of(&cluster_ref.namespace, &cluster_ref.name)
+        self.counter(&cluster_ref.namespace, &cluster_ref.name)
             .map_or(0, |count| count.load(Ordering::Relaxed))
     }
 }
 
-/// The nodes of a cluster, and their answers to a whole pass.
+/// The nodes of a cluster, and a digest of the statuses that they reported in a full reconcile.
 pub(super) struct PolledNodes {
     nodes: Arc<dyn NodeClient>,
     addresses: Vec<SocketAddr>,
@@ -77,51 +78,57 @@ pub(super) struct PolledNodes {
 }
 
 impl PolledNodes {
-    /// Those of a pass, if all pods are validators that answered.
-    pub(super) fn of(seen: &Observation) -> Option<Self> {
-        // The digest does not show the end of a backfill.
-        if seen.view.histories.values().any(|it| it.backfill_percent.is_some()) {
+    /// Returns the nodes that a reconcile has observed, if every pod is a validator that responded.
+    pub(super) fn of(observation: &Observation) -> Option<Self> {
+        // A node that backfills is fetching old records, and the digest would not show the end.
+        if observation.view.histories.values().any(|history| history.backfill_percent.is_some()) {
             return None;
         }
-        let (mut addresses, mut polled_nodes) = (Vec::new(), Vec::new());
-        for (ordinal, pod) in &seen.view.pods {
-            let Some(Report::Status(status)) = seen.view.reports.get(ordinal) else { return None };
+
+        let mut addresses = Vec::new();
+        let mut statuses = Vec::new();
+        for (ordinal, pod) in &observation.view.pods {
+            let Some(Report::Status(status)) = observation.view.reports.get(ordinal) else {
+                return None;
+            };
             addresses.push(control_address(pod.ip?));
-            polled_nodes.push(status.as_ref().clone());
+            statuses.push(status.as_ref().clone());
         }
-        Some(Self { nodes: seen.nodes.clone()?, addresses, digest: digest(polled_nodes)? })
+        Some(Self { nodes: observation.nodes.clone()?, addresses, digest: digest(statuses)? })
     }
 
-    /// Whether the nodes answer as they did.
+    /// Polls the nodes again. Returns true if all of them report the same status as before.
     pub(super) async fn are_unchanged(&self) -> bool {
-        let asked = self.addresses.iter().map(|address| async {
+        let polls = self.addresses.iter().map(|address| async {
             let (key, status) = self.nodes.identify(*address).await.ok()?;
             (key.fingerprint().to_string() == status.key_fingerprint).then_some(status)
         });
-        let polled_nodes: Option<Vec<NodeStatus>> = join_all(asked).await.into_iter().collect();
-        polled_nodes.and_then(digest) == Some(self.digest)
+        let statuses: Option<Vec<NodeStatus>> = join_all(polls).await.into_iter().collect();
+        statuses.and_then(digest) == Some(self.digest)
     }
 }
 
-/// A hash of answers, without what moves although nothing happens.
-fn digest(mut polled_nodes: Vec<NodeStatus>) -> Option<Hash> {
-    for answer in &mut polled_nodes {
-        answer.clock_ms = None;
-        for peer in &mut answer.peers {
-            peer.last_seen_ms = peer.last_seen_ms.filter(|ago| *ago > CONNECTED_WITHIN_MS);
+/// Hashes the statuses, leaving out what moves even on an idle chain: the clocks, and the time
+/// since the last message of each connected peer.
+fn digest(mut statuses: Vec<NodeStatus>) -> Option<Hash> {
+    for status in &mut statuses {
+        status.clock_ms = None;
+        for peer in &mut status.peers {
+            peer.last_seen_ms =
+                peer.last_seen_ms.filter(|elapsed_ms| *elapsed_ms > CONNECTED_WITHIN_MS);
         }
     }
-    Some(Hash::of_bytes(&serde_json::to_vec(&polled_nodes).ok()?))
+    Some(Hash::of_bytes(&serde_json::to_vec(&statuses).ok()?))
 }
 
 /// The time after a full reconcile that found nothing to do.
 pub(super) struct IdlePeriod {
     pub(super) polled_nodes: PolledNodes,
-    /// The version of the CretoCluster that the pass read.
+    /// The resource version of the CretoCluster that the reconcile read.
     version: Option<String>,
     /// The number of changes when the reconcile began.
     changes: u64,
-    /// When a whole pass looks again.
+    /// When the next full reconcile is due.
     ends: Instant,
 }
 
@@ -138,8 +145,9 @@ impl IdlePeriod {
         Self { polled_nodes, version, changes, ends }
     }
 
-    /// Whether nothing is known that could end it. A cluster without a version may be any.
-    pub(super) fn holds(&self, version: Option<&str>, changes: u64) -> bool {
+    /// Returns true if the resource version and the change count are the same, and no resync is
+    /// due. A missing version never matches.
+    pub(super) fn is_current(&self, version: Option<&str>, changes: u64) -> bool {
         version.is_some()
             && self.version.as_deref() == version
             && self.changes == changes
@@ -161,6 +169,7 @@ mod tests {
             change(&mut polled_nodes[1]);
             digest(polled_nodes).unwrap()
         };
+
         let before = digest(polled_nodes()).unwrap();
         assert_eq!(with(|node| node.peers[0].last_seen_ms = Some(900)), before);
         assert_eq!(with(|node| node.clock_ms = Some(1)), before);
@@ -179,10 +188,12 @@ mod tests {
             uid: String::new(),
             resource_version: None,
         };
+
         changes.record("apps", "prod");
         assert_eq!(changes.count(&cluster_ref("prod")), 1);
-        let shared =
-            (0..100).filter(|one| changes.count(&cluster_ref(&format!("other-{one}"))) > 0).count();
+        let shared = (0..100)
+            .filter(|index| changes.count(&cluster_ref(&format!("other-{index}"))) > 0)
+            .count();
         assert!(shared < 10, "{shared}");
     }
 }

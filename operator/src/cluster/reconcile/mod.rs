@@ -1,5 +1,17 @@
-//! Reconciles one CretoCluster: observe, plan, apply, status. The chain comes first, then the
-//! components.
+//! The reconcile function of the CretoCluster controller.
+//!
+//! A reconcile has three parts:
+//!
+//! 1. The chain, which is the validator pods and the ledger that they run. Each round observes the
+//! objects and the nodes, plans steps, and applies them.
+//! 2. The components around the chain, such as credentials, the archiver and backups.
+//! 3. The status, and an Event for each change in it.
+//!
+//! A cluster that has nothing to do skips all three while it stays idle.
+//!
+//! The genesis is the signed document that starts a chain and names its first validators. A
+//! reconfiguration is a signed change of the validators or admins. Neither can be undone, so the
+//! CretoCluster is read again before such a step.
 
 pub(crate) mod checks;
 pub(crate) mod components;
@@ -46,70 +58,81 @@ use tracing::{debug, info, warn};
 /// Requeue interval for a cluster that is invalid, hibernated or being deleted. `/health` fails
 /// without any reconcile.
 const SLOW_REQUEUE: Duration = Duration::from_secs(60);
-/// A reconcile repeats at once while steps open the way to further steps, at most this often.
+/// The maximum number of rounds in one reconcile. A round follows at once if the steps of the
+/// previous one may have enabled further steps.
 const MAX_ROUNDS: usize = 6;
-/// The most characters that the API server takes as the note of an Event.
-const MAX_NOTE: usize = 1000;
+/// The maximum number of characters that the API server accepts in the note of an Event.
+const MAX_NOTE_CHARS: usize = 1000;
 
-/// The entry point of the controller.
+/// Reconciles one CretoCluster, once a worker is free, and records the outcome for `/health`.
 ///
 /// # Errors
-/// If the API server does not answer; the status says so if it can be written.
+/// Fails if a request to the API server fails, or if the reconcile times out or panics. The status
+/// reports a failed observation, if it can be written.
 pub async fn reconcile<K>(cached: Arc<K>, context: Arc<Context>) -> Result<Action, ReconcileError>
 where
     K: Resource<DynamicType = ()>,
 {
     let timer = context.metrics.seconds.start_timer();
-    // Only where to look: the cache may be behind, and may not even be able to read it.
+    // The cached object only identifies the cluster: it may be stale, or even unreadable.
     let cluster_ref = ClusterRef::of(cached.meta());
+    // Keeps the results of the component checks from expiring while the cluster is idle.
     context.checks.of(&cluster_ref.uid, |_| ());
+
     let attempt = async {
-        if can_skip_reconcile(&context, &cluster_ref, cached.meta().resource_version.as_deref())
-            .await
-        {
-            return Ok(Done {
+        let version = cached.meta().resource_version.as_deref();
+        if can_skip_reconcile(&context, &cluster_ref, version).await {
+            return Ok(Reconciled {
                 action: Action::requeue(context.settings.timing.poll_idle),
                 is_complete: true,
             });
         }
+
         // The semaphore is closed once the operator stops.
         let Ok(_worker) = context.workers.acquire().await else {
-            return Ok(Done {
+            return Ok(Reconciled {
                 action: Action::requeue(context.settings.timing.reconcile),
                 is_complete: false,
             });
         };
-        // In a box, because hundreds may wait for a worker.
+        // The future is boxed, because hundreds of reconciles may wait for a worker.
         let work = Box::pin(reconcile_cluster(&cluster_ref, &context));
         tokio::time::timeout(context.reconcile_timeout, work)
             .await
             .unwrap_or(Err(ReconcileError::Timeout))
     };
+
     let result = catch_panic(attempt).await;
     timer.observe_duration();
-    let end = match &result {
+
+    let outcome = match &result {
         Ok(done) if done.is_complete => ReconcileOutcome::Ok,
         Ok(_) => ReconcileOutcome::Incomplete,
         Err(_) => ReconcileOutcome::Error,
     };
-    context.health.reconcile_ended(end, context.clock.now());
+    context.health.reconcile_ended(outcome, context.clock.now());
     result.map(|done| done.action)
 }
 
-/// Whether the cluster, whose newest known version this is, is still idle.
+/// Returns true if this reconcile can be skipped. `version` is the cached resource version.
+///
+/// That is the case if the last one had nothing to do, no watch has reported a change since, and
+/// the nodes still report the same status. An idle cluster thus costs the API server no request.
 async fn can_skip_reconcile(
     context: &Context,
     cluster_ref: &ClusterRef,
     version: Option<&str>,
 ) -> bool {
     let idle = context.states.of(&cluster_ref.uid, |state| state.idle.clone());
-    let idle = idle.filter(|idle| idle.holds(version, context.changes.count(cluster_ref)));
+    let idle = idle.filter(|idle| idle.is_current(version, context.changes.count(cluster_ref)));
     let Some(idle) = idle else { return false };
-    let stays = idle.polled_nodes.are_unchanged().await;
-    if stays {
+
+    // A node can fail without a change of any object, so the nodes are polled even now.
+    let unchanged = idle.polled_nodes.are_unchanged().await;
+    if unchanged {
         context.states.of(&cluster_ref.uid, |state| state.record_contact(context.clock.now()));
     }
-    stays
+    unchanged
 }
 
 /// Requeues a cluster whose reconcile failed.
@@ -118,11 +141,16 @@ where
     K: Resource<DynamicType = ()>,
 {
     let cluster_ref = ClusterRef::of(cluster.meta());
-    warn!(cluster = cluster_ref.name, namespace = cluster_ref.namespace, %error, "reconcile failed");
+    warn!(
+        cluster = cluster_ref.name,
+        namespace = cluster_ref.namespace,
+        %error,
+        "reconcile failed"
+    );
     Action::requeue(context.settings.timing.reconcile)
 }
 
-/// Where a CretoCluster is.
+/// Identifies one CretoCluster, and the version of it that was read.
 #[derive(Clone, Debug)]
 struct ClusterRef {
     namespace: String,
@@ -151,6 +179,7 @@ impl ClusterRef {
         }
     }
 
+    /// Returns an untyped API, which can also read an object that does not deserialize.
     fn api(&self, client: &Client) -> Api<DynamicObject> {
         let resource = ApiResource::erase::<CretoCluster>(&());
         Api::namespaced_with(client.clone(), &self.namespace, &resource)
@@ -168,115 +197,124 @@ impl ClusterRef {
     }
 }
 
-/// A CretoCluster as the API server has it now.
-enum Found {
-    /// It is gone, or going.
+/// The result of reading a CretoCluster from the API server.
+enum Fetched {
+    /// The object does not exist, or is being deleted.
     Gone,
-    /// Its fields are not of the form that this operator knows; the sentence says which.
-    Unreadable { metadata: Box<ObjectMeta>, status: Box<CretoClusterStatus>, why: String },
-    /// It is there.
-    Here(Box<CretoCluster>),
+    /// The object does not deserialize. `message` names the offending field.
+    Unreadable { metadata: Box<ObjectMeta>, status: Box<CretoClusterStatus>, message: String },
+    /// The object exists and is readable.
+    Present(Box<CretoCluster>),
 }
 
-async fn find(client: &Client, cluster_ref: &ClusterRef) -> Result<Found, kube::Error> {
+/// Reads the CretoCluster from the API server, bypassing the cache.
+async fn fetch(client: &Client, cluster_ref: &ClusterRef) -> Result<Fetched, kube::Error> {
     let Some(object) = cluster_ref.api(client).get_opt(&cluster_ref.name).await? else {
-        return Ok(Found::Gone);
+        return Ok(Fetched::Gone);
     };
     if object.metadata.deletion_timestamp.is_some() {
-        return Ok(Found::Gone);
+        return Ok(Fetched::Gone);
     }
+
     let metadata = Box::new(object.metadata.clone());
     let value = serde_json::to_value(object).map_err(kube::Error::SerdeError)?;
     let status = value.get("status").cloned().unwrap_or_default();
     match serde_path_to_error::deserialize::<_, CretoCluster>(value) {
-        Ok(resource) => Ok(Found::Here(Box::new(resource))),
+        Ok(resource) => Ok(Fetched::Present(Box::new(resource))),
         Err(error) => {
-            let why = format!(
+            let message = format!(
                 "{}: {}; correct this field, or install an operator that knows it; nothing is \
                 changed until then",
                 error.path(),
                 error.inner()
             );
             let status = Box::new(serde_json::from_value(status).unwrap_or_default());
-            Ok(Found::Unreadable { metadata, status, why })
+            Ok(Fetched::Unreadable { metadata, status, message })
         }
     }
 }
 
 /// The result of a reconcile that did not fail.
-struct Done {
+struct Reconciled {
     action: Action,
-    /// Whether all that was to do was done.
+    /// Whether the reconcile ran, and none of its steps failed.
     is_complete: bool,
 }
 
+/// Runs a full reconcile: the chain, then the components, then the status.
 async fn reconcile_cluster(
     cluster_ref: &ClusterRef,
     context: &Context,
-) -> Result<Done, ReconcileError> {
-    // Count the changes before reading anything. This reconcile may miss whatever changes from now on.
+) -> Result<Reconciled, ReconcileError> {
+    // Count the changes before reading anything: this reconcile may miss any later one.
     let change_count = context.changes.count(cluster_ref);
-    let resource = match find(&context.client, cluster_ref).await? {
-        Found::Gone => {
+    let resource = match fetch(&context.client, cluster_ref).await? {
+        Fetched::Gone => {
             context.states.forget(&cluster_ref.uid);
-            return Ok(Done { action: Action::requeue(SLOW_REQUEUE), is_complete: true });
+            return Ok(Reconciled { action: Action::requeue(SLOW_REQUEUE), is_complete: true });
         }
-        Found::Unreadable { metadata, status, why } => {
+        Fetched::Unreadable { metadata, status, message } => {
             return report_invalid_spec(
                 context,
                 &ClusterRef::of(&metadata),
                 metadata.generation,
                 &status,
-                &why,
+                &message,
             )
             .await;
         }
-        Found::Here(resource) => resource,
+        Fetched::Present(resource) => resource,
     };
+
     let cluster_ref = &ClusterRef::of(&resource.metadata);
     let previous = resource.status.clone().unwrap_or_default();
     let cluster = match validate(&context.client, &resource).await? {
         Ok(cluster) => cluster,
         Err(invalid) => {
-            let (generation, why) = (resource.metadata.generation, invalid.to_string());
-            return report_invalid_spec(context, cluster_ref, generation, &previous, &why).await;
+            let generation = resource.metadata.generation;
+            let message = invalid.to_string();
+            return report_invalid_spec(context, cluster_ref, generation, &previous, &message)
+                .await;
         }
     };
     context.states.of(&cluster_ref.uid, |state| {
-        state.generation(cluster.generation);
+        state.set_generation(cluster.generation);
         state.hibernating = cluster.hibernates().then(|| cluster.names.clone());
     });
+
     let mut outcome = reconcile_chain(context, cluster_ref, cluster).await;
     if outcome.as_ref().is_ok_and(|round| round.plan.assessment.is_discarded) {
         return forget_chain(context, cluster_ref, &previous).await;
     }
+
     let now = context.clock.now();
     let (mut status, mut done) = match &outcome {
-        Ok(round) => (
-            status::derive(&round.cluster, &round.plan.assessment, &round.applied, now),
-            Done {
-                action: round.next(&context.settings.timing),
+        Ok(round) => {
+            let status =
+                status::derive(&round.cluster, &round.plan.assessment, &round.applied, now);
+            let done = Reconciled {
+                action: round.requeue_action(&context.settings.timing),
                 is_complete: round.applied.errors.is_empty(),
-            },
-        ),
+            };
+            (status, done)
+        }
         Err(error) => {
             let Failure { message, reason } = Failure::of_request(error);
             let message = format!(
                 "the operator cannot read its objects from the API server: {message}; retrying"
             );
-            let mut known = previous.clone();
-            context.states.of(&cluster_ref.uid, |state| state.refresh_times(&mut known));
+            let mut last_status = previous.clone();
+            context.states.of(&cluster_ref.uid, |state| state.refresh_times(&mut last_status));
             let status =
-                status::after_failed_observation(&known, &Failure { message, reason }, now);
-            (
-                status,
-                Done {
-                    action: Action::requeue(context.settings.timing.reconcile),
-                    is_complete: false,
-                },
-            )
+                status::after_failed_observation(&last_status, &Failure { message, reason }, now);
+            let done = Reconciled {
+                action: Action::requeue(context.settings.timing.reconcile),
+                is_complete: false,
+            };
+            (status, done)
         }
     };
+
     let notices = match &outcome {
         Ok(round) => {
             let notices = components::reconcile(context, &round.cluster, &mut status, now).await;
@@ -285,50 +323,53 @@ async fn reconcile_cluster(
         }
         Err(_) => Vec::new(),
     };
+
     let has_saved_key = outcome.as_ref().is_ok_and(|round| {
         let backups = status.safeguards.as_ref().and_then(|safeguards| safeguards.backups);
         round.cluster.key_is_pending && backups == Some(BackupEncryption::Encrypted)
     });
     if has_saved_key {
-        // The next reconcile resolves the spec with that key, and lets the writers in.
+        // The next reconcile resolves the spec with that key, and admits the writers.
         done.action = Action::requeue(Duration::ZERO);
     }
+
     let assessment = outcome.as_ref().ok().map(|round| &round.plan.assessment);
-    let told = context.states.of(&cluster_ref.uid, |state| state.last_published(&previous));
-    let changes = status::transitions(&cluster_ref.uid, &told, &status, assessment);
+    let published = context.states.of(&cluster_ref.uid, |state| state.last_published(&previous));
+    let changes = status::transitions(&cluster_ref.uid, &published, &status, assessment);
     for notice in notices.into_iter().chain(changes) {
         publish(context, cluster_ref, notice).await;
     }
-    let stands = write_status(context, cluster_ref, &previous, &status).await?;
+    let is_status_unchanged = write_status(context, cluster_ref, &previous, &status).await?;
+
     let polled_nodes = outcome.as_mut().ok().and_then(|round| round.polled_nodes.take());
     let idle = polled_nodes
         .filter(|_| {
-            stands
+            is_status_unchanged
                 && status::is_healthy_and_settled(&status)
                 && !status::awaits_credentials(&status)
+                && !status::components::is_searching(&status)
         })
-        .filter(|_| !status::components::is_searching(&status))
         .map(|polled_nodes| {
-            Arc::new(IdlePeriod::begin(
-                polled_nodes,
-                resource.metadata.resource_version.clone(),
-                change_count,
-            ))
+            let version = resource.metadata.resource_version.clone();
+            Arc::new(IdlePeriod::begin(polled_nodes, version, change_count))
         });
     context.states.of(&cluster_ref.uid, |state| state.idle = idle);
+
     outcome.map(|_| done).map_err(ReconcileError::from)
 }
 
-/// Clears the status and all that is cached of a chain whose restore is to take its place.
+/// Clears the status and the in-memory state of a chain that a restore is about to replace.
 ///
-/// The safeguards stay, because the clients and the bucket do.
+/// `status.safeguards`, which records protections such as backup encryption, is kept, because the
+/// clients and the bucket remain too.
 async fn forget_chain(
     context: &Context,
     cluster_ref: &ClusterRef,
     previous: &CretoClusterStatus,
-) -> Result<Done, ReconcileError> {
+) -> Result<Reconciled, ReconcileError> {
     context.states.forget(&cluster_ref.uid);
     context.checks.of(&cluster_ref.uid, |last| *last = checks::LastChecks::default());
+
     let safeguards = previous.safeguards.clone();
     let status = CretoClusterStatus { safeguards, ..CretoClusterStatus::default() };
     let written =
@@ -339,7 +380,7 @@ async fn forget_chain(
         namespace = cluster_ref.namespace,
         "the replaced chain is gone"
     );
-    Ok(Done { action: Action::requeue(Duration::ZERO), is_complete: true })
+    Ok(Reconciled { action: Action::requeue(Duration::ZERO), is_complete: true })
 }
 
 /// Reports an invalid spec in the status, and does nothing else.
@@ -348,32 +389,34 @@ async fn report_invalid_spec(
     cluster_ref: &ClusterRef,
     generation: Option<i64>,
     previous: &CretoClusterStatus,
-    why: &str,
-) -> Result<Done, ReconcileError> {
+    message: &str,
+) -> Result<Reconciled, ReconcileError> {
     let reason = Reason::Refused(TerminalReason::InvalidSpec);
     let generation = generation.unwrap_or_default();
-    let status = status::without_view(previous, generation, reason, why, context.clock.now());
-    let told = context.states.of(&cluster_ref.uid, |state| state.last_published(previous));
-    let known = status::find(&told.conditions, condition::DEGRADED)
-        .is_some_and(|old| old.reason == reason.as_str() && old.message == why);
-    if !known {
+    let status = status::without_view(previous, generation, reason, message, context.clock.now());
+
+    let published = context.states.of(&cluster_ref.uid, |state| state.last_published(previous));
+    let is_reported = status::find(&published.conditions, condition::DEGRADED)
+        .is_some_and(|old| old.reason == reason.as_str() && old.message == message);
+    if !is_reported {
         warn!(
             cluster = cluster_ref.name,
             namespace = cluster_ref.namespace,
-            why,
+            why = message,
             "cannot act on the spec"
         );
         let notice = Notice {
             reason: TerminalReason::InvalidSpec.as_str(),
             action: "Refuse",
-            note: why.to_string(),
+            note: message.to_string(),
             warning: true,
             related: None,
         };
         publish(context, cluster_ref, notice).await;
     }
+
     write_status(context, cluster_ref, previous, &status).await?;
-    Ok(Done { action: Action::requeue(SLOW_REQUEUE), is_complete: true })
+    Ok(Reconciled { action: Action::requeue(SLOW_REQUEUE), is_complete: true })
 }
 
 /// The result of the last round of a reconcile.
@@ -381,17 +424,19 @@ struct Round {
     cluster: Cluster,
     plan: Plan,
     applied: ApplyResult,
-    /// The nodes' answers, if there was nothing to do at all.
+    /// The nodes and their statuses, if there was nothing to do at all.
     polled_nodes: Option<PolledNodes>,
 }
 
 impl Round {
-    /// When to requeue.
-    fn next(&self, timing: &Timing) -> Action {
+    /// Returns when to requeue: sooner while the cluster changes, or a validator does not
+    /// participate.
+    fn requeue_action(&self, timing: &Timing) -> Action {
         let Plan { assessment, steps } = &self.plan;
         let is_changing = !self.applied.errors.is_empty()
             || !steps.is_empty()
             || (assessment.stage != Stage::Bootstrapped && !assessment.is_standby_ready);
+
         match &assessment.stage {
             Stage::Refused(_) => Action::requeue(timing.reconcile),
             _ if !is_changing && assessment.hibernation == Some(0) => Action::requeue(SLOW_REQUEUE),
@@ -406,55 +451,72 @@ impl Round {
     }
 }
 
-/// Observes, plans and applies, again while steps open the way to further steps. Each round reads
-/// the CretoCluster anew: it may have been changed or paused meanwhile.
+/// Observes, plans and applies, and repeats that while the steps may enable further steps.
+///
+/// Each round reads the CretoCluster again, because it may have been edited or paused meanwhile.
 async fn reconcile_chain(
     context: &Context,
     cluster_ref: &ClusterRef,
     mut cluster: Cluster,
 ) -> Result<Round, kube::Error> {
-    let (mut round, mut earlier) = (0, None);
+    let mut round = 0;
+    let mut earlier = None;
     loop {
         round += 1;
         context.states.of(&cluster_ref.uid, |state| state.refresh_times(&mut cluster.status));
-        let known = context.states.epoch(&cluster_ref.uid);
-        let (connector, clock) = (context.connector.as_ref(), &context.clock);
-        let mut seen = observe(&context.client, connector, clock, cluster, &known).await?;
-        seen.view.reconfiguration_failed = context
+        let known_epoch = context.states.epoch(&cluster_ref.uid);
+        let connector = context.connector.as_ref();
+        let clock = &context.clock;
+        let mut observation =
+            observe(&context.client, connector, clock, cluster, &known_epoch).await?;
+        observation.view.reconfiguration_failed = context
             .states
             .of(&cluster_ref.uid, |state| state.reconfiguration_failed(Instant::now()));
-        seen.view.awaits_client_list = seen.view.cluster.spec.backup.is_some()
+        observation.view.awaits_client_list = observation.view.cluster.spec.backup.is_some()
             && !context.checks.of(&cluster_ref.uid, |last| last.results.has_current_archiver);
-        let plan = plan_round(context, &seen, earlier.take()).await;
-        let applied = apply_steps(context, cluster_ref, &seen, &plan).await?;
-        let opens_the_way = plan.steps.iter().any(|step| !step.ends_reconcile())
+
+        let plan = plan_round(context, &observation, earlier.take()).await;
+        let applied = apply_steps(context, cluster_ref, &observation, &plan).await?;
+
+        let enables_more_steps = plan.steps.iter().any(|step| !step.ends_reconcile())
             && !plan.steps.iter().any(|step| matches!(step, Step::Reconfigure(_)));
-        let idle = round == 1 && plan.steps.is_empty() && plan.assessment.unavailable.is_empty();
-        let polled_nodes = if idle { PolledNodes::of(&seen) } else { None };
-        cluster = seen.view.cluster;
-        if opens_the_way
+        let is_idle = round == 1 && plan.steps.is_empty() && plan.assessment.unavailable.is_empty();
+        let polled_nodes = if is_idle { PolledNodes::of(&observation) } else { None };
+        cluster = observation.view.cluster;
+
+        if enables_more_steps
             && applied.errors.is_empty()
             && round < MAX_ROUNDS
-            && let Some(newest) = newest(context, cluster_ref).await?
+            && let Some(newest) = reload(context, cluster_ref).await?
         {
-            (cluster, earlier) = (newest, Some(plan.assessment));
+            cluster = newest;
+            earlier = Some(plan.assessment);
             continue;
         }
         return Ok(Round { cluster, plan, applied, polled_nodes });
     }
 }
 
-/// Plans one round, after the `earlier` one of the same reconcile. The plan is final.
-async fn plan_round(context: &Context, seen: &Observation, earlier: Option<Assessment>) -> Plan {
+/// Returns the final plan of one round. `earlier` is the assessment of the previous round of this
+/// reconcile.
+///
+/// A pending restore is advanced here, because the genesis has to wait for it.
+async fn plan_round(
+    context: &Context,
+    observation: &Observation,
+    earlier: Option<Assessment>,
+) -> Plan {
     // The nodes may take seconds to respond, and no report may be newer than the plan.
     let now = context.clock.now();
-    let plan = plan(&seen.view, &context.settings, to_ms(now));
-    let plan = match restore::pending(&seen.view.cluster, &plan) {
+    let plan = plan(&observation.view, &context.settings, to_ms(now));
+    let plan = match restore::pending(&observation.view.cluster, &plan) {
         Some(recovery) => {
-            restore::gate_genesis(plan, reconcile_restore(context, seen, recovery, now).await)
+            let restored = reconcile_restore(context, observation, recovery, now).await;
+            restore::gate_genesis(plan, restored)
         }
         None => plan,
     };
+
     match earlier {
         Some(earlier) => Plan { assessment: plan.assessment.after(earlier), steps: plan.steps },
         None => plan,
@@ -464,31 +526,37 @@ async fn plan_round(context: &Context, seen: &Observation, earlier: Option<Asses
 /// Advances the restore that has to precede the genesis. Returns its result once it is complete.
 async fn reconcile_restore(
     context: &Context,
-    seen: &Observation,
+    observation: &Observation,
     recovery: &cretoai_crds::Recovery,
     now: Timestamp,
 ) -> Result<restore::Complete, restore::RestoreWait> {
-    let target = restore::target(&seen.view, recovery)?;
+    let target = restore::target(&observation.view, recovery)?;
     let connector = context.connector.as_ref();
-    let observed = observe::restore::observe(&context.client, connector, seen, now).await?;
-    let (steps, result) = restore::plan(&seen.view.cluster, &context.settings, &target, &observed);
+    let observed = observe::restore::observe(&context.client, connector, observation, now).await?;
+    let (steps, result) =
+        restore::plan(&observation.view.cluster, &context.settings, &target, &observed);
     for step in steps {
-        apply::restore::apply(&context.client, connector, seen, &observed, step).await?;
+        apply::restore::apply(&context.client, connector, observation, &observed, step).await?;
     }
     result
 }
 
-/// The CretoCluster as it is now, if it is still this one and still valid.
-async fn newest(
+/// Reads the CretoCluster again. Returns `None` if it is gone, was recreated, or is now invalid.
+async fn reload(
     context: &Context,
     cluster_ref: &ClusterRef,
 ) -> Result<Option<Cluster>, kube::Error> {
-    let Found::Here(resource) = find(&context.client, cluster_ref).await? else { return Ok(None) };
+    let Fetched::Present(resource) = fetch(&context.client, cluster_ref).await? else {
+        return Ok(None);
+    };
     let cluster = validate(&context.client, &resource).await?;
     Ok(cluster.ok().filter(|cluster| cluster.uid == cluster_ref.uid))
 }
 
-/// Validates `resource`. A new one that adopts a retained chain is bound by that chain's safeguards.
+/// Validates `resource`. The outer error is a failed request, and the inner one an invalid spec.
+///
+/// A new CretoCluster may adopt the chain that a deleted one has left behind. It is then bound by
+/// the safeguards of that chain.
 async fn validate(
     client: &Client,
     resource: &CretoCluster,
@@ -501,14 +569,15 @@ async fn validate(
     let mut adopter = resource.clone();
     adopter.status.get_or_insert_default().safeguards =
         observe::retained_safeguards(client, resource).await?;
-    // They enter the status only with the chain, which a person may still delete.
+    // The safeguards enter the status only once the chain is adopted, because a person may still
+    // delete that chain.
     Ok(Cluster::new(&adopter).map(|mut cluster| {
         cluster.status.safeguards = None;
         cluster
     }))
 }
 
-/// Whether a step cannot be taken back, so that it needs the newest spec.
+/// Returns true if a step cannot be undone, so that the spec has to be read again before it.
 const fn is_irreversible(step: &Step) -> bool {
     matches!(
         step,
@@ -524,52 +593,65 @@ const fn is_irreversible(step: &Step) -> bool {
     )
 }
 
-/// Takes the steps of a plan.
+/// Applies the steps of a plan in order.
+///
+/// A step that fails is retried with a backoff, and its error is part of the result. The remaining
+/// steps are dropped if the CretoCluster turns out to have changed.
 async fn apply_steps(
     context: &Context,
     cluster_ref: &ClusterRef,
-    seen: &Observation,
+    observation: &Observation,
     plan: &Plan,
 ) -> Result<ApplyResult, kube::Error> {
-    let (cluster, namespace) = (cluster_ref.name.as_str(), cluster_ref.namespace.as_str());
+    let cluster = cluster_ref.name.as_str();
+    let namespace = cluster_ref.namespace.as_str();
     let mut errors = Vec::new();
-    let (mut unprepared, mut ordered, mut fenced) = (false, false, None);
+    let mut prerequisite_failed = false;
+    let mut has_reconfigured = false;
+    let mut eviction_waits = None;
+
     for step in &plan.steps {
-        // No node has to start again while what its pod is made from or guarded by fails, or after
-        // a reconfiguration in the same reconcile. Nothing else blocks.
-        if step.restarts_a_node() && (unprepared || ordered) {
+        // No node is restarted while an object that its pod is created from or guarded by cannot be
+        // applied, or after a reconfiguration in the same reconcile. No other step is held back.
+        if step.restarts_a_node() && (prerequisite_failed || has_reconfigured) {
             continue;
         }
+
         let subject = step.subject();
-        let waits =
-            context.states.of(&cluster_ref.uid, |state| state.waits(&subject, Instant::now()));
-        if let Some(error) = waits {
-            unprepared |= step.precedes_replacement();
+        let backoff_error = context
+            .states
+            .of(&cluster_ref.uid, |state| state.backoff_error(&subject, Instant::now()));
+        if let Some(error) = backoff_error {
+            prerequisite_failed |= step.precedes_replacement();
             errors.push(error);
             continue;
         }
-        ordered |= matches!(step, Step::Reconfigure(_));
+
+        has_reconfigured |= matches!(step, Step::Reconfigure(_));
         if is_irreversible(step) {
-            let newest = newest(context, cluster_ref).await?;
+            let newest = reload(context, cluster_ref).await?;
             let desired = |cluster: &Cluster| (cluster.generation, cluster.protocol);
-            if newest.is_none_or(|newest| desired(&newest) != desired(&seen.view.cluster)) {
+            if newest.is_none_or(|newest| desired(&newest) != desired(&observation.view.cluster)) {
                 info!(cluster, namespace, %step, "the CretoCluster changed; observing again");
                 break;
             }
         }
-        let result = apply::apply(&context.client, seen, step).await;
-        let word = if result.is_ok() { "ok" } else { "error" };
-        context.metrics.steps.with_label_values(&[step.name(), word]).inc();
+
+        let result = apply::apply(&context.client, observation, step).await;
+        let outcome = if result.is_ok() { "ok" } else { "error" };
+        context.metrics.steps.with_label_values(&[step.name(), outcome]).inc();
+
         match result {
             Ok(notice) => {
                 if matches!(step, Step::AdmitLearners { .. }) {
-                    // In every reconcile until they join.
+                    // This repeats in every reconcile until the learners, which are nodes that
+                    // follow the chain without a vote, have joined.
                     debug!(cluster, namespace, %step, "done");
                 } else {
                     info!(cluster, namespace, %step, "done");
                 }
-                context.states.of(&cluster_ref.uid, |state| state.succeeded(&subject));
-                // At once, because the rest of the reconcile may fail.
+                context.states.of(&cluster_ref.uid, |state| state.record_success(&subject));
+                // The Event is published at once, because the rest of the reconcile may fail.
                 if let Some(notice) = notice {
                     if notice.reason == Reason::OperatorConflict.as_str() {
                         context
@@ -581,42 +663,44 @@ async fn apply_steps(
             }
             Err(error @ StepError::Fenced { .. }) => {
                 info!(cluster, namespace, %step, %error, "waits");
-                fenced = Some(error.to_string());
+                eviction_waits = Some(error.to_string());
             }
             Err(error) => {
-                unprepared |= step.precedes_replacement();
+                prerequisite_failed |= step.precedes_replacement();
                 let error = Arc::new(error);
-                let news = context.states.of(&cluster_ref.uid, |state| {
-                    state.failed(&subject, Arc::clone(&error), Instant::now())
+                let is_new_error = context.states.of(&cluster_ref.uid, |state| {
+                    state.record_failure(&subject, Arc::clone(&error), Instant::now())
                 });
-                if news {
+                if is_new_error {
                     warn!(cluster, namespace, %step, %error, "step failed; retrying");
                 }
                 errors.push(error);
             }
         }
     }
+
     let (retries, operator_conflict) = context.states.of(&cluster_ref.uid, |state| {
         let now = Instant::now();
-        (
-            !plan.steps.iter().any(|step| state.has_failed_for_long(&step.subject(), now)),
-            state.conflict(),
-        )
+        let is_stuck =
+            plan.steps.iter().any(|step| state.has_failed_for_long(&step.subject(), now));
+        (!is_stuck, state.conflict())
     });
-    Ok(ApplyResult { errors, retries, eviction_waits: fenced, operator_conflict })
+    Ok(ApplyResult { errors, retries, eviction_waits, operator_conflict })
 }
 
+/// Publishes an Event for the CretoCluster. A failure is only logged.
 async fn publish(context: &Context, cluster_ref: &ClusterRef, notice: Notice) {
     let event = Event {
         type_: if notice.warning { EventType::Warning } else { EventType::Normal },
         reason: notice.reason.into(),
         action: notice.action.into(),
-        note: Some(notice.note.chars().take(MAX_NOTE).collect()),
+        note: Some(notice.note.chars().take(MAX_NOTE_CHARS).collect()),
         secondary: notice.related.clone(),
     };
+
     // The recorder counts events that differ only in their note as one and keeps the first note.
-    // That suits an edit of one object that is made again and again; everything else happens
-    // seldom, and its newest note counts.
+    // That suits a repeated edit of one object. All other Events are rare, and their newest note
+    // matters, so each gets a fresh recorder.
     let recorder = if event.secondary.is_some() {
         context.recorder.clone()
     } else {
@@ -627,34 +711,39 @@ async fn publish(context: &Context, cluster_ref: &ClusterRef, notice: Notice) {
     }
 }
 
-/// Writes the status if there is news, or if the sequences that it shows have aged. Times alone are
-/// no news: they are remembered, and written with what is. Says whether there was nothing to write.
+/// Writes the status if it has changed. Returns true if there was nothing to write.
+///
+/// Values that move all the time, such as sequence numbers, are written at most once per
+/// `status_write` interval. Timestamps alone cause no write: they are kept in memory, and written
+/// with the next change.
 async fn write_status(
     context: &Context,
     cluster_ref: &ClusterRef,
     before: &CretoClusterStatus,
     after: &CretoClusterStatus,
 ) -> Result<bool, ReconcileError> {
-    let same = without_times(before) == without_times(after);
-    let aged = context.states.of(&cluster_ref.uid, |state| {
-        state.derived(after, same);
+    let is_unchanged = without_times(before) == without_times(after);
+    let is_stale = context.states.of(&cluster_ref.uid, |state| {
+        state.record_derived(after, is_unchanged);
         state.is_status_older_than(context.settings.timing.status_write)
     });
-    if same {
+
+    if is_unchanged {
         return Ok(true);
     }
-    if !aged && status::without_noise(before) == status::without_noise(after) {
+    if !is_stale && status::without_noise(before) == status::without_noise(after) {
         return Ok(false);
     }
-    let is_news = context.states.of(&cluster_ref.uid, ClusterState::writes);
+
+    let is_first_attempt = context.states.of(&cluster_ref.uid, ClusterState::begin_status_write);
     match apply_status::<CretoCluster>(&context.client, &cluster_ref.metadata(), after).await {
         Ok(_) => {
-            context.states.of(&cluster_ref.uid, ClusterState::wrote);
+            context.states.of(&cluster_ref.uid, ClusterState::finish_status_write);
             Ok(false)
         }
         Err(error) => {
             let error = ReconcileError::of_status(error);
-            if is_news && matches!(error, ReconcileError::OldDefinitions(_)) {
+            if is_first_attempt && matches!(error, ReconcileError::OldDefinitions(_)) {
                 let notice = Notice {
                     reason: "DefinitionsOutdated",
                     action: "Report",

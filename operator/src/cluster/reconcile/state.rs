@@ -1,7 +1,9 @@
-//! Memories of a cluster between passes.
+//! The operator's in-memory state of each cluster, kept between reconciles.
 //!
-//! The rule that it keeps: it paces writes, retries and log lines, and nothing is decided from it.
-//! An operator that forgot all of it does the same, only less evenly.
+//! Invariant: this state only paces status writes, retries and log lines. An operator that loses
+//! all of it does the same things, only less evenly.
+//!
+//! Failures are tracked by the subject of a step, which is a key for what the step acts on.
 
 use super::idle::IdlePeriod;
 use crate::{
@@ -17,47 +19,52 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A cluster that no pass looked at for this long is gone.
-const FORGET: Duration = Duration::from_secs(600);
-/// After its first failure a step is tried again this much later, then twice as late each time.
-const FIRST_RETRY: Duration = Duration::from_secs(2);
-/// But never later than this, since its cause may be gone.
-const LAST_RETRY: Duration = Duration::from_secs(60);
+/// The state of a cluster is dropped after this long without a reconcile, as the cluster is gone.
+const EXPIRY: Duration = Duration::from_secs(600);
+/// The backoff after the first failure of a step. It doubles with each further failure.
+const MIN_BACKOFF: Duration = Duration::from_secs(2);
+/// The maximum backoff. Retries go on, because the cause of the failure may be gone.
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
 /// A conflict with another operator is over after this long without a reverted write.
 const CONFLICT_WINDOW: Duration = Duration::from_secs(120);
-/// A step that has failed for so long hardly succeeds by itself.
-const LASTING: Duration = Duration::from_secs(60);
+/// A step that has failed for this long is unlikely to succeed without help.
+const STUCK_AFTER: Duration = Duration::from_secs(60);
 
-/// The memories of all clusters, by UID.
+/// The states of all clusters, by UID.
 #[derive(Debug, Default)]
 pub struct ClusterStates(Mutex<HashMap<String, ClusterState>>);
 
 impl ClusterStates {
-    /// Looks at the memory of the cluster `uid`.
-    pub(super) fn of<T>(&self, uid: &str, look: impl FnOnce(&mut ClusterState) -> T) -> T {
+    /// Calls `access` with the state of the cluster `uid`, under the lock. Creates the state if
+    /// needed, and drops expired ones on that occasion.
+    pub(super) fn of<T>(&self, uid: &str, access: impl FnOnce(&mut ClusterState) -> T) -> T {
         let mut states = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if !states.contains_key(uid) {
-            states.retain(|_, state| state.touched.elapsed() < FORGET);
+            states.retain(|_, state| state.touched.elapsed() < EXPIRY);
         }
+
         let state = states.entry(uid.to_string()).or_insert_with(ClusterState::new);
         state.touched = Instant::now();
-        look(state)
+        access(state)
     }
 
-    /// The newest proven epoch of the cluster `uid`.
+    /// Returns the newest proven epoch of the cluster `uid`. An epoch is the period in which one
+    /// set of validators runs the chain.
     pub(crate) fn epoch(&self, uid: &str) -> Arc<KnownEpoch> {
         self.of(uid, |state| Arc::clone(&state.epoch))
     }
 
-    /// Counts the clusters with which the operator cannot go on by itself.
+    /// Sets the metrics of hibernated clusters, and of those that are stuck until a person acts.
     pub(crate) fn count(&self, metrics: &Metrics) {
         let states = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = states.values().filter(|state| state.touched.elapsed() < FORGET);
+        let live = states.values().filter(|state| state.touched.elapsed() < EXPIRY);
+
         metrics.hibernated.reset();
-        for names in known.clone().filter_map(|state| state.hibernating.as_ref()) {
+        for names in live.clone().filter_map(|state| state.hibernating.as_ref()) {
             metrics.hibernated.with_label_values(&[&names.namespace, &names.cluster]).set(1);
         }
-        let stuck = known.filter(|state| state.derived.as_ref().is_some_and(status::is_stuck));
+
+        let stuck = live.filter(|state| state.derived.as_ref().is_some_and(status::is_stuck));
         metrics.clusters_stuck.set(i64::try_from(stuck.count()).unwrap_or(i64::MAX));
     }
 
@@ -67,37 +74,39 @@ impl ClusterStates {
     }
 }
 
-/// The memory of one cluster.
+/// The in-memory state of one cluster.
 #[derive(Debug)]
 pub(super) struct ClusterState {
     touched: Instant,
-    /// When the status was written last.
+    /// When the status was last written.
     written: Option<Instant>,
-    /// The newest status, written or not, for the times in it.
+    /// The newest status, whether or not it was written. It has the newest timestamps.
     derived: Option<CretoClusterStatus>,
     /// Whether the newest status could not be written.
     unwritten: bool,
     epoch: Arc<KnownEpoch>,
-    /// The observations of the newest complete pass, if it found nothing to do.
+    /// The idle period that the last full reconcile began, if it found nothing to do.
     pub(super) idle: Option<Arc<IdlePeriod>>,
     /// The cluster's names while it hibernates, for the metric that silences its alerts.
     pub(super) hibernating: Option<Names>,
 
     /// When another operator's write was last reverted, and the Event's note if that was a repeat.
     conflict: Option<(Instant, Option<String>)>,
-    /// Generation of the spec that the failures are about.
+    /// The generation of the spec under which `failures` occurred.
     generation: i64,
-    /// Steps that failed, by what they are about.
+    /// The steps that have failed, by subject.
     failures: BTreeMap<String, Failure>,
 }
 
+/// The last failure of a step, and its backoff.
 #[derive(Debug)]
 struct Failure {
     error: Arc<StepError>,
-    /// When the step failed first, since it was done last.
+    /// When the current series of failures began.
     since: Instant,
-    pause: Duration,
-    next: Instant,
+    backoff: Duration,
+    /// When the step may be retried.
+    retry_at: Instant,
 }
 
 impl ClusterState {
@@ -130,95 +139,111 @@ impl ClusterState {
         self.conflict.clone().filter(|(at, _)| at.elapsed() < CONFLICT_WINDOW)?.1
     }
 
-    /// A new spec is tried at once.
-    pub(super) fn generation(&mut self, generation: i64) {
+    /// Records the generation of the spec. A new one clears all backoffs, so it is tried at once.
+    pub(super) fn set_generation(&mut self, generation: i64) {
         if self.generation != generation {
             self.generation = generation;
             self.failures.clear();
         }
     }
 
-    /// Why the step about `subject` is not tried now.
-    pub(super) fn waits(&self, subject: &str, now: Instant) -> Option<Arc<StepError>> {
-        let failure = self.failures.get(subject).filter(|failure| now < failure.next);
+    /// Returns the last error of the step for `subject`, while its backoff lasts.
+    pub(super) fn backoff_error(&self, subject: &str, now: Instant) -> Option<Arc<StepError>> {
+        let failure = self.failures.get(subject).filter(|failure| now < failure.retry_at);
         failure.map(|failure| Arc::clone(&failure.error))
     }
 
-    /// Whether the step about `subject` has failed for long.
+    /// Returns true if the step for `subject` has been failing for at least a minute.
     pub(super) fn has_failed_for_long(&self, subject: &str, now: Instant) -> bool {
         let failure = self.failures.get(subject);
-        failure.is_some_and(|failure| now.duration_since(failure.since) >= LASTING)
+        failure.is_some_and(|failure| now.duration_since(failure.since) >= STUCK_AFTER)
     }
 
-    /// Whether an order failed, so that none is in force, and is given again later. An operator that
-    /// forgot this gives it at once, and replaces pods from the next pass on.
+    /// Returns true if a reconfiguration (a change of the validators or admins) has failed and
+    /// waits for its retry, so that none is in flight.
+    ///
+    /// An operator that has lost this state submits it again at once, and replaces pods from the
+    /// next reconcile on.
     pub(super) fn reconfiguration_failed(&self, now: Instant) -> bool {
-        let mut waiting = self.failures.values().filter(|failure| now < failure.next);
-        waiting.any(|failure| is_of_order(&failure.error))
+        let mut waiting = self.failures.values().filter(|failure| now < failure.retry_at);
+        waiting.any(|failure| is_reconfiguration_error(&failure.error))
     }
 
-    /// The step about `subject` failed. Says whether that is news.
-    pub(super) fn failed(&mut self, subject: &str, error: Arc<StepError>, now: Instant) -> bool {
-        // One that was not due for a while begins anew.
+    /// Records a failure of the step for `subject`, and starts its backoff. Returns true if the
+    /// error differs from the previous one.
+    pub(super) fn record_failure(
+        &mut self,
+        subject: &str,
+        error: Arc<StepError>,
+        now: Instant,
+    ) -> bool {
+        // The backoff resets if the step was not retried for a while.
         let before = self.failures.get(subject);
-        let before = before.filter(|failure| now < failure.next + LAST_RETRY);
-        let news = before.is_none_or(|failure| failure.error.to_string() != error.to_string());
-        // A node that refuses an order names its newest sequence, which is another one each time. If
-        // each pass gave the order again, none would replace a pod.
-        let again = before.filter(|_| !news || is_of_order(&error));
-        let pause = again.map_or(FIRST_RETRY, |failure| (failure.pause * 2).min(LAST_RETRY));
+        let before = before.filter(|failure| now < failure.retry_at + MAX_BACKOFF);
+        let is_new_error =
+            before.is_none_or(|failure| failure.error.to_string() != error.to_string());
+
+        // A new error resets the backoff, except for a reconfiguration: a node that rejects one
+        // names its newest sequence, which differs each time. If every reconcile submitted it
+        // again, none would replace a pod.
+        let repeated = before.filter(|_| !is_new_error || is_reconfiguration_error(&error));
+        let backoff =
+            repeated.map_or(MIN_BACKOFF, |failure| (failure.backoff * 2).min(MAX_BACKOFF));
+
         let since = before.map_or(now, |failure| failure.since);
-        let failure = Failure { error, since, pause, next: now + pause };
+        let failure = Failure { error, since, backoff, retry_at: now + backoff };
         self.failures.insert(subject.to_string(), failure);
-        news
+        is_new_error
     }
 
-    /// The step about `subject` was done.
-    pub(super) fn succeeded(&mut self, subject: &str) {
+    /// Clears the failure of the step for `subject`.
+    pub(super) fn record_success(&mut self, subject: &str) {
         self.failures.remove(subject);
     }
 
-    /// The status is about to be written. Says whether the last write did not fail.
-    pub(super) const fn writes(&mut self) -> bool {
+    /// Records that the status is about to be written. Returns false if the last write failed.
+    pub(super) const fn begin_status_write(&mut self) -> bool {
         !std::mem::replace(&mut self.unwritten, true)
     }
 
-    /// The status was written.
-    pub(super) fn wrote(&mut self) {
+    /// Records that the status was written.
+    pub(super) fn finish_status_write(&mut self) {
         self.written = Some(Instant::now());
         self.unwritten = false;
     }
 
-    /// The newest status whose changes were told in Events: the one that is written, unless the last
-    /// write failed.
+    /// Returns the newest status whose changes were published as Events. That is `written`, unless
+    /// the last write failed.
     pub(super) fn last_published(&self, written: &CretoClusterStatus) -> CretoClusterStatus {
         self.derived.as_ref().filter(|_| self.unwritten).unwrap_or(written).clone()
     }
 
-    /// Whether the status was written longer than `pace` ago.
-    pub(super) fn is_status_older_than(&self, pace: Duration) -> bool {
-        self.written.is_none_or(|written| written.elapsed() >= pace)
+    /// Returns true if this process has not written the status within `interval`.
+    pub(super) fn is_status_older_than(&self, interval: Duration) -> bool {
+        self.written.is_none_or(|written| written.elapsed() >= interval)
     }
 
-    /// This is the status now, whether or not it is written. It may be `as_written` already.
-    pub(super) fn derived(&mut self, status: &CretoClusterStatus, as_written: bool) {
+    /// Records the newest status. `as_written` says that the stored status already matches it.
+    pub(super) fn record_derived(&mut self, status: &CretoClusterStatus, as_written: bool) {
         self.derived = Some(status.clone());
         self.unwritten &= !as_written;
     }
 
-    /// All members were heard, as they were before.
+    /// Records that all members have responded with an unchanged status.
     pub(super) fn record_contact(&mut self, now: Timestamp) {
         let Some(derived) = &mut self.derived else { return };
         derived.agreed_at = Some(Time(now));
         derived.members.iter_mut().for_each(|member| member.last_seen = Some(Time(now)));
     }
 
-    /// Brings the times in `status`, as it was written, up to date.
+    /// Copies into the stored `status` the newer timestamps that were not worth a write.
     pub(super) fn refresh_times(&self, status: &mut CretoClusterStatus) {
-        let Some(derived) = self.derived.as_ref().filter(|one| one.chain_id == status.chain_id)
+        let Some(derived) =
+            self.derived.as_ref().filter(|derived| derived.chain_id == status.chain_id)
         else {
             return;
         };
+
         if derived.agreed_at > status.agreed_at {
             status.agreed_at.clone_from(&derived.agreed_at);
         }
@@ -231,9 +256,11 @@ impl ClusterState {
     }
 }
 
-/// Whether an order failed, so that none is in force. One that several owners signed may still be
-/// carried out. They replace pods beside each other's orders anyway.
-const fn is_of_order(error: &StepError) -> bool {
+/// Returns true if `error` means that a reconfiguration failed, so that none is in flight.
+///
+/// On a chain with several owners, one that they have signed may still take effect. Owners replace
+/// pods during each other's reconfigurations anyway.
+const fn is_reconfiguration_error(error: &StepError) -> bool {
     matches!(
         error,
         StepError::Signer { .. }
@@ -243,7 +270,7 @@ const fn is_of_order(error: &StepError) -> bool {
     )
 }
 
-/// A status without the times that move although nothing happens.
+/// Returns `status` without the timestamps that advance even when nothing happens.
 pub(super) fn without_times(status: &CretoClusterStatus) -> CretoClusterStatus {
     let mut status = status.clone();
     status.agreed_at = None;
@@ -260,45 +287,54 @@ mod tests {
 
     #[test]
     fn a_step_that_fails_is_tried_ever_later_until_the_spec_changes() {
-        let error = |why: &str| Arc::new(StepError::NotCarriedOut(why.to_string()));
-        let (mut state, start) = (ClusterState::new(), Instant::now());
+        let error = |message: &str| Arc::new(StepError::NotCarriedOut(message.to_string()));
+        let mut state = ClusterState::new();
+        let start = Instant::now();
         let mut now = start;
-        let mut pauses = Vec::new();
+        let mut backoffs = Vec::new();
+
         for count in 0..8 {
-            assert!(state.waits("volume", now).is_none(), "{count}");
+            assert!(state.backoff_error("volume", now).is_none(), "{count}");
             assert_eq!(
                 state.has_failed_for_long("volume", now),
                 count > 4,
                 "{count}: after a minute"
             );
-            assert_eq!(state.failed("volume", error("forbidden"), now), count == 0, "told once");
-            let told = state.waits("volume", now).unwrap().to_string();
-            assert!(told.contains("forbidden"), "{told}");
-            assert!(state.waits("service", now).is_none(), "others go on");
+            assert_eq!(
+                state.record_failure("volume", error("forbidden"), now),
+                count == 0,
+                "told once"
+            );
+            let message = state.backoff_error("volume", now).unwrap().to_string();
+            assert!(message.contains("forbidden"), "{message}");
+            assert!(state.backoff_error("service", now).is_none(), "others go on");
             let before = now;
-            while state.waits("volume", now).is_some() {
+            while state.backoff_error("volume", now).is_some() {
                 now += Duration::from_secs(1);
             }
-            pauses.push((now - before).as_secs());
+            backoffs.push((now - before).as_secs());
         }
-        assert_eq!(pauses, [2, 4, 8, 16, 32, 60, 60, 60]);
-        assert!(state.failed("volume", error("another"), now), "another reason is news");
-        state.generation(7);
-        assert!(state.waits("volume", now).is_none());
-        state.failed("volume", error("forbidden"), now);
-        state.succeeded("volume");
-        assert!(state.waits("volume", now).is_none());
+
+        assert_eq!(backoffs, [2, 4, 8, 16, 32, 60, 60, 60]);
+        assert!(state.record_failure("volume", error("another"), now), "another reason is news");
+
+        state.set_generation(7);
+        assert!(state.backoff_error("volume", now).is_none());
+        state.record_failure("volume", error("forbidden"), now);
+        state.record_success("volume");
+        assert!(state.backoff_error("volume", now).is_none());
     }
 
     #[test]
     fn an_order_that_is_refused_at_every_sequence_leaves_time_for_a_rollout() {
-        let (mut state, now) = (ClusterState::new(), Instant::now());
+        let mut state = ClusterState::new();
+        let now = Instant::now();
         for sequence in 0..3 {
             let error = StepError::NotCarriedOut(format!("at sequence {sequence}: void"));
-            assert!(state.failed("order", Arc::new(error), now));
+            assert!(state.record_failure("order", Arc::new(error), now));
         }
         assert!(
-            state.reconfiguration_failed(now + FIRST_RETRY * 2),
+            state.reconfiguration_failed(now + MIN_BACKOFF * 2),
             "the next pass comes after `FIRST_RETRY`"
         );
     }
@@ -306,12 +342,14 @@ mod tests {
     #[test]
     fn clusters_that_are_gone_are_forgotten() {
         let states = ClusterStates::default();
-        states.of("a", ClusterState::wrote);
-        if let Some(past) = Instant::now().checked_sub(FORGET) {
+        states.of("a", ClusterState::finish_status_write);
+        if let Some(past) = Instant::now().checked_sub(EXPIRY) {
             states.0.lock().unwrap().get_mut("a").unwrap().touched = past;
         }
-        states.of("b", ClusterState::wrote);
+
+        states.of("b", ClusterState::finish_status_write);
         assert!(!states.0.lock().unwrap().contains_key("a"));
+
         states.forget("b");
         assert!(states.0.lock().unwrap().is_empty());
     }

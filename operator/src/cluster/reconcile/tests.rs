@@ -1,4 +1,8 @@
-//! Whole passes against an API server in memory.
+//! Runs whole reconciles against a fake API server and fake nodes, both in memory.
+//!
+//! This file has the API server and the shared helpers. The cluster under test is `prod` in the
+//! namespace `apps`, and its pods start only when a test starts them.
+
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod bootstrap;
@@ -39,20 +43,20 @@ use kube::{client::Body, runtime::events::Reporter};
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, sync::Mutex};
 
-/// Objects by path, and what was asked.
+/// A fake API server: its objects by path, a log of its requests, and the faults to inject.
 #[derive(Default)]
 struct Server {
     objects: BTreeMap<String, Value>,
     log: Vec<(Method, String)>,
-    /// Paths that hold this are not written.
+    /// Writes to paths that contain this string are forbidden.
     refuse: Option<String>,
-    /// Paths that hold this are not read.
+    /// Requests for paths that contain this string fail.
     unreadable: Option<String>,
-    /// Nothing is read any more once there is an object at this path.
+    /// All reads fail once there is an object at this path.
     silent_after: Option<&'static str>,
-    /// The answer to a status that has a field which the definition lacks.
+    /// The error message for a status write, as if the CRD lacked one of its fields.
     unknown_field: Option<&'static str>,
-    /// A change of an object at a path, as an admission webhook makes it.
+    /// A mutating admission webhook, which gets the path and the object.
     admission: Option<fn(&str, &mut Value)>,
     /// A label without which no object is created.
     required_label: Option<&'static str>,
@@ -88,6 +92,7 @@ fn with_opt_outs(object: &Value) -> Value {
     object
 }
 
+/// Applies a JSON merge patch.
 fn merge(into: &mut Value, patch: &Value) {
     match (into, patch) {
         (Value::Object(into), Value::Object(patch)) => {
@@ -105,8 +110,8 @@ fn merge(into: &mut Value, patch: &Value) {
 
 impl Server {
     /// Stores an object as an API server does: with a new version if it changed at all, with a
-    /// generation that counts changes of anything but metadata and status, and with what admission
-    /// and defaults add. What differs from the form in which it was sent must be no drift.
+    /// generation that counts changes of the spec, and with what admission and defaults add. The
+    /// operator must not mistake those additions for drift.
     fn store(&mut self, path: &str, mut object: Value) -> Value {
         if let Some(admission) = self.admission {
             admission(path, &mut object);
@@ -124,6 +129,7 @@ impl Server {
         if object["metadata"].get("uid").is_none() {
             object["metadata"]["uid"] = json!(format!("uid of {path}"));
         }
+
         let before = self.objects.get(path).cloned();
         let same_spec = before.as_ref().is_some_and(|before| before["spec"] == object["spec"]);
         if path.contains("/statefulsets/") {
@@ -134,21 +140,23 @@ impl Server {
             let generation = if same_spec { generation } else { generation + 1 };
             object["metadata"]["generation"] = json!(generation);
             // The template that the tests' pods were made from has the revision r1.
-            let image = &object["spec"]["template"]["spec"];
-            let plain = image.get("hostNetwork").is_none() && image.get("envFrom").is_none();
+            let pod_spec = &object["spec"]["template"]["spec"];
+            let is_unedited =
+                pod_spec.get("hostNetwork").is_none() && pod_spec.get("envFrom").is_none();
             let team = object["spec"]["template"]["metadata"]["labels"]["team"].as_str();
-            let revision = if plain { team.unwrap_or("r1") } else { "edited" }.to_owned();
+            let revision = if is_unedited { team.unwrap_or("r1") } else { "edited" }.to_owned();
             let is_spread = crate::cluster::view::StatefulSet::new(&object).requires_zone_spread();
             let revision = if is_spread { format!("{revision}-spread") } else { revision };
             object["status"] =
                 json!({"observedGeneration": generation, "updateRevision": revision});
         }
-        let same = before.as_ref().is_some_and(|before| {
+
+        let is_unchanged = before.as_ref().is_some_and(|before| {
             let mut sent = object.clone();
             sent["metadata"]["resourceVersion"] = before["metadata"]["resourceVersion"].clone();
             sent == *before
         });
-        if !same {
+        if !is_unchanged {
             self.version += 1;
             object["metadata"]["resourceVersion"] = json!(self.version.to_string());
         }
@@ -156,11 +164,11 @@ impl Server {
         object
     }
 
-    /// Writes other than reviews of tokens and Events, which no object is.
+    /// Returns the logged writes. Token reviews do not count, because they store no object.
     fn writes(&self) -> Vec<(Method, String)> {
-        let read =
+        let is_read =
             |method: &Method, path: &str| *method == Method::GET || path.ends_with("/tokenreviews");
-        self.log.iter().filter(|(method, path)| !read(method, path)).cloned().collect()
+        self.log.iter().filter(|(method, path)| !is_read(method, path)).cloned().collect()
     }
 
     /// Lists the Nodes that have a zone, except one that the selector excludes with `!=`.
@@ -173,10 +181,11 @@ impl Server {
         json_response(StatusCode::OK, &json!({ "metadata": {}, "items": Vec::from_iter(selected) }))
     }
 
-    /// A tiny API server: get, list, create, replace, patch, and token reviews that trust tokens
-    /// `pod/uid`.
+    /// Handles get, list, create, replace, patch and delete. A token review trusts any token of the
+    /// form `pod/uid`.
     fn handle(&mut self, method: &Method, path: &str, body: &Value) -> Response<Body> {
         self.log.push((method.clone(), path.to_string()));
+
         let is_silent = self.silent_after.is_some_and(|path| self.objects.contains_key(path));
         if is_silent && *method == Method::GET {
             return failure(StatusCode::TOO_MANY_REQUESTS, "TooManyRequests", "too many requests");
@@ -191,9 +200,10 @@ impl Server {
         {
             return failure(StatusCode::FORBIDDEN, "Forbidden", "denied by a webhook");
         }
-        if let Some(words) = self.unknown_field.filter(|_| path.ends_with("/status")) {
-            return failure(StatusCode::INTERNAL_SERVER_ERROR, "", words);
+        if let Some(message) = self.unknown_field.filter(|_| path.ends_with("/status")) {
+            return failure(StatusCode::INTERNAL_SERVER_ERROR, "", message);
         }
+
         if path.ends_with("/tokenreviews") {
             let (pod, uid) = body["spec"]["token"].as_str().unwrap().split_once('/').unwrap();
             let user = json!({"username": "system:serviceaccount:apps:prod-node", "extra": {
@@ -207,6 +217,7 @@ impl Server {
                 &json!({"metadata": {}, "spec": body["spec"], "status": status}),
             );
         }
+
         if let Some(label) = self.required_label
             && *method == Method::POST
             && !path.ends_with("/events")
@@ -224,10 +235,11 @@ impl Server {
             let text = Body::from(b"404 page not found\n".to_vec());
             return Response::builder().status(StatusCode::NOT_FOUND).body(text).unwrap();
         }
+
         let collection = self
             .objects
             .keys()
-            .any(|key| key.rsplit_once('/').is_some_and(|(folder, _)| folder == path));
+            .any(|key| key.rsplit_once('/').is_some_and(|(parent, _)| parent == path));
         match *method {
             Method::GET => match self.objects.get(path) {
                 Some(object) if path == CLUSTER && !self.has_defaults => {
@@ -301,19 +313,23 @@ impl Server {
     }
 }
 
+/// Returns a client of `server`. The write that kills the operator is stored, but gets no response.
 fn serve(server: &Shared) -> Client {
     let (service, mut handle) = tower_test::mock::pair::<Request<Body>, Response<Body>>();
     let server = Arc::clone(server);
     let crash_injector = Arc::clone(&server.lock().unwrap().crash_injector);
+
     tokio::spawn(async move {
-        let mut unheard = Vec::new();
+        let mut withheld = Vec::new();
         while let Some((request, send)) = handle.next_request().await {
             let (parts, body) = request.into_parts();
             let bytes = body.collect().await.unwrap().to_bytes();
             let body = serde_json::from_slice(&bytes).unwrap_or(Value::Null);
-            let (method, path) = (parts.method, parts.uri.path());
+            let method = parts.method;
+            let path = parts.uri.path();
             let lists_gateways = path.ends_with("/pods")
                 && parts.uri.query().is_some_and(|selector| selector.contains("cretoai-api"));
+
             let response = match &mut *server.lock().unwrap() {
                 server if lists_gateways && server.has_no_gateway => {
                     json_response(StatusCode::OK, &json!({ "metadata": {}, "items": [] }))
@@ -321,8 +337,12 @@ fn serve(server: &Shared) -> Client {
                 server if path == "/api/v1/nodes" => server.list_nodes(parts.uri.query().unwrap()),
                 server => server.handle(&method, path, &body),
             };
-            if method != Method::GET && !path.ends_with("/tokenreviews") && crash_injector.wrote() {
-                unheard.push(send);
+
+            if method != Method::GET
+                && !path.ends_with("/tokenreviews")
+                && crash_injector.count_write()
+            {
+                withheld.push(send);
             } else {
                 send.send_response(response);
             }
@@ -334,12 +354,13 @@ fn serve(server: &Shared) -> Client {
 const CLUSTER: &str = "/apis/cretoai.io/v1alpha1/namespaces/apps/cretoclusters/prod";
 const SECRET: &str = "/api/v1/namespaces/apps/secrets/prod-admin-key";
 const GENESIS: &str = "/api/v1/namespaces/apps/configmaps/prod-genesis";
-/// The API of the Prometheus Operator, which this Kubernetes lacks unless a test brings it.
+/// The API of the Prometheus Operator, which is missing until a test installs it.
 const MONITORING: &str = "/apis/monitoring.coreos.com/v1";
-/// The Gateway API, in the same way.
+/// The Gateway API, which is missing until a test installs it.
 const ROUTES: &str = "/apis/gateway.networking.k8s.io/v1";
 const API: &str = "/api/v1/namespaces/apps/services/prod-api";
 
+/// Returns a server that has only a new CretoCluster with four replicas.
 fn begin() -> (Shared, CretoCluster) {
     let resource = resource(json!({"replicas": 4}));
     let server = Shared::default();
@@ -351,6 +372,7 @@ fn start_pods(server: &Shared) {
     (0..4).for_each(|ordinal| start_pod(server, ordinal));
 }
 
+/// Creates a ready validator pod and its volume claim, as the StatefulSet controller would.
 fn start_pod(server: &Shared, ordinal: usize) {
     let labels = json!({"controller-revision-hash": "r1", "app.kubernetes.io/instance": "prod"});
     let pod = json!({
@@ -375,12 +397,14 @@ fn start_pod(server: &Shared, ordinal: usize) {
         },
         "spec": {"resources": {"requests": {"storage": "10Gi"}}},
     });
-    let of = |kind: &str, name: String| format!("/api/v1/namespaces/apps/{kind}/{name}");
+
+    let path_of = |kind: &str, name: String| format!("/api/v1/namespaces/apps/{kind}/{name}");
     let mut server = server.lock().unwrap();
-    server.objects.insert(of("pods", format!("prod-{ordinal}")), pod);
-    server.objects.insert(of("persistentvolumeclaims", format!("data-prod-{ordinal}")), claim);
+    server.objects.insert(path_of("pods", format!("prod-{ordinal}")), pod);
+    server.objects.insert(path_of("persistentvolumeclaims", format!("data-prod-{ordinal}")), claim);
 }
 
+/// Returns the context of a freshly started operator.
 fn context(server: &Shared, nodes: &Nodes) -> Arc<Context> {
     let client = serve(server);
     let reporter = Reporter { controller: MANAGER.into(), instance: None };
@@ -389,6 +413,7 @@ fn context(server: &Shared, nodes: &Nodes) -> Arc<Context> {
     Arc::new(Context::new(client, settings(), Arc::new(nodes.clone()), reporter, metrics, health))
 }
 
+/// Returns the published Events as `reason: note`.
 fn events(server: &Shared) -> Vec<String> {
     let server = server.lock().unwrap();
     let events = server.objects.iter().filter(|(path, _)| path.contains("/events/"));
@@ -399,8 +424,8 @@ fn events(server: &Shared) -> Vec<String> {
         .collect()
 }
 
-/// A first pass, the start of the pods that it asked for, and so many further passes.
-async fn first_passes(
+/// Reconciles once, starts the pods, and then reconciles `further` times.
+async fn first_reconciles(
     server: &Shared,
     resource: &Arc<CretoCluster>,
     context: &Arc<Context>,
@@ -413,12 +438,14 @@ async fn first_passes(
     }
 }
 
-/// A chain that is born and settled.
+/// Returns a bootstrapped chain of four validators with nothing left to do, and an empty log.
 async fn settled() -> (Shared, Nodes, Arc<CretoCluster>, Arc<Context>) {
     let (server, resource) = begin();
-    let (nodes, resource) = (Nodes::new(), Arc::new(resource));
+    let nodes = Nodes::new();
+    let resource = Arc::new(resource);
     let context = context(&server, &nodes);
-    first_passes(&server, &resource, &context, 3).await;
+    first_reconciles(&server, &resource, &context, 3).await;
+
     assert_eq!(server.lock().unwrap().objects[CLUSTER]["status"]["summary"]["nodes"], "4/4");
     server.lock().unwrap().log.clear();
     (server, nodes, resource, context)
@@ -428,21 +455,25 @@ const SET: &str = "/apis/apps/v1/namespaces/apps/statefulsets/prod";
 const POLICY: &str = "/apis/networking.k8s.io/v1/namespaces/apps/networkpolicies/prod-api";
 const BUDGET: &str = "/apis/policy/v1/namespaces/apps/poddisruptionbudgets/prod";
 
-/// The API server has one more API.
-fn bring(server: &Shared, api: &str) {
+/// Adds an API group to the fake API server.
+fn install_api(server: &Shared, api: &str) {
     let version = api.trim_start_matches("/apis/");
     let list = json!({ "kind": "APIResourceList", "groupVersion": version, "resources": [] });
     server.lock().unwrap().objects.insert(api.into(), list);
 }
 
-/// Whether a pod is replaced, now that all of them are of an older template.
-async fn is_rolled(server: &Shared, resource: &Arc<CretoCluster>, context: &Arc<Context>) -> bool {
+/// Marks all pods as outdated. Returns true if the operator then evicts one.
+async fn replaces_outdated_pod(
+    server: &Shared,
+    resource: &Arc<CretoCluster>,
+    context: &Arc<Context>,
+) -> bool {
     for (path, pod) in &mut server.lock().unwrap().objects {
         if path.contains("/pods/") {
             pod["metadata"]["labels"]["controller-revision-hash"] = json!("r0");
         }
     }
-    // A pass that gives an order again replaces no pod, but the one after it does.
+    // A reconcile that retries a reconfiguration replaces no pod, but the next one does.
     for _ in 0..10 {
         reconcile(Arc::clone(resource), Arc::clone(context)).await.unwrap();
         let server = server.lock().unwrap();

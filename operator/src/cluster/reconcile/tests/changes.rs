@@ -1,4 +1,7 @@
-//! Changes of a living chain: its validators, their pods and their volumes.
+//! Tests changes of a running chain: its protocol version, validators, pods and volumes.
+//!
+//! The chain changes its validators or protocol by a reconfiguration ("order" in the test names),
+//! which its admins sign. Each one begins a new epoch.
 
 use super::*;
 use cretoai_crds::PROTOCOL_VERSION;
@@ -6,7 +9,8 @@ use cretoai_types::GENESIS_PROTOCOL;
 
 async fn settled_on_protocol_1() -> (Shared, Nodes, Arc<CretoCluster>, Arc<Context>) {
     let (server, resource) = begin();
-    let (nodes, resource) = (Nodes::new(), Arc::new(resource));
+    let nodes = Nodes::new();
+    let resource = Arc::new(resource);
     let context = context(&server, &nodes);
     let annotate = |annotations| {
         let change = json!({ "metadata": { "annotations": annotations } });
@@ -14,7 +18,7 @@ async fn settled_on_protocol_1() -> (Shared, Nodes, Arc<CretoCluster>, Arc<Conte
     };
 
     annotate(json!({ PROTOCOL_VERSION: "1" }));
-    first_passes(&server, &resource, &context, 3).await;
+    first_reconciles(&server, &resource, &context, 3).await;
     annotate(Value::Null);
     (server, nodes, resource, context)
 }
@@ -34,32 +38,41 @@ async fn the_protocol_version_rises_on_request_once_every_validator_speaks_the_h
         let text = |field: &str| found[field].as_str().unwrap().to_string();
         (text("status"), text("reason"), text("message"))
     };
+
     for newer in [0, 3] {
-        let (_, reason, told) = progressing(newer).await;
-        assert!(reason == "Settled" && !told.contains("protocol"), "{reason}: {told}");
+        let (_, reason, message) = progressing(newer).await;
+        assert!(reason == "Settled" && !message.contains("protocol"), "{reason}: {message}");
     }
-    let (status, reason, told) = progressing(4).await;
+
+    let (status, reason, message) = progressing(4).await;
     assert_eq!((status.as_str(), reason.as_str()), ("False", "ProtocolPending"));
-    assert!(told.contains(&format!("`kubectl creto protocol prod {next}`")), "{told}");
+    assert!(message.contains(&format!("`kubectl creto protocol prod {next}`")), "{message}");
     assert_eq!(nodes.protocol(), GENESIS_PROTOCOL, "nobody asked for it");
 
-    let asked = json!({ PROTOCOL_VERSION: next.to_string() });
-    server.lock().unwrap().objects.get_mut(CLUSTER).unwrap()["metadata"]["annotations"] = asked;
-    let (_, reason, told) = progressing(3).await;
-    assert!(reason == "ValidatorsBlocked" && told.contains("missing: prod-3;"), "{reason}: {told}");
+    let annotations = json!({ PROTOCOL_VERSION: next.to_string() });
+    server.lock().unwrap().objects.get_mut(CLUSTER).unwrap()["metadata"]["annotations"] =
+        annotations;
+
+    let (_, reason, message) = progressing(3).await;
+    assert!(
+        reason == "ValidatorsBlocked" && message.contains("missing: prod-3;"),
+        "{reason}: {message}"
+    );
     assert_eq!(nodes.protocol(), GENESIS_PROTOCOL);
-    let (_, reason, told) = progressing(4).await;
-    assert_eq!((reason.as_str(), nodes.protocol()), ("Settled", next), "{told}");
-    let told = events(&server).join("\n");
+
+    let (_, reason, message) = progressing(4).await;
+    assert_eq!((reason.as_str(), nodes.protocol()), ("Settled", next), "{message}");
+    let published = events(&server).join("\n");
     let event = format!("ValidatorsChanged: protocol version {next} comes into force");
-    assert!(told.contains(&event), "{told}");
+    assert!(published.contains(&event), "{published}");
 }
 
 #[tokio::test]
 async fn protocol_4_is_never_offered_and_waits_for_every_gateway_and_backup_pod() {
     const PODS: &str = "/api/v1/namespaces/apps/pods";
     let (server, nodes, resource, context) = settled_on_protocol_1().await;
-    (*nodes.newer.lock().unwrap(), *nodes.newest.lock().unwrap()) = (4, 4);
+    *nodes.newer.lock().unwrap() = 4;
+    *nodes.newest.lock().unwrap() = 4;
     server.lock().unwrap().objects.get_mut(CLUSTER).unwrap()["metadata"]["annotations"] =
         json!({ PROTOCOL_VERSION: "1" });
     let progressing = async || {
@@ -72,8 +85,9 @@ async fn protocol_4_is_never_offered_and_waits_for_every_gateway_and_backup_pod(
         assert_ne!(found["reason"], "ValidatorsBlocked", "{found}");
         found["message"].as_str().unwrap().to_string()
     };
-    let told = progressing().await;
-    assert!(told.contains("`kubectl creto protocol prod 3`"), "{told}");
+
+    let message = progressing().await;
+    assert!(message.contains("`kubectl creto protocol prod 3`"), "{message}");
 
     let names = crate::names::Names::new("apps", "prod");
     let running = json!({ "phase": "Running", "podIP": "127.0.0.1" });
@@ -97,11 +111,13 @@ async fn protocol_4_is_never_offered_and_waits_for_every_gateway_and_backup_pod(
         objects.get_mut(CLUSTER).unwrap()["metadata"]["annotations"] =
             json!({ PROTOCOL_VERSION: "4" });
     }
+
     pod("gateway", crate::resources::gateway_managed_selector(&names), "api", "api:old");
     report(json!({ "tokens": [] }));
     archiver("node:old");
-    let told = progressing().await;
-    assert!(told.contains("missing: gateway, archiver;"), "{told}");
+    let message = progressing().await;
+    assert!(message.contains("missing: gateway, archiver;"), "{message}");
+
     for (gateway, image, protocol) in [
         (None, "node:new", GENESIS_PROTOCOL),
         (Some(4), "node:old", GENESIS_PROTOCOL),
@@ -136,11 +152,13 @@ async fn a_pod_that_waits_for_its_volume_is_told_with_the_reason() {
             objects.insert(format!("{NAMESPACE_PATH}/events/{name}"), event);
         }
     }
+
     reconcile(resource, context).await.unwrap();
+
     let server = server.lock().unwrap();
     let member = &server.objects[CLUSTER]["status"]["members"][2];
-    let words = "its container does not start: Multi-Attach error for volume pvc-2";
-    assert_eq!(member["message"], words, "{member}");
+    let expected = "its container does not start: Multi-Attach error for volume pvc-2";
+    assert_eq!(member["message"], expected, "{member}");
 }
 
 #[tokio::test]
@@ -175,18 +193,20 @@ async fn a_pod_that_gets_no_volume_is_told_with_the_reason() {
             objects.insert(format!("{NAMESPACE_PATH}/events/{name}"), event);
         }
     }
+
     reconcile(resource, context).await.unwrap();
+
     let server = server.lock().unwrap();
     let member = &server.objects[CLUSTER]["status"]["members"][2];
-    let words = "its pod cannot be scheduled: unbound claims; its volume claim data-prod-2 gets no \
-                 volume: quota of disks exceeded";
-    assert_eq!(member["message"], words, "{member}");
+    let expected = "its pod cannot be scheduled: unbound claims; its volume claim data-prod-2 \
+                 gets no volume: quota of disks exceeded";
+    assert_eq!(member["message"], expected, "{member}");
     let member = &server.objects[CLUSTER]["status"]["members"][1];
     assert_eq!(member["role"], "Unreachable", "it may vote, and is not free to go: {member}");
 }
 
-/// Asks for new keys, which the nodes of these tests refuse to make.
-fn ask_for_keys(server: &mut Server) {
+/// Requests a key rotation, which the fake nodes reject.
+fn request_key_rotation(server: &mut Server) {
     let cluster = server.objects.get_mut(CLUSTER).unwrap();
     cluster["spec"]["keys"]["rotation"] = json!({ "requestedAt": "2020-02-01T00:00:00Z" });
     cluster["metadata"]["generation"] = json!(2);
@@ -204,17 +224,19 @@ async fn no_node_gets_a_key_with_which_its_pod_could_not_start_again() {
         set["spec"]["template"]["spec"]["hostNetwork"] = json!(true);
         server.store(SET, set);
         server.refuse = Some("/statefulsets/".into());
-        ask_for_keys(&mut server);
+        request_key_rotation(&mut server);
     }
+
     let status = || server.lock().unwrap().objects[CLUSTER]["status"].to_string();
     for _ in 0..3 {
         reconcile(Arc::clone(&resource), Arc::clone(&context)).await.unwrap();
-        let told = status();
+        let message = status();
         assert!(
-            told.contains("denied by a webhook") && !told.contains("keep their keys"),
-            "{told}"
+            message.contains("denied by a webhook") && !message.contains("keep their keys"),
+            "{message}"
         );
     }
+
     {
         let mut server = server.lock().unwrap();
         server.refuse = None;
@@ -227,11 +249,13 @@ async fn no_node_gets_a_key_with_which_its_pod_could_not_start_again() {
 #[tokio::test]
 async fn a_node_that_does_not_make_its_next_key_holds_no_rollout_up() {
     let (server, _, resource, context) = settled().await;
-    ask_for_keys(&mut server.lock().unwrap());
-    let is_rolled = is_rolled(&server, &resource, &context).await;
+    request_key_rotation(&mut server.lock().unwrap());
+
+    let is_replaced = replaces_outdated_pod(&server, &resource, &context).await;
+
     let status = server.lock().unwrap().objects[CLUSTER]["status"].to_string();
     assert!(status.contains("these nodes keep their keys"), "{status}");
-    assert!(is_rolled, "{status}");
+    assert!(is_replaced, "{status}");
 }
 
 #[tokio::test]
@@ -248,14 +272,19 @@ async fn a_volume_that_cannot_grow_holds_no_rollout_up() {
             pod["metadata"]["labels"]["controller-revision-hash"] = json!("r0");
         }
     }
+
     reconcile(resource, context).await.unwrap();
+
     let server = server.lock().unwrap();
     let evicted = server.log.iter().filter(|(_, path)| path.ends_with("/eviction")).count();
     assert_eq!(evicted, 1, "{:?}", server.writes());
     let status = &server.objects[CLUSTER]["status"];
     assert_eq!(status["storageSize"], "10Gi", "so that the spec may go back to it");
-    let told = status["conditions"].to_string();
-    assert!(told.contains("data-prod-0") && told.contains("denied by a webhook"), "{told}");
+    let message = status["conditions"].to_string();
+    assert!(
+        message.contains("data-prod-0") && message.contains("denied by a webhook"),
+        "{message}"
+    );
 }
 
 #[tokio::test]
@@ -270,57 +299,63 @@ async fn a_claim_grows_once_it_has_a_volume() {
         cluster["metadata"]["generation"] = json!(2);
         server.objects.get_mut(&claim(1)).unwrap()["status"] = json!({ "phase": "Pending" });
     }
+
     reconcile(Arc::clone(&resource), Arc::clone(&context)).await.unwrap();
     let size = |ordinal| {
         let server = server.lock().unwrap();
         server.objects[&claim(ordinal)]["spec"]["resources"]["requests"]["storage"].clone()
     };
     assert_eq!([size(0), size(1)], ["20Gi", "10Gi"]);
+
     let bound = json!({ "phase": "Bound", "capacity": { "storage": "10Gi" } });
     server.lock().unwrap().objects.get_mut(&claim(1)).unwrap()["status"] = bound;
     reconcile(Arc::clone(&resource), Arc::clone(&context)).await.unwrap();
     assert_eq!(size(1), "20Gi");
-    let (_, seen, _) = planned(&context, &resource).await;
-    assert!(seen.view.volumes[&1].awaiting_expansion, "the claim asks for more than it has");
+    let (_, observation, _) = planned(&context, &resource).await;
+    assert!(observation.view.volumes[&1].awaiting_expansion, "the claim asks for more than it has");
 }
 
-/// What a pass would do now.
+/// Observes and plans as a reconcile would, without applying anything.
 async fn planned(context: &Context, resource: &CretoCluster) -> (ClusterRef, Observation, Plan) {
-    let place = ClusterRef::of(&resource.metadata);
-    let Found::Here(read) = find(&context.client, &place).await.unwrap() else { panic!() };
-    let cluster = Cluster::new(&read).unwrap();
-    let known = context.states.epoch(&place.uid);
-    let seen =
-        observe(&context.client, context.connector.as_ref(), &context.clock, cluster, &known)
+    let cluster_ref = ClusterRef::of(&resource.metadata);
+    let Fetched::Present(current) = fetch(&context.client, &cluster_ref).await.unwrap() else {
+        panic!()
+    };
+    let cluster = Cluster::new(&current).unwrap();
+    let known_epoch = context.states.epoch(&cluster_ref.uid);
+    let observation =
+        observe(&context.client, context.connector.as_ref(), &context.clock, cluster, &known_epoch)
             .await
             .unwrap();
     let now_ms = u64::try_from(Timestamp::now().as_millisecond()).unwrap();
-    let plan = plan(&seen.view, &context.settings, now_ms);
-    (place, seen, plan)
+    let plan = plan(&observation.view, &context.settings, now_ms);
+    (cluster_ref, observation, plan)
 }
 
 #[tokio::test]
 async fn no_volume_grows_to_a_size_that_was_corrected_meanwhile() {
     let (server, _, resource, context) = settled().await;
-    let ask = |size: &str, generation: u64| {
+    let resize = |size: &str, generation: u64| {
         let mut server = server.lock().unwrap();
         let object = server.objects.get_mut(CLUSTER).unwrap();
         object["spec"]["storage"]["size"] = json!(size);
         object["metadata"]["generation"] = json!(generation);
         server.log.clear();
     };
-    ask("2000Gi", 2);
-    let (place, seen, plan) = planned(&context, &resource).await;
+
+    resize("2000Gi", 2);
+    let (cluster_ref, observation, plan) = planned(&context, &resource).await;
     assert!(plan.steps.iter().any(|step| matches!(step, Step::ExpandVolume { .. })), "{plan:?}");
-    ask("20Gi", 3);
-    apply_steps(&context, &place, &seen, &plan).await.unwrap();
+
+    resize("20Gi", 3);
+    apply_steps(&context, &cluster_ref, &observation, &plan).await.unwrap();
     assert_eq!(server.lock().unwrap().writes(), []);
 }
 
 #[tokio::test]
 async fn a_pause_that_comes_during_a_pass_counts() {
     let (server, _, resource, context) = settled().await;
-    // The pods are of an older template: the next pass would replace one.
+    // The pods are of an older template, so the next reconcile would replace one.
     {
         let mut server = server.lock().unwrap();
         for ordinal in 0..4 {
@@ -329,8 +364,9 @@ async fn a_pause_that_comes_during_a_pass_counts() {
             pod["metadata"]["labels"]["controller-revision-hash"] = json!("r0");
         }
     }
-    let (place, seen, plan) = planned(&context, &resource).await;
+    let (cluster_ref, observation, plan) = planned(&context, &resource).await;
     assert!(plan.steps.iter().any(|step| matches!(step, Step::ReplacePod { .. })), "{plan:?}");
+
     {
         let mut server = server.lock().unwrap();
         let object = server.objects.get_mut(CLUSTER).unwrap();
@@ -338,7 +374,8 @@ async fn a_pause_that_comes_during_a_pass_counts() {
         object["metadata"]["generation"] = json!(2);
         server.log.clear();
     }
-    apply_steps(&context, &place, &seen, &plan).await.unwrap();
+
+    apply_steps(&context, &cluster_ref, &observation, &plan).await.unwrap();
     assert_eq!(server.lock().unwrap().writes(), []);
 }
 
@@ -351,6 +388,7 @@ async fn a_fifth_validator_joins_by_an_order_that_the_chain_takes_and_leaves_by_
         object["spec"]["replicas"] = json!(replicas);
         object["metadata"]["generation"] = json!(generation);
     };
+
     scale(5, 2);
     reconcile(Arc::clone(&resource), Arc::clone(&context)).await.unwrap();
     assert_eq!(server.lock().unwrap().objects[SET]["spec"]["replicas"], 5);
@@ -358,6 +396,7 @@ async fn a_fifth_validator_joins_by_an_order_that_the_chain_takes_and_leaves_by_
     for _ in 0..4 {
         reconcile(Arc::clone(&resource), Arc::clone(&context)).await.unwrap();
     }
+
     {
         let server = server.lock().unwrap();
         let status = &server.objects[CLUSTER]["status"];
@@ -368,8 +407,8 @@ async fn a_fifth_validator_joins_by_an_order_that_the_chain_takes_and_leaves_by_
             "0,1,2,3,4"
         );
     }
-    let told = events(&server).join("\n");
-    assert!(told.contains("ValidatorsChanged: prod-4 becomes a validator"), "{told}");
+    let published = events(&server).join("\n");
+    assert!(published.contains("ValidatorsChanged: prod-4 becomes a validator"), "{published}");
 
     // An operator that remembers nothing follows the proofs from the genesis on.
     let context = self::context(&server, &nodes);
@@ -377,6 +416,7 @@ async fn a_fifth_validator_joins_by_an_order_that_the_chain_takes_and_leaves_by_
     for _ in 0..4 {
         reconcile(Arc::clone(&resource), Arc::clone(&context)).await.unwrap();
     }
+
     let server = server.lock().unwrap();
     let claim = "/api/v1/namespaces/apps/persistentvolumeclaims/data-prod-4";
     let labels = &server.objects[claim]["metadata"]["labels"];
@@ -388,18 +428,21 @@ async fn a_fifth_validator_joins_by_an_order_that_the_chain_takes_and_leaves_by_
 #[tokio::test]
 async fn one_look_follows_all_epochs_since_the_genesis_and_the_next_goes_on_there() {
     let (server, nodes, resource, _) = settled().await;
-    nodes.pass_epochs(40);
+    nodes.advance_epochs(40);
+
     let context = context(&server, &nodes);
-    let (place, seen, _) = planned(&context, &resource).await;
-    assert_eq!(seen.view.epoch.unwrap().validators.epoch.0, 40);
-    let known = context.states.epoch(&place.uid).lock().unwrap().clone();
-    assert_eq!(known.unwrap().validators.epoch.0, 40);
+    let (cluster_ref, observation, _) = planned(&context, &resource).await;
+
+    assert_eq!(observation.view.epoch.unwrap().validators.epoch.0, 40);
+    let known_epoch = context.states.epoch(&cluster_ref.uid).lock().unwrap().clone();
+    assert_eq!(known_epoch.unwrap().validators.epoch.0, 40);
 }
 
 #[tokio::test]
 async fn a_validator_of_an_epoch_that_no_node_has_proven_is_not_free_to_be_taken_away() {
     let (server, mut nodes, resource, _) = settled().await;
     nodes.rotate_first();
+
     for busy in [true, false] {
         nodes.busy = busy;
         let (_, _, plan) = planned(&context(&server, &nodes), &resource).await;
@@ -415,6 +458,7 @@ async fn a_volume_of_another_chain_is_named_whatever_epoch_that_chain_is_in() {
     nodes.rotate_first();
     nodes.busy = true;
     nodes.chains.lock().unwrap().insert(0, "f00d".into());
+
     let (_, _, plan) = planned(&context(&server, &nodes), &resource).await;
     let member = plan.assessment.participation.at(0).unwrap();
     assert_eq!(member.state.as_str(), "Foreign", "{:?}", member.message);
@@ -423,28 +467,33 @@ async fn a_volume_of_another_chain_is_named_whatever_epoch_that_chain_is_in() {
 #[tokio::test]
 async fn an_order_that_waits_for_another_owner_is_told_with_the_number_of_signatures() {
     let (server, nodes, resource, context) = settled().await;
-    nodes.share_the_chain();
+    nodes.add_second_owner();
     {
         let mut server = server.lock().unwrap();
         let object = server.objects.get_mut(CLUSTER).unwrap();
         object["spec"]["replicas"] = json!(5);
         object["metadata"]["generation"] = json!(2);
     }
+
     reconcile(Arc::clone(&resource), Arc::clone(&context)).await.unwrap();
     start_pod(&server, 4);
     for _ in 0..4 {
         reconcile(Arc::clone(&resource), Arc::clone(&context)).await.unwrap();
     }
+
     let status = server.lock().unwrap().objects[CLUSTER]["status"].clone();
     let conditions = status["conditions"].to_string();
-    let waits = "admins: 1 of 2";
-    assert!(conditions.contains("prod-4") && conditions.contains(waits), "{conditions}");
+    let expected = "admins: 1 of 2";
+    assert!(conditions.contains("prod-4") && conditions.contains(expected), "{conditions}");
     assert_eq!(status["epoch"], 0);
-    assert!(is_rolled(&server, &resource, &context).await, "an order that is void holds it up");
+    assert!(
+        replaces_outdated_pod(&server, &resource, &context).await,
+        "an order that is void holds it up"
+    );
 }
 
-/// Takes prod-1 away and returns what the API server was asked, and what came of it.
-async fn take_away(
+/// Removes prod-1 against a server that responds with `status`. Returns the request and the result.
+async fn remove_pod(
     how: crate::cluster::plan::Removal,
     status: StatusCode,
     reason: &'static str,
@@ -462,18 +511,21 @@ async fn take_away(
         }
         (parts.method, parts.uri.path().to_string(), body)
     });
+
     let client = Client::new(service, "default");
     let world = crate::testing::World::new(json!({"replicas": 4}));
-    let seen = Observation {
+    let observation = Observation {
         control: None,
         view: world.view(),
         admin: None,
         nodes: None,
         clock: crate::clock::Clock::system(),
     };
-    let (pod, uid) = ("prod-1".to_string(), "pod-1".to_string());
+    let pod = "prod-1".to_string();
+    let uid = "pod-1".to_string();
     let step = Step::ReplacePod { ordinal: 1, pod, uid, how, why: "a test", volume: None };
-    let result = apply::apply(&client, &seen, &step).await;
+
+    let result = apply::apply(&client, &observation, &step).await;
     let (method, path, body) = server.await.unwrap();
     (method, path, body, result)
 }
@@ -481,7 +533,7 @@ async fn take_away(
 #[tokio::test]
 async fn a_ready_pod_is_evicted_with_its_uid_as_a_precondition() {
     use crate::cluster::plan::Removal;
-    let (method, path, body, result) = take_away(Removal::Evict, StatusCode::CREATED, "").await;
+    let (method, path, body, result) = remove_pod(Removal::Evict, StatusCode::CREATED, "").await;
     assert_eq!(
         (method, path.as_str()),
         (Method::POST, "/api/v1/namespaces/apps/pods/prod-1/eviction")
@@ -490,7 +542,7 @@ async fn a_ready_pod_is_evicted_with_its_uid_as_a_precondition() {
     assert_eq!(body["metadata"]["name"], "prod-1");
     assert_eq!(result.unwrap().unwrap().reason, "PodReplaced");
 
-    let (method, path, body, result) = take_away(Removal::Delete, StatusCode::OK, "").await;
+    let (method, path, body, result) = remove_pod(Removal::Delete, StatusCode::OK, "").await;
     assert_eq!((method, path.as_str()), (Method::DELETE, "/api/v1/namespaces/apps/pods/prod-1"));
     assert_eq!(body["preconditions"]["uid"], "pod-1", "{body}");
     assert!(result.is_ok());
@@ -500,13 +552,14 @@ async fn a_ready_pod_is_evicted_with_its_uid_as_a_precondition() {
 async fn an_eviction_that_the_disruption_budget_forbids_is_no_failure() {
     use crate::cluster::plan::Removal;
     let (.., result) =
-        take_away(Removal::Evict, StatusCode::TOO_MANY_REQUESTS, "TooManyRequests").await;
+        remove_pod(Removal::Evict, StatusCode::TOO_MANY_REQUESTS, "TooManyRequests").await;
     let error = result.unwrap_err();
     assert!(matches!(error, apply::StepError::Fenced { .. }), "{error}");
     assert!(
         error.to_string().contains("prod-1") && error.to_string().contains("budget"),
         "{error}"
     );
-    let (.., result) = take_away(Removal::Evict, StatusCode::CONFLICT, "Conflict").await;
+
+    let (.., result) = remove_pod(Removal::Evict, StatusCode::CONFLICT, "Conflict").await;
     assert_eq!(result.unwrap(), None, "another pod of this name by now");
 }

@@ -1,31 +1,35 @@
-//! The end of an operator, after one of its writes.
+//! Simulates a crash of the operator after a chosen write.
 
 use std::sync::Mutex;
 use tokio::sync::Notify;
 
-/// Kills the operator after a write that was carried out, before it hears of that.
+/// Kills the operator after a write has taken effect, but before it gets the response.
 #[derive(Default)]
 pub(super) struct CrashInjector {
+    /// The number of writes so far.
     pub(super) writes: Mutex<usize>,
+    /// The number of the fatal write, from 1.
     pub(super) fatal: Mutex<Option<usize>>,
-    pub(super) blown: Notify,
+    /// Notified at the crash, so that the test drops the reconcile and starts a new operator.
+    pub(super) crashed: Notify,
 }
 
 impl CrashInjector {
-    /// Counts a write. Says whether the operator dies of it.
-    pub(super) fn wrote(&self) -> bool {
+    /// Counts a write. Returns true if it is the one that kills the operator.
+    pub(super) fn count_write(&self) -> bool {
         let mut writes = self.writes.lock().unwrap();
         *writes += 1;
+
         let dies = *self.fatal.lock().unwrap() == Some(*writes);
         if dies {
-            self.blown.notify_one();
+            self.crashed.notify_one();
         }
         dies
     }
 
-    /// As [`Self::wrote`], for a call that never returns to a dead operator.
-    pub(super) async fn burn(&self) {
-        if self.wrote() {
+    /// Counts a call to a node as a write. Never returns if that one kills the operator.
+    pub(super) async fn count_call(&self) {
+        if self.count_write() {
             std::future::pending::<()>().await;
         }
     }

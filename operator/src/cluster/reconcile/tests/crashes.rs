@@ -3,8 +3,8 @@
 use super::{crash_injector::CrashInjector, nodes::Nodes, *};
 use futures::{StreamExt, stream};
 
-/// A cluster that is born with four validators, grows by one and shrinks again.
-struct Life {
+/// A cluster that is bootstrapped with four validators, grows by one and shrinks again.
+struct Scenario {
     server: Shared,
     crash_injector: Arc<CrashInjector>,
     nodes: Nodes,
@@ -12,7 +12,7 @@ struct Life {
     context: Arc<Context>,
 }
 
-impl Life {
+impl Scenario {
     fn begin(fatal: Option<usize>) -> Self {
         let (server, resource) = begin();
         let crash_injector = Arc::clone(&server.lock().unwrap().crash_injector);
@@ -22,13 +22,14 @@ impl Life {
         Self { server, crash_injector, nodes, resource: Arc::new(resource), context }
     }
 
-    async fn passes(&mut self, count: usize) {
+    /// Reconciles `count` times. After a crash, a new operator takes over.
+    async fn reconcile_times(&mut self, count: usize) {
         for _ in 0..count {
             tokio::select! {
                 result = reconcile(Arc::clone(&self.resource), Arc::clone(&self.context)) => {
                     result.unwrap();
                 }
-                () = self.crash_injector.blown.notified() => {
+                () = self.crash_injector.crashed.notified() => {
                     self.context = context(&self.server, &self.nodes);
                 }
             }
@@ -42,22 +43,25 @@ impl Life {
         object["metadata"]["generation"] = json!(generation);
     }
 
-    /// Lives it, and returns the paths of all objects at the end.
-    async fn live(mut self) -> Vec<String> {
-        self.passes(2).await;
+    /// Runs the scenario, and returns the paths of all objects at the end.
+    async fn run(mut self) -> Vec<String> {
+        self.reconcile_times(2).await;
         start_pods(&self.server);
-        self.passes(4).await;
+        self.reconcile_times(4).await;
+
         self.scale(5, 2);
-        self.passes(2).await;
+        self.reconcile_times(2).await;
         start_pod(&self.server, 4);
-        self.passes(5).await;
+        self.reconcile_times(5).await;
         assert_eq!(self.status()["epoch"], 1, "{}", self.status());
+
         self.scale(4, 3);
-        self.passes(6).await;
+        self.reconcile_times(6).await;
         assert_eq!(self.status()["epoch"], 2, "{}", self.status());
         assert_eq!(self.status()["summary"]["nodes"], "4/4", "{}", self.status());
+
         self.server.lock().unwrap().log.clear();
-        self.passes(1).await;
+        self.reconcile_times(1).await;
         let server = self.server.lock().unwrap();
         assert_eq!(server.writes(), [], "nothing is left to do");
         let paths = server.objects.keys().filter(|path| !path.contains("/events/"));
@@ -71,15 +75,16 @@ impl Life {
 
 #[tokio::test]
 async fn an_operator_that_dies_after_any_write_is_followed_by_one_that_finishes_the_work() {
-    let life = Life::begin(None);
-    let crash_injector = Arc::clone(&life.crash_injector);
-    let expected = life.live().await;
+    let scenario = Scenario::begin(None);
+    let crash_injector = Arc::clone(&scenario.crash_injector);
+    let expected = scenario.run().await;
     let writes = *crash_injector.writes.lock().unwrap();
     assert!(writes > 50, "{writes}");
-    let lives = (1..=writes).map(|fatal| Life::begin(Some(fatal)).live());
+
+    let runs = (1..=writes).map(|fatal| Scenario::begin(Some(fatal)).run());
     // A reconcile has a deadline, which also counts the time that the other runs take.
-    let ends: Vec<_> = stream::iter(lives).buffered(8).collect().await;
-    for (fatal, paths) in (1..).zip(ends) {
+    let results: Vec<_> = stream::iter(runs).buffered(8).collect().await;
+    for (fatal, paths) in (1..).zip(results) {
         assert_eq!(paths, expected, "killed after write {fatal}");
     }
 }

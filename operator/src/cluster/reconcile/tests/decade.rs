@@ -1,4 +1,5 @@
-//! The cluster of `production.yaml` grows for ten years at 1,000 events a second.
+//! Simulates ten years of the cluster in `production.yaml` at 1,000 events a second, and checks
+//! that its growing backups change no condition.
 
 use super::{production::Production, *};
 use crate::{
@@ -14,13 +15,16 @@ const DAILY_BYTES: i64 = 5_700_000_000;
 const STEP_DAYS: usize = 29;
 
 /// Reports a verified backup and a current archive on that day, and reconciles.
-async fn live_until(production: &mut Production, day: i64) {
+async fn advance_to_day(production: &mut Production, day: i64) {
     let ahead = SignedDuration::from_hours(24 * day);
-    let (now, setup) = (Timestamp::now() + ahead, &mut production.setup);
+    let now = Timestamp::now() + ahead;
+    let setup = &mut production.setup;
     let status = setup.get(CLUSTER).unwrap()["status"].take();
-    let (chain_id, sequence) = (&status["chainId"], &status["sequence"]);
+    let chain_id = &status["chainId"];
+    let sequence = &status["sequence"];
     let size = DAILY_BYTES * day;
     let unread = size - i64::from(REREAD_DAYS) * (i64::from(REREAD_LIMIT_MB) << 20);
+
     let backup = json!({
         "apiVersion": "cretoai.io/v1alpha1", "kind": "CretoBackup",
         "metadata": { "name": "nightly", "creationTimestamp": now },
@@ -34,6 +38,7 @@ async fn live_until(production: &mut Production, day: i64) {
     let directory = BACKUP.trim_end_matches("nightly");
     setup.server.lock().unwrap().objects.retain(|path, _| !path.starts_with(directory));
     setup.put(BACKUP, backup);
+
     let names = crate::names::Names::new("apps", "prod");
     let labels = crate::resources::backup::deployments::selector(&names, "archiver");
     let archiver = json!({
@@ -44,6 +49,7 @@ async fn live_until(production: &mut Production, day: i64) {
     let report =
         json!({ "chainId": chain_id, "sequence": sequence, "lagSeconds": 5, "problems": [] });
     production.nodes.pod_reports.lock().unwrap().insert(ARCHIVER_STATUS_PATH, report);
+
     production.nodes.clock_ahead_ms = day * 86_400_000;
     setup.context = context(&setup.server, &production.nodes);
     Arc::get_mut(&mut setup.context).unwrap().clock = Clock::new(move || Timestamp::now() + ahead);
@@ -54,29 +60,37 @@ async fn live_until(production: &mut Production, day: i64) {
 /// Returns the type and the status of each condition.
 fn conditions(production: &Production) -> Vec<Value> {
     let conditions = production.setup.get(CLUSTER).unwrap()["status"]["conditions"].take();
-    conditions.as_array().unwrap().iter().map(|it| json!([it["type"], it["status"]])).collect()
+    conditions
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|condition| json!([condition["type"], condition["status"]]))
+        .collect()
 }
 
 #[tokio::test]
 async fn no_condition_changes_in_ten_years_unless_the_user_has_set_a_period() {
     let mut production = Production::new();
     production.install().await;
+
     // The imitated pods serve neither TLS nor history, so some conditions never become true. The
     // second day lets their deadlines pass.
-    live_until(&mut production, 1).await;
-    live_until(&mut production, 2).await;
+    advance_to_day(&mut production, 1).await;
+    advance_to_day(&mut production, 2).await;
     assert_eq!(production.setup.condition(condition::BACKUP)[0], "True");
+
     let first_days = conditions(&production);
     for day in (3..3650).step_by(STEP_DAYS).chain([3650]) {
-        live_until(&mut production, day).await;
+        advance_to_day(&mut production, day).await;
         let all = &production.setup.get(CLUSTER).unwrap()["status"]["conditions"];
         assert_eq!(conditions(&production), first_days, "on day {day}: {all}");
     }
+
     let [.., message] = production.setup.condition(condition::BACKUP);
     assert!(message.contains("re-read every 303 days"), "{message}");
 
     production.setup.edit_spec(&json!({ "backup": { "rereadWithinDays": REREAD_DAYS } }));
-    live_until(&mut production, 3651).await;
+    advance_to_day(&mut production, 3651).await;
     let [status, reason, _] = production.setup.condition(condition::BACKUP);
     assert_eq!([status, reason], ["False", "RereadOverdue"]);
 }

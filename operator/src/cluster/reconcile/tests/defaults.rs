@@ -1,4 +1,7 @@
-//! The short manifest with all its defaults, and what protects a running ledger from an omission.
+//! Tests a minimal manifest with all its defaults, and the safeguards that keep a running ledger
+//! from losing a protection because a later spec omits it.
+//!
+//! A new ledger accepts no writes until its backup key is saved with `kubectl creto recovery-file`.
 
 use super::{
     production::Production,
@@ -61,6 +64,7 @@ impl Setup {
 async fn new_ledger_refuses_writes_and_uploads_nothing_until_its_key_is_saved() {
     let mut ledger = installed(short_spec()).await;
     let setup = &ledger.setup;
+
     assert_eq!(setup.condition(condition::QUORUM)[0], "True");
     let [status, reason, message] = setup.condition(condition::READY);
     assert_eq!([status, reason], ["False", "KeyNotSaved"]);
@@ -95,6 +99,7 @@ async fn unencrypted_ledger_goes_on_as_it_is_until_its_generated_key_is_saved() 
     let mut spec = short_spec();
     spec["backup"]["generateKey"] = json!(false);
     let mut ledger = installed(spec).await;
+
     ledger.setup.edit_spec(&json!({ "backup": { "generateKey": null } }));
     ledger.reconcile(3).await;
     assert!(ledger.text(BACKUP_KEY).is_some());
@@ -110,10 +115,12 @@ async fn unencrypted_ledger_goes_on_as_it_is_until_its_generated_key_is_saved() 
 async fn key_that_replaces_a_deleted_one_is_used_only_once_it_is_saved() {
     let mut ledger = running(short_spec()).await;
     let in_use = ledger.text(BACKUP_KEY);
+
     let path = format!("{SECRETS}/{}", BACKUP_KEY.0);
     ledger.setup.server.lock().unwrap().objects.remove(&path);
     ledger.rotated.push(BACKUP_KEY);
     ledger.reconcile(3).await;
+
     let next = ledger.text((BACKUP_KEY.0, "CRETO_BACKUP_NEXT_KEY"));
     assert_eq!(ledger.text(BACKUP_KEY), in_use);
     assert!(next.is_some() && next != in_use);
@@ -156,6 +163,7 @@ async fn upgraded_ledger_stays_open_and_is_degraded_until_its_spec_decides() {
     let as_before = json!({ "spec": { "api": null }, "status": { "safeguards": null } });
     ledger.setup.edit(CLUSTER, &as_before);
     ledger.reconcile(3).await;
+
     let [status, reason, message] = ledger.setup.condition(condition::DEGRADED);
     assert_eq!([status, reason], ["True", "Undecided"]);
     for line in ["spec.api.disabled: true", "spec.api.anonymous: false"] {
@@ -179,9 +187,11 @@ async fn later_settings_reach_the_client_list_and_leave_the_recovery_file_curren
         "saltSecretRef": { "name": "intake", "key": "salt" },
     });
     let archiver = ledger.setup.get(ARCHIVER).unwrap()["spec"].take();
+
     let later = json!({ "api": { "intake": intake }, "backup": { "retention": { "count": 30 } } });
     ledger.setup.edit_spec(&later);
     ledger.reconcile(2).await;
+
     assert_eq!(ledger.setup.condition(condition::RECOVERY_FILE)[1], "Saved");
     assert_ne!(
         ledger.setup.get(ARCHIVER).unwrap()["spec"],

@@ -1,4 +1,6 @@
-//! Objects that people or admission webhooks edit, delete or put in the place of ours.
+//! Tests objects of the operator that people or admission webhooks edit, delete or replace.
+//!
+//! One of them is the ConfigMap with the genesis, the signed document that started the chain.
 
 use super::*;
 
@@ -6,6 +8,7 @@ use super::*;
 async fn a_genesis_that_was_deleted_under_a_living_chain_is_made_again_as_the_nodes_hold_it() {
     let (server, nodes, resource, context) = settled().await;
     let before = server.lock().unwrap().objects.remove(GENESIS).unwrap();
+
     reconcile(Arc::clone(&resource), Arc::clone(&context)).await.unwrap();
     {
         let server = server.lock().unwrap();
@@ -17,14 +20,15 @@ async fn a_genesis_that_was_deleted_under_a_living_chain_is_made_again_as_the_no
         assert_eq!(server.objects[CLUSTER]["status"]["summary"]["nodes"], "4/4");
     }
     assert!(events(&server).join("\n").contains("GenesisRestored"));
-    // Another chain's is not believed.
+
+    // The genesis of another chain is not accepted.
     server.lock().unwrap().objects.remove(GENESIS).unwrap();
     nodes.genesis.lock().unwrap().as_mut().unwrap().genesis.created_ms += 1;
     reconcile(resource, context).await.unwrap();
     let server = server.lock().unwrap();
     assert!(!server.objects.contains_key(GENESIS));
-    let told = server.objects[CLUSTER]["status"]["summary"]["status"].as_str().unwrap();
-    assert!(told.contains("no node can supply it"), "{told}");
+    let summary = server.objects[CLUSTER]["status"]["summary"]["status"].as_str().unwrap();
+    assert!(summary.contains("no node can supply it"), "{summary}");
 }
 
 #[tokio::test]
@@ -37,7 +41,9 @@ async fn a_genesis_that_somebody_edits_or_deletes_hides_no_chain() {
         // A finalizer keeps it from going.
         metadata["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
     }
+
     reconcile(resource, context).await.unwrap();
+
     let server = server.lock().unwrap();
     let status = &server.objects[CLUSTER]["status"];
     assert_eq!(status["summary"]["nodes"], "4/4", "{status}");
@@ -54,6 +60,7 @@ async fn a_note_on_the_genesis_that_somebody_edits_replaces_no_pod() {
         assert_eq!(*uid, "uid-1");
         *uid = json!("another");
     }
+
     reconcile(resource, context).await.unwrap();
     assert_eq!(server.lock().unwrap().writes(), [], "the template of the pods stays as it is");
 }
@@ -68,9 +75,11 @@ async fn a_secret_that_takes_the_place_of_the_gateways_key_is_told() {
         objects.insert("/api/v1/namespaces/apps/secrets/prod-gateway-key".into(), secret);
         objects.get_mut(CLUSTER).unwrap()["spec"]["api"] = json!({});
     }
+
     reconcile(resource, context).await.unwrap();
-    let told = server.lock().unwrap().objects[CLUSTER]["status"]["conditions"].to_string();
-    assert!(told.contains("Secret prod-gateway-key exists but holds no key"), "{told}");
+
+    let conditions = server.lock().unwrap().objects[CLUSTER]["status"]["conditions"].to_string();
+    assert!(conditions.contains("Secret prod-gateway-key exists but holds no key"), "{conditions}");
 }
 
 #[tokio::test]
@@ -104,8 +113,9 @@ async fn what_was_added_by_hand_is_put_back_with_an_event() {
             let (parent, field) = pointer.rsplit_once('/').unwrap();
             object.pointer_mut(parent).unwrap()[field] = value;
             server.store(path, object);
-            // The controller of StatefulSets has seen it, and would roll it out.
+            // The StatefulSet controller has seen the edit, and would roll it out.
         }
+
         reconcile(Arc::clone(&resource), Arc::clone(&context)).await.unwrap();
         {
             let server = server.lock().unwrap();
@@ -116,8 +126,11 @@ async fn what_was_added_by_hand_is_put_back_with_an_event() {
                 "an edit by hand is never rolled out: {pointer}"
             );
         }
-        let told = events(&server).join("\n");
-        assert!(told.contains("DriftRepaired") && told.contains(sentence), "{sentence}: {told}");
+        let published = events(&server).join("\n");
+        assert!(
+            published.contains("DriftRepaired") && published.contains(sentence),
+            "{sentence}: {published}"
+        );
     }
 }
 
@@ -131,9 +144,11 @@ async fn an_edit_of_the_template_is_never_rolled_out_although_it_cannot_be_put_b
         server.store(SET, set);
         server.refuse = Some("/statefulsets/".into());
     }
+
     for _ in 0..3 {
         reconcile(Arc::clone(&resource), Arc::clone(&context)).await.unwrap();
     }
+
     let server = server.lock().unwrap();
     assert_eq!(server.objects[SET]["status"]["updateRevision"], "edited");
     let disturbed = server
@@ -151,19 +166,23 @@ async fn what_admission_makes_of_our_objects_stays_and_wedges_nothing() {
             object["spec"]["template"]["spec"]["tolerations"] = json!([{"key": "injected"}]);
         }
     }
+
     let (server, resource) = begin();
     server.lock().unwrap().admission = Some(mirror);
-    let (nodes, resource) = (Nodes::new(), Arc::new(resource));
+    let nodes = Nodes::new();
+    let resource = Arc::new(resource);
     let context = context(&server, &nodes);
-    first_passes(&server, &resource, &context, 3).await;
-    let told = events(&server);
-    let about = |reason: &str| told.iter().filter(|event| event.starts_with(reason)).count();
-    assert_eq!((about("ChangedOnAdmission"), about("DriftRepaired")), (1, 0), "{told:?}");
+
+    first_reconciles(&server, &resource, &context, 3).await;
+    let published = events(&server);
+    let count = |reason: &str| published.iter().filter(|event| event.starts_with(reason)).count();
+    assert_eq!((count("ChangedOnAdmission"), count("DriftRepaired")), (1, 0), "{published:?}");
     {
         let mut server = server.lock().unwrap();
         assert!(server.objects.contains_key(GENESIS), "the chain is born anyway");
         server.log.clear();
     }
+
     for _ in 0..5 {
         reconcile(Arc::clone(&resource), Arc::clone(&context)).await.unwrap();
     }
@@ -177,19 +196,23 @@ async fn a_label_of_ours_that_admission_changes_stays_and_wedges_nothing() {
             object["metadata"]["labels"]["app.kubernetes.io/instance"] = json!("platform");
         }
     }
+
     let (server, resource) = begin();
     server.lock().unwrap().admission = Some(relabel);
-    let (nodes, resource) = (Nodes::new(), Arc::new(resource));
+    let nodes = Nodes::new();
+    let resource = Arc::new(resource);
     let context = context(&server, &nodes);
-    first_passes(&server, &resource, &context, 3).await;
-    let told = events(&server).join("\n");
+
+    first_reconciles(&server, &resource, &context, 3).await;
+    let published = events(&server).join("\n");
     let change = "metadata.labels.app.kubernetes.io/instance is \"platform\" instead of \"prod\"";
-    assert!(told.contains("ChangedOnAdmission") && told.contains(change), "{told}");
+    assert!(published.contains("ChangedOnAdmission") && published.contains(change), "{published}");
     {
         let mut server = server.lock().unwrap();
         assert!(server.objects.contains_key(GENESIS), "the chain is born anyway");
         server.log.clear();
     }
+
     for _ in 0..5 {
         reconcile(Arc::clone(&resource), Arc::clone(&context)).await.unwrap();
     }
@@ -200,6 +223,7 @@ async fn a_label_of_ours_that_admission_changes_stays_and_wedges_nothing() {
         cluster["spec"]["image"] = json!("node:2");
         cluster["metadata"]["generation"] = json!(2);
     }
+
     reconcile(resource, context).await.unwrap();
     let set = server.lock().unwrap().objects[SET].clone();
     let image = &set["spec"]["template"]["spec"]["containers"][0]["image"];
@@ -217,11 +241,14 @@ async fn a_container_that_admission_puts_before_the_node_is_not_taken_for_it() {
             }
         }
     }
+
     let (server, resource) = begin();
     server.lock().unwrap().admission = Some(add_proxy);
-    let (nodes, resource) = (Nodes::new(), Arc::new(resource));
+    let nodes = Nodes::new();
+    let resource = Arc::new(resource);
     let context = context(&server, &nodes);
-    first_passes(&server, &resource, &context, 3).await;
+
+    first_reconciles(&server, &resource, &context, 3).await;
     let status = server.lock().unwrap().objects[CLUSTER]["status"].clone();
     assert_eq!(status["summary"]["nodes"], "4/4", "{status}");
     assert_eq!(status["image"], settings().node_image, "a cluster that names none keeps it");

@@ -1,4 +1,8 @@
-//! A standby in a second region, and a cluster that a restored chain has superseded.
+//! Tests a standby in a second region, and a cluster that a restored chain has superseded.
+//!
+//! A standby starts no chain, and watches a replica of the bucket until it is told to restore. A
+//! successor is a chain that was restored from this one. Once there is one, the gateway may be
+//! fenced: it then accepts no writes.
 
 use super::{
     production::Production,
@@ -32,7 +36,7 @@ fn metric(setup: &Setup, name: &str) -> Option<i64> {
     line.rsplit(' ').next()?.parse().ok()
 }
 
-/// `production.yaml` as a standby, whose nodes are attested.
+/// Returns `production.yaml` as a standby, whose nodes are attested.
 async fn standby() -> Setup {
     let setup = Production::new().setup;
     setup.edit_spec(&json!({ "backup": { "standby": {}, "waitForRestore": null } }));
@@ -44,10 +48,11 @@ async fn standby() -> Setup {
 
 #[tokio::test]
 async fn standby_is_healthy_for_as_long_as_it_waits_and_shows_the_newest_record() {
-    let (mut setup, chain) = (standby().await, "5a".repeat(32));
+    let mut setup = standby().await;
+    let chain = "5a".repeat(32);
     let restore =
         json!({ "chainId": chain, "sequence": 12, "archivedAt": "2026-12-01T00:10:00.5Z" });
-    setup.finish_search(0, &assessed(restore, Value::Null)).await;
+    setup.finish_search(0, &search_result(restore, Value::Null)).await;
     let later = || Timestamp::now() + SignedDuration::from_hours(48);
     Arc::get_mut(&mut setup.context).unwrap().clock = Clock::new(later);
     setup.reconcile().await;
@@ -66,8 +71,8 @@ async fn standby_is_healthy_for_as_long_as_it_waits_and_shows_the_newest_record(
     assert_eq!(metric(&setup, "creto_operator_standby_max_age_seconds"), Some(900));
 }
 
-/// The result of a search that lists a chain with a newer backup first.
-fn assessed(restore: Value, anchor_log: Value) -> String {
+/// Returns the result of a search that lists a chain with a newer backup first.
+fn search_result(restore: Value, anchor_log: Value) -> String {
     let left = json!({ "chainId": "left", "sequence": 141, "madeAt": "2026-12-02T00:00:00Z" });
     json!({ "ledgers": [left], "omitted": 0, "restore": restore, "anchorLog": anchor_log })
         .to_string()
@@ -80,20 +85,22 @@ async fn standby_repeats_the_chain_the_sequence_and_the_problem_of_the_preflight
     let env = job["spec"]["template"]["spec"]["containers"][0]["env"].as_array().unwrap();
     let key = env.iter().find(|set| set["name"] == "CRETO_BACKUP_KEY").unwrap();
     assert_eq!(key["valueFrom"]["secretKeyRef"]["optional"], true);
+
     for (problem, degraded) in [(Some("a hole"), ["True", "FailoverAtRisk"]), (None, ["False", ""])]
     {
         let restore = json!({
             "chainId": "taken", "sequence": 9, "problem": problem, "lagging": true,
             "keyMissing": true, "unchecked": "the contents",
         });
-        setup.finish_search(0, &assessed(restore, Value::Null)).await;
+        setup.finish_search(0, &search_result(restore, Value::Null)).await;
         let expected = json!({ "chainId": "taken", "sequence": 9, "keyMissing": true });
         assert_eq!(json!(status_of(&setup).standby), expected);
         let [status, reason, _] = setup.condition(condition::DEGRADED);
         assert!(status == degraded[0] && reason.starts_with(degraded[1]), "{status} {reason}");
         assert!(setup.condition(condition::EARLIER_LEDGER)[2].contains("the contents"));
     }
-    setup.finish_search(0, &assessed(json!({ "error": "timeout" }), Value::Null)).await;
+
+    setup.finish_search(0, &search_result(json!({ "error": "timeout" }), Value::Null)).await;
     assert_eq!(setup.condition(condition::CONFIG_WARNING)[..2], ["True", "CheckFailed"]);
     assert_eq!(status_of(&setup).standby.unwrap().sequence, Some(9));
 }
@@ -110,7 +117,7 @@ async fn witnessed_standby_warns_until_it_has_the_key_of_its_own_origin() {
         setup.edit_spec(&json!({ "backup": { "continuous": { "anchoring": anchoring } } }));
         setup.reconcile().await;
         assert!(setup.get(JOB).unwrap().to_string().contains(origin.unwrap_or_default()));
-        setup.finish_search(0, &assessed(json!({ "chainId": "taken" }), log)).await;
+        setup.finish_search(0, &search_result(json!({ "chainId": "taken" }), log)).await;
         assert_eq!(setup.condition(condition::CONFIG_WARNING)[1], expected);
     }
     assert_eq!(status_of(&setup).standby.unwrap().anchor_key.unwrap(), "west-2+key");
@@ -118,12 +125,15 @@ async fn witnessed_standby_warns_until_it_has_the_key_of_its_own_origin() {
 
 #[tokio::test]
 async fn successor_is_not_reported_as_an_earlier_ledger() {
-    let (setup, chain) = (Setup::new(Some(false), "0.9.0").await, "5a".repeat(32));
+    let setup = Setup::new(Some(false), "0.9.0").await;
+    let chain = "5a".repeat(32);
     setup.save_recovery_file();
     setup.reconcile().await;
+
     let successors = json!([{ "chainId": chain, "authentic": true }]);
     setup.edit(CLUSTER, &json!({ "status": { "successors": successors } }));
     setup.finish_search(0, &found(&[&chain])).await;
+
     assert_eq!(setup.condition(condition::EARLIER_LEDGER)[1], "Continued");
     assert_eq!(setup.condition(condition::SUPERSEDED)[0], "True");
 }
@@ -132,6 +142,7 @@ async fn successor_is_not_reported_as_an_earlier_ledger() {
 async fn standby_starts_no_chain_beside_an_empty_replica() {
     let setup = standby().await;
     setup.finish_search(0, &found(&[])).await;
+
     assert_eq!((setup.get(GENESIS), setup.secret("prod-backup-key")), (None, None));
     assert_eq!(setup.condition(condition::CONFIG_WARNING)[..2], ["True", "ReplicaEmpty"]);
     assert_eq!(metric(&setup, "creto_operator_standby_archived_timestamp_seconds"), Some(0));
@@ -140,46 +151,54 @@ async fn standby_starts_no_chain_beside_an_empty_replica() {
 
 #[tokio::test]
 async fn short_restore_of_a_standby_needs_a_reader_of_its_source() {
-    let (setup, chain) = (standby().await, "5a".repeat(32));
+    let setup = standby().await;
+    let chain = "5a".repeat(32);
     let recovery = json!({
         "id": "latest", "chainId": chain, "newestMb": 256,
         "destination": { "s3": { "bucket": "elsewhere" } },
     });
+
     setup.edit_spec(&json!({ "bootstrap": { "recovery": recovery } }));
     setup.reconcile().await;
+
     assert_eq!(setup.condition(condition::STALLED)[..2], ["True", "RestoreFailed"]);
     assert_eq!(setup.get(RESTORE), None);
     assert_eq!(metric(&setup, "creto_operator_standby_max_age_seconds"), None);
     assert!(setup.get(CRON_JOB).is_some());
 }
 
-/// Has a running archiver report these successors, and a gateway this configuration.
+/// Makes a running archiver report `successors` and a gateway its configuration, and reconciles.
 async fn report(production: &Production, successors: Value, mut gateway: Value) {
     let setup = &production.setup;
-    let (names, status) = (crate::names::Names::new("apps", "prod"), status_of(setup));
+    let names = crate::names::Names::new("apps", "prod");
+    let status = status_of(setup);
     let labels = crate::resources::backup::deployments::selector(&names, "archiver");
     let pod = json!({
         "metadata": { "name": "archiver", "labels": labels },
         "status": { "phase": "Running", "podIP": "127.0.0.1" },
     });
     setup.put("/api/v1/namespaces/apps/pods/archiver", pod);
+
     let successors = json!({ "chainId": status.chain_id, "successors": successors });
     gateway["protocol"] = json!(4);
     let reports = [(SUCCESSORS_PATH, successors), (CONFIG_PATH, gateway)];
     production.nodes.pod_reports.lock().unwrap().extend(reports);
+
     setup.context.checks.of("uid-1", |last| last.archive_at = None);
     setup.reconcile().await;
 }
 
 #[tokio::test]
 async fn successor_is_reported_until_it_is_abandoned() {
-    let (mut production, next) = (Production::new(), "5a".repeat(32));
+    let mut production = Production::new();
+    let next = "5a".repeat(32);
     production.install().await;
     let setup = &production.setup;
     setup.edit_spec(&json!({ "backup": { "continuous": { "fence": false } } }));
     setup.reconcile().await;
     assert!(!setup.get(GATEWAY).unwrap().to_string().contains("CRETO_FENCE"));
     setup.edit_spec(&json!({ "backup": { "continuous": { "fence": null } } }));
+
     let successor = |authentic| json!([{ "chainId": next, "authentic": authentic }]);
     report(&production, Value::Null, json!({})).await;
     assert_eq!(setup.condition(condition::SUPERSEDED)[..2], ["Unknown", "NoReport"]);
@@ -199,6 +218,7 @@ async fn successor_is_reported_until_it_is_abandoned() {
         let alerts = metric(setup, "creto_operator_cluster_superseded");
         assert_eq!(alerts, Some(expected.is_some().into()));
     }
+
     assert_eq!(setup.condition(condition::READY)[0], "False");
     assert!(events(&setup.server).iter().any(|event| event.starts_with("Superseded")));
     assert!(setup.get("/api/v1/namespaces/apps/services/prod-archiver").is_some());
@@ -240,6 +260,7 @@ async fn failing_search_for_successors_makes_the_fence_unknown() {
     let setup = &production.setup;
     setup.edit_spec(&json!({ "backup": { "continuous": { "fence": true } } }));
     start_archiver(setup);
+
     for (error, expected) in [(Some("403"), Some("SearchFailed")), (None, None)] {
         let chain_id = status_of(setup).chain_id;
         let report = json!({ "chainId": chain_id, "successors": [], "error": error });
@@ -256,6 +277,7 @@ async fn hibernation_waits_for_the_archiver_that_stores_a_revocation() {
     production.nodes.are_closed = true;
     production.setup.context = context(&production.setup.server, &production.nodes);
     let setup = &production.setup;
+
     let chain_id = status_of(setup).chain_id;
     let report = json!({ "chainId": chain_id, "sequence": 1_000_000, "lagSeconds": 0 });
     production.nodes.pod_reports.lock().unwrap().insert(ARCHIVER_STATUS_PATH, report);
@@ -268,12 +290,14 @@ async fn hibernation_waits_for_the_archiver_that_stores_a_revocation() {
     check_archiver(setup).await;
     check_archiver(setup).await;
     assert_eq!(setup.condition(condition::HIBERNATED)[1], "WaitingForArchive");
+
     // While the archiver's Secrets cannot be read, its outdated pod confirms nothing.
     setup.server.lock().unwrap().unreadable = Some("/secrets/prod-archiver".into());
     check_archiver(setup).await;
     check_archiver(setup).await;
     setup.server.lock().unwrap().unreadable = None;
     assert_eq!(setup.condition(condition::HIBERNATED)[1], "WaitingForArchive");
+
     start_archiver(setup);
     check_archiver(setup).await;
     assert_eq!(setup.condition(condition::HIBERNATED)[1], "Hibernating");
@@ -281,10 +305,13 @@ async fn hibernation_waits_for_the_archiver_that_stores_a_revocation() {
 
 #[tokio::test]
 async fn abandoned_chains_reach_the_reader() {
-    let (mut production, chain) = (Production::new(), "5a".repeat(32));
+    let mut production = Production::new();
+    let chain = "5a".repeat(32);
     production.install().await;
+
     production.setup.edit_spec(&json!({ "backup": { "abandonedChains": [chain] } }));
     production.reconcile(2).await;
+
     let pod = production.setup.get(READER).unwrap()["spec"]["template"]["spec"].take();
     let variable = json!({ "name": "CRETO_ABANDONED_CHAINS", "value": chain });
     assert!(pod["containers"][0]["env"].as_array().unwrap().contains(&variable));
@@ -295,6 +322,7 @@ async fn nodes_of_an_old_release_stall_the_cluster_and_expire_nothing_until_they
     let mut production = Production::new();
     production.install().await;
     production.setup.edit_spec(&json!({ "backup": { "records": { "maxAgeDays": 30 } } }));
+
     for (version, is_too_old) in [("0.8.0", true), ("0.9.0", false)] {
         production.nodes.version = version;
         production.reconcile(3).await;
@@ -311,6 +339,7 @@ async fn invalid_query_is_a_warning_until_the_gateway_accepts_all() {
     let mut production = Production::new();
     production.install().await;
     production.setup.edit_spec(&json!({ "api": { "queries": "[[query]]\nname = 'logins'" } }));
+
     for (error, expected) in
         [(Some("query \"logins\" lacks q"), Some("InvalidQuery")), (None, None)]
     {
@@ -323,6 +352,7 @@ async fn invalid_query_is_a_warning_until_the_gateway_accepts_all() {
 async fn clear_text_after_a_digest_is_a_warning_while_a_gateway_reports_it() {
     let mut production = Production::new();
     production.install().await;
+
     for (topics, expected) in [(json!(["patients"]), Some("RuleMissing")), (json!([]), None)] {
         report(&production, json!([]), json!({ "clearTextTopics": topics })).await;
         assert_eq!(reason(&production.setup, condition::DIGESTS).as_deref(), expected);
@@ -333,9 +363,11 @@ async fn clear_text_after_a_digest_is_a_warning_while_a_gateway_reports_it() {
 async fn missing_storage_class_is_a_warning_before_any_claim_needs_it() {
     let (server, _, resource, context) = settled().await;
     let setup = Setup { server, resource, context };
+
     setup.edit_spec(&json!({ "storage": { "storageClassName": "fsat" } }));
     setup.reconcile().await;
     assert_eq!(setup.condition(condition::CONFIG_WARNING)[..2], ["True", "StorageClassMissing"]);
+
     let class = json!({ "metadata": { "name": "fsat" } });
     setup.put("/apis/storage.k8s.io/v1/storageclasses/fsat", class);
     setup.reconcile().await;

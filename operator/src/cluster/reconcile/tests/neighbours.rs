@@ -1,4 +1,5 @@
-//! What else runs in the Kubernetes cluster: foreign pods, hosts and other operators.
+//! Tests how a reconcile treats what else is in the Kubernetes cluster: foreign pods, hosts and
+//! other operators.
 
 use super::*;
 use crate::cluster::view::GenesisConfigMap;
@@ -10,8 +11,8 @@ fn condition_of(server: &Shared, kind: &str) -> (String, String) {
     (found.reason.clone(), found.message.clone())
 }
 
-/// A full reconcile, as after a watch event.
-async fn look(resource: &Arc<CretoCluster>, context: &Arc<Context>) {
+/// Runs a full reconcile, as after a watch event.
+async fn full_reconcile(resource: &Arc<CretoCluster>, context: &Arc<Context>) {
     context.changes.record("apps", "prod");
     reconcile(Arc::clone(resource), Arc::clone(context)).await.unwrap();
 }
@@ -20,20 +21,22 @@ async fn look(resource: &Arc<CretoCluster>, context: &Arc<Context>) {
 async fn foreign_pod_is_named_and_never_stands_in_for_a_validator() {
     let (server, _, resource, context) = settled().await;
     let names = crate::names::Names::new("apps", "prod");
-    for (labels, least) in [(names.selector(), 3), (names.labels(), 4)] {
+    for (labels, min_available) in [(names.selector(), 3), (names.labels(), 4)] {
         let pod = json!({
             "metadata": { "name": "debug", "uid": "debug", "labels": labels },
             "status": { "conditions": [{ "type": "Ready", "status": "True" }] },
         });
         server.lock().unwrap().objects.insert("/api/v1/namespaces/apps/pods/debug".into(), pod);
-        look(&resource, &context).await;
+        full_reconcile(&resource, &context).await;
         let (reason, message) = condition_of(&server, condition::DEGRADED);
         assert!(reason == "ForeignPods" && message.contains("debug"), "{message}");
-        assert_eq!(server.lock().unwrap().objects[BUDGET]["spec"]["minAvailable"], least);
+        assert_eq!(server.lock().unwrap().objects[BUDGET]["spec"]["minAvailable"], min_available);
     }
-    assert_eq!(events(&server).iter().filter(|one| one.starts_with("ForeignPods")).count(), 1);
+
+    assert_eq!(events(&server).iter().filter(|event| event.starts_with("ForeignPods")).count(), 1);
     let objects = &server.lock().unwrap().objects;
-    let (service, narrow) = (&objects[API]["spec"], json!(names.retained_labels()));
+    let service = &objects[API]["spec"];
+    let narrow = json!(names.retained_labels());
     assert_eq!(objects[BUDGET]["spec"]["selector"]["matchLabels"], narrow);
     assert_eq!(
         (&service["selector"], &service["ports"][0]["targetPort"]),
@@ -45,14 +48,16 @@ async fn foreign_pod_is_named_and_never_stands_in_for_a_validator() {
 async fn zones_are_read_from_the_hosts() {
     let (server, _, resource, context) = settled().await;
     for (ordinal, zone) in ["a", "b", "c", "a"].into_iter().enumerate() {
-        let (objects, host) = (&mut server.lock().unwrap().objects, format!("host-{ordinal}"));
+        let objects = &mut server.lock().unwrap().objects;
+        let host = format!("host-{ordinal}");
         let pod = objects.get_mut(&format!("/api/v1/namespaces/apps/pods/prod-{ordinal}")).unwrap();
         pod["spec"] = json!({ "nodeName": host, "containers": [] });
         let labels = json!({ crate::names::ZONE: zone });
         objects
             .insert(format!("/api/v1/nodes/{host}"), json!({ "metadata": { "labels": labels } }));
     }
-    look(&resource, &context).await;
+
+    full_reconcile(&resource, &context).await;
     assert_eq!(condition_of(&server, condition::FAILURE_DOMAINS).0, "ZonesShared");
 }
 
@@ -61,9 +66,11 @@ async fn second_operator_is_named_in_an_event() {
     let (server, nodes, resource, _) = settled().await;
     let mut other = Arc::into_inner(context(&server, &nodes)).unwrap();
     other.settings.operator_namespace = "team".into();
-    look(&resource, &Arc::new(other)).await;
+
+    full_reconcile(&resource, &Arc::new(other)).await;
+
     let events = events(&server);
-    let event = events.iter().find(|one| one.starts_with("OperatorConflict")).unwrap();
+    let event = events.iter().find(|event| event.starts_with("OperatorConflict")).unwrap();
     assert!(
         event.contains("namespace team") && event.contains("namespace creto-system"),
         "{event}"
@@ -76,7 +83,7 @@ async fn hibernating_cluster_is_exported_for_the_alert_rules() {
     for hibernate in [true, false] {
         server.lock().unwrap().objects.get_mut(CLUSTER).unwrap()["spec"]["hibernate"] =
             json!(hibernate);
-        look(&resource, &context).await;
+        full_reconcile(&resource, &context).await;
         context.states.count(&context.metrics);
         let series =
             r#"creto_operator_cluster_hibernated{cluster_name="prod",cluster_namespace="apps"} 1"#;
@@ -87,8 +94,8 @@ async fn hibernating_cluster_is_exported_for_the_alert_rules() {
 #[tokio::test]
 async fn restored_genesis_records_the_request() {
     let (server, _, resource, context) = settled().await;
-    let place = ClusterRef::of(&resource.metadata);
-    let mut cluster = newest(&context, &place).await.unwrap().unwrap();
+    let cluster_ref = ClusterRef::of(&resource.metadata);
+    let mut cluster = reload(&context, &cluster_ref).await.unwrap().unwrap();
     let recovery = json!({ "recovery": { "backup": "nightly", "sequence": 9 } });
     cluster.spec.bootstrap = serde_json::from_value(recovery).unwrap();
     cluster.status.bootstrapped = false;
@@ -98,22 +105,25 @@ async fn restored_genesis_records_the_request() {
     });
     let path = "/apis/cretoai.io/v1alpha1/namespaces/apps/cretobackups/nightly";
     server.lock().unwrap().objects.insert(path.into(), backup);
-    let known = context.states.epoch(&place.uid);
-    let see = || {
+
+    let known_epoch = context.states.epoch(&cluster_ref.uid);
+    let observe_cluster = || {
         observe(
             &context.client,
             context.connector.as_ref(),
             &context.clock,
             cluster.clone(),
-            &known,
+            &known_epoch,
         )
     };
-    let mut seen = see().await.unwrap();
-    let found = std::mem::replace(&mut seen.view.genesis, GenesisConfigMap::Missing);
+
+    let mut observation = observe_cluster().await.unwrap();
+    let found = std::mem::replace(&mut observation.view.genesis, GenesisConfigMap::Missing);
     let GenesisConfigMap::Present { genesis, .. } = found else { panic!("{found:?}") };
     server.lock().unwrap().objects.remove(GENESIS);
     let step = Step::CreateGenesis(Box::new(genesis.genesis.clone()));
-    apply::apply(&context.client, &seen, &step).await.unwrap();
-    let recorded = see().await.unwrap().view.restored_from.unwrap();
+
+    apply::apply(&context.client, &observation, &step).await.unwrap();
+    let recorded = observe_cluster().await.unwrap().view.restored_from.unwrap();
     assert_eq!(recorded, r#"{"backup":"nightly","id":"monday","sequence":9}"#);
 }

@@ -1,4 +1,7 @@
-//! Nodes in memory with real keys, and a chain that judges orders as the real one does.
+//! Fake nodes with real keys, and a chain that validates reconfigurations as the real one does.
+//!
+//! A reconfiguration is a signed change of the validators, the admins or the protocol version. Each
+//! one begins a new epoch.
 
 use super::crash_injector::CrashInjector;
 use crate::nodes::{Connector, Contact, NodeClient, NodeError};
@@ -32,28 +35,31 @@ pub(super) struct Chain {
     ends: Vec<EpochStep>,
 }
 
-/// Nodes that live at 233.252.0.0 and on.
+/// The fake nodes. The one with ordinal `n` has the address 233.252.0.`n`.
 #[derive(Clone)]
 pub(super) struct Nodes {
     pub(super) keys: Vec<SecretKey>,
+    /// The ID of the chain that each node is on, by ordinal.
     pub(super) chains: Arc<Mutex<BTreeMap<usize, String>>>,
     pub(super) chain: Arc<Mutex<Option<Chain>>>,
     pub(super) genesis: Arc<Mutex<Option<SignedGenesis>>>,
+    /// The members that every node reports as suspected.
     pub(super) suspected: Arc<Mutex<Vec<String>>>,
-    /// How many nodes, the first ones, speak the protocol version after the present one.
+    /// How many nodes, counted from the first, support the protocol version `newest`.
     pub(super) newer: Arc<Mutex<usize>>,
-    /// The version that those speak.
+    /// The protocol version that the newer nodes support.
     pub(super) newest: Arc<Mutex<u32>>,
     pub(super) version: &'static str,
     /// The node that is still opening its store.
     pub(super) opening: Option<usize>,
     pub(super) storage: Option<StorageStatus>,
+    /// The ordinal of the pod whose token `prod-3` presents instead of its own.
     pub(super) posing_as: Option<usize>,
     /// The node that no datagram reaches.
     pub(super) deaf: Option<usize>,
-    /// Whether no node has the time to prove an epoch.
+    /// Whether all nodes reject requests for the proof of an epoch.
     pub(super) busy: bool,
-    /// Whether they say that they refuse all clients but a gateway.
+    /// Whether the nodes report that they refuse all clients but a gateway.
     pub(super) are_closed: bool,
     /// How far all clocks are ahead of the operator's.
     pub(super) clock_ahead_ms: i64,
@@ -91,16 +97,16 @@ impl Nodes {
         }
     }
 
-    /// From now on another owner has to sign every order, too.
-    pub(super) fn share_the_chain(&self) {
+    /// Adds a second owner, who has to sign every reconfiguration too.
+    pub(super) fn add_second_owner(&self) {
         let mut chain = self.chain.lock().unwrap();
         let admins = &mut chain.as_mut().unwrap().validators.admins;
         admins.keys.push(crate::testing::key(90).public_key().clone());
         admins.required = 2;
     }
 
-    /// The newest protocol version that a node speaks.
-    fn speaks(&self, ordinal: usize) -> u32 {
+    /// Returns the newest protocol version that a node supports.
+    fn newest_protocol(&self, ordinal: usize) -> u32 {
         if ordinal < *self.newer.lock().unwrap() {
             *self.newest.lock().unwrap()
         } else {
@@ -108,41 +114,41 @@ impl Nodes {
         }
     }
 
-    /// The protocol version in force.
+    /// Returns the protocol version in force.
     pub(super) fn protocol(&self) -> u32 {
         self.chain.lock().unwrap().as_ref().unwrap().validators.protocol
     }
 
-    /// The present admins of the chain.
+    /// Returns the current admins of the chain.
     pub(super) fn admins(&self) -> AdminPolicy {
         self.chain.lock().unwrap().as_ref().unwrap().validators.admins.clone()
     }
 
-    /// The chain judges an order, and its validators sign for the next ones.
-    fn carry_out(&self, order: &SignedReconfig) -> Result<(), NodeError> {
+    /// Validates a reconfiguration as the real chain does, and begins the next epoch.
+    fn execute(&self, reconfig: &SignedReconfig) -> Result<(), NodeError> {
         let mut chain = self.chain.lock().unwrap();
         let chain = chain.as_mut().unwrap();
         let now = u64::try_from(Timestamp::now().as_millisecond()).unwrap();
         let next = chain
             .state
-            .judge_reconfig(order, chain.id, &chain.validators, now, &MlDsa87)
-            .map_err(|void| refused(void.to_string()))?;
-        self.open(chain, next);
+            .judge_reconfig(reconfig, chain.id, &chain.validators, now, &MlDsa87)
+            .map_err(|error| refused(error.to_string()))?;
+        self.begin_epoch(chain, next);
         Ok(())
     }
 
-    /// So many epochs pass, all with the present validators.
-    pub(super) fn pass_epochs(&self, count: usize) {
+    /// Advances the chain by `count` epochs, all with the current validators.
+    pub(super) fn advance_epochs(&self, count: usize) {
         let mut chain = self.chain.lock().unwrap();
         let chain = chain.as_mut().unwrap();
         for _ in 0..count {
             let mut next = chain.validators.clone();
             next.epoch = next.epoch.next();
-            self.open(chain, next);
+            self.begin_epoch(chain, next);
         }
     }
 
-    /// An epoch begins in which `prod-0` has another key.
+    /// Begins an epoch in which `prod-0` has another key.
     pub(super) fn rotate_first(&mut self) {
         let next = self.keys[4].public_key().clone();
         {
@@ -151,13 +157,13 @@ impl Nodes {
             let mut validators = chain.validators.clone();
             validators.epoch = validators.epoch.next();
             validators.members[0].key = next;
-            self.open(chain, validators);
+            self.begin_epoch(chain, validators);
         }
         self.keys.swap(0, 4);
     }
 
-    /// The validators sign for those of the next epoch, which begins.
-    fn open(&self, chain: &mut Chain, next: Validators) {
+    /// Ends the epoch with a certificate that names the `next` validators, and begins theirs.
+    fn begin_epoch(&self, chain: &mut Chain, next: Validators) {
         let state = CheckpointState {
             epoch: chain.validators.epoch,
             sequence: Sequence(3),
@@ -172,6 +178,7 @@ impl Nodes {
             (member.id, key.sign(&message))
         });
         let certificate = CheckpointCertificate { signatures: signatures.collect(), state };
+
         chain.state = chain.state.opened(&chain.validators, &next);
         chain.ends.push(EpochStep { certificate, validators: next.clone() });
         chain.validators = next;
@@ -194,9 +201,10 @@ impl Connector for Nodes {
     }
 }
 
-/// The answer of a node that refuses.
+/// Returns the error of a node that rejects a request.
 fn refused(message: String) -> NodeError {
-    let (address, code) = (SocketAddr::from(([233, 252, 0, 0], 9000)), "refused".to_string());
+    let address = SocketAddr::from(([233, 252, 0, 0], 9000));
+    let code = "refused".to_string();
     ControlError::Refused { address, status: StatusCode::CONFLICT, code, message }.into()
 }
 
@@ -210,7 +218,8 @@ impl NodeClient for Nodes {
     ) -> Result<(PublicKey, Attestation), NodeError> {
         let ordinal = ordinal(address);
         let token_of = self.posing_as.filter(|_| ordinal == 3).unwrap_or(ordinal);
-        let (key, name) = (&self.keys[ordinal], format!("prod-{ordinal}"));
+        let key = &self.keys[ordinal];
+        let name = format!("prod-{ordinal}");
         let possession = key.sign(&Genesis::possession_message(chain_name, &name));
         let attestation = Attestation {
             public_key: encode_base64(key.public_key().as_bytes()),
@@ -241,10 +250,11 @@ impl NodeClient for Nodes {
     ) -> Result<(), NodeError> {
         self.genesis.lock().unwrap().get_or_insert_with(|| genesis.clone());
         let genesis = &genesis.genesis;
-        let named = genesis.members.iter().any(|member| member.key == to.key);
-        if named == learner {
+        let is_member = genesis.members.iter().any(|member| member.key == to.key);
+        if is_member == learner {
             return Err(refused("not its genesis".into()));
         }
+
         let id = genesis.chain_id();
         self.chains.lock().unwrap().insert(ordinal(to.address), id.to_string());
         self.chain.lock().unwrap().get_or_insert_with(|| Chain {
@@ -253,7 +263,7 @@ impl NodeClient for Nodes {
             validators: genesis.validators(),
             ends: Vec::new(),
         });
-        self.crash_injector.burn().await;
+        self.crash_injector.count_call().await;
         Ok(())
     }
 
@@ -266,21 +276,26 @@ impl NodeClient for Nodes {
         let mut status = crate::testing::report(&format!("prod-{ordinal}"), 5, "h");
         status.chain_id = self.chains.lock().unwrap().get(&ordinal).cloned();
         status.role = if status.chain_id.is_some() { Role::Validator } else { Role::Waiting };
-        (status.ready, status.version) = (status.chain_id.is_some(), self.version.into());
+        status.ready = status.chain_id.is_some();
+        status.version = self.version.into();
         status.key_fingerprint = self.keys[ordinal].public_key().fingerprint().to_string();
         let clock_ms = Timestamp::now().as_millisecond() + self.clock_ahead_ms;
         status.clock_ms = Some(u64::try_from(clock_ms).unwrap());
         status.suspected.clone_from(&self.suspected.lock().unwrap());
-        status.protocol = Some(self.speaks(ordinal)).filter(|newest| *newest > 1);
+        status.protocol = Some(self.newest_protocol(ordinal)).filter(|newest| *newest > 1);
         status.gateway = self.are_closed.then(|| Hash::ZERO.to_string());
+
         // Other members of the chain are nodes of other owners.
         let others = ["bob-0", "carol-0", "dave-0"];
         status.peers.extend(others.map(|name| crate::testing::peer(name, 5)));
         if let Some(chain) = self.chain.lock().unwrap().as_ref() {
-            (status.epoch, status.stable) = (chain.validators.epoch.0, 5);
+            status.epoch = chain.validators.epoch.0;
+            status.stable = 5;
         }
         if self.opening == Some(ordinal) {
-            (status.role, status.ready, status.protocol) = (Role::Waiting, false, None);
+            status.role = Role::Waiting;
+            status.ready = false;
+            status.protocol = None;
         }
         Ok((self.keys[ordinal].public_key().clone(), status))
     }
@@ -298,6 +313,7 @@ impl NodeClient for Nodes {
         if self.busy {
             return Err(refused("too many requests".into()));
         }
+
         let chain = self.chain.lock().unwrap();
         let ends = chain.as_ref().map(|chain| chain.ends.clone()).unwrap_or_default();
         // One at a time, as if they were long.
@@ -318,14 +334,15 @@ impl NodeClient for Nodes {
 
     async fn consent(
         &self,
-        of: &Contact,
+        node: &Contact,
         epoch: Epoch,
         change: &Change,
     ) -> Result<(Option<Ready>, Signature), NodeError> {
-        let newest = self.speaks(ordinal(of.address));
+        let newest = self.newest_protocol(ordinal(node.address));
         if matches!(change, Change::Upgrade { protocol } if *protocol > newest) {
             return Err(refused("run a newer release first".into()));
         }
+
         let chain = self.chain.lock().unwrap();
         let chain = chain.as_ref().unwrap();
         let (sequence, chain_hash) = *chain.state.known.back().unwrap();
@@ -333,7 +350,7 @@ impl NodeClient for Nodes {
         let ready = Ready { sequence, chain_hash, valid_until_ms: now + 30_000 };
         let ready = change.joins().then_some(ready);
         let message = Reconfig::new(epoch, 0, change.clone()).consent_message(chain.id, ready);
-        Ok((ready, self.keys[ordinal(of.address)].sign(&message)))
+        Ok((ready, self.keys[ordinal(node.address)].sign(&message)))
     }
 
     async fn rotate(
@@ -345,9 +362,9 @@ impl NodeClient for Nodes {
         Err(refused("these nodes keep their keys".into()))
     }
 
-    async fn reconfigure(&self, _: &Contact, order: &SignedReconfig) -> Result<(), NodeError> {
-        self.carry_out(order)?;
-        self.crash_injector.burn().await;
+    async fn reconfigure(&self, _: &Contact, reconfig: &SignedReconfig) -> Result<(), NodeError> {
+        self.execute(reconfig)?;
+        self.crash_injector.count_call().await;
         Ok(())
     }
 }

@@ -1,4 +1,9 @@
-//! One of four owners. Its operator gets the other owners' files only through a ConfigMap.
+//! Tests the operator of one of a chain's four owners, each of which runs its own validators.
+//!
+//! The owners exchange files through the ceremony ConfigMap: an offer with each owner's keys,
+//! signatures for the genesis that starts the chain, and reconfigurations (`.order`) with their
+//! approvals. The operator signs another owner's document only once a person names it in
+//! `spec.members`.
 
 use super::{nodes::Nodes, *};
 use crate::testing::{key, offer};
@@ -15,7 +20,7 @@ use cretoai_types::{
 const CEREMONY: &str = "/api/v1/namespaces/apps/configmaps/prod-ceremony";
 
 /// Sets how many validators this owner has, and `spec.members`.
-fn ask(server: &Shared, replicas: u32, members: Value) {
+fn set_members(server: &Shared, replicas: u32, members: Value) {
     let mut server = server.lock().unwrap();
     let object = server.objects.get_mut(CLUSTER).unwrap();
     object["spec"]["replicas"] = json!(replicas);
@@ -35,7 +40,7 @@ fn write(server: &Shared, name: &str, bytes: &[u8]) {
     server.objects.get_mut(CEREMONY).unwrap()["data"][name] = json!(encode_base64(bytes));
 }
 
-/// An owner whose ceremony has its own offer, and those of three others.
+/// An owner whose ceremony ConfigMap has its own offer, and those of three other owners.
 struct Founders {
     server: Shared,
     nodes: Nodes,
@@ -47,7 +52,7 @@ struct Founders {
 impl Founders {
     async fn new() -> Self {
         let (server, resource) = begin();
-        ask(&server, 1, json!({ "chain": "trade" }));
+        set_members(&server, 1, json!({ "chain": "trade" }));
         let resource = Arc::new(resource);
         let mut nodes = Nodes::new();
         // The nodes of the others sign for the next epoch, too.
@@ -72,59 +77,63 @@ async fn an_operator_signs_the_genesis_of_four_owners() {
     let Founders { server, nodes, resource, context, offers } = Founders::new().await;
     let file = |name: &str| read(&server, name);
     let put = |name: &str, bytes: &[u8]| write(&server, name, bytes);
-    let pass = || async {
+    let reconcile_once = || async {
         reconcile(Arc::clone(&resource), Arc::clone(&context)).await.unwrap();
     };
+
     let genesis = Genesis::of_owners(&offers, &MlDsa87).unwrap();
     let id = genesis.chain_id().to_string();
-    pass().await;
+    reconcile_once().await;
     assert!(file("prod.signature").is_none(), "nobody approved the chain");
 
-    ask(&server, 1, json!({ "chain": "trade", "sign": id }));
-    pass().await;
+    set_members(&server, 1, json!({ "chain": "trade", "sign": id }));
+    reconcile_once().await;
     let ours: AdminSignatures = decode(&file("prod.signature").expect("a signature")).unwrap();
     assert_eq!(ours.len(), 1);
     assert!(file("bob.offer").is_some() && file("prod.offer").is_some(), "the files stay");
     assert!(!server.lock().unwrap().objects.contains_key(GENESIS), "one of four is too few");
+
     for (owner, seed) in [("bob", 200), ("carol", 210)] {
         let signature = genesis.admins.sign(&genesis.signing_message(), &[&key(seed)]);
         put(&format!("{owner}.signature"), &encode(&signature));
     }
-    pass().await;
+    reconcile_once().await;
     assert!(server.lock().unwrap().objects.contains_key(GENESIS));
-    let given = nodes.genesis.lock().unwrap().clone().expect("the node has it");
-    assert_eq!((&given.genesis, genesis.protocol), (&genesis, PROTOCOL));
+    let received = nodes.genesis.lock().unwrap().clone().expect("the node has it");
+    assert_eq!((&received.genesis, genesis.protocol), (&genesis, PROTOCOL));
 }
 
 #[tokio::test]
 async fn an_operator_signs_the_orders_of_an_older_chain_of_four_owners() {
     let Founders { server, nodes, resource, context, offers } = Founders::new().await;
     let spec = |replicas: u32, sign: Option<&str>| {
-        ask(&server, replicas, json!({ "chain": "trade", "sign": sign }));
+        set_members(&server, replicas, json!({ "chain": "trade", "sign": sign }));
     };
     let file = |name: &str| read(&server, name);
     let put = |name: &str, bytes: &[u8]| write(&server, name, bytes);
-    let pass = || async {
+    let reconcile_once = || async {
         reconcile(Arc::clone(&resource), Arc::clone(&context)).await.unwrap();
     };
+
     let newest = Genesis::of_owners(&offers, &MlDsa87).unwrap();
     let genesis = Genesis { protocol: GENESIS_PROTOCOL, ..newest };
     let signed = SignedGenesis::sign(genesis.clone(), &[&key(200), &key(210), &key(220)]);
     put("bob.genesis", &signed.encode());
     spec(1, Some(&genesis.chain_id().to_string()));
-    pass().await;
-    pass().await;
+    reconcile_once().await;
+    reconcile_once().await;
 
-    // Bob asks for an order, and a person approves it.
-    let (chain, policy) = (genesis.chain_id(), &genesis.admins);
+    // Bob requests a reconfiguration, and a person approves it.
+    let chain = genesis.chain_id();
+    let policy = &genesis.admins;
     let valid_ms = u64::try_from(Timestamp::now().as_millisecond()).unwrap() + 600_000;
-    let order = Reconfig::new(Epoch(0), valid_ms, Change::Remove { id: NodeId(0) });
-    let message = order.signing_message(chain);
-    put("bob.order", &encode(&SignedReconfig::new(order, chain, policy, &[&key(200)])));
-    pass().await;
+    let reconfig = Reconfig::new(Epoch(0), valid_ms, Change::Remove { id: NodeId(0) });
+    let message = reconfig.signing_message(chain);
+    put("bob.order", &encode(&SignedReconfig::new(reconfig, chain, policy, &[&key(200)])));
+    reconcile_once().await;
     assert!(file("prod.approval").is_none(), "nobody approved the order");
     spec(1, Some(&Hash::of_bytes(&message).to_string()));
-    pass().await;
+    reconcile_once().await;
     let ours: Approval = decode(&file("prod.approval").expect("a signature")).unwrap();
     let [(position, signature)] = &ours.admins[..] else { panic!("{ours:?}") };
     assert!(MlDsa87.verify(&policy.keys[usize::from(*position)], &message, signature));
@@ -134,116 +143,123 @@ async fn an_operator_signs_the_orders_of_an_older_chain_of_four_owners() {
     // agree.
     *nodes.newer.lock().unwrap() = 1;
     let protocol = GENESIS_PROTOCOL + 1;
-    let order = Reconfig::new(Epoch(0), valid_ms, Change::Upgrade { protocol });
-    let (message, consent) = (order.signing_message(chain), order.consent_message(chain, None));
+    let reconfig = Reconfig::new(Epoch(0), valid_ms, Change::Upgrade { protocol });
+    let message = reconfig.signing_message(chain);
+    let consent = reconfig.consent_message(chain, None);
     let admins = [200, 210, 220].map(key);
-    let signed = SignedReconfig::new(order, chain, policy, &[&admins[0], &admins[1], &admins[2]]);
+    let signed =
+        SignedReconfig::new(reconfig, chain, policy, &[&admins[0], &admins[1], &admins[2]]);
     put("bob.order", &encode(&signed));
     spec(1, Some(&Hash::of_bytes(&message).to_string()));
-    pass().await;
+    reconcile_once().await;
     let ours: Approval = decode(&file("prod.approval").expect("a signature")).unwrap();
     let ([_], [agreed]) = (&ours.admins[..], &ours.consents[..]) else { panic!("{ours:?}") };
     assert!(MlDsa87.verify(nodes.keys[0].public_key(), &consent, agreed));
 
     // This owner asks for the same.
-    let asked = json!({ PROTOCOL_VERSION: protocol.to_string() });
-    server.lock().unwrap().objects.get_mut(CLUSTER).unwrap()["metadata"]["annotations"] = asked;
-    pass().await;
-    let asked: SignedReconfig = decode(&file("prod.order").expect("an order")).unwrap();
-    let message = asked.reconfig.signing_message(chain);
+    let annotations = json!({ PROTOCOL_VERSION: protocol.to_string() });
+    server.lock().unwrap().objects.get_mut(CLUSTER).unwrap()["metadata"]["annotations"] =
+        annotations;
+    reconcile_once().await;
+    let request: SignedReconfig = decode(&file("prod.order").expect("an order")).unwrap();
+    let message = request.reconfig.signing_message(chain);
     for (owner, seed) in [("bob", 200), ("carol", 210), ("dave", 220)] {
         assert_eq!(nodes.protocol(), GENESIS_PROTOCOL, "{owner}'s validator has not agreed");
         let mut admins = policy.sign(&message, &[&key(seed)]);
         let agreed = key(seed + 1).sign(&consent);
         if owner == "bob" {
-            // His operator is an earlier one, which has one list for both.
+            // Bob's operator is an older release, which has one list for signatures and consents.
             admins.push((u8::MAX, agreed));
             put("bob.approval", &encode(&admins));
         } else {
             let consents = vec![agreed];
             put(&format!("{owner}.approval"), &encode(&Approval { admins, consents }));
         }
-        pass().await;
+        reconcile_once().await;
     }
     assert_eq!(nodes.protocol(), protocol);
-    pass().await;
+    reconcile_once().await;
 
     // This owner admits a fifth one.
     let erin = offer("erin", 230, 1);
     put("erin.offer", &encode(&erin));
     let id = erin.admin.fingerprint().to_string();
-    ask(&server, 1, json!({ "chain": "trade", "admits": id }));
-    pass().await;
-    let asked: SignedReconfig = decode(&file("prod.order").expect("an order")).unwrap();
-    let Change::RotateAdmins(next) = &asked.reconfig.change else { panic!("{asked:?}") };
-    let message = asked.reconfig.signing_message(chain);
+    set_members(&server, 1, json!({ "chain": "trade", "admits": id }));
+    reconcile_once().await;
+    let request: SignedReconfig = decode(&file("prod.order").expect("an order")).unwrap();
+    let Change::RotateAdmins(next) = &request.reconfig.change else { panic!("{request:?}") };
+    let message = request.reconfig.signing_message(chain);
     for (owner, seed) in [("bob", 200), ("carol", 210)] {
         let approval = Approval { admins: policy.sign(&message, &[&key(seed)]), consents: vec![] };
         put(&format!("{owner}.approval"), &encode(&approval));
     }
-    let message = asked.reconfig.consent_message(chain, None);
+    let message = request.reconfig.consent_message(chain, None);
     let approval = Approval { admins: vec![], consents: vec![key(230).sign(&message)] };
     put("erin.approval", &encode(&approval));
     assert_eq!(nodes.admins(), *policy);
-    pass().await;
+    reconcile_once().await;
     let policy = nodes.admins();
     assert_eq!((&policy, policy.required, policy.keys.len()), (next, 4, 5));
 
     // This owner wants another validator.
     spec(2, None);
-    pass().await;
+    reconcile_once().await;
     start_pod(&server, 1);
     for _ in 0..3 {
-        pass().await;
+        reconcile_once().await;
     }
-    let asked: SignedReconfig = decode(&file("prod.order").expect("an order")).unwrap();
-    assert!(matches!(&asked.reconfig.change, Change::Add { name, .. } if name == "prod-1"));
-    let message = asked.reconfig.signing_message(chain);
-    let told = policy.verify(&message, &asked.admins, &MlDsa87).unwrap_err();
-    assert_eq!((told.valid, told.required), (1, 4));
+    let request: SignedReconfig = decode(&file("prod.order").expect("an order")).unwrap();
+    assert!(matches!(&request.reconfig.change, Change::Add { name, .. } if name == "prod-1"));
+    let message = request.reconfig.signing_message(chain);
+    let error = policy.verify(&message, &request.admins, &MlDsa87).unwrap_err();
+    assert_eq!((error.valid, error.required), (1, 4));
     assert_eq!(server.lock().unwrap().objects[CLUSTER]["status"]["epoch"], 2);
 }
 
 #[tokio::test]
 async fn an_operator_takes_the_genesis_of_a_living_chain_and_agrees_to_be_admitted() {
     let (server, resource) = begin();
-    ask(&server, 1, json!({ "chain": "trade" }));
-    let (nodes, resource) = (Nodes::new(), Arc::new(resource));
+    set_members(&server, 1, json!({ "chain": "trade" }));
+    let nodes = Nodes::new();
+    let resource = Arc::new(resource);
     let context = context(&server, &nodes);
-    let pass = || async {
+    let reconcile_once = || async {
         reconcile(Arc::clone(&resource), Arc::clone(&context)).await.unwrap();
     };
-    pass().await;
+
+    reconcile_once().await;
     start_pod(&server, 0);
-    pass().await;
+    reconcile_once().await;
     let ours: Offer = decode(&read(&server, "prod.offer").expect("an offer")).unwrap();
+
     let founders = [("bob", 200), ("carol", 210), ("dave", 220)];
     let offers = founders.map(|(owner, seed)| offer(owner, seed, 1));
     let genesis = Genesis::of_owners(&offers, &MlDsa87).unwrap();
-    let (chain, policy) = (genesis.chain_id(), genesis.admins.clone());
+    let chain = genesis.chain_id();
+    let policy = genesis.admins.clone();
     let signed = SignedGenesis::sign(genesis, &[&key(200), &key(210), &key(220)]);
     write(&server, "bob.genesis", &signed.encode());
-    pass().await;
+    reconcile_once().await;
     assert!(!server.lock().unwrap().objects.contains_key(GENESIS), "nobody approved the chain");
 
-    ask(&server, 1, json!({ "chain": "trade", "sign": chain.to_string() }));
+    set_members(&server, 1, json!({ "chain": "trade", "sign": chain.to_string() }));
     for _ in 0..2 {
-        pass().await;
+        reconcile_once().await;
     }
     assert!(server.lock().unwrap().objects.contains_key(GENESIS));
     assert_eq!(nodes.genesis.lock().unwrap().as_ref(), Some(&signed));
-    let asked: SignedReconfig = decode(&read(&server, "prod.order").expect("an order")).unwrap();
-    let message = asked.reconfig.signing_message(chain);
-    assert!(MlDsa87.verify(&ours.admin, &message, &asked.admins[0].1));
+    let request: SignedReconfig = decode(&read(&server, "prod.order").expect("an order")).unwrap();
+    let message = request.reconfig.signing_message(chain);
+    assert!(MlDsa87.verify(&ours.admin, &message, &request.admins[0].1));
 
     let keys = [policy.keys.clone(), vec![ours.admin.clone()]].concat();
     let change = Change::RotateAdmins(AdminPolicy::of_owners(keys));
     let valid_ms = u64::try_from(Timestamp::now().as_millisecond()).unwrap() + 600_000;
-    let order = Reconfig::new(Epoch(7), valid_ms, change);
-    let message = order.consent_message(chain, None);
-    let order = SignedReconfig::new(order, chain, &policy, &[&key(200)]);
-    write(&server, "bob.order", &encode(&order));
-    pass().await;
+    let reconfig = Reconfig::new(Epoch(7), valid_ms, change);
+    let message = reconfig.consent_message(chain, None);
+    let reconfig = SignedReconfig::new(reconfig, chain, &policy, &[&key(200)]);
+    write(&server, "bob.order", &encode(&reconfig));
+    reconcile_once().await;
     let agreed: Approval = decode(&read(&server, "prod.approval").expect("a consent")).unwrap();
     let ([], [agreed]) = (&agreed.admins[..], &agreed.consents[..]) else { panic!("{agreed:?}") };
     assert!(MlDsa87.verify(&ours.admin, &message, agreed), "in an epoch not known here");

@@ -1,4 +1,5 @@
-//! The policies and conventions of a company's cluster.
+//! Tests the operator under the policies of a company's Kubernetes cluster: injected sidecars,
+//! required labels, placement rules, admission webhooks and quotas.
 
 use super::{
     production::Production,
@@ -41,7 +42,7 @@ impl Setup {
         writes.iter().any(|(method, path)| path.starts_with(PODS) && method != Method::PATCH)
     }
 
-    /// The objects of the operator whose label `team` is not `expected`.
+    /// Returns the paths of the operator's objects whose label `team` is not `expected`.
     fn without_team(&self, expected: Option<&str>) -> Vec<String> {
         let mut objects = self.server.lock().unwrap().objects.clone();
         let others = ["/events/", "/cretoclusters/", "/cretobackups/", "/gateway", "/search"];
@@ -76,6 +77,7 @@ async fn job_follows_the_spec_unless_its_container_runs() {
             setup.reconcile().await;
             let template = || setup.get(JOB).unwrap()["spec"].to_string();
             assert!(template().contains("hook"), "a webhook's change does not count");
+
             setup.change(&patch).await;
             assert_eq!(template().contains("corrected"), is_replaced, "{state}: {patch}");
         }
@@ -92,10 +94,12 @@ async fn search_ends_with_its_container_although_a_sidecar_runs() {
         let setup = Setup::new(Some(true), "0.9.0").await;
         let state = json!({ "terminated": { "exitCode": code, "message": message } });
         setup.start_job("prod-ledgers", "backup", &state);
+
         setup.reconcile().await;
         assert!(setup.get(JOB).is_none_or(|job| job["spec"]["suspend"] == true), "{reason}");
         setup.server.lock().unwrap().objects.remove(&format!("{PODS}/prod-ledgers"));
         setup.reconcile().await;
+
         assert_eq!(setup.condition(condition::EARLIER_LEDGER)[1], reason);
         assert_eq!(setup.get(GENESIS).is_some(), reason == "NoneFound");
     }
@@ -104,7 +108,7 @@ async fn search_ends_with_its_container_although_a_sidecar_runs() {
 #[tokio::test]
 async fn scheduled_job_blocks_no_later_one() {
     let path = "/apis/batch/v1/namespaces/apps/jobs/run";
-    for (state, pool, stays, is_requested) in [
+    for (state, pool, is_kept, is_requested) in [
         (json!({ "terminated": { "exitCode": 0 } }), None, false, false),
         (json!({ "waiting": {} }), Some("corrected"), false, true),
         (json!({ "waiting": {} }), None, true, false),
@@ -117,10 +121,16 @@ async fn scheduled_job_blocks_no_later_one() {
         setup.put(path, cron_job["spec"]["jobTemplate"].clone());
         setup.edit(path, &json!({ "metadata": { "name": "run", "ownerReferences": owners } }));
         setup.start_job("run", "request", &state);
+
         let selector = pool.map(|pool| json!({ "pool": pool }));
         setup.change(&json!({ "podTemplate": { "nodeSelector": selector } })).await;
+
         let backup = setup.get("/apis/cretoai.io/v1alpha1/namespaces/apps/cretobackups/run");
-        assert_eq!((setup.get(path).is_some(), backup.is_some()), (stays, is_requested), "{state}");
+        assert_eq!(
+            (setup.get(path).is_some(), backup.is_some()),
+            (is_kept, is_requested),
+            "{state}"
+        );
     }
 }
 
@@ -130,6 +140,7 @@ async fn required_label_is_named_and_then_satisfied_by_the_spec() {
     run.setup.server.lock().unwrap().required_label = Some("team");
     run.reconcile(1).await;
     assert!(run.setup.condition(condition::DEGRADED)[2].contains("a label is required"));
+
     // The fake API server takes this label for the revision.
     run.setup.edit_spec(&team(Some("r1")));
     run.install().await;
@@ -143,6 +154,7 @@ async fn inherited_label_follows_the_spec_on_existing_objects() {
     let mut run = Production::new();
     run.install().await;
     run.setup.edit(CLAIM, &json!({ "metadata": { "labels": { "theirs": "kept" } } }));
+
     for name in [Some("payments"), Some("audit"), None] {
         run.setup.edit_spec(&team(name));
         run.reconcile(3).await;
@@ -160,6 +172,7 @@ async fn inherited_label_neither_causes_nor_hides_a_rollout() {
         assert_eq!(setup.condition(condition::PROGRESSING)[1], "Settled");
         assert!(!setup.has_restarted_a_pod());
     }
+
     for setup in [setup, Setup::settled().await] {
         setup.edit_spec(&json!({ "image": "node:2" }));
         setup.change(&team(Some("other"))).await;
@@ -179,11 +192,14 @@ async fn components_have_their_own_placement_and_clients_their_own_annotations()
             "tolerations": [{ "operator": "Exists" }], "affinity": { "podAffinity": rule },
         })
     };
-    let (mut spec, set) = (run.setup.get(CLUSTER).unwrap()["spec"].take(), run.setup.get(SET));
+
+    let mut spec = run.setup.get(CLUSTER).unwrap()["spec"].take();
+    let set = run.setup.get(SET);
     spec["api"]["clients"] = json!(cretoai_crds::safeguards::default_clients());
     spec["api"]["clients"][0]["secretAnnotations"] = json!({ "copy-to": "logging" });
     let leaver = json!({ "name": "leaver", "roles": ["read"] });
     spec["api"]["clients"].as_array_mut().unwrap().push(leaver);
+
     for (component, name) in
         [("gateway", "api"), ("archiver", "archiver"), ("history", "history"), ("jobs", "")]
     {
@@ -197,11 +213,13 @@ async fn components_have_their_own_placement_and_clients_their_own_annotations()
         let pod = &workload["spec"]["template"]["spec"];
         assert_eq!(crate::drift::difference(&placement(component), pod), None, "{component}");
     }
+
     assert_eq!(run.setup.get(SET), set);
     for (client, expected) in [("shipper", Some("logging")), ("auditor", None)] {
         let secret = run.setup.get(&format!("{SECRETS}/prod-client-{client}")).unwrap();
         assert_eq!(secret["metadata"]["annotations"]["copy-to"].as_str(), expected);
     }
+
     spec["placement"]["jobs"]["affinity"] = json!({ "nodeAfinity": { "a": 1 } });
     let cron_job = run.setup.get(CRON_JOB).unwrap()["spec"].take();
     // The same edit revokes a client, which the typo must not hold back.
@@ -212,6 +230,7 @@ async fn components_have_their_own_placement_and_clients_their_own_annotations()
         String::from_utf8(file).unwrap().contains("leaver")
     };
     assert!(admits_leaver(&run.setup));
+
     run.setup.edit_spec(&spec);
     run.reconcile(3).await;
     let [status, _, message] = run.setup.condition(condition::STALLED);
@@ -231,9 +250,11 @@ async fn new_storage_class_applies_to_new_claims_and_the_old_ones_are_listed() {
     let setup = Setup::settled().await;
     let class = json!({ "storageClassName": "fast" });
     setup.edit(CLAIM, &json!({ "spec": class }));
+
     setup.server.lock().unwrap().required_label = Some("team");
     setup.change(&json!({ "storage": class })).await;
     assert!(setup.get(SET).is_some(), "its successor would be refused");
+
     setup.change(&team(Some("payments"))).await;
     let template = &setup.get(SET).unwrap()["spec"]["volumeClaimTemplates"][0];
     assert_eq!(template["spec"]["storageClassName"], "fast");
@@ -254,6 +275,7 @@ async fn refused_object_stalls_and_is_quoted_in_plain_text() {
         assert!(status == "True" && message.contains("denied by a webhook"), "{kind}: {message}");
         assert!(!setup.get(CLUSTER).unwrap().to_string().contains("Some("));
         assert_eq!(setup.condition(condition::ADMITTED)[..2], ["False", "SpecRejected"], "{kind}");
+
         setup.server.lock().unwrap().refuse = None;
         setup.change(&json!({})).await;
         assert_eq!(setup.condition(condition::STALLED)[0], "False", "{kind}");
@@ -284,9 +306,11 @@ async fn rejected_token_review_or_pod_of_a_job_stalls_the_bootstrap() {
         "message": "pods \"a\" is forbidden: exceeded quota: pods",
     });
     setup.put("/api/v1/namespaces/apps/events/quota", event);
+
     setup.reconcile().await;
     assert_eq!(setup.condition(condition::STALLED)[..2], ["True", "ReconcileFailed"]);
     assert_eq!(setup.condition(condition::ADMITTED)[..2], ["False", "QuotaExceeded"]);
+
     // The condition keeps its place and its time, so an unchanged status is not written again.
     let before = setup.get(CLUSTER).unwrap()["status"]["conditions"].take();
     setup.reconcile().await;
@@ -306,6 +330,7 @@ async fn second_operator_is_a_warning_but_a_moved_one_is_not() {
     let setup = Setup::settled().await;
     let path = POLICY.replace("prod-api", "prod-control");
     let theirs = setup.get(&path).unwrap().to_string().replace("creto-system", "elsewhere");
+
     for is_reported in [false, true] {
         setup.put(&path, serde_json::from_str(&theirs).unwrap());
         setup.edit(&path, &json!({ "metadata": { "annotations": { "cretoai.io/wanted": "x" } } }));
@@ -317,14 +342,15 @@ async fn second_operator_is_a_warning_but_a_moved_one_is_not() {
 
 #[tokio::test]
 async fn saved_key_stays_saved_without_the_annotation_until_it_changes() {
-    let (setup, path) =
-        (Setup::new(Some(false), "0.9.0").await, format!("{SECRETS}/prod-backup-key"));
+    let setup = Setup::new(Some(false), "0.9.0").await;
+    let path = format!("{SECRETS}/prod-backup-key");
     setup.save_recovery_file();
     for annotations in [json!({}), Value::Null] {
         setup.edit(CLUSTER, &json!({ "metadata": { "annotations": annotations } }));
         setup.reconcile().await;
         assert_ne!(setup.condition(condition::RECOVERY_FILE)[1], "KeyNotSaved");
     }
+
     setup.server.lock().unwrap().objects.remove(&path);
     setup.reconcile().await;
     assert_eq!(setup.condition(condition::RECOVERY_FILE)[1], "KeyNotSaved");
@@ -335,6 +361,7 @@ async fn unschedulable_gateway_pod_is_named_while_the_old_ones_serve() {
     let setup = Setup::settled().await;
     setup.change(&json!({ "api": { "replicas": 2 } })).await;
     setup.reconcile().await;
+
     let status = json!({ "replicas": 3, "readyReplicas": 2, "updatedReplicas": 1 });
     setup.edit("/apis/apps/v1/namespaces/apps/deployments/prod-api", &json!({ "status": status }));
     let labels =
@@ -345,6 +372,7 @@ async fn unschedulable_gateway_pod_is_named_while_the_old_ones_serve() {
         "status": { "phase": "Pending", "conditions": [scheduled] },
     });
     setup.put(&format!("{PODS}/gateway"), pod);
+
     setup.reconcile().await;
     let [_, _, message] = setup.condition(condition::PROGRESSING);
     assert!(message.contains("older template"), "{message}");

@@ -1,4 +1,6 @@
-//! The operator is killed after each write while `production.yaml` is installed and changed.
+//! Kills the operator after each of its writes while `production.yaml` is installed and changed.
+//!
+//! No crash may lose or change a token or key that clients, pods or backups already depend on.
 
 use super::{
     recovery::{JOB, SECRETS, Setup, found},
@@ -30,13 +32,15 @@ const PUBLISHED: [(&str, &str); 11] = [
     ("prod-gateway-key", "seed"),
 ];
 
+/// A cluster with production defaults, whose Secrets are checked after every reconcile.
 pub(super) struct Production {
     pub(super) setup: Setup,
     pub(super) nodes: Nodes,
     /// Every value that each of [`PUBLISHED`] has had.
     values: BTreeMap<(&'static str, &'static str), Vec<String>>,
-    /// Those that the user has asked to change.
+    /// The values that the user has asked to rotate, and which may change once.
     pub(super) rotated: Vec<(&'static str, &'static str)>,
+    /// The last content of the key ring, which holds all backup keys and may only grow.
     ring: String,
     /// The rules that the gateway reports.
     rules: Value,
@@ -53,9 +57,11 @@ impl Production {
     }
 
     pub(super) fn with_spec(spec: Value) -> Self {
-        let (server, resource) = (Shared::default(), Arc::new(resource(spec)));
+        let server = Shared::default();
+        let resource = Arc::new(resource(spec));
         server.lock().unwrap().has_defaults = true;
         server.lock().unwrap().objects.insert(CLUSTER.into(), json!(*resource));
+
         let crash_injector = Arc::clone(&server.lock().unwrap().crash_injector);
         let nodes = Nodes { version: "0.9.0", crash_injector, ..Nodes::new() };
         let setup = Setup { context: context(&server, &nodes), server, resource };
@@ -70,11 +76,14 @@ impl Production {
         }
     }
 
+    /// Returns the value of a key in a Secret, in hex if it is not UTF-8.
     pub(super) fn text(&self, (secret, key): (&str, &str)) -> Option<String> {
         let bytes = decode_base64(self.setup.secret(secret)?[key].as_str()?)?;
         Some(String::from_utf8(bytes).unwrap_or_else(|error| hex::encode(error.as_bytes())))
     }
 
+    /// Asserts that no published value has vanished or changed, that every token is admitted, and
+    /// that the key ring has lost no key.
     fn check_invariants(&mut self) {
         let tokens = self.text(("prod-api-clients", "clients.toml")).unwrap_or_default();
         for key in PUBLISHED {
@@ -92,6 +101,7 @@ impl Production {
                 assert!(tokens.contains(&hash), "{key:?} is not admitted");
             }
         }
+
         let ring = self.text(("prod-backup-keyring", "CRETO_BACKUP_OLD_KEYS")).unwrap_or_default();
         assert!(ring.starts_with(&self.ring), "the key ring lost a key");
         self.ring = ring;
@@ -105,6 +115,7 @@ impl Production {
             json!(LoadedConfig { tokens, protocol: Some(4), ..LoadedConfig::default() });
         report["rules"] = self.rules.clone();
         self.nodes.pod_reports.lock().unwrap().insert(CONFIG_PATH, report);
+
         let labels =
             crate::resources::gateway_managed_selector(&crate::names::Names::new("apps", "prod"));
         let running = json!([{ "name": "api", "state": { "running": {} } }]);
@@ -113,6 +124,7 @@ impl Production {
             "status": { "podIP": "127.0.0.1", "containerStatuses": running },
         });
         self.setup.put("/api/v1/namespaces/apps/pods/gateway", gateway);
+
         if self.setup.get(JOB).is_some() {
             self.setup.end_search(0, &found(&[]));
         }
@@ -127,7 +139,7 @@ impl Production {
                     result.unwrap();
                     count -= 1;
                 }
-                () = self.nodes.crash_injector.blown.notified() => {
+                () = self.nodes.crash_injector.crashed.notified() => {
                     let mut fatal = self.nodes.crash_injector.fatal.lock().unwrap();
                     *fatal = fatal.zip(self.period).map(|(last, period)| last + period);
                 }
@@ -143,15 +155,18 @@ impl Production {
         self.reconcile(5).await;
     }
 
+    /// Bootstraps the chain and saves its recovery file, after which it accepts writes.
     pub(super) async fn install(&mut self) {
         self.bootstrap().await;
         self.setup.save_recovery_file();
         self.reconcile(4).await;
     }
 
+    /// Installs the cluster, then rotates a token and the backup key, and changes the bucket.
     /// Returns the paths of all objects at the end.
     async fn install_and_change(&mut self) -> Vec<String> {
         self.install().await;
+
         self.rotated = vec![SHIPPER, BACKUP_KEY];
         let mut spec = self.setup.get(CLUSTER).unwrap()["spec"].take();
         spec["api"]["clients"] = json!(default_clients());
@@ -161,12 +176,14 @@ impl Production {
         let key = json!({ "data": { BACKUP_KEY.1: encode_base64(&[b'7'; 64]) } });
         self.setup.edit(&format!("{SECRETS}/{}", BACKUP_KEY.0), &key);
         self.reconcile(4).await;
+
         for (key, values) in &self.values {
             assert_eq!(values.len(), 1 + usize::from(self.rotated.contains(key)), "{key:?}");
         }
         assert_eq!(self.ring, self.values[&BACKUP_KEY].join("\n"));
         let archiver = self.setup.get("/apis/apps/v1/namespaces/apps/deployments/prod-archiver");
         assert!(archiver.unwrap().to_string().contains("s3.example.com/second"));
+
         let server = self.setup.server.lock().unwrap();
         // The name of the first backup ends with the chain ID, which is random.
         let paths = server.objects.keys().filter(|path| !path.contains("/events/"));
@@ -191,6 +208,7 @@ async fn kill_after_each_write(period: Option<usize>) {
     let expected = undisturbed.install_and_change().await;
     let writes = *undisturbed.nodes.crash_injector.writes.lock().unwrap();
     assert!(writes > 90, "{writes}");
+
     for fatal in 1..=period.unwrap_or(writes) {
         println!("killed after write {fatal} of {writes}");
         let mut run = Production { period, ..Production::new() };
@@ -203,6 +221,7 @@ async fn kill_after_each_write(period: Option<usize>) {
 async fn client_of_a_new_digest_topic_waits_for_the_rule_and_no_other_does() {
     let mut production = Production::new();
     production.install().await;
+
     let mut api = production.setup.get(CLUSTER).unwrap()["spec"]["api"].take();
     api["intake"] = json!({
         "topics": [{ "name": "patients", "digestOnly": true }],
@@ -214,6 +233,7 @@ async fn client_of_a_new_digest_topic_waits_for_the_rule_and_no_other_does() {
         api["clients"].as_array_mut().unwrap().push(client);
     }
     production.setup.edit_spec(&json!({ "api": api }));
+
     for (topics, is_granted, reason) in
         [(json!([]), false, "WaitingForRule"), (json!(["patients"]), true, "Applied")]
     {

@@ -1,4 +1,5 @@
-//! The protocol version at bootstrap, and images that cannot run it.
+//! Tests the protocol version that a chain starts with, when it is raised, and images that cannot
+//! run it.
 
 use super::*;
 use cretoai_control::report::StorageStatus;
@@ -20,11 +21,11 @@ impl Setup {
         let setup = Self { server, nodes, resource: Arc::new(resource), context };
         *setup.nodes.newer.lock().unwrap() = newer;
         setup.patch(&change);
-        first_passes(&setup.server, &setup.resource, &setup.context, 0).await;
+        first_reconciles(&setup.server, &setup.resource, &setup.context, 0).await;
         setup
     }
 
-    /// As [`Self::new`], for a chain that has begun with protocol 1.
+    /// Bootstraps a cluster whose chain begins with protocol 1.
     async fn on_protocol_1(newer: usize, change: Value) -> Self {
         let mut setup = Self::new(newer, change).await;
         setup.patch(&pinned("1"));
@@ -72,7 +73,9 @@ async fn new_chain_names_the_newest_version_in_its_genesis_unless_it_is_pinned()
         let mut setup = Setup::new(4, change).await;
         setup.nodes.version = "0.10.0";
         *setup.nodes.newest.lock().unwrap() = 4;
+
         let status = setup.settle().await;
+
         let genesis = setup.nodes.genesis.lock().unwrap().clone().unwrap().genesis;
         assert_eq!(genesis.protocol, expected);
         assert_eq!((&status["protocolVersion"], &status["epoch"]), (&json!(expected), &json!(0)));
@@ -87,6 +90,7 @@ async fn new_chain_names_the_newest_version_in_its_genesis_unless_it_is_pinned()
 async fn older_chain_is_raised_to_3_once_its_nodes_support_that_and_never_to_4() {
     let mut setup = Setup::on_protocol_1(4, json!({})).await;
     assert_eq!(setup.settle().await["protocolVersion"], 1);
+
     *setup.nodes.newest.lock().unwrap() = 4;
     setup.settle().await;
     let status = setup.settle().await;
@@ -98,9 +102,11 @@ async fn late_validator_delays_the_raise_and_blocks_nothing() {
     let mut setup = Setup::on_protocol_1(4, json!({})).await;
     *setup.nodes.newest.lock().unwrap() = 3;
     setup.nodes.opening = Some(3);
+
     let status = setup.settle().await;
     assert_eq!((reason(&status, "Ready").0, setup.nodes.protocol()), ("True", 1));
     assert_eq!(reason(&status, "Stalled").0, "False");
+
     setup.nodes.opening = None;
     assert_eq!(setup.settle().await["protocolVersion"], 3);
 }
@@ -109,6 +115,7 @@ async fn late_validator_delays_the_raise_and_blocks_nothing() {
 async fn pinned_chain_is_not_raised_until_the_annotation_is_removed() {
     let mut setup = Setup::new(4, pinned("1")).await;
     *setup.nodes.newest.lock().unwrap() = 3;
+
     let status = setup.settle().await;
     assert_eq!((setup.nodes.protocol(), reason(&status, "Progressing").1), (1, "ProtocolPending"));
     setup.server.lock().unwrap().objects.remove(GENESIS);
@@ -122,12 +129,14 @@ async fn pinned_chain_is_not_raised_until_the_annotation_is_removed() {
 async fn older_image_is_rolled_out_before_the_raise_and_held_after_it() {
     let mut setup = Setup::on_protocol_1(0, image("node:old")).await;
     setup.settle().await;
+
     for (name, newer) in [("node:new", 4), ("node:old", 0), ("node:new", 4)] {
         setup.patch(&image(name));
         *setup.nodes.newer.lock().unwrap() = newer;
         setup.settle().await;
         assert_eq!(setup.image(), name);
     }
+
     setup.patch(&json!({ "metadata": { "annotations": { PROTOCOL_VERSION: "2" } } }));
     assert_eq!(setup.settle().await["protocolVersion"], 2);
     for older in ["node:old", "other/node:0.1.0"] {
@@ -137,6 +146,7 @@ async fn older_image_is_rolled_out_before_the_raise_and_held_after_it() {
         assert_eq!(reason(&status, "Stalled"), ("True", "ImageTooOld"), "{older}");
         assert_eq!(reason(&status, "Ready").0, "True");
     }
+
     setup.patch(&image("node:newer"));
     assert_eq!(reason(&setup.settle().await, "Stalled").0, "False");
     assert_eq!(setup.image(), "node:newer");
@@ -150,9 +160,11 @@ async fn forecast_reaches_the_status_and_new_measurements_cause_no_write() {
         days_until_full: Some(days),
         ..StorageStatus::default()
     };
+
     setup.nodes.storage = Some(forecast(5_000, 200));
     let storage = setup.settle().await["storage"].clone();
     assert_eq!(storage, json!({ "growthBytesPerDay": 5_000, "daysUntilFull": 200 }));
+
     setup.server.lock().unwrap().log.clear();
     setup.nodes.storage = Some(forecast(5_100, 196));
     setup.settle().await;

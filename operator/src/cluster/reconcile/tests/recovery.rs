@@ -1,4 +1,7 @@
-//! A manifest that is applied after a disaster, a lost Node, and deleted Secrets.
+//! Tests recovery: a manifest that is applied after a disaster, a lost Node, and deleted Secrets.
+//!
+//! A Job searches the bucket for earlier ledgers, so that an empty chain does not start unnoticed
+//! in place of one that should be restored.
 
 use super::*;
 use cretoai_crds::{
@@ -9,6 +12,7 @@ use cretoai_crds::{
 pub(super) const JOB: &str = "/apis/batch/v1/namespaces/apps/jobs/prod-ledgers";
 pub(super) const SECRETS: &str = "/api/v1/namespaces/apps/secrets";
 
+/// A fake API server with one CretoCluster, and an operator for it.
 pub(super) struct Setup {
     pub(super) server: Shared,
     pub(super) resource: Arc<CretoCluster>,
@@ -16,7 +20,7 @@ pub(super) struct Setup {
 }
 
 impl Setup {
-    /// A cluster with generated credentials, whose nodes of this version are attested.
+    /// Returns a cluster with generated credentials, whose nodes of this version are attested.
     pub(super) async fn new(wait_for_restore: Option<bool>, version: &'static str) -> Self {
         let destination = json!({ "s3": { "bucket": "chains" } });
         let backup = json!({
@@ -26,17 +30,19 @@ impl Setup {
         let clients = json!([{ "name": "shipper", "roles": ["submit"] }]);
         let api = json!({ "tls": { "generate": true }, "clients": clients });
         let resource = resource(json!({ "replicas": 4, "api": api, "backup": backup }));
+
         let server = Shared::default();
         server.lock().unwrap().objects.insert(CLUSTER.into(), json!(resource));
         let context = context(&server, &Nodes { version, ..Nodes::new() });
         let setup = Self { server, resource: Arc::new(resource), context };
+
         setup.reconcile().await;
         start_pods(&setup.server);
         setup.reconcile().await;
         setup
     }
 
-    /// Three full reconciles, none of which relies on an earlier check.
+    /// Runs three full reconciles, each of which checks the credentials again.
     pub(super) async fn reconcile(&self) {
         for _ in 0..3 {
             self.context.changes.record("apps", "prod");
@@ -79,7 +85,7 @@ impl Setup {
         digests("prod", &spec, &secrets, &[])
     }
 
-    /// The status, reason and message of a condition.
+    /// Returns the status, reason and message of a condition.
     pub(super) fn condition(&self, kind: &str) -> [String; 3] {
         let status = self.get(CLUSTER).unwrap()["status"].clone();
         let status: CretoClusterStatus = serde_json::from_value(status).unwrap();
@@ -98,12 +104,14 @@ impl Setup {
         self.edit(CLUSTER, &json!({ "metadata": { "generation": generation }, "spec": patch }));
     }
 
+    /// Marks the search Job as finished, without a reconcile.
     pub(super) fn end_search(&self, code: i32, message: &str) {
         let kind = if code == 0 { "Complete" } else { "Failed" };
         self.edit(
             JOB,
             &json!({ "status": { "conditions": [{ "type": kind, "status": "True" }] } }),
         );
+
         let container = json!({
             "name": "backup", "image": "", "imageID": "", "ready": false, "restartCount": 0,
             "state": { "terminated": { "exitCode": code, "message": message } },
@@ -117,6 +125,7 @@ impl Setup {
     }
 }
 
+/// Returns the result of a search that has found these chains.
 pub(super) fn found(chains: &[&str]) -> String {
     let ledger = |id: &&str| json!({ "chainId": id, "sequence": 9, "madeAt": "yesterday" });
     json!({ "ledgers": chains.iter().map(ledger).collect::<Vec<_>>(), "omitted": 0 }).to_string()
@@ -124,8 +133,10 @@ pub(super) fn found(chains: &[&str]) -> String {
 
 #[tokio::test]
 async fn bootstrap_waits_beside_an_earlier_ledger_until_that_is_abandoned() {
-    let (setup, old) = (Setup::new(Some(true), "0.9.0").await, "5a".repeat(32));
+    let setup = Setup::new(Some(true), "0.9.0").await;
+    let old = "5a".repeat(32);
     setup.finish_search(0, &found(&[&old])).await;
+
     assert_eq!(setup.get(GENESIS), None);
     for kind in [condition::STALLED, condition::DEGRADED] {
         let [status, reason, message] = setup.condition(kind);
@@ -141,6 +152,7 @@ async fn bootstrap_waits_beside_an_earlier_ledger_until_that_is_abandoned() {
     setup.reconcile().await;
     assert!(setup.get(JOB).unwrap().to_string().contains(&format!("--except={old}")));
     assert_eq!(setup.get(GENESIS), None);
+
     setup.finish_search(0, &found(&[])).await;
     assert!(setup.get(GENESIS).is_some() && setup.secret("prod-backup-key").is_some());
     assert_eq!((&*setup.condition(condition::EARLIER_LEDGER)[0], setup.get(JOB)), ("False", None));
@@ -167,8 +179,10 @@ async fn image_that_is_too_old_gets_no_job_and_no_genesis() {
 
 #[tokio::test]
 async fn ledger_that_does_not_wait_starts_beside_an_earlier_one_and_is_degraded() {
-    let (setup, old) = (Setup::new(Some(false), "0.9.0").await, "5a".repeat(32));
+    let setup = Setup::new(Some(false), "0.9.0").await;
+    let old = "5a".repeat(32);
     assert!(setup.get(GENESIS).is_some());
+
     setup.finish_search(0, &found(&[&old])).await;
     let [status, _, message] = setup.condition(condition::EARLIER_LEDGER);
     assert!(status == "True" && message.contains(&old), "{message}");
@@ -180,12 +194,15 @@ async fn ledger_that_does_not_wait_starts_beside_an_earlier_one_and_is_degraded(
 async fn lost_node_is_named_with_its_fix_until_it_returns() {
     let (server, _, resource, context) = settled().await;
     let setup = Setup { server, resource, context };
-    let (pod, node) = ("/api/v1/namespaces/apps/pods/prod-2", "/api/v1/nodes/host-2");
+    let pod = "/api/v1/namespaces/apps/pods/prod-2";
+    let node = "/api/v1/nodes/host-2";
     let ready = |status: &str| json!({ "conditions": [{ "type": "Ready", "status": status }] });
     let spec = json!({ "nodeName": "host-2", "containers": [] });
+
     setup.edit(pod, &json!({ "spec": spec, "status": ready("False") }));
     setup.put(node, json!({ "metadata": { "name": "host-2" }, "status": ready("Unknown") }));
     setup.reconcile().await;
+
     let [status, reason, message] = setup.condition(condition::DEGRADED);
     assert_eq!([status, reason], ["True", "HostLost"]);
     assert!(message.contains("kubectl taint node host-2") && message.contains("prod-2"));
@@ -204,13 +221,16 @@ async fn deleted_secrets_are_rebuilt_with_the_same_content() {
         setup.edit(CLUSTER, &json!({ "metadata": { "generation": generation } }));
         setup.reconcile().await;
     };
+
     setup.save_recovery_file();
     check_archiver(2).await;
     let names = ["prod-api-seed", "prod-api-ca", "prod-api-clients", "prod-archiver"];
     let before = names.map(|name| setup.secret(name).unwrap());
     let saved = setup.digests();
+
     names.iter().for_each(|name| setup.delete_secret(name));
     check_archiver(3).await;
+
     assert_eq!(setup.digests(), saved, "the recovery file is outdated");
     for (name, before) in names.into_iter().zip(before) {
         let content = |data: Value| {
@@ -227,10 +247,12 @@ async fn deleted_secrets_are_rebuilt_with_the_same_content() {
 async fn deleted_key_ring_is_rebuilt_with_the_earlier_keys() {
     let setup = Setup::new(Some(false), "0.9.0").await;
     let with_one_key = setup.secret("prod-backup-keyring").unwrap();
+
     setup.delete_secret("prod-backup-key");
     setup.reconcile().await;
     let with_two_keys = setup.secret("prod-backup-keyring").unwrap();
     assert_ne!(with_two_keys, with_one_key);
+
     setup.delete_secret("prod-backup-keyring");
     setup.reconcile().await;
     assert_eq!(setup.secret("prod-backup-keyring").unwrap(), with_two_keys);
@@ -244,9 +266,11 @@ async fn client_list_that_is_lost_with_its_copy_keeps_published_tokens_valid() {
     // The token is "secret".
     let secret = json!({ "metadata": { "labels": labels }, "data": { "token": "c2VjcmV0" } });
     setup.put(&format!("{SECRETS}/prod-client-shipper"), secret);
+
     setup.delete_secret("prod-api-clients");
     setup.delete_secret("prod-api-clients-copy");
     setup.reconcile().await;
+
     let list = setup.secret("prod-api-clients").unwrap()["list"].clone();
     let list = cretoai_control::api::decode_base64(list.as_str().unwrap()).unwrap();
     let retiring =

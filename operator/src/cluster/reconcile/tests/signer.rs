@@ -1,4 +1,7 @@
-//! An admin key that the user brings: in a Secret, or behind a signer.
+//! Tests an admin key that the user supplies, in a Secret or behind an HTTP signer.
+//!
+//! The admin key signs the genesis that starts the chain, and every reconfiguration ("order" in the
+//! test names) of its validators or admins.
 
 use super::{nodes::Nodes, *};
 use crate::testing::key;
@@ -20,30 +23,30 @@ const TOKEN: &str = "known-to-the-signer-alone";
 
 /// The behaviour of a signer.
 #[derive(Clone, Copy, Debug)]
-enum Manner {
+enum Behavior {
     Signs,
     SignsInBase64,
     HasAnotherKey,
-    NeverAnswers,
+    NeverResponds,
     Refuses,
-    Rambles,
+    SendsTooMuch,
 }
 
-type Signer = Arc<Mutex<Manner>>;
+type Signer = Arc<Mutex<Behavior>>;
 
-/// The answer of a program that stands before a KMS.
+/// Responds as a signing service in front of a KMS would.
 async fn reply(State(signer): State<Signer>, headers: HeaderMap, message: Bytes) -> Reply {
     assert_eq!(headers["authorization"], format!("Bearer {TOKEN}"));
-    let manner = *signer.lock().unwrap();
+    let behavior = *signer.lock().unwrap();
     let signed_by = |seed: u8| key(seed).sign(&message).as_bytes().to_vec();
-    match manner {
-        Manner::Signs => signed_by(SEED).into_response(),
-        Manner::SignsInBase64 => encode_base64(&signed_by(SEED)).into_response(),
-        Manner::HasAnotherKey => signed_by(SEED + 1).into_response(),
-        Manner::NeverAnswers => std::future::pending().await,
+    match behavior {
+        Behavior::Signs => signed_by(SEED).into_response(),
+        Behavior::SignsInBase64 => encode_base64(&signed_by(SEED)).into_response(),
+        Behavior::HasAnotherKey => signed_by(SEED + 1).into_response(),
+        Behavior::NeverResponds => std::future::pending().await,
         // Some servers repeat the request, and the token with it.
-        Manner::Refuses => (StatusCode::FORBIDDEN, format!("{headers:?}")).into_response(),
-        Manner::Rambles => vec![7_u8; 1 << 20].into_response(),
+        Behavior::Refuses => (StatusCode::FORBIDDEN, format!("{headers:?}")).into_response(),
+        Behavior::SendsTooMuch => vec![7_u8; 1 << 20].into_response(),
     }
 }
 
@@ -57,15 +60,15 @@ async fn start(signer: &Signer) -> Value {
     json!({ "signer": { "url": url, "publicKey": public_key, "tokenSecret": "kms" } })
 }
 
-/// A cluster whose admin key the user brings.
-struct Brought {
+/// A cluster whose admin key the user supplies.
+struct UserKeyCluster {
     server: Shared,
     nodes: Nodes,
     resource: Arc<CretoCluster>,
     context: Arc<Context>,
 }
 
-impl Brought {
+impl UserKeyCluster {
     fn begin(admin: Value) -> Self {
         let (server, resource) = begin();
         server.lock().unwrap().objects.get_mut(CLUSTER).unwrap()["spec"]["keys"]["admin"] = admin;
@@ -85,13 +88,13 @@ impl Brought {
         self.server.lock().unwrap().objects.insert(path, secret);
     }
 
-    async fn passes(&self, count: usize) {
+    async fn reconcile_times(&self, count: usize) {
         for _ in 0..count {
             reconcile(Arc::clone(&self.resource), Arc::clone(&self.context)).await.unwrap();
         }
     }
 
-    /// Asks for another number of validators.
+    /// Sets the number of validators, and reconciles.
     async fn scale(&self, replicas: usize, generation: u64) {
         {
             let mut server = self.server.lock().unwrap();
@@ -99,21 +102,21 @@ impl Brought {
             object["spec"]["replicas"] = json!(replicas);
             object["metadata"]["generation"] = json!(generation);
         }
-        self.passes(1).await;
+        self.reconcile_times(1).await;
     }
 
-    /// Names another admin key.
-    async fn bring(&self, admin: Value, generation: u64) {
+    /// Sets `spec.keys.admin`, and reconciles.
+    async fn set_admin_key(&self, admin: Value, generation: u64) {
         {
             let mut server = self.server.lock().unwrap();
             let object = server.objects.get_mut(CLUSTER).unwrap();
             object["spec"]["keys"]["admin"] = admin;
             object["metadata"]["generation"] = json!(generation);
         }
-        self.passes(1).await;
+        self.reconcile_times(1).await;
     }
 
-    /// Whether there is an object at a path.
+    /// Returns true if there is an object at `path`.
     fn has(&self, path: &str) -> bool {
         self.server.lock().unwrap().objects.contains_key(path)
     }
@@ -122,8 +125,8 @@ impl Brought {
         self.server.lock().unwrap().objects[CLUSTER]["status"].to_string()
     }
 
-    /// The chain is born, and the brought key alone is its admin's.
-    fn assert_born(&self) {
+    /// Asserts that the chain is bootstrapped, with the supplied key as its only admin key.
+    fn assert_bootstrapped(&self) {
         let genesis = self.nodes.genesis.lock().unwrap();
         let admins = &genesis.as_ref().expect("a genesis").genesis.admins;
         assert_eq!(*admins, AdminPolicy::one(key(SEED).public_key().clone()));
@@ -133,131 +136,138 @@ impl Brought {
 
 #[tokio::test]
 async fn a_signer_that_gives_no_signature_is_told_and_asked_again() {
-    for (manner, words) in [
-        (Manner::SignsInBase64, "its response has 6172 bytes"),
-        (Manner::HasAnotherKey, "does not verify"),
-        (Manner::NeverAnswers, " within "),
-        (Manner::Refuses, "it responded with 403 Forbidden"),
-        (Manner::Rambles, "length limit exceeded"),
+    for (behavior, expected) in [
+        (Behavior::SignsInBase64, "its response has 6172 bytes"),
+        (Behavior::HasAnotherKey, "does not verify"),
+        (Behavior::NeverResponds, " within "),
+        (Behavior::Refuses, "it responded with 403 Forbidden"),
+        (Behavior::SendsTooMuch, "length limit exceeded"),
     ] {
-        let signer = Arc::new(Mutex::new(manner));
-        let mut cluster = Brought::begin(start(&signer).await);
-        cluster.passes(1).await;
-        start_pods(&cluster.server);
-        cluster.passes(2).await;
-        let status = cluster.status();
-        assert!(status.contains("/keys/prod") && status.contains(words), "{manner:?}: {status}");
-        assert!(!status.contains(TOKEN), "{status}");
-        assert!(cluster.has(SET) && !cluster.has(GENESIS), "{manner:?}");
+        let signer = Arc::new(Mutex::new(behavior));
+        let mut cluster = UserKeyCluster::begin(start(&signer).await);
 
-        *signer.lock().unwrap() = Manner::Signs;
-        // An operator that was started again makes no pause.
+        cluster.reconcile_times(1).await;
+        start_pods(&cluster.server);
+        cluster.reconcile_times(2).await;
+
+        let status = cluster.status();
+        assert!(
+            status.contains("/keys/prod") && status.contains(expected),
+            "{behavior:?}: {status}"
+        );
+        assert!(!status.contains(TOKEN), "{status}");
+        assert!(cluster.has(SET) && !cluster.has(GENESIS), "{behavior:?}");
+
+        *signer.lock().unwrap() = Behavior::Signs;
+        // A restarted operator has no backoff.
         cluster.context = context(&cluster.server, &cluster.nodes);
-        cluster.passes(2).await;
-        cluster.assert_born();
+        cluster.reconcile_times(2).await;
+        cluster.assert_bootstrapped();
     }
 }
 
 #[tokio::test]
 async fn a_signer_signs_orders_and_pods_are_replaced_while_it_does_not() {
-    let signer = Arc::new(Mutex::new(Manner::Signs));
-    let cluster = Brought::begin(start(&signer).await);
-    cluster.passes(1).await;
+    let signer = Arc::new(Mutex::new(Behavior::Signs));
+    let cluster = UserKeyCluster::begin(start(&signer).await);
+    cluster.reconcile_times(1).await;
     start_pods(&cluster.server);
-    cluster.passes(3).await;
-    cluster.assert_born();
+    cluster.reconcile_times(3).await;
+    cluster.assert_bootstrapped();
 
     cluster.scale(5, 2).await;
     start_pod(&cluster.server, 4);
-    cluster.passes(4).await;
+    cluster.reconcile_times(4).await;
     let status = cluster.status();
     assert!(status.contains("\"epoch\":1"), "the signer signs orders, too: {status}");
 
-    *signer.lock().unwrap() = Manner::Refuses;
+    *signer.lock().unwrap() = Behavior::Refuses;
     cluster.scale(4, 3).await;
-    cluster.passes(3).await;
+    cluster.reconcile_times(3).await;
     let status = cluster.status();
     assert!(status.contains("403 Forbidden"), "{status}");
-    let is_rolled = is_rolled(&cluster.server, &cluster.resource, &cluster.context).await;
-    assert!(is_rolled, "{}", cluster.status());
+    let is_replaced =
+        replaces_outdated_pod(&cluster.server, &cluster.resource, &cluster.context).await;
+    assert!(is_replaced, "{}", cluster.status());
 }
 
 #[tokio::test]
 async fn the_secret_that_the_user_names_holds_the_admin_key_and_is_never_written() {
-    let cluster = Brought::begin(json!({ "secretName": "ours" }));
-    cluster.passes(1).await;
+    let cluster = UserKeyCluster::begin(json!({ "secretName": "ours" }));
+    cluster.reconcile_times(1).await;
     let status = cluster.status();
     assert!(status.contains("AdminKeyMissing") && status.contains("Secret ours"), "{status}");
 
     cluster.make_secret("ours", "seed", &[SEED; 32]);
-    cluster.passes(1).await;
+    cluster.reconcile_times(1).await;
     start_pods(&cluster.server);
-    cluster.passes(3).await;
-    cluster.assert_born();
+    cluster.reconcile_times(3).await;
+    cluster.assert_bootstrapped();
     let writes = cluster.server.lock().unwrap().writes();
     assert!(writes.iter().all(|(_, path)| !path.contains("/secrets/")), "{writes:?}");
 }
 
 #[tokio::test]
 async fn a_living_chain_takes_the_next_admin_key_from_the_hand_of_the_one_before() {
-    let cluster = Brought::begin(json!({ "secretName": "ours" }));
+    let cluster = UserKeyCluster::begin(json!({ "secretName": "ours" }));
     cluster.make_secret("ours", "seed", &[SEED; 32]);
-    cluster.passes(1).await;
+    cluster.reconcile_times(1).await;
     start_pods(&cluster.server);
-    cluster.passes(3).await;
-    cluster.assert_born();
+    cluster.reconcile_times(3).await;
+    cluster.assert_bootstrapped();
     let policy = |seed| AdminPolicy::one(key(seed).public_key().clone());
 
     cluster.make_secret("next", "seed", &[SEED + 1; 32]);
-    cluster.bring(json!({ "secretName": "next" }), 2).await;
+    cluster.set_admin_key(json!({ "secretName": "next" }), 2).await;
     assert!(cluster.status().contains("AdminKeyWrong"), "{}", cluster.status());
-    cluster.bring(json!({ "secretName": "next", "replaces": "next" }), 3).await;
+    cluster.set_admin_key(json!({ "secretName": "next", "replaces": "next" }), 3).await;
     let status = cluster.status();
     assert!(status.contains("Secret next, which spec.keys.admin.replaces names"), "{status}");
-    for (words, seed) in [("present admin key", SEED), ("it has", SEED + 1)] {
+    for (expected, seed) in [("present admin key", SEED), ("it has", SEED + 1)] {
         let fingerprint = key(seed).public_key().fingerprint();
-        assert!(status.contains(&format!("{words} {fingerprint}")), "{status}");
+        assert!(status.contains(&format!("{expected} {fingerprint}")), "{status}");
     }
     assert_eq!(cluster.nodes.admins(), policy(SEED));
 
-    cluster.bring(json!({ "secretName": "next", "replaces": "ours" }), 4).await;
+    cluster.set_admin_key(json!({ "secretName": "next", "replaces": "ours" }), 4).await;
     assert_eq!(cluster.nodes.admins(), policy(SEED + 1), "{}", cluster.status());
 
-    // From now on it signs, and nobody needs the one before.
+    // From now on the new key signs, and the former one is not needed.
     let ours = "/api/v1/namespaces/apps/secrets/ours";
     assert!(cluster.server.lock().unwrap().objects.remove(ours).is_some());
     cluster.scale(5, 5).await;
     start_pod(&cluster.server, 4);
-    cluster.passes(6).await;
+    cluster.reconcile_times(6).await;
     let status = cluster.status();
     assert!(status.contains("\"epoch\":2") && !status.contains("AdminKey"), "{status}");
 }
 
 #[tokio::test]
 async fn a_key_behind_a_signer_signs_for_the_next_one() {
-    let signer = Arc::new(Mutex::new(Manner::Signs));
+    let signer = Arc::new(Mutex::new(Behavior::Signs));
     let mut admin = start(&signer).await;
-    let cluster = Brought::begin(admin.clone());
-    cluster.passes(1).await;
+    let cluster = UserKeyCluster::begin(admin.clone());
+    cluster.reconcile_times(1).await;
     start_pods(&cluster.server);
-    cluster.passes(3).await;
-    cluster.assert_born();
+    cluster.reconcile_times(3).await;
+    cluster.assert_bootstrapped();
 
     cluster.make_secret("next", "seed", &[SEED + 1; 32]);
     let next = |signer: &Value| json!({ "secretName": "next", "replacesSigner": signer });
-    *signer.lock().unwrap() = Manner::Refuses;
-    cluster.bring(next(&admin["signer"]), 2).await;
+    *signer.lock().unwrap() = Behavior::Refuses;
+    cluster.set_admin_key(next(&admin["signer"]), 2).await;
     let status = cluster.status();
     assert!(status.contains("AdminKeyWrong") && status.contains("403 Forbidden"), "{status}");
     assert!(!status.contains(TOKEN), "{status}");
-    *signer.lock().unwrap() = Manner::Signs;
-    let right = admin["signer"].clone();
+
+    *signer.lock().unwrap() = Behavior::Signs;
+    let correct_signer = admin["signer"].clone();
     admin["signer"]["publicKey"] = json!(encode_base64(key(SEED + 2).public_key().as_bytes()));
-    cluster.bring(next(&admin["signer"]), 3).await;
+    cluster.set_admin_key(next(&admin["signer"]), 3).await;
     let status = cluster.status();
     assert!(status.contains("its publicKey is another"), "{status}");
 
-    cluster.bring(next(&right), 4).await;
-    let taken = AdminPolicy::one(key(SEED + 1).public_key().clone());
-    assert_eq!(cluster.nodes.admins(), taken, "{}", cluster.status());
+    cluster.set_admin_key(next(&correct_signer), 4).await;
+    let expected = AdminPolicy::one(key(SEED + 1).public_key().clone());
+    assert_eq!(cluster.nodes.admins(), expected, "{}", cluster.status());
 }

@@ -1,4 +1,5 @@
-//! The spread of the validators over zones.
+//! Tests when the operator requires the validator pods to be spread over zones, and that a change
+//! of this rule restarts no running pod.
 
 use super::{recovery::Setup, *};
 use crate::{cluster::view::StatefulSet, names::ZONE};
@@ -45,9 +46,9 @@ impl Setup {
     /// Returns the paths of the pods that were evicted or deleted.
     fn restarted(&self) -> Vec<String> {
         let writes = self.server.lock().unwrap().writes().into_iter();
-        let ends =
+        let removals =
             writes.filter(|(method, path)| path.starts_with(PODS) && method != Method::PATCH);
-        ends.map(|(_, path)| path).collect()
+        removals.map(|(_, path)| path).collect()
     }
 }
 
@@ -56,6 +57,7 @@ async fn even_spread_is_required_only_where_nodes_have_several_zones() {
     for zones in [[None; 4], [Some("a"); 4], [Some("a"), None, None, None]] {
         let setup = Setup::in_zones(zones).await;
         assert!(!setup.requires_spread(), "{zones:?}");
+
         setup.add_node("new", Some("b"));
         setup.reconcile().await;
         assert_eq!(setup.requires_spread(), zones[1].is_some(), "{zones:?}");
@@ -67,6 +69,7 @@ async fn even_spread_is_required_only_where_nodes_have_several_zones() {
 async fn constraints_of_the_spec_stay_as_they_are() {
     let setup = Setup::in_zones(["a", "b", "c", "a"].map(Some)).await;
     assert!(setup.requires_spread());
+
     let own = json!([{ "maxSkew": 2, "topologyKey": ZONE, "whenUnsatisfiable": "ScheduleAnyway" }]);
     setup.edit_spec(&json!({ "topologySpreadConstraints": own }));
     setup.reconcile().await;
@@ -77,12 +80,15 @@ async fn constraints_of_the_spec_stay_as_they_are() {
 async fn pod_that_its_volume_binds_to_a_crowded_zone_is_scheduled_all_the_same() {
     let setup = Setup::in_zones(["a", "b", "a", "b"].map(Some)).await;
     let path = format!("{PODS}/prod-2");
-    let refusal = json!({ "type": "PodScheduled", "status": "False", "reason": "Unschedulable" });
-    let status = json!({ "phase": "Pending", "podIP": null, "conditions": [refusal] });
+    let unschedulable =
+        json!({ "type": "PodScheduled", "status": "False", "reason": "Unschedulable" });
+    let status = json!({ "phase": "Pending", "podIP": null, "conditions": [unschedulable] });
+
     setup.recreate(2);
     setup.edit(&path, &json!({ "status": status }));
     setup.reconcile().await;
     setup.reconcile().await;
+
     assert!(!setup.requires_spread());
     assert_eq!(setup.restarted(), [path.as_str()]);
 
@@ -97,6 +103,7 @@ async fn pod_that_its_volume_binds_to_a_crowded_zone_is_scheduled_all_the_same()
 async fn stated_zones_are_the_minimum_only_while_a_validator_has_no_volume() {
     let setup = Setup::in_zones([Some("a"); 4]).await;
     let min_zones = || StatefulSet::new(&setup.get(SET).unwrap()).min_zones();
+
     setup.edit_spec(&json!({ "zones": 3 }));
     setup.reconcile().await;
     assert_eq!(min_zones(), None);
@@ -119,6 +126,7 @@ async fn new_ledger_waits_for_its_zones_unless_no_node_has_one() {
         let setup = Setup { server, resource: Arc::new(resource), context };
         setup.add_node("only", zone);
         setup.edit_spec(&json!({ "zones": 3 }));
+
         setup.reconcile().await;
         assert_eq!(StatefulSet::new(&setup.get(SET).unwrap()).min_zones(), zone.map(|_| 3));
     }
