@@ -1,4 +1,8 @@
-//! The condition Admitted: the first request that the API server rejects for good.
+//! Derives the condition Admitted: the first request that the API server rejects permanently, such
+//! as a pod that exceeds a quota or violates an admission policy.
+//!
+//! The condition is present only while it is False. A reconcile first reports rejections that
+//! concern the validators and the gateway, and otherwise those of the components, such as backups.
 
 use super::{
     archiving::{archive::replica_failure, backups},
@@ -19,21 +23,24 @@ use crate::{
 use cretoai_crds::{CretoClusterStatus, conditions::Rejection};
 use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Condition, jiff::Timestamp};
 
-/// Sets the condition, or removes it. `before` are the conditions of the last reconcile.
+/// Sets the condition for `rejection`, or removes it. `before` are the conditions of the last
+/// reconcile.
 pub(super) fn report(
     status: &mut CretoClusterStatus,
     before: &[Condition],
     rejection: Option<Rejection>,
     now: Timestamp,
 ) {
-    // The chain's part of a reconcile removes the condition, and a component may set it again.
+    // The chain's part of a reconcile removes the condition, and a component may set it again. So
+    // the transition time comes from `before`.
     let start = since(before, condition::ADMITTED, "False", now).0;
     let finding =
         rejection.map(|rejection| ("False", rejection.reason.as_str(), rejection.message));
     set(status, condition::ADMITTED, finding, start);
 }
 
-/// The rejection of the validators' pods, unless it is of an earlier template or no pod is wanted.
+/// Returns the rejection of the validators' pods, unless it concerns an earlier template or the
+/// cluster should have no pods.
 pub(super) fn of_pods(assessment: &Assessment) -> Option<Rejection> {
     let is_current = assessment.terminal_error().is_none()
         && !assessment.stateful_set_pending
@@ -41,17 +48,18 @@ pub(super) fn of_pods(assessment: &Assessment) -> Option<Rejection> {
     assessment.pods_refused.as_ref().filter(|_| is_current)?.rejection()
 }
 
-/// The first rejection that concerns the validators or the gateway.
+/// Returns the first rejection that concerns the validators or the gateway.
 pub(super) fn of_chain(assessment: &Assessment, applied: &ApplyResult) -> Option<Rejection> {
-    let mut steps = applied.errors.iter().map(|error| Failure::from(error.as_ref()));
-    steps
+    let mut step_failures = applied.errors.iter().map(|error| Failure::from(error.as_ref()));
+    step_failures
         .find_map(|failure| failure.rejection())
         .or_else(|| of_pods(assessment))
         .or_else(|| assessment.bootstrap_rejection.clone())
         .or_else(|| assessment.unready.as_ref()?.rejection.clone())
 }
 
-/// The rejection that each check of the components has found. It stands until that check is due.
+/// The rejection that each check of the components has found. It is kept until that check is due
+/// again.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Rejections {
     search: Option<Rejection>,
@@ -62,39 +70,45 @@ pub(crate) struct Rejections {
 }
 
 impl Rejections {
-    /// Takes the results of the checks that were due.
+    /// Replaces the results of the checks that were due in this reconcile.
     pub(super) fn update(&mut self, cluster: &Cluster, snapshot: &Snapshot, outcome: &Outcome<'_>) {
-        let of = |components: &[Component]| {
+        let rejection_of = |components: &[Component]| {
             let mut failures = components.iter().flat_map(|component| outcome.errors(*component));
             failures.find_map(|error| Failure::of_error(error).rejection())
         };
-        self.search = of(&[Component::LedgerSearch]).or_else(|| {
+
+        self.search = rejection_of(&[Component::LedgerSearch]).or_else(|| {
             let job = snapshot.search.as_ref()?.as_ref().ok()?.as_ref()?;
             job.blocker.as_ref().filter(|_| job.run == Run::Active)?.rejection()
         });
+
         if snapshot.due.credentials {
-            self.credentials = of(&[Component::Certificate, Component::Clients]);
+            self.credentials = rejection_of(&[Component::Certificate, Component::Clients]);
         }
+
         if snapshot.due.backups {
-            self.backups = of(&[Component::Schedule, Component::KeyRing])
+            self.backups = rejection_of(&[Component::Schedule, Component::KeyRing])
                 .or_else(|| snapshot.backups().ok()?.iter().find_map(backups::rejection));
         }
+
         if cluster.continuous().is_none() {
             self.archive = None;
         } else if snapshot.due.archive {
             let mut deployments = [cluster.names.archiver(), cluster.names.history()].into_iter();
-            self.archive = of(&[Component::Archiver, Component::History]).or_else(|| {
+            self.archive = rejection_of(&[Component::Archiver, Component::History]).or_else(|| {
                 deployments.find_map(|name| {
                     let failure = replica_failure(snapshot, name.clone())?;
                     failure.context(format!("Deployment {name}")).rejection()
                 })
             });
         }
+
         if snapshot.due.metadata {
-            self.metadata = of(&[Component::Metadata]);
+            self.metadata = rejection_of(&[Component::Metadata]);
         }
     }
 
+    /// Returns the rejection to report, if any check has found one.
     pub(super) fn first(&self) -> Option<&Rejection> {
         let all = [&self.search, &self.credentials, &self.backups, &self.archive, &self.metadata];
         all.into_iter().flatten().next()

@@ -1,5 +1,7 @@
-//! The columns of `kubectl get`. They follow the condition QuorumAvailable, so that none of them
-//! contradicts another.
+//! Derives `status.summary`, the columns that `kubectl get` prints.
+//!
+//! They are computed after the conditions, and follow QuorumAvailable (whether enough validators
+//! participate to finalize records), so that no column contradicts another.
 
 use super::{
     conditions::{find, sentence},
@@ -16,34 +18,38 @@ pub(super) fn summary(
     participation: &Participation,
 ) -> Summary {
     let count = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
-    // A suspected validator may stop at any moment.
+
+    // A validator that is suspected of violating the protocol may stop at any moment, so it does
+    // not count as spare.
     let suspected = participation
         .members
         .iter()
         .filter(|member| member.votes() && status.suspected.contains(&member.name));
     let spare = quorum.participating - count(suspected.count()) - quorum.required;
-    let columns = |nodes: i32, spare: i32| {
+    let format_columns = |nodes: i32, spare: i32| {
         let faulty = spare.min(quorum.fault_tolerance).max(0);
         // Under protocol 4, more validators may be absent than may be Byzantine.
         let absent = if spare > faulty { format!(" or {spare} down") } else { String::new() };
         (format!("{nodes}/{}", quorum.size), format!("{faulty} faulty{absent}"))
     };
+
     let available = find(&status.conditions, condition::QUORUM).map(|found| found.status.as_str());
     let is_enough = quorum.participating >= quorum.required;
     let is_deleting = find(&status.conditions, condition::QUORUM)
         .is_some_and(|found| found.reason == Reason::WaitingForDeletion.as_str());
     let (nodes, tolerates) = match (available, &status.summary) {
         // Validators that are being deleted may still respond, but serve nobody.
-        _ if is_deleting => columns(0, 0),
+        _ if is_deleting => format_columns(0, 0),
         // During the grace period, the columns describe the same reconcile as the condition.
         (Some("True"), Some(before)) if !is_enough => {
             (before.nodes.clone(), before.tolerates.clone())
         }
-        (Some("True"), _) => columns(quorum.participating, spare),
+        (Some("True"), _) => format_columns(quorum.participating, spare),
         // These validators respond, but only those that are ready are connected to the others.
-        (Some("False"), _) if is_enough => columns(count(participation.ready()), 0),
-        _ => columns(quorum.participating, 0),
+        (Some("False"), _) if is_enough => format_columns(count(participation.ready()), 0),
+        _ => format_columns(quorum.participating, 0),
     };
+
     Summary {
         nodes,
         quorum: quorum_column(&status.conditions, quorum.required),
@@ -57,7 +63,7 @@ pub(super) fn summary(
     }
 }
 
-/// The column QUORUM: the condition QuorumAvailable, and the size of a quorum.
+/// Returns the column QUORUM: the condition QuorumAvailable, and the size of a quorum.
 pub(super) fn quorum_column(conditions: &[Condition], required: i32) -> String {
     let quorum = find(conditions, condition::QUORUM);
     // A cluster that is stopped on purpose must not look like an outage.
@@ -66,7 +72,8 @@ pub(super) fn quorum_column(conditions: &[Condition], required: i32) -> String {
     {
         return state.to_lowercase();
     }
-    let available = match quorum.map(|it| it.status.as_str()) {
+
+    let available = match quorum.map(|found| found.status.as_str()) {
         Some("True") => "yes",
         Some("False") => "no",
         _ => "unknown",

@@ -1,4 +1,13 @@
-//! The part of the status that is about the components.
+//! Adds the status of the components to that of the chain, at the end of a reconcile.
+//!
+//! Components are the parts of a cluster around the validators: backups, credentials, and the
+//! archiver, which uploads each new record to the backup destination (a bucket). Their checks do
+//! not run in every reconcile. [`CheckResults`] keeps each result in memory until its check is due
+//! again.
+//!
+//! A standby is a cluster without a chain that waits to be restored from a replica of another
+//! cluster's bucket. A successor is a chain that was restored from this cluster's backups, and the
+//! fence makes the gateways refuse writes once there is one.
 
 use super::{
     admission::{self, Rejections},
@@ -30,15 +39,19 @@ use anyhow::{Result, ensure};
 use cretoai_crds::CretoClusterStatus;
 use k8s_openapi::jiff::Timestamp;
 
+/// The reason while the search for an earlier ledger has no result.
 const CHECKING: &str = "Checking";
 
-/// The results of the last checks, which stand until the next ones are due.
+/// The results of the last checks, which remain valid until the next ones are due.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CheckResults {
+    /// The health of the backups.
     pub(crate) health: Option<Health>,
     /// Whether the check of the backups has to be retried.
     pub(crate) failed: bool,
+    /// The condition PruningBlocked.
     pub(crate) pruning: Option<Finding>,
+    /// The state of continuous archiving, if the spec enables it.
     pub(crate) lag: Option<Lag>,
     /// Why existing objects lack inherited metadata.
     pub(crate) metadata_error: Option<String>,
@@ -68,13 +81,16 @@ pub(crate) fn derive(
 ) {
     let due = &snapshot.due;
     let now = snapshot.now;
+
     earlier_ledger(cluster, outcome, status, now);
     standby(cluster, outcome, last, status);
     superseded(cluster, snapshot, last, status);
+
     if due.credentials {
         credentials::derive(cluster, snapshot, outcome, status);
         safeguards::note_key(cluster, outcome, status);
     }
+
     if due.archive || cluster.continuous().is_none() {
         last.lag = archive::assess(cluster, snapshot, outcome, last.lag.as_ref());
         // Only pods with these inputs count, and an archiver stores the list before any record.
@@ -87,20 +103,23 @@ pub(crate) fn derive(
             last.has_current_archiver = last.archiver_inputs == *inputs;
         }
     }
+
     let findings = last.lag.as_ref().map(Lag::findings).unwrap_or_default();
     for (kind, finding) in
         [condition::ARCHIVING, condition::WITNESSED, condition::HISTORY].into_iter().zip(findings)
     {
-        set(status, kind, finding.map(|(value, reason, why)| (*value, *reason, shorten(why))), now);
+        let finding = finding.map(|(value, reason, message)| (*value, *reason, shorten(message)));
+        set(status, kind, finding, now);
     }
     if let Some(lag) = &last.lag {
         status.archive = Some(lag.status.clone());
     } else if due.archive
         && outcome.error(Component::Archiver).or(outcome.error(Component::History)).is_none()
     {
-        // The place stays until the archiver is gone, so that a failure is retried.
+        // The destination stays in the status until the archiver is gone, so that a failure is retried.
         status.archive = status.archive.take().and_then(destinations::remembered);
     }
+
     if due.backups {
         match backup_health(cluster, snapshot, outcome) {
             Ok(health) => {
@@ -109,11 +128,13 @@ pub(crate) fn derive(
                     outcome.error(Component::Watermark),
                     &outcome.applied.pruning,
                 );
-                (last.failed, last.health) = (health.is_unhealthy(), Some(health));
+                last.failed = health.is_unhealthy();
+                last.health = Some(health);
             }
             Err(error) => {
                 let expire = |health: Health| health.unobserved(&error.to_string(), now);
-                (last.failed, last.health) = (true, last.health.take().map(expire));
+                last.failed = true;
+                last.health = last.health.take().map(expire);
             }
         }
     }
@@ -123,9 +144,11 @@ pub(crate) fn derive(
         set(status, condition::PRUNING, last.pruning.clone(), now);
         status.last_backup = health.last;
     }
+
     if due.metadata {
         last.metadata_error = outcome.error(Component::Metadata);
     }
+
     last.rejections.update(cluster, snapshot, outcome);
     if let Some(rejection) = last.rejections.first() {
         super::escalation::stall(cluster, status, &rejection.message, now);
@@ -135,29 +158,37 @@ pub(crate) fn derive(
     }
 }
 
+/// Returns the health of the backups. An error that no retry fixes makes them unhealthy.
+///
 /// Fails after a transient error, which says nothing about the backups.
 fn backup_health(cluster: &Cluster, snapshot: &Snapshot, outcome: &Outcome<'_>) -> Result<Health> {
-    let mut refusals = Vec::new();
+    let mut problems = Vec::new();
     for error in outcome.errors(Component::Schedule) {
-        // After a refused Role, its RoleBinding fails with NotFound.
-        let is_lasting = error.is::<PermanentError>() || Failure::of_error(error).reason.is_some();
-        ensure!(is_lasting || !refusals.is_empty(), "{error:#}");
-        refusals.push(error.to_string());
+        // After a rejected Role, its RoleBinding fails with NotFound.
+        let is_permanent =
+            error.is::<PermanentError>() || Failure::of_error(error).reason.is_some();
+        ensure!(is_permanent || !problems.is_empty(), "{error:#}");
+        problems.push(error.to_string());
     }
-    refusals.extend(outcome.error(Component::KeyRing));
-    refusals.extend(snapshot.backups()?.iter().filter_map(rejection).map(|it| it.message));
+    problems.extend(outcome.error(Component::KeyRing));
+    problems
+        .extend(snapshot.backups()?.iter().filter_map(rejection).map(|rejected| rejected.message));
+
     let spec = cluster.spec.backup.as_ref();
-    let text = spec.and_then(|spec| spec.schedule.as_deref());
-    // The API server accepts such a schedule.
+    let schedule_text = spec.and_then(|spec| spec.schedule.as_deref());
+    // The API server accepts a schedule that never fires.
     if let Some(text) =
-        text.filter(|text| spec.is_some_and(|spec| !spec.suspend) && never_comes(text))
+        schedule_text.filter(|text| spec.is_some_and(|spec| !spec.suspend) && never_comes(text))
     {
-        refusals.push(format!("the time of spec.backup.schedule {text:?} never comes; correct it"));
+        problems.push(format!("the time of spec.backup.schedule {text:?} never comes; correct it"));
     }
-    if cluster.is_standby() && refusals.is_empty() {
+
+    // A standby has no chain to back up.
+    if cluster.is_standby() && problems.is_empty() {
         return Ok(Health { last: None, finding: None, deadline: None });
     }
-    let cron_job = text.and(snapshot.object(&schedule::key(cluster))?);
+
+    let cron_job = schedule_text.and(snapshot.object(&schedule::key(cluster))?);
     let health = missed_backup::assess(
         cluster,
         cron_job,
@@ -165,9 +196,11 @@ fn backup_health(cluster: &Cluster, snapshot: &Snapshot, outcome: &Outcome<'_>) 
         snapshot.backups()?,
         snapshot.now,
     );
-    Ok(if refusals.is_empty() { health } else { health.without(&refusals) })
+    Ok(if problems.is_empty() { health } else { health.without(&problems) })
 }
 
+/// Updates the condition that says whether the backup destination holds an earlier ledger of this
+/// cluster.
 fn earlier_ledger(
     cluster: &Cluster,
     outcome: &Outcome<'_>,
@@ -181,21 +214,22 @@ fn earlier_ledger(
         (phase, Some(backup)) => {
             let error = outcome.error(Component::LedgerSearch);
             let result = error
-                .map(|why| ledger_search::failed(backup, &why))
+                .map(|error| ledger_search::failed(backup, &error))
                 .or(outcome.assessment.search_result.clone());
-            let has_last = cluster.earlier_ledger().is_some();
-            if result.is_none() && has_last && phase == Phase::Searching {
-                // The last result stands while the search is repeated.
+            let has_last_result = cluster.earlier_ledger().is_some();
+            if result.is_none() && has_last_result && phase == Phase::Searching {
+                // The last result is kept while the search is repeated.
                 return;
             }
-            let why = format!("searching {} for an earlier ledger", backup.destination.location());
-            result.or(Some(("Unknown", CHECKING, why)))
+            let message =
+                format!("searching {} for an earlier ledger", backup.destination.location());
+            result.or(Some(("Unknown", CHECKING, message)))
         }
     };
     set(status, condition::EARLIER_LEDGER, finding, now);
 }
 
-/// Updates `status.standby`. The last result stands while a search runs or fails.
+/// Updates `status.standby`. The last result is kept while a search of the replica runs or fails.
 fn standby(
     cluster: &Cluster,
     outcome: &Outcome<'_>,
@@ -206,11 +240,13 @@ fn standby(
     let spec = spec.filter(|_| cluster.is_standby() && !status.bootstrapped);
     let replica = outcome.assessment.replica.clone().or(status.standby.take()).unwrap_or_default();
     let archived_at = replica.archived_at.as_ref().map_or(0, |time| time.0.as_second());
+
     last.replica = spec.map(|spec| (archived_at, spec.max_age_seconds.into()));
     status.standby = spec.map(|_| replica);
 }
 
-/// Updates `status.successors` and the condition Superseded. Both stand while no archiver reports.
+/// Updates `status.successors` and the condition Superseded. Both are kept while no archiver
+/// reports.
 fn superseded(
     cluster: &Cluster,
     snapshot: &Snapshot,
@@ -222,22 +258,25 @@ fn superseded(
     } else if let Some(reported) = successors::reported(cluster, snapshot, &status.successors) {
         status.successors = reported;
     }
+
     if snapshot.due.credentials {
         last.is_fenced = snapshot.gateways.are_fenced();
     }
     let finding = successors::finding(cluster, &status.successors, last.is_fenced);
     last.is_superseded = finding.is_some() && !cluster.hibernates();
+
     if !cluster.fences() || !status.bootstrapped || cluster.hibernates() {
         last.search_problem = None;
     } else if snapshot.due.archive {
         last.search_problem = successors::unknown(cluster, snapshot);
     }
+
     let problem = last.search_problem.as_ref();
-    let problem = problem.map(|(value, reason, why)| (*value, *reason, shorten(why)));
+    let problem = problem.map(|(value, reason, message)| (*value, *reason, shorten(message)));
     set(status, condition::SUPERSEDED, finding.or(problem), snapshot.now);
 }
 
-/// Whether a search has no result yet.
+/// Returns true if the search for an earlier ledger has no result yet.
 #[must_use]
 pub fn is_searching(status: &CretoClusterStatus) -> bool {
     find(&status.conditions, condition::EARLIER_LEDGER)

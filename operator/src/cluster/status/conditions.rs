@@ -1,4 +1,6 @@
-//! Reads and updates a list of conditions.
+//! Reads and updates the list of conditions in a status, and picks the summary sentence from it.
+//!
+//! As Kubernetes expects, `lastTransitionTime` changes only when the status of a condition does.
 
 use super::{
     cut,
@@ -10,9 +12,10 @@ use k8s_openapi::{
     jiff::Timestamp,
 };
 
-/// No message is longer: `kubectl describe` should stay readable.
+/// Longer messages are truncated, so that `kubectl describe` stays readable.
 pub(super) const MAX_MESSAGE: usize = 2000;
 
+/// Turns `findings` into conditions, and appends those of `before` that no finding replaces.
 pub(super) fn conditions(
     before: &[Condition],
     findings: Vec<Finding>,
@@ -30,11 +33,12 @@ pub(super) fn conditions(
             last_transition_time: since(before, finding.kind, finding.status, now),
         })
         .collect();
-    // One that no operator keeps up to date any more would stay as it is for ever.
-    let known = |old: &&Condition| rule(&old.type_).is_some();
+
+    // Drop the types that this operator does not know: nothing would ever update them.
+    let is_known = |old: &&Condition| rule(&old.type_).is_some();
     let kept: Vec<Condition> = before
         .iter()
-        .filter(known)
+        .filter(is_known)
         .filter(|old| conditions.iter().all(|new| new.type_ != old.type_))
         .cloned()
         .collect();
@@ -42,26 +46,28 @@ pub(super) fn conditions(
     conditions
 }
 
-/// Since when the condition `kind` has had this status: now, if it had another one before.
+/// Returns the transition time of the condition `kind` with this status, which is `now` if it had
+/// another status before.
 #[must_use]
 pub fn since(before: &[Condition], kind: &str, status: &str, now: Timestamp) -> Time {
     let old = find(before, kind).filter(|old| old.status == status);
     old.map_or(Time(now), |old| old.last_transition_time.clone())
 }
 
-/// Whether the condition `kind` is there with this status.
+/// Returns true if the condition `kind` is present with this status.
 #[must_use]
 pub fn has(conditions: &[Condition], kind: &str, status: &str) -> bool {
     find(conditions, kind).is_some_and(|condition| condition.status == status)
 }
 
-/// The condition `kind`.
+/// Returns the condition of type `kind`.
 #[must_use]
 pub fn find<'a>(conditions: &'a [Condition], kind: &str) -> Option<&'a Condition> {
     conditions.iter().find(|condition| condition.type_ == kind)
 }
 
-/// The sentence that people read first: what is wrong, else what goes on, else that all is well.
+/// Returns the summary that people read first: what is wrong, else what is under way, else that all
+/// is well.
 pub(super) fn sentence(conditions: &[Condition]) -> String {
     let is = |kind: &str, status: &str| {
         find(conditions, kind).filter(|condition| condition.status == status)
@@ -69,11 +75,13 @@ pub(super) fn sentence(conditions: &[Condition]) -> String {
     let is_standby = |found: &&Condition| found.reason == Reason::Standby.as_str();
     let paused = is(condition::PAUSED, "True");
     let unready = is(condition::READY, "False").or_else(|| is(condition::READY, "Unknown"));
-    // A pause hides no lost quorum, and says why nothing is repaired.
+
+    // A pause must not hide a lost quorum, and it explains why nothing is repaired.
     if let (Some(paused), Some(unready)) = (paused, unready) {
         return cut(&format!("{}; {}", paused.message, unready.message), 300);
     }
-    let told = paused
+
+    let most_important = paused
         .or(unready)
         .or_else(|| is(condition::HIBERNATED, "True"))
         .or_else(|| is(condition::KEYS, "False"))
@@ -82,5 +90,5 @@ pub(super) fn sentence(conditions: &[Condition]) -> String {
         .or_else(|| is(condition::CONFIG_WARNING, "True"))
         .or_else(|| find(conditions, condition::READY))
         .or_else(|| find(conditions, condition::PROGRESSING).filter(is_standby));
-    told.map(|condition| cut(&condition.message, 300)).unwrap_or_default()
+    most_important.map(|condition| cut(&condition.message, 300)).unwrap_or_default()
 }

@@ -1,6 +1,9 @@
-//! The conditions about Nodes, certificate, tokens and recovery file.
+//! Derives the conditions about client credentials, the TLS certificate, named queries, the
+//! recovery file and lost Kubernetes Nodes, in the reconciles in which their check is due.
 //!
-//! One about the gateway is True only if every running gateway pod confirms it.
+//! Most of these settings take effect in the gateway, the server in front of the validators that
+//! authenticates clients. A condition about the gateway is True only if every running gateway pod
+//! confirms it.
 
 use super::{Reason, archiving::recovery_file, condition, find, outcome::Outcome, set};
 use crate::{
@@ -18,13 +21,15 @@ use cretoai_crds::{
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
-/// The kubelet refreshes a mounted Secret within two minutes.
+/// A change of the credentials has this long to reach all gateways. The kubelet refreshes a mounted
+/// Secret within two minutes.
 const DEADLINE: SignedDuration = SignedDuration::from_mins(5);
 /// The reason while only new access waits for a rule of the gateway.
 const WAITING_FOR_RULE: &str = "WaitingForRule";
 
-/// A check is due when this changes. It has the conditions,
-/// so that an unwritten one is derived again.
+/// Returns the inputs of the check, which is due whenever they change.
+///
+/// They include the conditions, so that one that was not written is derived again.
 pub(crate) fn inputs(cluster: &Cluster, status: &CretoClusterStatus) -> Value {
     let kinds = [
         condition::CREDENTIALS,
@@ -41,13 +46,16 @@ pub(crate) fn inputs(cluster: &Cluster, status: &CretoClusterStatus) -> Value {
     json!([spec, status.api, participating, found])
 }
 
+/// Sets or removes the conditions of this module in `status`.
 pub(super) fn derive(
     cluster: &Cluster,
     snapshot: &Snapshot,
     outcome: &Outcome<'_>,
     status: &mut CretoClusterStatus,
 ) {
-    let (gateways, now) = (&snapshot.gateways, snapshot.now);
+    let gateways = &snapshot.gateways;
+    let now = snapshot.now;
+
     if let Some(lost) = &snapshot.lost_hosts {
         set(status, condition::HOSTS, hosts(lost), now);
         status.lost_nodes = lost.keys().cloned().collect();
@@ -55,30 +63,37 @@ pub(super) fn derive(
     if cluster.awaits_destination() {
         return;
     }
+
     let failure = |component| Some(("False", "ReconcileFailed", outcome.error(component)?));
     let certificate = failure(Component::Certificate).or_else(|| {
         let tls = cluster.spec.api.as_ref()?.tls.as_ref()?;
         Some(gateways.certificate(&tls.secret(&cluster.names.cluster), now))
     });
+
     let TokenFiles { sources, hashes, waiting } = &outcome.assessment.token_files;
     let loaded = check_deadline(gateways.credentials(sources, hashes), status, now);
     let loaded = match (loaded, waiting) {
         (("True", ..), Some(waiting)) => ("False", WAITING_FOR_RULE, waiting.clone()),
         // A revocation that is still on its way matters more.
-        ((status, reason, why), Some(waiting)) => (status, reason, format!("{why}; {waiting}")),
+        ((status, reason, message), Some(waiting)) => {
+            (status, reason, format!("{message}; {waiting}"))
+        }
         (loaded, None) => loaded,
     };
     let credentials = failure(Component::Clients).or(cluster.authenticates().then_some(loaded));
+
     let recovery = recovery_file::check(cluster, snapshot, outcome).unwrap_or_else(|error| {
         let reason = if cluster.has_unsaved_key() { KEY_NOT_SAVED } else { "ReconcileFailed" };
         Some(("Unknown", reason, format!("{error:#}")))
     });
+
     set(status, condition::CERTIFICATE, certificate, now);
     set_credentials(status, credentials, now);
     set(status, condition::TOKENS, gateways.retiring_tokens(), now);
     set(status, condition::DIGESTS, gateways.clear_text(), now);
     set(status, condition::RECOVERY_FILE, recovery, now);
-    // Only a gateway can parse the queries, so its last word stands while none reports.
+
+    // Only a gateway can parse the queries, so its last report is kept while none reports.
     if cluster.spec.api.iter().all(|api| api.queries.is_none()) {
         set(status, condition::QUERIES, None, now);
     } else if let Some(finding) = gateways.queries() {
@@ -86,7 +101,7 @@ pub(super) fn derive(
     }
 }
 
-/// The condition HostsAvailable. It is present only while it is False.
+/// Returns the condition HostsAvailable. It is present only while it is False.
 fn hosts(lost: &LostHosts) -> Option<Finding> {
     let sentences = lost.iter().map(|(host, pods)| {
         format!(
@@ -103,7 +118,7 @@ fn hosts(lost: &LostHosts) -> Option<Finding> {
 /// Sets the condition about credentials. A wait for a rule does not count towards the deadline of
 /// the change that follows it, although the condition is False during both.
 fn set_credentials(status: &mut CretoClusterStatus, finding: Option<Finding>, now: Timestamp) {
-    let before = status.conditions.iter_mut().find(|it| it.type_ == condition::CREDENTIALS);
+    let before = status.conditions.iter_mut().find(|found| found.type_ == condition::CREDENTIALS);
     if let Some(before) = before
         && before.reason == WAITING_FOR_RULE
         && finding.as_ref().is_some_and(|(_, reason, _)| *reason != WAITING_FOR_RULE)
@@ -113,18 +128,21 @@ fn set_credentials(status: &mut CretoClusterStatus, finding: Option<Finding>, no
     set(status, condition::CREDENTIALS, finding, now);
 }
 
-/// A change that has not reached all gateways in time is a failure: a revoked token still works.
+/// Turns `finding` into a failure if a change has not reached all gateways in time, because a
+/// revoked token then still works.
 fn check_deadline(finding: Finding, status: &CretoClusterStatus, now: Timestamp) -> Finding {
     let before = find(&status.conditions, condition::CREDENTIALS);
     let since = before
-        .filter(|it| it.status == "False" && it.reason != WAITING_FOR_RULE)
-        .map(|it| it.last_transition_time.0);
-    if finding.1 != "Propagating" || since.is_none_or(|it| now.duration_since(it) < DEADLINE) {
+        .filter(|before| before.status == "False" && before.reason != WAITING_FOR_RULE)
+        .map(|before| before.last_transition_time.0);
+    let (_, reason, _) = &finding;
+    if *reason != "Propagating" || since.is_none_or(|since| now.duration_since(since) < DEADLINE) {
         return finding;
     }
-    let why =
+
+    let message =
         "a gateway still admits the earlier callers; check spec.paused and the gateway's rollout";
-    ("False", "NotApplied", why.to_owned())
+    ("False", "NotApplied", message.to_owned())
 }
 
 #[cfg(test)]
@@ -133,17 +151,20 @@ mod tests {
 
     #[test]
     fn revocation_that_does_not_propagate_becomes_a_failure() {
-        let (mut status, finding) =
-            (CretoClusterStatus::default(), ("False", "Propagating", String::new()));
+        let mut status = CretoClusterStatus::default();
+        let finding = ("False", "Propagating", String::new());
         set(&mut status, condition::CREDENTIALS, Some(finding.clone()), Timestamp::now());
+
         let after = |delay| check_deadline(finding.clone(), &status, Timestamp::now() + delay).1;
         assert_eq!((after(DEADLINE / 2), after(DEADLINE)), ("Propagating", "NotApplied"));
     }
 
     #[test]
     fn deadline_starts_anew_after_a_wait_for_a_rule() {
-        let (mut status, start) = (CretoClusterStatus::default(), Timestamp::UNIX_EPOCH);
+        let mut status = CretoClusterStatus::default();
+        let start = Timestamp::UNIX_EPOCH;
         set_credentials(&mut status, Some(("False", WAITING_FOR_RULE, String::new())), start);
+
         let released = start + DEADLINE * 2;
         for (delay, reason) in [
             (SignedDuration::ZERO, "Propagating"),

@@ -1,4 +1,9 @@
-//! The conditions Degraded and ByzantineSuspected.
+//! Derives the conditions Degraded and ByzantineSuspected.
+//!
+//! Degraded is True while anything is wrong, even if the chain still accepts writes.
+//! ByzantineSuspected is True if the chain holds proof that a validator violated the consensus
+//! protocol. The chain tolerates `f` such validators, and `w` nodes include at least one honest
+//! one.
 
 use super::{
     progressing::{changes, rollout},
@@ -17,9 +22,11 @@ use crate::{
     resources::GatewayNotReady,
 };
 
-/// The lead of chain time from which payloads begin to expire early.
+/// If chain time, which dates the records, is further ahead of the validators' clocks than this,
+/// payloads begin to expire early.
 const TIME_AHEAD_MS: u64 = 15_000;
 
+/// Returns the condition ByzantineSuspected, given the names of the `suspected` validators.
 pub(super) fn suspicion(assessment: &Assessment, suspected: &[String]) -> Finding {
     let finding =
         |status, reason, message| Finding { kind: condition::BYZANTINE, status, reason, message };
@@ -31,13 +38,14 @@ pub(super) fn suspicion(assessment: &Assessment, suspected: &[String]) -> Findin
             "the chain holds no proof of a violation".to_string(),
         );
     }
-    let beyond = if suspected.len() > quorum.f {
+
+    let excess = if suspected.len() > quorum.f {
         format!("; these are more than the {} that the chain tolerates: stop the clients", quorum.f)
     } else {
         String::new()
     };
     let message = format!(
-        "{} violated the protocol, and the chain holds the proof, as {} nodes report{beyond}; keep \
+        "{} violated the protocol, and the chain holds the proof, as {} nodes report{excess}; keep \
         GET /v1/evidence of another node, and look at image, host and volume of the pod",
         suspected.join(", "),
         quorum.w
@@ -45,6 +53,8 @@ pub(super) fn suspicion(assessment: &Assessment, suspected: &[String]) -> Findin
     finding("True", Reason::MemberSuspected, message)
 }
 
+/// Returns the condition Degraded. Several problems can hold at once, so they are tested in order
+/// of precedence, and the first one is reported.
 pub(super) fn degraded(
     assessment: &Assessment,
     applied: &ApplyResult,
@@ -54,9 +64,12 @@ pub(super) fn degraded(
     let finding =
         |status, reason, message| Finding { kind: condition::DEGRADED, status, reason, message };
     let participation = &assessment.participation;
-    if let Stage::Refused(refusal) = &assessment.stage {
-        return finding("True", Reason::Refused(refusal.reason), refusal.message.clone());
+
+    if let Stage::Refused(error) = &assessment.stage {
+        return finding("True", Reason::Refused(error.reason), error.message.clone());
     }
+
+    // Consensus itself has a problem.
     if let Some(sequence) = participation.agreement.divided_at {
         return finding(
             "True",
@@ -72,8 +85,8 @@ pub(super) fn degraded(
         );
         return finding("True", Reason::MemberDissents, message);
     }
-    if let Some(why) = stalled(assessment) {
-        return finding("True", Reason::ConsensusStalled, why);
+    if let Some(message) = stalled(assessment) {
+        return finding("True", Reason::ConsensusStalled, message);
     }
     if assessment.time_ahead_ms > TIME_AHEAD_MS {
         let message = format!(
@@ -83,6 +96,8 @@ pub(super) fn degraded(
         );
         return finding("True", Reason::ChainTimeAhead, message);
     }
+
+    // A key, a name or a volume needs the attention of a person.
     if let Some(lost) =
         assessment.identity.as_ref().and_then(|identity| identity.admin_key_lost.as_ref())
     {
@@ -101,6 +116,8 @@ pub(super) fn degraded(
     if let Some(advice) = &assessment.unbound_claim {
         return finding("True", Reason::VolumeUnbound, advice.clone());
     }
+
+    // A change of the validators or a rollout cannot proceed.
     if let Some((_, reason, message)) =
         changes(assessment, applied).filter(|_| assessment.membership.blocked)
     {
@@ -113,13 +130,15 @@ pub(super) fn degraded(
     if let Some(failure) = &assessment.pods_refused {
         return finding("True", Reason::PodsRefused, failure.message.clone());
     }
+
     let gateway = assessment.unready.as_ref().filter(|gateway| gateway.stalls || gateway.is_closed);
     // Without a quorum the gateway has nothing to follow, and is not the cause.
-    let decides = assessment.stage == Stage::Bootstrapped
+    let has_quorum = assessment.stage == Stage::Bootstrapped
         && participation.participating() >= participation.quorum.q;
-    if let Some(GatewayNotReady { message: why, .. }) = gateway.filter(|_| decides) {
-        return finding("True", Reason::GatewayNotReady, why.clone());
+    if let Some(GatewayNotReady { message, .. }) = gateway.filter(|_| has_quorum) {
+        return finding("True", Reason::GatewayNotReady, message.clone());
     }
+
     let absent = participation.absent();
     // A full node falls behind, and its disk is then the cause to report.
     let has_other_cause = (participation.members.iter())
@@ -130,6 +149,7 @@ pub(super) fn degraded(
     if let Some(low) = storage_low(assessment) {
         return finding("True", Reason::StorageLow, low);
     }
+
     if suspicion.status == "True" {
         return finding("True", suspicion.reason, suspicion.message.clone());
     }
@@ -144,6 +164,8 @@ pub(super) fn degraded(
     if let Some(fault) = &assessment.clock_fault {
         return finding("True", Reason::OperatorClockOff, fault.clone());
     }
+
+    // Progressing is False for these reasons only if the change has stalled.
     let may_stall = matches!(
         progressing.reason,
         Reason::VolumesTooSmall
@@ -159,6 +181,7 @@ pub(super) fn degraded(
     if let Some(failures) = applied.failures() {
         return finding("True", Reason::ReconcileFailed, failures);
     }
+
     let message = match &assessment.stage {
         Stage::Bootstrapped => "all members are participating, and every step succeeded",
         _ => "no step failed; the chain is not bootstrapped yet",

@@ -1,4 +1,9 @@
-//! The condition FailureDomains.
+//! Derives the condition FailureDomains: whether the chain survives the loss of any one host, zone
+//! or owner.
+//!
+//! The chain needs a quorum of its validators to finalize records. An owner is an organization that
+//! runs validators, and several can share one chain. The plan has already found the hosts and zones
+//! with too many validators; this module only reports them.
 
 use super::reason::{Finding, Reason, condition};
 use crate::{
@@ -6,7 +11,8 @@ use crate::{
     spec::Cluster,
 };
 
-/// Whether one host, zone or owner has more members than the chain can lose.
+/// Returns the condition FailureDomains, which is False if one owner, host or zone has more
+/// validators than the chain can lose. They take precedence in that order.
 pub(super) fn failure_domains(cluster: &Cluster, assessment: &Assessment) -> Finding {
     let finding = |status, reason, message| Finding {
         kind: condition::FAILURE_DOMAINS,
@@ -14,27 +20,30 @@ pub(super) fn failure_domains(cluster: &Cluster, assessment: &Assessment) -> Fin
         reason,
         message,
     };
+
     match &assessment.stage {
         Stage::Bootstrapped => {}
-        Stage::Refused(refusal) => {
-            return finding("Unknown", Reason::Refused(refusal.reason), refusal.message.clone());
+        Stage::Refused(error) => {
+            return finding("Unknown", Reason::Refused(error.reason), error.message.clone());
         }
         Stage::Terminating(_) | Stage::Bootstrapping(_) => {
             let message = "the chain is not bootstrapped yet".to_string();
             return finding("Unknown", Reason::NotBorn, message);
         }
     }
+
     let quorum = assessment.participation.quorum;
-    let dominant = assessment.participation.dominant();
-    if cluster.spec.owners().is_some() && !dominant.is_empty() {
+    let dominant_owners = assessment.participation.dominant();
+    if cluster.spec.owners().is_some() && !dominant_owners.is_empty() {
         let message = format!(
             "the chain tolerates {} faulty validators, and these owners have more, so that each of \
              them alone can stop it: {}; it takes at least four owners, none with more than that",
             quorum.f,
-            dominant.join(", ")
+            dominant_owners.join(", ")
         );
         return finding("False", Reason::OwnerDominates, message);
     }
+
     if assessment.shared_hosts.is_empty() && !assessment.shared_zones.is_empty() {
         let message = format!(
             "{}: the loss of one zone takes the quorum; the chain tolerates {} absent validators, \
@@ -44,6 +53,7 @@ pub(super) fn failure_domains(cluster: &Cluster, assessment: &Assessment) -> Fin
         );
         return finding("False", Reason::ZonesShared, message);
     }
+
     if assessment.shared_hosts.is_empty() {
         let message = match quorum.may_be_absent() {
             0 => "no two members run on one host, but this chain tolerates no absent member anyway",
@@ -53,7 +63,7 @@ pub(super) fn failure_domains(cluster: &Cluster, assessment: &Assessment) -> Fin
                  have no zone label or the operator may not get nodes"
             }
         };
-        let byzantine = if quorum.tolerates_extra_absence() {
+        let byzantine_caveat = if quorum.tolerates_extra_absence() {
             format!(
                 "; only {} may be Byzantine, so {} validators that are compromised or rolled back \
                  together can fork the chain",
@@ -62,8 +72,9 @@ pub(super) fn failure_domains(cluster: &Cluster, assessment: &Assessment) -> Fin
         } else {
             String::new()
         };
-        return finding("True", Reason::HostsSpread, format!("{message}{byzantine}"));
+        return finding("True", Reason::HostsSpread, format!("{message}{byzantine_caveat}"));
     }
+
     let message = format!(
         "{}: the loss of one host takes the quorum; add hosts, or set \
         spec.topologySpreadConstraints with whenUnsatisfiable: DoNotSchedule, for hosts and for zones",

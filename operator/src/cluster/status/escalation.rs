@@ -1,5 +1,8 @@
 //! Repeats specific conditions in Ready, Degraded and ConfigWarning, which people and tools watch.
-//! Their severities are in [`cretoai_crds::conditions::RULES`].
+//!
+//! A reconcile does this after it has derived the status of both the chain and the components, such
+//! as backups. The severity of each problem, which decides where it is repeated, is in
+//! [`cretoai_crds::conditions::RULES`].
 
 use super::{
     Reason, condition,
@@ -16,20 +19,20 @@ use k8s_openapi::{
     jiff::Timestamp,
 };
 
-/// The conditions of a change that cannot proceed.
+/// The conditions of a change that cannot proceed, with their status.
 const STALL: [(&str, &str); 3] = [
     (condition::PROGRESSING, "False"),
     (condition::RECONCILING, "False"),
     (condition::STALLED, "True"),
 ];
 
-/// Whether the gateways have yet to confirm the current credentials.
+/// Returns true if the gateways have yet to confirm the current credentials.
 #[must_use]
 pub fn awaits_credentials(status: &CretoClusterStatus) -> bool {
     find(&status.conditions, condition::CREDENTIALS).is_some_and(|found| found.status != "True")
 }
 
-/// The general conditions that a problem sets, with their status.
+/// Returns the general conditions that a problem of this severity sets, with their status.
 const fn effects(severity: Severity) -> &'static [(&'static str, &'static str)] {
     match severity {
         Severity::Outage => &[(condition::READY, "False"), (condition::DEGRADED, "True")],
@@ -43,7 +46,8 @@ fn has_reason(condition: &Condition, reasons: &[Reason]) -> bool {
     reasons.iter().any(|reason| reason.as_str() == condition.reason)
 }
 
-/// Whether `general` reports only a symptom of `cause`, or something less urgent.
+/// Returns true if `cause` should replace `general`, which reports only a symptom of it, or
+/// something less urgent.
 fn yields_to(general: &Condition, cause: &Condition) -> bool {
     let is_symptom = has_reason(general, &[Reason::MembersAbsent, Reason::GatewayNotReady]);
     (is_symptom && cause.type_ == condition::HOSTS)
@@ -64,7 +68,8 @@ fn restart_deadlines(status: &mut CretoClusterStatus, before: &[Condition], now:
     }
 }
 
-/// Sets Stalled for a rejected request of a component: the spec cannot be applied.
+/// Sets Stalled because the API server has rejected a component's request, so that the spec cannot
+/// be applied. A cluster that is paused or already stalled is left as it is.
 pub(super) fn stall(
     cluster: &Cluster,
     status: &mut CretoClusterStatus,
@@ -74,18 +79,24 @@ pub(super) fn stall(
     if cluster.spec.paused || super::has(&status.conditions, condition::STALLED, "True") {
         return;
     }
+
     for general in &mut status.conditions {
         if let Some((kind, value)) = STALL.iter().find(|(kind, _)| *kind == general.type_) {
-            (general.status, general.message) = ((*value).into(), super::cut(message, MAX_MESSAGE));
+            general.status = (*value).into();
+            general.message = super::cut(message, MAX_MESSAGE);
             general.reason = Reason::ReconcileFailed.as_str().into();
             general.last_transition_time = since(&cluster.status.conditions, kind, value, now);
         }
     }
 }
 
-/// Escalates the conditions of `status`. A problem that is reported already keeps its place.
+/// Repeats the problems of `status` in its general conditions, and updates the summary.
+///
+/// A general condition that already reports a problem keeps it, unless that is a mere symptom or
+/// less urgent.
 pub fn escalate(status: &mut CretoClusterStatus, before: &CretoClusterStatus, now: Timestamp) {
     restart_deadlines(status, &before.conditions, now);
+
     let causes = status.conditions.clone();
     let is_rolling = find(&causes, condition::PROGRESSING)
         .is_some_and(|progressing| has_reason(progressing, &[Reason::RollingOut]));
@@ -96,6 +107,7 @@ pub fn escalate(status: &mut CretoClusterStatus, before: &CretoClusterStatus, no
             // No rollout ends while its pods are on a lost Node.
             effects.extend(STALL);
         }
+
         for (kind, value) in effects {
             let general = status.conditions.iter_mut().find(|general| general.type_ == kind);
             if let Some(general) = general
@@ -111,6 +123,7 @@ pub fn escalate(status: &mut CretoClusterStatus, before: &CretoClusterStatus, no
             }
         }
     }
+
     if let Some(summary) = &mut status.summary {
         summary.status = sentence(&status.conditions);
     }

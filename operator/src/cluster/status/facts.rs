@@ -1,4 +1,9 @@
-//! Facts that `w` nodes agree on, and the state of each member.
+//! Fills in the status fields that describe the chain and each of its members.
+//!
+//! A single node may lie, so a fact about the chain counts only if a weak quorum reports it: `w`
+//! nodes, of which at least one is honest. Such facts are the sequence (the number of the newest
+//! record), the epoch (the period of one set of validator keys), and the consensus view with its
+//! leader. A member's own entry shows what that member reports.
 
 use super::cut;
 use crate::cluster::members::{Candidate, Member, MemberState, Participation};
@@ -9,12 +14,13 @@ use k8s_openapi::{
     jiff::{SignedDuration, Timestamp},
 };
 
-/// `lastSeen` is brought up to date this often, so that an idle cluster is not written all the
-/// time.
+/// `lastSeen` is refreshed only this often, so that an idle cluster's status is not written on
+/// every reconcile.
 pub(super) const LAST_SEEN_STEP: SignedDuration = SignedDuration::from_secs(30);
 
-/// Puts the facts that `w` nodes agree on in the place of older ones. A sequence never goes back,
-/// because nodes that are behind may be the only ones that answer.
+/// Updates `status` with the facts that `w` nodes agree on, and keeps the others.
+///
+/// The sequence never decreases, because nodes that are behind may be the only ones that respond.
 pub(super) fn take_facts(
     status: &mut CretoClusterStatus,
     participation: &Participation,
@@ -30,8 +36,10 @@ pub(super) fn take_facts(
         status.view = Some(number(term.view));
         status.leader.clone_from(&term.leader);
     }
+
     let suspected = participation.members.iter().filter(|member| member.suspected);
     status.suspected = suspected.map(|member| member.name.clone()).collect();
+
     let mut versions: Vec<&str> =
         participation.members.iter().filter_map(|member| member.version.as_deref()).collect();
     versions.sort_unstable();
@@ -41,17 +49,20 @@ pub(super) fn take_facts(
     }
 }
 
-/// The version of the image that all our nodes run: the median, so that no faulty node decides it.
+/// Returns the version of the image that all our nodes run. It is the median of their reports, so
+/// that no faulty node decides it.
 pub(super) fn image_version(participation: &Participation) -> Option<String> {
     let mut versions: Vec<&str> =
-        participation.ours().filter_map(|it| it.version.as_deref()).collect();
+        participation.ours().filter_map(|member| member.version.as_deref()).collect();
     versions.sort_unstable();
     versions.get(versions.len() / 2).map(|version| cut(version, 256))
 }
 
-/// The state that a restored chain continues. Its genesis names it.
+/// Returns the last state of the old chain that a restored chain continues, given the `origin` in
+/// its genesis.
 pub(super) fn restored(origin: &Origin) -> Option<Restored> {
-    // The operator lets the new chain begin so much later.
+    // The operator starts the new chain's time this much later, so that no payload of the old chain
+    // can execute again.
     let time_ms = i64::try_from(origin.time_ms.saturating_sub(REMEMBERED_MS)).ok()?;
     Some(Restored {
         chain_id: origin.chain_id.to_string(),
@@ -60,6 +71,9 @@ pub(super) fn restored(origin: &Origin) -> Option<Restored> {
     })
 }
 
+/// Returns a validator's entry in `status.members`. `head` is the chain's agreed sequence.
+///
+/// A validator that does not respond keeps the sequence and version of its previous entry.
 pub(super) fn member_status(
     member: &Member,
     previous: &CretoClusterStatus,
@@ -67,19 +81,22 @@ pub(super) fn member_status(
     now: Timestamp,
 ) -> MemberStatus {
     let before = previous.members.iter().find(|before| before.name == member.name);
-    let answered = member.report.is_some() || member.state == MemberState::Waiting;
-    let seen_before = before.and_then(|before| before.last_seen.clone());
-    let last_seen = match seen_before {
-        Some(Time(time)) if !answered || now.duration_since(time) < LAST_SEEN_STEP => {
+
+    let has_responded = member.report.is_some() || member.state == MemberState::Waiting;
+    let previously_seen = before.and_then(|before| before.last_seen.clone());
+    let last_seen = match previously_seen {
+        Some(Time(time)) if !has_responded || now.duration_since(time) < LAST_SEEN_STEP => {
             Some(Time(time))
         }
-        _ if answered => Some(Time(now)),
+        _ if has_responded => Some(Time(now)),
         _ => None,
     };
+
     let sequence = match &member.report {
-        Some(account) => Some(i64::try_from(account.sequence).unwrap_or(i64::MAX)),
+        Some(report) => Some(i64::try_from(report.sequence).unwrap_or(i64::MAX)),
         None => before.and_then(|before| before.sequence),
     };
+
     MemberStatus {
         name: member.name.clone(),
         node_id: i32::try_from(member.id.0).ok(),
@@ -105,15 +122,15 @@ pub(super) fn member_status(
     }
 }
 
-/// Since when a member has its key, as far as we saw.
+/// Returns when the operator first saw the member with this key.
 fn key_since(before: Option<&MemberStatus>, key: Option<&str>, now: Timestamp) -> Option<Time> {
     let key = key?;
     let same = before.filter(|before| before.key_fingerprint.as_deref() == Some(key));
     same.and_then(|before| before.key_since.clone()).or(Some(Time(now)))
 }
 
-/// Keeps the ids and keys that were known before, and their ages: a key that seemed new would not be
-/// rotated although a person asked for it.
+/// Copies the IDs and keys of the previous status, with their ages. A key that seemed new would not
+/// be rotated although a person has requested it.
 pub(super) fn keep_keys(members: &mut [MemberStatus], before: &[MemberStatus]) {
     for member in members {
         let Some(known) = before.iter().find(|known| known.name == member.name) else { continue };
@@ -123,7 +140,7 @@ pub(super) fn keep_keys(members: &mut [MemberStatus], before: &[MemberStatus]) {
     }
 }
 
-/// A pod that is to become a validator: among the members, without an id.
+/// Returns the entry in `status.members` of a pod that is to become a validator. It has no ID yet.
 pub(super) fn candidate_status(
     candidate: &Candidate,
     previous: &CretoClusterStatus,
@@ -132,8 +149,9 @@ pub(super) fn candidate_status(
 ) -> MemberStatus {
     let before = previous.members.iter().find(|before| before.name == candidate.name);
     let sequence = candidate.sequence.map(|sequence| i64::try_from(sequence).unwrap_or(i64::MAX));
-    let seen_before = before.and_then(|before| before.last_seen.clone());
-    let fresh = |Time(time): &Time| now.duration_since(*time) < LAST_SEEN_STEP;
+    let previously_seen = before.and_then(|before| before.last_seen.clone());
+    let is_fresh = |Time(time): &Time| now.duration_since(*time) < LAST_SEEN_STEP;
+
     MemberStatus {
         name: candidate.name.clone(),
         node_id: None,
@@ -147,8 +165,8 @@ pub(super) fn candidate_status(
         history_truncated: None,
         version: candidate.version.as_deref().map(|version| cut(version, 64)),
         last_seen: match sequence {
-            Some(_) => seen_before.filter(fresh).or(Some(Time(now))),
-            None => seen_before,
+            Some(_) => previously_seen.filter(is_fresh).or(Some(Time(now))),
+            None => previously_seen,
         },
         absent_since: None,
         message: candidate.message.as_deref().map(|message| cut(message, 500)),

@@ -1,5 +1,8 @@
-//! Collects the conditions of the chain, each with its reason and a message that names the next
-//! step.
+//! Collects the conditions about the chain for one reconcile.
+//!
+//! A [`Finding`] is a condition without its transition time. Most have a module of their own. This
+//! one calls them in order, because some build on others: Ready on QuorumAvailable, and Degraded on
+//! Progressing.
 
 use super::{
     degraded::{degraded, suspicion},
@@ -20,7 +23,7 @@ use crate::{
 use cretoai_crds::CretoClusterStatus;
 use k8s_openapi::jiff::Timestamp;
 
-/// The findings of a pass. `after` is its status without its conditions.
+/// Returns the chain's conditions. `after` is the new status without its conditions.
 pub(super) fn findings(
     cluster: &Cluster,
     assessment: &Assessment,
@@ -29,9 +32,13 @@ pub(super) fn findings(
     now: Timestamp,
 ) -> Vec<Finding> {
     let quorum = steady(quorum(assessment), &assessment.participation, &cluster.status, now);
+
+    // While a restore replaces the chain, clients are fenced off. That overrides Ready, and also
+    // Progressing unless a step has failed.
     let fenced = fenced(cluster, assessment, after);
     let ready = fenced.clone().unwrap_or_else(|| ready(assessment, &quorum));
     let ready = safeguards::hold_ready(cluster, assessment, ready);
+
     let paused = Finding {
         kind: condition::PAUSED,
         status: condition_status(cluster.spec.paused),
@@ -43,6 +50,7 @@ pub(super) fn findings(
             "reconciliation is active".to_string()
         },
     };
+
     let suspicion = suspicion(assessment, &after.suspected);
     let progressing = match fenced.filter(|_| applied.errors.is_empty()) {
         Some(fenced) => Finding { kind: condition::PROGRESSING, status: "True", ..fenced },
@@ -51,18 +59,20 @@ pub(super) fn findings(
     let degraded = degraded(assessment, applied, &suspicion, &progressing);
     let degraded = safeguards::report_undecided(cluster, degraded);
     let [reconciling, stalled] = for_tools(&progressing);
-    let preflight = assessment.preflight.as_ref().map(|found| Finding {
+
+    let preflight = assessment.preflight.as_ref().map(|preflight| Finding {
         kind: condition::PREFLIGHT,
-        status: condition_status(found.passed()),
-        reason: match found {
-            // This one can stop the chain, so it comes first.
+        status: condition_status(preflight.passed()),
+        reason: match preflight {
+            // Lost datagrams can stop the chain, so they come first.
             Preflight { lost: true, .. } => Reason::DatagramsLost,
             Preflight { slow: true, .. } => Reason::DiskSlow,
             Preflight { off: true, .. } => Reason::ClockOff,
             _ => Reason::AsExpected,
         },
-        message: found.message.clone(),
+        message: preflight.message.clone(),
     });
+
     let findings = [
         ready,
         quorum,
@@ -97,18 +107,20 @@ const OPTIONAL: [(&str, &str, Reason, &str); 2] = [
     (condition::ROUTED, GATEWAY_API, Reason::RouteUnavailable, "spec.api.service.route is not set"),
 ];
 
-/// Whether the optional objects that the spec asks for do their work. A chain is well without them.
+/// Returns the conditions that say whether the optional objects in the spec, for monitoring and
+/// routing, work. The chain is healthy without them.
 fn optional(cluster: &Cluster, assessment: &Assessment) -> [Finding; 2] {
-    OPTIONAL.map(|(kind, api, unavailable, unasked)| {
+    OPTIONAL.map(|(kind, api, unavailable, disabled_message)| {
         let objects = resources::optional(cluster).into_iter();
-        let asked: Vec<String> = objects
-            .filter(|(key, asked)| *asked && key.kind.optional_api() == Some(api))
+        let requested: Vec<String> = objects
+            .filter(|(key, is_requested)| *is_requested && key.kind.optional_api() == Some(api))
             .map(|(key, _)| key.to_string())
             .collect();
+
         let (status, reason, message) = match assessment.unavailable.get(api) {
-            _ if asked.is_empty() => ("False", Reason::NotAsked, unasked.to_string()),
-            Some(why) => ("False", unavailable, why.clone()),
-            None => ("True", Reason::AsExpected, asked.join(" and ")),
+            _ if requested.is_empty() => ("False", Reason::NotAsked, disabled_message.to_string()),
+            Some(message) => ("False", unavailable, message.clone()),
+            None => ("True", Reason::AsExpected, requested.join(" and ")),
         };
         Finding { kind, status, reason, message }
     })

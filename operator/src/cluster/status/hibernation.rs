@@ -1,4 +1,12 @@
-//! The conditions of a hibernating cluster: it is not ready, and nothing is wrong with it.
+//! Derives the condition Hibernated and `status.chainEnd`, and adjusts the other conditions: a
+//! hibernating cluster is not ready, but nothing is wrong with it.
+//!
+//! `spec.hibernate` stops all pods and keeps the volumes. A cluster with continuous archiving
+//! drains first: it refuses clients until the archiver has uploaded every record to the bucket. If
+//! a quorum of the validators confirms the last record, that becomes the chain's end, which a
+//! restore can require with `--end`.
+//!
+//! The reason of Hibernated is also state: the next reconcile reads from it how far the drain is.
 
 use super::reason::{Finding, Reason, condition, condition_status};
 use crate::{
@@ -17,8 +25,9 @@ use std::sync::Arc;
 /// A drain is stalled once it has taken this much longer than the archiver may lag.
 const DRAIN_TIMEOUT_SECONDS: i64 = 300;
 
-/// Whether the pods were stopped without [`Drain::Confirmed`]. Stopped nodes cannot be asked again,
-/// so the reason of the condition Hibernated carries that fact from one reconcile to the next.
+/// Returns true if the pods were stopped without [`Drain::Confirmed`]. Stopped nodes cannot be
+/// polled again, so the reason of the condition Hibernated carries that fact from one reconcile to
+/// the next.
 fn lacks_end(cluster: &Cluster) -> bool {
     match cluster.hibernation_reason() {
         Some("WaitingForArchive" | "HibernatingWithoutEnd") => true,
@@ -36,7 +45,8 @@ fn draining_since(cluster: &Cluster) -> Option<Timestamp> {
         .then_some(hibernated.last_transition_time.0)
 }
 
-/// Records the start of a drain. Hibernated stays False then, so its time would not change.
+/// Records the start of a drain as the transition time of Hibernated. That condition stays False
+/// then, so its time would not change by itself.
 pub(super) fn start_deadline(cluster: &Cluster, conditions: &mut [Condition], now: Timestamp) {
     if cluster.drains()
         && draining_since(cluster).is_none()
@@ -47,6 +57,7 @@ pub(super) fn start_deadline(cluster: &Cluster, conditions: &mut [Condition], no
     }
 }
 
+/// Returns true if the drain has exceeded its deadline.
 fn is_overdue(cluster: &Cluster, now: Timestamp) -> bool {
     draining_since(cluster).zip(cluster.continuous()).is_some_and(|(since, continuous)| {
         now.duration_since(since).as_secs()
@@ -54,21 +65,25 @@ fn is_overdue(cluster: &Cluster, now: Timestamp) -> bool {
     })
 }
 
-/// Says what the drain waits for, with the command that shows why.
+/// Returns a message that says what the drain waits for, with the command that shows why.
 fn describe(cluster: &Cluster, wait_reason: DrainWaitReason) -> String {
-    let (name, namespace) = (&cluster.names.cluster, &cluster.names.namespace);
-    let status = format!("kubectl creto status {name}");
-    let archiver = format!("kubectl logs deployment/{}", cluster.names.archiver());
+    let name = &cluster.names.cluster;
+    let namespace = &cluster.names.namespace;
+    let status_command = format!("kubectl creto status {name}");
+    let logs_command = format!("kubectl logs deployment/{}", cluster.names.archiver());
+
     let (cause, command) = match wait_reason {
         DrainWaitReason::Clients => {
-            ("the gateways have stopped and the nodes refuse clients", status)
+            ("the gateways have stopped and the nodes refuse clients", status_command)
         }
         DrainWaitReason::Rollback => {
-            ("the archive and the validators have the same history", status)
+            ("the archive and the validators have the same history", status_command)
         }
-        DrainWaitReason::ClientList => ("a new archiver has stored the client list", archiver),
-        DrainWaitReason::Archiver => ("the archiver has stored the last records", archiver),
-        DrainWaitReason::Quorum => ("a quorum of validators confirms the last record", status),
+        DrainWaitReason::ClientList => ("a new archiver has stored the client list", logs_command),
+        DrainWaitReason::Archiver => ("the archiver has stored the last records", logs_command),
+        DrainWaitReason::Quorum => {
+            ("a quorum of validators confirms the last record", status_command)
+        }
     };
     format!(
         "hibernation waits until {cause}; see `{command} -n {namespace}`. Set spec.hibernate to \
@@ -77,19 +92,22 @@ fn describe(cluster: &Cluster, wait_reason: DrainWaitReason) -> String {
     )
 }
 
-/// The value of `status.chainEnd`. There is one only if the chain has stopped for good, and a
-/// quorum has confirmed that the archive has every record.
+/// Returns the value of `status.chainEnd`. There is one only if the chain has stopped for good, and
+/// a quorum has confirmed that the archive has every record.
 pub(super) fn chain_end(cluster: &Cluster, assessment: &Assessment) -> Option<String> {
-    let (spec, status) = (&cluster.spec, &cluster.status);
+    let spec = &cluster.spec;
+    let status = &cluster.status;
+
     let is_stopped =
         assessment.hibernation == Some(0) && spec.members.is_none() && !lacks_end(cluster);
     let backup = spec.backup.as_ref().filter(|backup| is_stopped && backup.continuous.is_some())?;
-    let archive = status.archive.as_ref().filter(|it| it.place == backup.destination.location())?;
+    let archive =
+        status.archive.as_ref().filter(|archive| archive.place == backup.destination.location())?;
     let sequence = archive.sequence.filter(|archived| Some(*archived) >= status.sequence)?;
     Some(format!("{}:{sequence}", status.chain_id.as_ref()?))
 }
 
-/// The condition Hibernated.
+/// Returns the condition Hibernated.
 pub(super) fn finding(cluster: &Cluster, assessment: &Assessment) -> Finding {
     let (reason, message) = match (assessment.hibernation, assessment.drain) {
         (Some(0), _) => {
@@ -109,7 +127,7 @@ pub(super) fn finding(cluster: &Cluster, assessment: &Assessment) -> Finding {
             if lacks_end(cluster) { Reason::HibernatingWithoutEnd } else { Reason::Hibernating },
             format!("hibernating: waiting for {pods} pods to stop"),
         ),
-        // These two reasons make the next pass stop the nodes.
+        // These two reasons make the next reconcile stop the nodes.
         (None, Some(Drain::Confirmed)) => {
             (Reason::Hibernating, "hibernating: the archive has all records".to_owned())
         }
@@ -126,47 +144,53 @@ pub(super) fn finding(cluster: &Cluster, assessment: &Assessment) -> Finding {
         ),
         (None, None) => (Reason::Running, "spec.hibernate is false".to_owned()),
     };
+
     let status = condition_status(reason == Reason::Hibernated);
     Finding { kind: condition::HIBERNATED, status, reason, message }
 }
 
-/// `found` as it applies during hibernation. `None` keeps the condition as it was, because only
-/// running nodes can change it.
+/// Returns the condition `original` as it applies while the cluster drains or hibernates.
+///
+/// `None` keeps the previous condition, because only running nodes can change it.
 pub(super) fn adjust(
     cluster: &Cluster,
     assessment: &Assessment,
     errors: &[Arc<StepError>],
-    found: Finding,
+    original: Finding,
     now: Timestamp,
 ) -> Option<Finding> {
-    let explained = |kind, status| {
+    let with_hibernation_reason = |kind, status| {
         let Finding { reason, message, .. } = finding(cluster, assessment);
         // Tools match the reasons of the other conditions, and need no second one for this phase.
         let reason =
             if reason == Reason::HibernatingWithoutEnd { Reason::Hibernating } else { reason };
         Finding { kind, status, reason, message }
     };
+
+    // While the cluster drains, its nodes still run, but clients are refused on purpose.
     if cluster.drains() && !cluster.spec.paused && errors.is_empty() {
         let is_stalled =
             matches!(assessment.drain, Some(Drain::Waiting(_))) && is_overdue(cluster, now);
-        let status = match found.kind {
+        let status = match original.kind {
             condition::READY => "False",
             condition::STALLED => condition_status(is_stalled),
-            condition::DEGRADED if found.reason == Reason::GatewayNotReady => "False",
+            condition::DEGRADED if original.reason == Reason::GatewayNotReady => "False",
             condition::PROGRESSING | condition::RECONCILING => condition_status(!is_stalled),
-            _ => return Some(found),
+            _ => return Some(original),
         };
-        return Some(explained(found.kind, status));
+        return Some(with_hibernation_reason(original.kind, status));
     }
-    let Some(pods) = assessment.hibernation else { return Some(found) };
-    let status = match found.kind {
+
+    // From here on, the pods are stopping or have stopped.
+    let Some(pods) = assessment.hibernation else { return Some(original) };
+    let status = match original.kind {
         condition::BYZANTINE | condition::FAILURE_DOMAINS => return None,
-        condition::KEYS if found.status != "False" => return None,
+        condition::KEYS if original.status != "False" => return None,
         // While a step fails, the pods may still be serving.
-        _ if !errors.is_empty() => return Some(found),
+        _ if !errors.is_empty() => return Some(original),
         condition::READY | condition::QUORUM | condition::DEGRADED | condition::STALLED => "False",
         condition::PROGRESSING | condition::RECONCILING => condition_status(pods > 0),
-        _ => return Some(found),
+        _ => return Some(original),
     };
-    Some(explained(found.kind, status))
+    Some(with_hibernation_reason(original.kind, status))
 }

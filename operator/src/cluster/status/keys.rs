@@ -1,4 +1,8 @@
-//! The condition KeysValid: whether the genesis, the admin key and the nodes' keys match.
+//! Derives the condition KeysValid: whether the keys in the cluster are those that the chain names.
+//!
+//! The genesis, the signed file that starts the chain, names the first validators' keys and the
+//! admin key, which authorizes changes of the validators. Later epochs (periods with one set of
+//! keys) can replace either.
 
 use super::reason::{Finding, Reason, condition};
 use crate::{
@@ -12,6 +16,8 @@ use crate::{
 };
 use std::sync::Arc;
 
+/// Returns the condition KeysValid. A proven mismatch (False) takes precedence over an open
+/// question (Unknown). `errors` are those of the steps of this reconcile.
 pub(super) fn keys(
     cluster: &Cluster,
     assessment: &Assessment,
@@ -19,52 +25,59 @@ pub(super) fn keys(
 ) -> Finding {
     let finding =
         |status, reason, message| Finding { kind: condition::KEYS, status, reason, message };
+
     match &assessment.stage {
-        Stage::Refused(refusal) if refusal.reason.concerns_keys() => {
-            return finding("False", Reason::Refused(refusal.reason), refusal.message.clone());
+        Stage::Refused(error) if error.reason.concerns_keys() => {
+            return finding("False", Reason::Refused(error.reason), error.message.clone());
         }
-        Stage::Refused(refusal) => {
-            return finding("Unknown", Reason::Refused(refusal.reason), refusal.message.clone());
+        Stage::Refused(error) => {
+            return finding("Unknown", Reason::Refused(error.reason), error.message.clone());
         }
-        Stage::Terminating(what) => {
-            return finding("Unknown", Reason::WaitingForDeletion, what.clone());
+        Stage::Terminating(message) => {
+            return finding("Unknown", Reason::WaitingForDeletion, message.clone());
         }
-        Stage::Bootstrapping(waits) => {
+        Stage::Bootstrapping(waiting_for) => {
             return finding(
                 "Unknown",
                 Reason::NotBorn,
-                format!("keys are being generated and attested: {waits}"),
+                format!("keys are being generated and attested: {waiting_for}"),
             );
         }
         Stage::Bootstrapped => {}
     }
+
     if let Some(lost) =
         assessment.identity.as_ref().and_then(|identity| identity.admin_key_lost.as_ref())
     {
         return finding("False", Reason::Refused(lost.reason), lost.message.clone());
     }
+
     // The chain only knows the new admin key once the present one has signed the exchange.
-    let unreplaced = |error: &&Arc<StepError>| matches!(***error, StepError::FormerAdmin { .. });
-    if let Some(error) = errors.iter().find(unreplaced) {
+    let is_former_admin_error =
+        |error: &&Arc<StepError>| matches!(***error, StepError::FormerAdmin { .. });
+    if let Some(error) = errors.iter().find(is_former_admin_error) {
         let reason = Reason::Refused(TerminalReason::AdminKeyWrong);
         return finding("False", reason, error.to_string());
     }
-    let is_listed = |name: &str| cluster.external.iter().any(|one| one.name == name);
-    let strangers = assessment
+
+    // With a single owner, every validator is one of the cluster's pods or listed in the spec.
+    let is_listed = |name: &str| cluster.external.iter().any(|external| external.name == name);
+    let unknown_members = assessment
         .participation
         .members
         .iter()
-        .filter(|one| !one.is_ours() && !is_listed(&one.name));
-    let strangers: Vec<&str> = strangers.map(|member| member.name.as_str()).collect();
-    if cluster.spec.owners().is_none() && !strangers.is_empty() {
+        .filter(|member| !member.is_ours() && !is_listed(&member.name));
+    let unknown_members: Vec<&str> = unknown_members.map(|member| member.name.as_str()).collect();
+    if cluster.spec.owners().is_none() && !unknown_members.is_empty() {
         let message = format!(
             "{} is a validator, and neither a pod of this CretoCluster nor in \
             spec.members.external; the operator removes it. Unless you have just removed it there, \
             somebody else signs with the admin key: replace the key (spec.keys.admin.replaces)",
-            strangers.join(", ")
+            unknown_members.join(", ")
         );
         return finding("False", Reason::MemberUnknown, message);
     }
+
     let foreign: Vec<String> = assessment
         .participation
         .members
@@ -82,6 +95,7 @@ pub(super) fn keys(
         );
         return finding("False", Reason::MemberForeign, message);
     }
+
     if assessment.identity.as_ref().is_some_and(|identity| identity.admins_unproven) {
         let message = "whether the admin key is the chain's is known once a node responds that has \
             reached the chain's newest epoch";
@@ -94,6 +108,7 @@ pub(super) fn keys(
         );
         return finding("Unknown", Reason::AdminKeyChanging, message);
     }
+
     finding(
         "True",
         Reason::Valid,

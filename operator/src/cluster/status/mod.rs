@@ -1,9 +1,14 @@
-//! `CretoCluster.status`, derived purely from what a reconcile has found and done.
+//! Derives `CretoCluster.status` from what a reconcile has observed and done, without any I/O.
 //!
-//! Facts about the chain come from [`cretoai_roster::agree`] alone; with too few reports the last
-//! agreed ones stay, and `agreedAt` shows their age. Every condition has a reason from [`Reason`]
-//! and a message that names the pods and the next step. The sentence that people read first is
-//! derived from the conditions alone.
+//! This is the last step of a reconcile before the status is written. [`derive()`] covers the
+//! chain, that is, the validators and the gateway in front of them. The module `components` adds
+//! backups, archiving and credentials, and [`escalate`] repeats their problems in the general
+//! conditions.
+//!
+//! A single node may lie, so facts about the chain come from [`cretoai_roster::agree`] alone. With
+//! too few reports the last agreed facts stay, and `agreedAt` shows their age. Every condition has
+//! a reason from [`Reason`] and a message that names the pods and the next step. The summary
+//! sentence, which people read first, is derived from the conditions alone.
 
 mod admission;
 pub(crate) mod archiving;
@@ -57,10 +62,10 @@ use k8s_openapi::{
 use progressing::for_tools;
 use reason::Finding;
 
-/// Facts that are younger count although the newest look failed.
-const FACTS_STAY: SignedDuration = SignedDuration::from_secs(30);
+/// Agreed facts younger than this remain valid although the latest observation has failed.
+const MAX_FACT_AGE: SignedDuration = SignedDuration::from_secs(30);
 
-/// The most entries of `status.imageHistory`, as in the CRD.
+/// The maximum length of `status.imageHistory`, as in the CRD.
 const IMAGE_HISTORY: usize = 8;
 
 /// The further conditions that become Unknown while the spec is invalid. A stale True would claim,
@@ -86,7 +91,10 @@ const EVALUATED_FROM_SPEC: [&str; 16] = [
     condition::HOSTS,
 ];
 
-/// The status after a pass.
+/// Returns the status of the chain after a reconcile, given the plan's `assessment` and the result
+/// of its steps.
+///
+/// It starts from the previous status, so whatever this reconcile could not observe is kept.
 #[must_use]
 pub fn derive(
     cluster: &Cluster,
@@ -96,10 +104,12 @@ pub fn derive(
 ) -> CretoClusterStatus {
     let previous = &cluster.status;
     let participation = &assessment.participation;
-    let born = assessment.identity.as_ref().and_then(|identity| identity.genesis.as_deref());
+    let genesis = assessment.identity.as_ref().and_then(|identity| identity.genesis.as_deref());
     let mut status = previous.clone();
     status.observed_generation = Some(cluster.generation);
-    if let Some(genesis) = born {
+
+    // The genesis is the signed file that starts the chain, and its hash is the chain's ID.
+    if let Some(genesis) = genesis {
         status.bootstrapped = true;
         status.bootstrap_version =
             assessment.bootstrap_version.clone().or(status.bootstrap_version);
@@ -110,6 +120,7 @@ pub fn derive(
         status.safeguards = Some(cluster.safeguards.clone());
     }
     take_facts(&mut status, participation, now);
+
     let count = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
     let mut quorum = QuorumStatus {
         size: count(participation.quorum.n),
@@ -117,41 +128,49 @@ pub fn derive(
         participating: count(participation.participating()),
         fault_tolerance: count(participation.quorum.f),
     };
-    // An operator that was started again and hears no node knows the first validators alone.
-    let known = previous.quorum.as_ref().filter(|_| assessment.lacks_epochs);
-    if let Some(known) = known {
+
+    // A restarted operator that reaches no node knows only the validators of the genesis, and not
+    // those of later epochs (periods with one set of keys). The previous status knows better.
+    let last_known_quorum = previous.quorum.as_ref().filter(|_| assessment.lacks_epochs);
+    if let Some(known) = last_known_quorum {
         quorum = QuorumStatus { participating: quorum.participating, ..known.clone() };
     }
+
     status.members = participation
         .members
         .iter()
         .map(|member| member_status(member, previous, status.sequence, now))
         .collect();
-    // The API server takes no longer list. The validators of all owners may fill it.
-    let room = MAX_MEMBERS.saturating_sub(status.members.len());
-    let candidates = assessment.membership.candidates.iter().take(room);
-    status
-        .members
-        .extend(candidates.map(|one| candidate_status(one, previous, status.sequence, now)));
-    if known.is_some() {
+    // The CRD limits the length of the list. The validators of all owners may fill it.
+    let capacity = MAX_MEMBERS.saturating_sub(status.members.len());
+    let candidates = assessment.membership.candidates.iter().take(capacity);
+    status.members.extend(
+        candidates.map(|candidate| candidate_status(candidate, previous, status.sequence, now)),
+    );
+    if last_known_quorum.is_some() {
         keep_keys(&mut status.members, &previous.members);
         status.suspected.clone_from(&previous.suspected);
     } else {
         status.replicas = Some(count(participation.ours().count()));
     }
+
     if assessment.hibernation.is_some() {
         status.suspected.clone_from(&previous.suspected);
         // Otherwise the members would count as long absent when they resume.
         for member in &mut status.members {
-            (member.absent_since, member.message) = (None, None);
+            member.absent_since = None;
+            member.message = None;
         }
     }
+
     status.owners.clone_from(&assessment.owners);
     status.selector = Some(label_selector(&cluster.names.selector()));
-    // The image that all nodes run. A cluster that names no image keeps it.
-    let all_take_part = participation.ours().all(|one| one.state == MemberState::Participating);
+
+    // Record the image once all nodes run it. A cluster whose spec names no image keeps this one.
+    let all_participate =
+        participation.ours().all(|member| member.state == MemberState::Participating);
     if assessment.stage == Stage::Bootstrapped
-        && all_take_part
+        && all_participate
         && assessment.outdated.is_empty()
         && assessment.returning.is_empty()
         && let Some(image) = &assessment.settled_image
@@ -163,10 +182,11 @@ pub fn derive(
         assessment.settled_image.as_ref().zip(assessment.supported_protocol)
     {
         let history = &mut status.image_history;
-        history.retain(|seen| seen.image != *image);
+        history.retain(|entry| entry.image != *image);
         history.push(ImageStatus { image: image.clone(), protocol_version: protocol.into() });
         history.drain(..history.len().saturating_sub(IMAGE_HISTORY));
     }
+
     status.protocol_version = assessment.protocol.map(i64::from);
     status.storage = storage::summarise(&assessment.storage, previous.storage.as_ref());
     status.updated_replicas = Some(count(assessment.updated));
@@ -177,12 +197,14 @@ pub fn derive(
     status.outdated_claims.clone_from(&assessment.outdated_claims);
     status.accepted_affinities = placement::accepted(&cluster.spec);
     status.ungrown_since = (!assessment.awaiting_expansion.is_empty()).then(|| {
-        // The next generation of the spec waits anew.
-        let is_known = previous.observed_generation == Some(cluster.generation);
-        previous.ungrown_since.clone().filter(|_| is_known).unwrap_or(Time(now))
+        // The wait for larger volumes restarts with each generation of the spec.
+        let is_same_generation = previous.observed_generation == Some(cluster.generation);
+        previous.ungrown_since.clone().filter(|_| is_same_generation).unwrap_or(Time(now))
     });
     status.api.clone_from(&assessment.gateway);
     status.chain_end = hibernation::chain_end(cluster, assessment);
+
+    // The conditions depend on the fields above, and the summary depends on the conditions.
     let findings = findings(cluster, assessment, applied, &status, now);
     status.conditions = conditions(&previous.conditions, findings, cluster.generation, now);
     hibernation::start_deadline(cluster, &mut status.conditions, now);
@@ -197,16 +219,20 @@ pub fn derive(
         admission::of_chain(assessment, applied),
         now,
     );
+
     let history = storage::history(&status.members);
     set(&mut status, condition::HISTORY_COMPLETE, history, now);
     set(&mut status, condition::SEARCH, storage::search(&assessment.storage), now);
     set(&mut status, condition::FILLING, storage::filling(cluster, &assessment.storage), now);
+
     status.summary = Some(columns::summary(&status, &quorum, participation));
     status.quorum = Some(quorum);
     status
 }
 
-/// The status when the spec makes no chain, or the API server did not let us look: the facts stay.
+/// Returns the status of a cluster that was not observed, such as one with an invalid spec.
+///
+/// The facts are kept. The conditions that depend on the spec report `reason` and `message`.
 #[must_use]
 pub fn without_view(
     previous: &CretoClusterStatus,
@@ -219,7 +245,8 @@ pub fn without_view(
     status.observed_generation = Some(generation);
     let finding = |kind, status| Finding { kind, status, reason, message: message.to_string() };
     let progressing = finding(condition::PROGRESSING, "False");
-    // Otherwise tools would take the generation for settled, as the one before was.
+
+    // Without these, tools would consider this generation settled because the previous one was.
     let mut findings = Vec::from(for_tools(&progressing));
     findings.extend([
         finding(condition::READY, "Unknown"),
@@ -227,7 +254,8 @@ pub fn without_view(
         progressing,
         finding(condition::DEGRADED, "True"),
     ]);
-    // No backup is made for such a spec.
+
+    // No backup is created for an invalid spec.
     let has_backups = find(&previous.conditions, condition::BACKUP).is_some();
     findings.extend(has_backups.then(|| finding(condition::BACKUP, "False")));
     let archive = previous.archive.as_ref().filter(|archive| !archive.place.is_empty());
@@ -236,6 +264,7 @@ pub fn without_view(
         findings.extend(find(&previous.conditions, kind).map(|_| finding(kind, "Unknown")));
     }
     status.conditions = conditions(&previous.conditions, findings, generation, now);
+
     let mut summary = previous.summary.clone().unwrap_or_default();
     if let Some(quorum) = &status.quorum {
         summary.quorum = quorum_column(&status.conditions, quorum.required);
@@ -246,8 +275,10 @@ pub fn without_view(
     status
 }
 
-/// The status when the API server did not let us look. What was known stays, and is called unknown
-/// only when it is old: that we cannot look is no news about the chain.
+/// Returns the status after a failure to read from the API server.
+///
+/// Such a failure says nothing about the chain. So the facts are kept, and Ready and
+/// QuorumAvailable become Unknown only once the facts are old.
 #[must_use]
 pub fn after_failed_observation(
     previous: &CretoClusterStatus,
@@ -261,19 +292,22 @@ pub fn after_failed_observation(
         reason: Reason::ReconcileFailed,
         message: failure.message.clone(),
     };
-    let progresses = has(&previous.conditions, condition::PROGRESSING, "True");
-    let mut findings = vec![finding(condition::PROGRESSING, condition_status(progresses))];
-    let fresh = |Time(time): &Time| now.duration_since(*time) < FACTS_STAY;
-    if !previous.agreed_at.as_ref().is_some_and(fresh) {
+
+    let is_progressing = has(&previous.conditions, condition::PROGRESSING, "True");
+    let mut findings = vec![finding(condition::PROGRESSING, condition_status(is_progressing))];
+    let is_fresh = |Time(time): &Time| now.duration_since(*time) < MAX_FACT_AGE;
+    if !previous.agreed_at.as_ref().is_some_and(is_fresh) {
         findings.push(finding(condition::READY, "Unknown"));
         findings.push(finding(condition::QUORUM, "Unknown"));
     }
+
     // Nothing was done for a newer generation.
     let generation = previous.observed_generation.unwrap_or_default();
     status.conditions = conditions(&previous.conditions, findings, generation, now);
     if failure.reason.is_some() {
         admission::report(&mut status, &previous.conditions, failure.rejection(), now);
     }
+
     let mut summary = previous.summary.clone().unwrap_or_default();
     if let Some(quorum) = &status.quorum {
         summary.quorum = quorum_column(&status.conditions, quorum.required);
@@ -283,7 +317,8 @@ pub fn after_failed_observation(
     status
 }
 
-/// Sets the condition `kind` to a status, a reason and a message, or removes it.
+/// Sets the condition `kind` to a status, a reason and a message, or removes it if `finding` is
+/// `None`.
 pub fn set(
     status: &mut CretoClusterStatus,
     kind: &str,
@@ -298,16 +333,19 @@ pub fn set(
         observed_generation: status.observed_generation,
         last_transition_time: since(&status.conditions, kind, value, now),
     });
-    // A condition keeps its place, so that an unchanged status compares equal.
-    let place = status.conditions.iter().position(|condition| condition.type_ == kind);
+
+    // A condition keeps its position, so that an unchanged status compares equal.
+    let position = status.conditions.iter().position(|condition| condition.type_ == kind);
     let end = status.conditions.len();
-    status.conditions.splice(place.map_or(end..end, |place| place..place + 1), new);
+    let replaced = position.map_or(end..end, |index| index..index + 1);
+    status.conditions.splice(replaced, new);
 }
 
 fn time(unix_ms: u64) -> Option<Time> {
     Timestamp::from_millisecond(i64::try_from(unix_ms).ok()?).ok().map(Time)
 }
 
+/// Truncates `text` to `limit` characters, and marks a truncation with an ellipsis.
 fn cut(text: &str, limit: usize) -> String {
     if text.chars().count() <= limit {
         text.to_string()
@@ -316,7 +354,7 @@ fn cut(text: &str, limit: usize) -> String {
     }
 }
 
-/// Whether the chain takes payloads, and nothing is being changed or not as it should be.
+/// Returns true if the chain accepts writes, no change is under way, and nothing is wrong.
 #[must_use]
 pub fn is_healthy_and_settled(status: &CretoClusterStatus) -> bool {
     let desired = [
@@ -328,27 +366,35 @@ pub fn is_healthy_and_settled(status: &CretoClusterStatus) -> bool {
     desired.iter().all(|(kind, desired)| has(&status.conditions, kind, desired))
 }
 
-/// Whether the operator cannot go on by itself: a change has stopped, its steps or looks fail, or a
-/// key does not fit.
+/// Returns true if the operator cannot proceed without help: a change has stalled, its reads or
+/// writes fail, or a key does not match the chain.
 #[must_use]
 pub fn is_stuck(status: &CretoClusterStatus) -> bool {
-    let fails = find(&status.conditions, condition::PROGRESSING)
+    let has_failed = find(&status.conditions, condition::PROGRESSING)
         .is_some_and(|condition| condition.reason == Reason::ReconcileFailed.as_str());
-    fails
+    has_failed
         || has(&status.conditions, condition::STALLED, "True")
         || has(&status.conditions, condition::KEYS, "False")
 }
 
-/// The status without what changes with every record, to tell news from noise.
+/// Returns the status without the fields that change with every record, and without messages.
+///
+/// Comparing two such statuses shows whether a change is worth an immediate write.
 #[must_use]
 pub fn without_noise(status: &CretoClusterStatus) -> CretoClusterStatus {
     let mut status = status.clone();
-    (status.sequence, status.agreed_at) = (None, None);
+    status.sequence = None;
+    status.agreed_at = None;
     if let Some(archive) = &mut status.archive {
-        (archive.sequence, archive.archived_until, archive.lag_seconds) = (None, None, None);
+        archive.sequence = None;
+        archive.archived_until = None;
+        archive.lag_seconds = None;
     }
     for member in &mut status.members {
-        (member.sequence, member.lag, member.last_seen, member.message) = (None, None, None, None);
+        member.sequence = None;
+        member.lag = None;
+        member.last_seen = None;
+        member.message = None;
         member.first_sequence = None;
     }
     for condition in &mut status.conditions {

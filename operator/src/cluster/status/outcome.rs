@@ -1,24 +1,27 @@
-//! What a reconcile of the components has found and done.
+//! The result of reconciling the components, from which their status is derived.
+//!
+//! Components are the parts of a cluster around the chain, such as backups, the archiver and the
+//! certificate. Each can fail without holding up the others, so errors are kept by component.
 
 use crate::cluster::{
     apply::components::ApplyResult,
     plan::components::{Assessment, Component},
 };
 
-/// The input of the components' status, besides the snapshot.
+/// What the components' plan has found, and what came of its writes.
 pub(crate) struct Outcome<'a> {
     pub(crate) assessment: &'a Assessment,
     pub(crate) applied: &'a ApplyResult,
 }
 
 impl Outcome<'_> {
-    /// The errors of a component: those of planning, and then those of its writes.
+    /// Returns a component's errors: first those of planning, then those of its writes.
     pub(crate) fn errors(&self, component: Component) -> impl Iterator<Item = &anyhow::Error> {
         let all = self.assessment.errors.iter().chain(&self.applied.errors);
-        all.filter(move |(of, _)| *of == component).map(|(_, error)| error)
+        all.filter(move |(source, _)| *source == component).map(|(_, error)| error)
     }
 
-    /// The message of a component's first error.
+    /// Returns the message of a component's first error.
     pub(crate) fn error(&self, component: Component) -> Option<String> {
         self.errors(component).next().map(|error| format!("{error:#}"))
     }

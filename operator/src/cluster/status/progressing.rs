@@ -1,4 +1,16 @@
-//! The condition Progressing, and Reconciling and Stalled, which repeat it for kstatus.
+//! Derives the condition Progressing: which change the operator is working on, or why it cannot.
+//!
+//! This runs at the end of a reconcile, on the plan's [`Assessment`] and the result of its steps.
+//! True means that a change is under way and needs no help. False means that nothing is to be done,
+//! that the change is postponed on purpose, or that it is stalled; the reason tells these apart.
+//! Reconciling and Stalled repeat the condition for kstatus, the convention by which Helm and Flux
+//! decide whether a resource is finished.
+//!
+//! Several causes can hold at once, but a condition has one reason. Each function therefore tests
+//! its causes in order of precedence, and returns the first that holds.
+//!
+//! A cluster is bootstrapped once it has a genesis, the signed file with the keys of its first
+//! validators. Before that, its nodes are attested: each proves which key it holds.
 
 use super::{
     admission,
@@ -23,48 +35,62 @@ use k8s_openapi::{
     jiff::{SignedDuration, Timestamp},
 };
 
-/// A change that waits for nothing but larger volumes stalls after this time: some providers never
-/// let them grow.
-const VOLUMES_GROW: SignedDuration = SignedDuration::from_hours(1);
+/// The status, reason and message of Progressing.
+pub(super) type Progress = (&'static str, Reason, String);
 
-/// Nodes that are not all attested so long after the newest pod was made hardly will be by
-/// themselves. A Deployment gives its pods as much time.
+/// A change that waits only for larger volumes is stalled after this time, because some providers
+/// never expand them.
+const VOLUME_EXPANSION_DEADLINE: SignedDuration = SignedDuration::from_hours(1);
+
+/// Nodes that are not all attested this long after the newest pod was created are unlikely to
+/// recover without help. A Deployment has the same default progress deadline.
 const BOOTSTRAP_DEADLINE: SignedDuration = SignedDuration::from_mins(10);
 
-/// Whether something has been so since a time that is so long ago.
-fn lasts(since: &Time, limit: SignedDuration, now: Timestamp) -> bool {
+/// Returns true if at least `limit` has passed between `since` and `now`.
+fn has_elapsed(since: &Time, limit: SignedDuration, now: Timestamp) -> bool {
     now.duration_since(since.0) >= limit
 }
 
-/// Whether a birth has waited for its nodes for too long. It waits anew for the next generation of
-/// the spec, and for new pods, which a corrected template or a raised quota brings.
-fn is_birth_late(cluster: &Cluster, assessment: &Assessment, now: Timestamp) -> bool {
-    // A restore that runs may take days, and so may the other owners.
+/// Returns true if the bootstrap has waited too long for its nodes to be attested.
+///
+/// The deadline restarts with each generation of the spec, and with each new pod, such as one that
+/// a corrected template or a raised quota brings.
+fn is_bootstrap_overdue(cluster: &Cluster, assessment: &Assessment, now: Timestamp) -> bool {
+    // A running restore may take days, and so may the other organizations that share a chain.
     if matches!(assessment.restore, Some(Restore::Starting | Restore::Running))
         || cluster.spec.owners().is_some()
     {
         return false;
     }
-    let pods = assessment
+
+    let pod_creation_times = assessment
         .participation
         .members
         .iter()
         .filter_map(|member| member.pod.as_ref()?.created_ms);
-    let newest = pods.max().and_then(time);
-    let before = find(&cluster.status.conditions, condition::PROGRESSING).filter(|before| {
-        before.reason == Reason::Attesting.as_str()
-            && before.observed_generation == Some(cluster.generation)
+    let newest_pod_created = pod_creation_times.max().and_then(time);
+
+    // The previous condition records since when this generation has waited. If it is False, the
+    // deadline has passed already, and its transition time is that of the stall.
+    let previous = find(&cluster.status.conditions, condition::PROGRESSING).filter(|previous| {
+        previous.reason == Reason::Attesting.as_str()
+            && previous.observed_generation == Some(cluster.generation)
     });
-    let was_late = before.is_some_and(|before| {
-        before.status == "False" || lasts(&before.last_transition_time, BOOTSTRAP_DEADLINE, now)
+    let has_waited_too_long = previous.is_some_and(|previous| {
+        previous.status == "False"
+            || has_elapsed(&previous.last_transition_time, BOOTSTRAP_DEADLINE, now)
     });
-    was_late && newest.is_none_or(|newest| lasts(&newest, BOOTSTRAP_DEADLINE, now))
+
+    has_waited_too_long
+        && newest_pod_created.is_none_or(|created| has_elapsed(&created, BOOTSTRAP_DEADLINE, now))
 }
 
-/// The condition Progressing in the words of kstatus.
+/// Translates Progressing into the kstatus conditions Reconciling and Stalled, in that order.
+///
+/// A cluster that is not progressing is stalled, unless its reason says that it is idle on purpose.
 pub(super) fn for_tools(progressing: &Finding) -> [Finding; 2] {
-    let at_work = progressing.status == "True";
-    let fine = matches!(
+    let is_reconciling = progressing.status == "True";
+    let is_idle_on_purpose = matches!(
         progressing.reason,
         Reason::Settled
             | Reason::ProtocolPending
@@ -72,7 +98,9 @@ pub(super) fn for_tools(progressing: &Finding) -> [Finding; 2] {
             | Reason::WaitingForWindow
             | Reason::Standby
     );
-    [(condition::RECONCILING, at_work), (condition::STALLED, !at_work && !fine)].map(
+    let is_stalled = !is_reconciling && !is_idle_on_purpose;
+
+    [(condition::RECONCILING, is_reconciling), (condition::STALLED, is_stalled)].map(
         |(kind, holds)| Finding {
             kind,
             status: condition_status(holds),
@@ -82,7 +110,10 @@ pub(super) fn for_tools(progressing: &Finding) -> [Finding; 2] {
     )
 }
 
-/// The condition Progressing. `after` is the new status without its conditions.
+/// Returns the condition Progressing. `after` is the new status without its conditions.
+///
+/// Two waits may never end, for larger volumes and for attestation. They turn False at their
+/// deadlines, so that tools do not wait for ever.
 pub(super) fn progressing(
     cluster: &Cluster,
     assessment: &Assessment,
@@ -91,19 +122,25 @@ pub(super) fn progressing(
     now: Timestamp,
 ) -> Finding {
     let progressing = current_change(cluster, assessment, applied);
-    let stalls = match progressing.reason {
-        Reason::VolumesTooSmall => {
-            after.ungrown_since.as_ref().is_some_and(|since| lasts(since, VOLUMES_GROW, now))
-        }
-        Reason::Attesting => is_birth_late(cluster, assessment, now),
+
+    let is_overdue = match progressing.reason {
+        Reason::VolumesTooSmall => after
+            .ungrown_since
+            .as_ref()
+            .is_some_and(|since| has_elapsed(since, VOLUME_EXPANSION_DEADLINE, now)),
+        Reason::Attesting => is_bootstrap_overdue(cluster, assessment, now),
         _ => false,
     };
-    if stalls { Finding { status: "False", ..progressing } } else { progressing }
+
+    if is_overdue { Finding { status: "False", ..progressing } } else { progressing }
 }
 
+/// Returns Progressing as it is before any deadline is applied.
 fn current_change(cluster: &Cluster, assessment: &Assessment, applied: &ApplyResult) -> Finding {
     let finding =
         |status, reason, message| Finding { kind: condition::PROGRESSING, status, reason, message };
+
+    // These causes apply at any stage of the cluster.
     if cluster.spec.paused {
         return finding(
             "False",
@@ -118,131 +155,171 @@ fn current_change(cluster: &Cluster, assessment: &Assessment, applied: &ApplyRes
     if let Some(rejection) = admission::of_pods(assessment) {
         return finding("False", Reason::PodsRefused, rejection.message);
     }
+
     match &assessment.stage {
-        Stage::Refused(refusal) => {
-            finding("False", Reason::Refused(refusal.reason), refusal.message.clone())
+        Stage::Refused(error) => {
+            finding("False", Reason::Refused(error.reason), error.message.clone())
         }
-        Stage::Terminating(what) => finding("True", Reason::WaitingForDeletion, what.clone()),
-        Stage::Bootstrapping(waits) if assessment.image_held.as_ref() == Some(waits) => {
-            finding("False", Reason::ImageTooOld, waits.clone())
-        }
-        Stage::Bootstrapping(waits) if assessment.is_standby_ready => {
-            finding("False", Reason::Standby, waits.clone())
-        }
-        Stage::Bootstrapping(waits) => {
-            let earlier = cluster.earlier_ledger().filter(|found| found.status == "True");
-            if let Some(found) =
-                earlier.filter(|_| cluster.awaits_destination() && !cluster.is_standby())
-            {
-                return finding("False", Reason::WaitingForRestore, found.message.clone());
-            }
-            match restore_failure(cluster, assessment, waits) {
-                Some(why) => finding("False", Reason::RestoreFailed, why),
-                None if assessment.bootstrap_rejection.is_some() => {
-                    finding("False", Reason::ReconcileFailed, waits.clone())
-                }
-                None => finding("True", Reason::Attesting, waits.clone()),
-            }
+        Stage::Terminating(message) => finding("True", Reason::WaitingForDeletion, message.clone()),
+        Stage::Bootstrapping(waiting_for) => {
+            let (status, reason, message) = bootstrap_progress(cluster, assessment, waiting_for);
+            finding(status, reason, message)
         }
         Stage::Bootstrapped => {
-            if let Some(advice) = &assessment.unbound_claim {
-                return finding("False", Reason::VolumeUnbound, advice.clone());
-            }
-            let (status, reason, message) =
-                changes(assessment, applied).unwrap_or_else(|| rollout(assessment, applied));
-            let is_idle = matches!(reason, Reason::Settled | Reason::WaitingForWindow);
-            // A rollout goes on beside a bad affinity, but must not hide it.
-            let fault = cluster.placement_fault.clone().filter(|_| is_idle || status == "True");
-            let fault = fault.or_else(|| spec::schedule_fault(cluster).filter(|_| is_idle));
-            if let Some(fault) = fault {
-                return finding("False", Reason::Refused(TerminalReason::InvalidSpec), fault);
-            }
-            match (&assessment.membership.signature_request, &assessment.membership.protocol) {
-                (Some(asked), _) if is_idle => {
-                    finding("True", Reason::SignatureAsked, asked.clone())
-                }
-                (None, Some(offer)) if reason == Reason::Settled => {
-                    finding("False", Reason::ProtocolPending, offer.clone())
-                }
-                _ => finding(status, reason, message),
-            }
+            let (status, reason, message) = running_chain_progress(cluster, assessment, applied);
+            finding(status, reason, message)
         }
     }
 }
 
-/// Why the restore failed. A failure stands while the Job is retried, until a node has records or
-/// the spec changes.
-fn restore_failure(cluster: &Cluster, assessment: &Assessment, waits: &str) -> Option<String> {
-    match assessment.restore? {
-        Restore::Failed => Some(format!("{waits}; check spec.bootstrap.recovery")),
-        Restore::Running => None,
-        Restore::Starting | Restore::Blocked => {
-            let before = find(&cluster.status.conditions, condition::PROGRESSING)?;
-            let stands = before.reason == Reason::RestoreFailed.as_str()
-                && before.observed_generation == Some(cluster.generation);
-            stands.then(|| before.message.clone())
-        }
+/// Returns the progress of a cluster that has no genesis yet. `waiting_for` is the plan's
+/// description of what the bootstrap waits for.
+fn bootstrap_progress(cluster: &Cluster, assessment: &Assessment, waiting_for: &str) -> Progress {
+    if assessment.image_held.as_deref() == Some(waiting_for) {
+        return ("False", Reason::ImageTooOld, waiting_for.to_owned());
     }
+
+    // A standby is meant to stay without a chain until it is restored from a backup.
+    if assessment.is_standby_ready {
+        return ("False", Reason::Standby, waiting_for.to_owned());
+    }
+
+    // The backup destination holds an earlier ledger of this cluster, which may need restoring.
+    if let Some(earlier_ledger) = cluster.earlier_ledger()
+        && earlier_ledger.status == "True"
+        && cluster.awaits_destination()
+        && !cluster.is_standby()
+    {
+        return ("False", Reason::WaitingForRestore, earlier_ledger.message.clone());
+    }
+
+    if let Some(message) = restore_failure(cluster, assessment, waiting_for) {
+        return ("False", Reason::RestoreFailed, message);
+    }
+    if assessment.bootstrap_rejection.is_some() {
+        return ("False", Reason::ReconcileFailed, waiting_for.to_owned());
+    }
+    ("True", Reason::Attesting, waiting_for.to_owned())
 }
 
-/// The progress of a change of the validators and of a rollout, if there is one.
-pub(super) fn changes(
+/// Returns the progress of a cluster that has a chain.
+fn running_chain_progress(
+    cluster: &Cluster,
     assessment: &Assessment,
     applied: &ApplyResult,
-) -> Option<(&'static str, Reason, String)> {
-    let told = &assessment.membership.progress;
-    if told.is_empty() {
+) -> Progress {
+    if let Some(advice) = &assessment.unbound_claim {
+        return ("False", Reason::VolumeUnbound, advice.clone());
+    }
+
+    let (status, reason, message) =
+        changes(assessment, applied).unwrap_or_else(|| rollout(assessment, applied));
+    let is_idle = matches!(reason, Reason::Settled | Reason::WaitingForWindow);
+
+    // A rollout continues despite an invalid affinity, but must not hide it. An invalid schedule
+    // is reported only while the operator is idle.
+    let placement_fault = cluster.placement_fault.clone().filter(|_| is_idle || status == "True");
+    let spec_fault = placement_fault.or_else(|| spec::schedule_fault(cluster).filter(|_| is_idle));
+    if let Some(fault) = spec_fault {
+        return ("False", Reason::Refused(TerminalReason::InvalidSpec), fault);
+    }
+
+    // With nothing else to report, mention what is pending: another owner's request to sign a
+    // change of the validators, or a higher protocol version that all validators support.
+    match (&assessment.membership.signature_request, &assessment.membership.protocol) {
+        (Some(request), _) if is_idle => ("True", Reason::SignatureAsked, request.clone()),
+        (None, Some(offer)) if reason == Reason::Settled => {
+            ("False", Reason::ProtocolPending, offer.clone())
+        }
+        _ => (status, reason, message),
+    }
+}
+
+/// Returns why the restore from a backup has failed, if it has.
+///
+/// A failure is still reported while the Job is retried, until a node has records or the spec
+/// changes.
+fn restore_failure(
+    cluster: &Cluster,
+    assessment: &Assessment,
+    waiting_for: &str,
+) -> Option<String> {
+    match assessment.restore? {
+        Restore::Failed => Some(format!("{waiting_for}; check spec.bootstrap.recovery")),
+        Restore::Running => None,
+        Restore::Starting | Restore::Blocked => {
+            let previous = find(&cluster.status.conditions, condition::PROGRESSING)?;
+            let had_failed = previous.reason == Reason::RestoreFailed.as_str()
+                && previous.observed_generation == Some(cluster.generation);
+            had_failed.then(|| previous.message.clone())
+        }
+    }
+}
+
+/// Returns the progress of adding, replacing or removing validators, if such a change is due.
+pub(super) fn changes(assessment: &Assessment, applied: &ApplyResult) -> Option<Progress> {
+    let progress = &assessment.membership.progress;
+    if progress.is_empty() {
         return None;
     }
-    let pods = match rollout(assessment, applied) {
+
+    // A change of the validators must not hide a rollout.
+    let rollout_suffix = match rollout(assessment, applied) {
         (_, Reason::Settled, _) => String::new(),
-        (_, _, pods) => format!("; {pods}"),
+        (_, _, message) => format!("; {message}"),
     };
+
     let (status, reason) = if assessment.membership.blocked {
         ("False", Reason::ValidatorsBlocked)
     } else {
         ("True", Reason::ValidatorsChanging)
     };
-    Some((status, reason, format!("{told}{pods}")))
+    Some((status, reason, format!("{progress}{rollout_suffix}")))
 }
 
-/// How far the pods of a living chain are.
-pub(super) fn rollout(
-    assessment: &Assessment,
-    applied: &ApplyResult,
-) -> (&'static str, Reason, String) {
-    if let Some(waits) = &assessment.control_key_waits {
-        return ("True", Reason::WaitingForDeletion, waits.clone());
+/// Returns how far the pods and other objects of a running chain have converged on the spec. The
+/// reason is Settled if nothing is left to do.
+pub(super) fn rollout(assessment: &Assessment, applied: &ApplyResult) -> Progress {
+    // 1. Something keeps the rollout from starting. The control key authenticates the operator to
+    //    the nodes, and no pod can be created without it.
+    if let Some(message) = &assessment.control_key_waits {
+        return ("True", Reason::WaitingForDeletion, message.clone());
     }
     if let Some(name_conflict) = &assessment.name_conflict {
         return ("False", Reason::Refused(name_conflict.reason), name_conflict.message.clone());
     }
-    if let Some(held) = &assessment.image_held {
-        return ("False", Reason::ImageTooOld, held.clone());
+    if let Some(message) = &assessment.image_held {
+        return ("False", Reason::ImageTooOld, message.clone());
     }
     if assessment.stateful_set_pending {
         let message = "waiting until the StatefulSet controller has seen the newest template";
         return ("True", Reason::RollingOut, message.to_string());
     }
-    let older = || format!("{} still run an older template", assessment.outdated.join(", "));
-    let waits = assessment.rollout_waits.as_ref();
-    match waits {
+
+    // 2. Pods are outdated. A denial says why the next of them may not be replaced now.
+    let outdated_pods =
+        || format!("{} still run an older template", assessment.outdated.join(", "));
+    let denial = assessment.rollout_waits.as_ref();
+    match denial {
         Some(denial) if denial.stalls() => {
-            return ("False", Reason::RolloutStalled, format!("{}; {denial}", older()));
+            return ("False", Reason::RolloutStalled, format!("{}; {denial}", outdated_pods()));
         }
         Some(denial @ Denial::VolumeGoes(_)) => {
-            return ("False", Reason::VolumeDeleted, format!("{}; {denial}", older()));
+            return ("False", Reason::VolumeDeleted, format!("{}; {denial}", outdated_pods()));
         }
         Some(denial) if denial.blocks() => {
-            return ("False", Reason::RolloutBlocked, format!("{}; {denial}", older()));
+            return ("False", Reason::RolloutBlocked, format!("{}; {denial}", outdated_pods()));
         }
         _ => {}
     }
     if !assessment.outdated.is_empty() && assessment.window_waits.is_none() {
-        let denial = waits.map(ToString::to_string).or_else(|| applied.eviction_waits.clone());
-        let waits = denial.map(|denial| format!("; {denial}")).unwrap_or_default();
-        return ("True", Reason::RollingOut, format!("{}{waits}", older()));
+        let wait_reason =
+            denial.map(ToString::to_string).or_else(|| applied.eviction_waits.clone());
+        let suffix = wait_reason.map(|reason| format!("; {reason}")).unwrap_or_default();
+        return ("True", Reason::RollingOut, format!("{}{suffix}", outdated_pods()));
     }
+
+    // 3. Replaced pods have not participated for long enough, or nodes have old settings.
     if !assessment.returning.is_empty() {
         let names = assessment.returning.join(", ");
         let seconds = assessment.min_ready_ms / 1000;
@@ -262,16 +339,21 @@ pub(super) fn rollout(
         );
         return ("True", Reason::RollingOut, message);
     }
-    let (service, gateway) = (assessment.service_waits.as_deref(), assessment.unready.as_ref());
-    let waits = [service, gateway.map(|gateway| gateway.message.as_str())];
-    let waits: Vec<&str> = waits.into_iter().flatten().collect();
-    if !waits.is_empty() {
+
+    // 4. Clients cannot reach the cluster through its Service and gateway as the spec asks.
+    let service_message = assessment.service_waits.as_deref();
+    let gateway = assessment.unready.as_ref();
+    let gateway_message = gateway.map(|gateway| gateway.message.as_str());
+    let messages: Vec<&str> = [service_message, gateway_message].into_iter().flatten().collect();
+    if !messages.is_empty() {
         let (status, reason) = match gateway {
             Some(GatewayNotReady { stalls: true, .. }) => ("False", Reason::GatewayNotReady),
             _ => ("True", Reason::RollingOut),
         };
-        return (status, reason, waits.join("; "));
+        return (status, reason, messages.join("; "));
     }
+
+    // 5. Kubernetes has yet to delete an object or to expand a volume.
     if !assessment.terminating_objects.is_empty() {
         let message = format!(
             "waiting until {} is deleted, to recreate it; if it stays, whoever set its finalizers \
@@ -280,16 +362,19 @@ pub(super) fn rollout(
         );
         return ("True", Reason::WaitingForDeletion, message);
     }
-    if let Some(waits) = awaiting_expansion(assessment) {
-        return ("True", Reason::VolumesTooSmall, waits);
+    if let Some(message) = awaiting_expansion(assessment) {
+        return ("True", Reason::VolumesTooSmall, message);
     }
+
+    // 6. All that is left waits for a maintenance window.
     if let Some(window) = &assessment.window_waits {
-        return ("False", Reason::WaitingForWindow, format!("{}; {window}", older()));
+        return ("False", Reason::WaitingForWindow, format!("{}; {window}", outdated_pods()));
     }
     if let Some(window) = &assessment.gateway_window_waits {
         let message = format!("the gateway still runs an earlier default image; {window}");
         return ("False", Reason::WaitingForWindow, message);
     }
+
     let absent = assessment.participation.absent();
     let message = if absent.is_empty() {
         "all pods run the newest template and are participating".to_string()

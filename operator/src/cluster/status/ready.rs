@@ -1,4 +1,8 @@
-//! The condition Ready: whether the chain accepts payloads.
+//! Derives the condition Ready: whether the chain accepts payloads, the writes of its clients.
+//!
+//! Ready repeats QuorumAvailable, unless something else keeps writes out: stalled consensus, full
+//! disks, a gateway that serves nobody, or a restore that replaces the chain. A quorum is `q`
+//! validators. A weak quorum is `w` validators, of which at least one is honest.
 
 use super::{
     conditions::has,
@@ -21,24 +25,27 @@ use k8s_openapi::{
     jiff::{SignedDuration, Timestamp},
 };
 
-/// A quorum that took part so short a while ago is not called unknown because nodes did not answer
-/// one look.
-const QUORUM_STAYS: SignedDuration = SignedDuration::from_secs(15);
+/// For this long after a quorum last participated, nodes that miss a poll do not make it Unknown.
+const QUORUM_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(15);
 
-/// A payload has its outcome within a second. After 45 s it expires, which is one, too.
+/// Consensus counts as stalled once payloads have waited this long. A payload is normally final
+/// within a second, and expires after 45 s, which also ends its wait.
 const STALLED_MS: u64 = 60_000;
 
-/// Whether the chain takes payloads: it decides, a quorum has disk space, and clients have a way
-/// in.
+/// Returns the condition Ready, given QuorumAvailable. It is True if the chain finalizes records, a
+/// quorum has disk space, and clients can reach it.
 pub(super) fn ready(assessment: &Assessment, quorum: &Finding) -> Finding {
     let participation = &assessment.participation;
-    let decides = quorum.status == "True";
-    if let Some(message) = stalled(assessment).filter(|_| decides) {
-        let (kind, reason) = (condition::READY, Reason::ConsensusStalled);
+    let has_quorum = quorum.status == "True";
+    if let Some(message) = stalled(assessment).filter(|_| has_quorum) {
+        let kind = condition::READY;
+        let reason = Reason::ConsensusStalled;
         return Finding { kind, status: "False", reason, message };
     }
-    let closed = assessment.unready.as_ref().filter(|it| it.is_closed && decides);
-    let (status, reason, message) = match (storage_low(assessment), closed) {
+
+    let closed_gateway =
+        assessment.unready.as_ref().filter(|gateway| gateway.is_closed && has_quorum);
+    let (status, reason, message) = match (storage_low(assessment), closed_gateway) {
         (Some(low), _)
             if participation.participating() >= participation.quorum.q
                 && !has_space(assessment) =>
@@ -51,13 +58,14 @@ pub(super) fn ready(assessment: &Assessment, quorum: &Finding) -> Finding {
     Finding { kind: condition::READY, status, reason, message }
 }
 
-/// The condition Ready while the operator keeps clients away from a chain that is being replaced.
+/// Returns the condition Ready if the operator keeps clients away from a chain that a restore is
+/// about to replace.
 pub(super) fn fenced(
     cluster: &Cluster,
     assessment: &Assessment,
     after: &CretoClusterStatus,
 ) -> Option<Finding> {
-    let is_acting = assessment.stage == Stage::Bootstrapped && !cluster.spec.paused;
+    let is_operator_active = assessment.stage == Stage::Bootstrapped && !cluster.spec.paused;
     let command = format!("`kubectl creto restore {} --lost-quorum`", cluster.names.cluster);
     let message = if has_quorum_of_keys(after) {
         format!(
@@ -71,7 +79,8 @@ pub(super) fn fenced(
              again, or remove the annotation {ANNOTATION} to resume"
         )
     };
-    (cluster.is_being_replaced() && is_acting).then_some(Finding {
+
+    (cluster.is_being_replaced() && is_operator_active).then_some(Finding {
         kind: condition::READY,
         status: "False",
         reason: Reason::ReplacingChain,
@@ -79,7 +88,7 @@ pub(super) fn fenced(
     })
 }
 
-/// How long payloads have waited although the validators hear each other, if that is too long.
+/// Returns a message if payloads have waited too long although a quorum is connected.
 pub(super) fn stalled(assessment: &Assessment) -> Option<String> {
     let participation = &assessment.participation;
     let is_connected = participation.participating() >= participation.quorum.q
@@ -94,7 +103,7 @@ pub(super) fn stalled(assessment: &Assessment) -> Option<String> {
     })
 }
 
-/// Whether a quorum has disk space. The nodes refuse payloads by the same rule.
+/// Returns true if a quorum has disk space. The nodes refuse payloads by the same rule.
 fn has_space(assessment: &Assessment) -> bool {
     let with_space =
         assessment.participation.members.iter().filter(|member| {
@@ -103,11 +112,12 @@ fn has_space(assessment: &Assessment) -> bool {
     with_space.count() >= assessment.participation.quorum.q
 }
 
-/// The nodes whose disks are nearly full, if there are any, with the fix.
+/// Returns a message that names the nodes with nearly full disks and the fix, if there are any.
 pub(super) fn storage_low(assessment: &Assessment) -> Option<String> {
     let low = assessment.participation.members.iter().filter(|member| assessment.is_full(member));
     let names: Vec<&str> = low.map(|member| member.name.as_str()).collect();
-    // They may have been asked to grow already.
+
+    // If an expansion is pending, raising the size again would not help.
     let fix =
         awaiting_expansion(assessment).unwrap_or_else(|| "raise spec.storage.size".to_string());
     (!names.is_empty()).then(|| {
@@ -121,7 +131,7 @@ pub(super) fn storage_low(assessment: &Assessment) -> Option<String> {
     })
 }
 
-/// The volumes that are smaller than they should be, if there are any.
+/// Returns a message about the volumes that are smaller than requested, if there are any.
 pub(super) fn awaiting_expansion(assessment: &Assessment) -> Option<String> {
     if !assessment.awaiting_restart.is_empty() {
         return Some(format!(
@@ -130,6 +140,7 @@ pub(super) fn awaiting_expansion(assessment: &Assessment) -> Option<String> {
             assessment.awaiting_restart.join(", ")
         ));
     }
+
     let first = assessment.awaiting_expansion.first()?;
     Some(format!(
         "the volumes of {} have not been expanded to the requested size yet, and `kubectl describe \
@@ -155,15 +166,16 @@ pub(super) fn steady(
         let known = before.members.iter().find(|known| known.name == member.name);
         let last_seen = known.and_then(|known| known.last_seen.as_ref());
         matches!(member.state, MemberState::Unreachable | MemberState::Silent)
-            && is_within(last_seen, LAST_SEEN_STEP + QUORUM_STAYS)
+            && is_within(last_seen, LAST_SEEN_STEP + QUORUM_GRACE_PERIOD)
     };
-    let recent = participation.participating()
+    let recent_participants = participation.participating()
         + participation.members.iter().filter(responded_lately).count();
-    let stays = quorum.reason == Reason::NodesUnreachable
+
+    let is_in_grace_period = quorum.reason == Reason::NodesUnreachable
         && has(&before.conditions, condition::QUORUM, "True")
-        && is_within(before.agreed_at.as_ref(), QUORUM_STAYS)
-        && recent >= participation.quorum.q;
-    if !stays {
+        && is_within(before.agreed_at.as_ref(), QUORUM_GRACE_PERIOD)
+        && recent_participants >= participation.quorum.q;
+    if !is_in_grace_period {
         return quorum;
     }
     Finding {

@@ -1,32 +1,38 @@
-//! The types of conditions, and why one is as it is.
+//! The types and reasons of the conditions about the chain.
+//!
+//! Tools and alerts match the strings of [`Reason::as_str`], so those are part of the API.
+//!
+//! Validators are the nodes that vote on each record, and a quorum of them must sign it. The
+//! genesis is the signed file that starts the chain. The admin key authorizes changes of the
+//! validators. An owner is an organization that runs validators; several can share one chain.
 
 use crate::chain_identity::TerminalReason;
 pub use cretoai_crds::conditions::kind as condition;
 
-/// Why a condition is as it is.
+/// The `reason` of a condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
-    /// A quorum takes part.
+    /// A quorum of the validators participates.
     QuorumParticipates,
-    /// Too few validators take part: pods do not run.
+    /// Too few validators participate, for example because pods do not run.
     QuorumLost,
-    /// Enough answer, but they are not yet connected to each other.
+    /// Enough validators respond, but they are not yet connected to each other.
     NotConnected,
-    /// A quorum takes part and decides nothing, although payloads wait.
+    /// A quorum participates but finalizes nothing, although payloads wait.
     ConsensusStalled,
     /// The newest record is dated after the validators' clocks.
     ChainTimeAhead,
-    /// Too few answer us, but Kubernetes says that they are well.
+    /// Too few validators respond to the operator, but the others may still vote.
     NodesUnreachable,
     /// Clients are refused, because a restore is about to replace the chain.
     ReplacingChain,
-    /// There is no genesis yet.
+    /// The chain is not bootstrapped: there is no genesis yet.
     NotBorn,
-    /// The nodes are being attested.
+    /// The nodes are being attested: each proves which key it holds.
     Attesting,
     /// An earlier CretoCluster of this name is still being deleted.
     WaitingForDeletion,
-    /// Pods are being replaced, or the last one has not taken part for long enough.
+    /// Pods are being replaced, or the last one has not participated for long enough.
     RollingOut,
     /// Validators join, leave or are replaced.
     ValidatorsChanging,
@@ -34,9 +40,9 @@ pub enum Reason {
     ValidatorsBlocked,
     /// Another owner asks this one to sign a change of the validators.
     SignatureAsked,
-    /// All validators speak a higher protocol version than the one in force.
+    /// All validators support a higher protocol version than the one in force.
     ProtocolPending,
-    /// A pod of the newest template does not take part, or does not for long.
+    /// A pod of the newest template does not participate, or does not stay up.
     RolloutStalled,
     /// The quorum does not allow the next pod to be replaced.
     RolloutBlocked,
@@ -46,23 +52,23 @@ pub enum Reason {
     VolumeDeleted,
     /// A validator's claim gets no volume from its storage class, and only a person may delete it.
     VolumeUnbound,
-    /// Volumes have not grown to the size that they ask for.
+    /// Volumes have not been expanded to the requested size.
     VolumesTooSmall,
     /// The API server lets the StatefulSet create no pods.
     PodsRefused,
-    /// Pods of the gateway do not get ready, or no client has a way in.
+    /// Pods of the gateway do not become ready, or no client can reach the cluster.
     GatewayNotReady,
     /// The loss of one host leaves a quorum.
     HostsSpread,
-    /// The loss of one host takes the quorum.
+    /// The loss of one host would break the quorum.
     HostsShared,
     /// One owner has more validators than may be faulty, and can stop the chain alone.
     OwnerDominates,
-    /// Nothing to do.
+    /// The cluster matches its spec.
     Settled,
     /// All is well.
     AsExpected,
-    /// Some validators take no part.
+    /// Some validators do not participate.
     MembersAbsent,
     /// Little space is left on the disks of some validators.
     StorageLow,
@@ -78,15 +84,15 @@ pub enum Reason {
     MemberUnknown,
     /// The chain does not know the next admin key yet.
     AdminKeyChanging,
-    /// The keys fit together.
+    /// The admin key and the nodes' keys match the chain.
     Valid,
     /// The API server or a node refused a step.
     ReconcileFailed,
-    /// The spec asks for none of the objects.
+    /// The spec requests none of the optional objects that the condition is about.
     NotAsked,
-    /// An object that `spec.monitoring` asks for cannot be made.
+    /// An object that `spec.monitoring` requests cannot be created.
     MonitoringUnavailable,
-    /// The route is not made, or a Gateway of the platform does not take it.
+    /// The route cannot be created, or a Gateway of the platform does not accept it.
     RouteUnavailable,
     /// A synced write takes long.
     DiskSlow,
@@ -100,7 +106,7 @@ pub enum Reason {
     PausedBySpec,
     /// `spec.paused` is false.
     Running,
-    /// The loss of one zone takes the quorum.
+    /// The loss of one zone would break the quorum.
     ZonesShared,
     /// Pods that are not nodes have the nodes' labels.
     ForeignPods,
@@ -148,7 +154,8 @@ pub enum Reason {
     DestinationUnwritable,
     /// The restore has tested no write to the cluster's destination.
     DestinationUntested,
-    /// The fence cannot close, because no backup key authenticates a successor.
+    /// The fence, which stops writes once a restored chain succeeds this one, cannot close, because
+    /// no backup key authenticates a successor.
     FenceWithoutKey,
     /// `spec.backup.standby` has no effect on this cluster.
     StandbyIgnored,
@@ -158,12 +165,12 @@ pub enum Reason {
     SpecNotOwned,
     /// Another operator reconciles the same cluster.
     OperatorConflict,
-    /// A person has to decide.
+    /// No retry fixes the problem, so a person has to act.
     Refused(TerminalReason),
 }
 
 impl Reason {
-    /// As the API shows it.
+    /// Returns the reason as it appears in the API.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -248,7 +255,7 @@ impl Reason {
     }
 }
 
-/// A condition before it has a time.
+/// A condition without its transition time and generation.
 #[derive(Clone)]
 pub(super) struct Finding {
     pub(super) kind: &'static str,
@@ -257,7 +264,7 @@ pub(super) struct Finding {
     pub(super) message: String,
 }
 
-/// The status of a condition that holds, or of one that does not.
+/// Returns `"True"` or `"False"`, as the status of a condition.
 #[must_use]
 pub const fn condition_status(value: bool) -> &'static str {
     if value { "True" } else { "False" }

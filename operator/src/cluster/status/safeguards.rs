@@ -1,4 +1,9 @@
-//! Reports what the safeguards hold back, and notes in them when a backup key is saved.
+//! Adjusts conditions for the safeguards, and records in `status.safeguards` when the backup key is
+//! saved.
+//!
+//! Safeguards are the safe defaults of a cluster, such as encrypted backups. A new ledger refuses
+//! writes until a person has saved its generated backup key in a recovery file, outside Kubernetes.
+//! An upgrade may keep unsafe settings, which are undecided until the spec states them.
 
 use super::{
     find,
@@ -45,7 +50,7 @@ pub(super) fn report_undecided(cluster: &Cluster, degraded: Finding) -> Finding 
     Finding { status: "True", reason: Reason::Undecided, message, ..degraded }
 }
 
-/// Notes in the safeguards which backup key is in use, and that a pending one may be from now on.
+/// Records which backup key is in use, and enables encryption with a pending key once it is saved.
 pub(super) fn note_key(cluster: &Cluster, outcome: &Outcome<'_>, status: &mut CretoClusterStatus) {
     let recovery_file = find(&status.conditions, condition::RECOVERY_FILE);
     let is_saved = recovery_file.is_some_and(|found| {

@@ -1,4 +1,9 @@
-//! Mistakes and risks in the spec that the API server accepts.
+//! Derives the condition ConfigWarning: mistakes and risks in a spec that the API server accepts.
+//!
+//! A warning does not stop the reconcile. Several concern a restore (`spec.bootstrap`), which
+//! starts a new chain from a backup of an old one. The old chain's last records, its tail, may have
+//! to be resubmitted afterwards. An invalid schedule is detected here too, but reported in
+//! Progressing.
 
 use super::{
     find,
@@ -14,20 +19,22 @@ use crate::{
 };
 use cretoai_crds::CretoClusterStatus;
 
-/// The first backup or maintenance schedule that is invalid or never fires.
+/// Returns a message about the first backup or maintenance schedule that is invalid or never fires.
 pub(super) fn schedule_fault(cluster: &Cluster) -> Option<String> {
     let backup = cluster.spec.backup.iter().filter(|backup| !backup.suspend);
-    let backup = backup.filter_map(|it| Some(("spec.backup.schedule", it.schedule.as_ref()?)));
+    let backup =
+        backup.filter_map(|backup| Some(("spec.backup.schedule", backup.schedule.as_ref()?)));
     let windows = cluster.spec.maintenance_windows.iter();
     let windows = windows.map(|window| ("spec.maintenanceWindows[].schedule", &window.schedule));
     backup.chain(windows).find_map(|(field, text)| schedule::fault(field, text))
 }
 
-/// Ends the reminder of a tail where it precedes the restore's own warning. That warning is stored
-/// only in the condition, and has to outlast the reminder.
+/// Separates the reminder of a tail from the restore's own warning in one message. That warning is
+/// stored only in the condition, and has to outlast the reminder.
 const AFTER_REMINDER: &str = "; the restore also warns: ";
 
-/// Names the tail that the nodes have yet to resubmit.
+/// Returns a reminder that names the records of the tail, if a node reports that they have yet to
+/// be resubmitted.
 fn tail_reminder(cluster: &Cluster, assessment: &Assessment) -> Option<String> {
     let tail = assessment.storage.iter().find_map(|storage| storage.pending_tail)?;
     Some(format!(
@@ -37,8 +44,10 @@ fn tail_reminder(cluster: &Cluster, assessment: &Assessment) -> Option<String> {
     ))
 }
 
-/// What the restore has left out. Only its Job can tell, so the warning is kept until
-/// `spec.bootstrap` is removed.
+/// Returns the warning about what the restore has left out.
+///
+/// Only the restore's Job reports it, so later reconciles read it back from the previous condition,
+/// until `spec.bootstrap` is removed.
 fn restore_warning(cluster: &Cluster, assessment: &Assessment) -> Option<(Reason, String)> {
     cluster.spec.bootstrap.as_ref()?;
     let Some(warning) = &assessment.restore_warning else {
@@ -50,9 +59,11 @@ fn restore_warning(cluster: &Cluster, assessment: &Assessment) -> Option<(Reason
             Reason::DestinationUntested,
         ]
         .into_iter();
-        let own = before.message.rsplit(AFTER_REMINDER).next()?;
-        return Some((reasons.find(|it| it.as_str() == before.reason)?, own.to_owned()));
+        let own_message = before.message.rsplit(AFTER_REMINDER).next()?;
+        let reason = reasons.find(|reason| reason.as_str() == before.reason)?;
+        return Some((reason, own_message.to_owned()));
     };
+
     let reason = match warning.kind {
         WarningKind::RolledBack => Reason::RolledBack,
         WarningKind::Unwritable => Reason::DestinationUnwritable,
@@ -62,21 +73,27 @@ fn restore_warning(cluster: &Cluster, assessment: &Assessment) -> Option<(Reason
     Some((reason, warning.message.clone()))
 }
 
-/// The settings for a second region that do not do what they seem to.
+/// Returns warnings about failover settings that do not do what they seem to.
+///
+/// The fence stops writes once a chain restored from this one exists. A standby waits in a second
+/// region for such a restore. An anchor is a hash of the chain in a log that witnesses cosign.
 fn failover_warnings(cluster: &Cluster, status: &CretoClusterStatus) -> Vec<(Reason, String)> {
     let mut warnings = Vec::new();
     let Some(backup) = &cluster.spec.backup else { return warnings };
+
     if cluster.fences() && cluster.encryption_secrets().is_empty() {
         let message = "spec.backup.continuous.fence never closes without a backup key, because any \
                        writer of the bucket could claim a successor; set spec.backup.generateKey";
         warnings.push((Reason::FenceWithoutKey, message.to_owned()));
     }
+
     // The manifest of a standby keeps the field after its failover.
     if backup.standby.is_some() && status.bootstrapped && status.restored.is_none() {
         let message = "spec.backup.standby has no effect, because this cluster has a chain; remove \
                        it, or switch over and then create the cluster anew";
         warnings.push((Reason::StandbyIgnored, message.to_owned()));
     }
+
     if cluster.is_standby() && backup.anchoring().is_some_and(|log| log.origin.is_none()) {
         let message = "a failover would take over the other region's witnessed log, which ends if \
                        the replica lacks one anchor; set spec.backup.continuous.anchoring.origin";
@@ -85,7 +102,10 @@ fn failover_warnings(cluster: &Cluster, status: &CretoClusterStatus) -> Vec<(Rea
     warnings
 }
 
-/// The condition ConfigWarning. `status` is the new status without its conditions.
+/// Returns the condition ConfigWarning. `status` is the new status without its conditions.
+///
+/// The restore's warning hides all others but the reminder of a tail. Otherwise the message joins
+/// all warnings, and the first gives the reason.
 pub(super) fn warning(
     cluster: &Cluster,
     assessment: &Assessment,
@@ -95,15 +115,19 @@ pub(super) fn warning(
     let mut warnings = Vec::new();
     let before = find(&cluster.status.conditions, condition::CONFIG_WARNING);
     let reminder = tail_reminder(cluster, assessment);
+
+    // A verified backup proves that the destination is writable.
     let is_disproved = |reason: &Reason| {
         matches!(reason, Reason::DestinationUntested) && status.last_backup.is_some()
     };
-    if let Some((reason, own)) = restore_warning(cluster, assessment)
+    if let Some((reason, restore_message)) = restore_warning(cluster, assessment)
         && !is_disproved(&reason)
     {
-        let message = reminder.map(|text| text + AFTER_REMINDER).unwrap_or_default() + &own;
+        let prefix = reminder.map(|text| text + AFTER_REMINDER).unwrap_or_default();
+        let message = prefix + &restore_message;
         return Finding { kind: condition::CONFIG_WARNING, status: "True", reason, message };
     }
+
     warnings.extend(reminder.map(|message| (Reason::TailPending, message)));
     warnings.extend(applied.operator_conflict.clone().map(|note| (Reason::OperatorConflict, note)));
     warnings.extend(cluster.ownership_fault.clone().map(|fault| (Reason::SpecNotOwned, fault)));
@@ -114,6 +138,8 @@ pub(super) fn warning(
         );
         (Reason::StorageClassMissing, message)
     }));
+
+    // While no gateway reports, the previous warning is kept.
     let was_shared = before.is_some_and(|before| before.reason == Reason::SharedIssuer.as_str());
     if assessment.gateway_warnings.map_or(was_shared, |count| count > 0) {
         let message = "an [[oidc]] entry in spec.api.tokens admits every customer of a shared \
@@ -121,6 +147,7 @@ pub(super) fn warning(
                        set allow_any_subject = true";
         warnings.push((Reason::SharedIssuer, message.to_owned()));
     }
+
     if cluster.spec.api.iter().any(|api| resources::lacks_load_balancer_class(&api.service)) {
         let message = format!(
             "spec.api.service requests an internal AWS load balancer without loadBalancerClass; \
@@ -130,6 +157,7 @@ pub(super) fn warning(
         );
         warnings.push((Reason::LoadBalancerClassMissing, message));
     }
+
     if let Some(restored) = status.restored.as_ref().filter(|_| cluster.spec.bootstrap.is_some()) {
         let message = format!(
             "the chain was restored to sequence {} ({}), without any later payload; remove \
@@ -139,12 +167,14 @@ pub(super) fn warning(
         );
         warnings.push((Reason::BootstrapLeft, message));
     }
+
     warnings.extend(failover_warnings(cluster, status));
     if cluster.spec.owners().is_some() && cluster.portable_spec.api.is_none() {
         let message = "a chain of several owners has no gateway, so every pod of this namespace may \
                        read and write it, in the clear; set spec.api.disabled to true to accept that";
         warnings.push((Reason::OpenAccess, message.to_owned()));
     }
+
     let kind = condition::CONFIG_WARNING;
     let Some(reason) = warnings.first().map(|(reason, _)| *reason) else {
         let message = "no warnings".to_owned();

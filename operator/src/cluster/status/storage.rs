@@ -1,18 +1,26 @@
-//! `status.storage`: the forecast of the volume that is full first.
+//! Derives `status.storage` and the conditions about the validators' volumes from their reports.
+//!
+//! `status.storage` is the forecast for the volume that fills first. The conditions say whether
+//! volumes fill soon, whether search lacks space, and whether validators still backfill, that is,
+//! copy older records from their peers.
 
 use crate::{cluster::plan::WARNING_DAYS, spec::Cluster};
 use cretoai_control::report::StorageStatus as Reported;
 use cretoai_crds::{MemberStatus, StorageStatus};
 
-/// Summarises the validators' reports. A figure stays as in `previous` until it is a tenth off, so
-/// that new measurements do not cause writes.
+/// Returns `status.storage` for the validators' reports, or `None` if they have no figures.
+///
+/// A figure stays as in `previous` until it is a tenth off, so that new measurements do not cause
+/// writes.
 pub(super) fn summarise(
     reports: &[Reported],
     previous: Option<&StorageStatus>,
 ) -> Option<StorageStatus> {
     let filling = reports.iter().filter(|report| report.days_until_full.is_some());
     let first = filling.min_by_key(|report| report.days_until_full);
-    let first = first.or_else(|| reports.iter().max_by_key(|it| it.growth_bytes_per_day))?;
+    let first =
+        first.or_else(|| reports.iter().max_by_key(|report| report.growth_bytes_per_day))?;
+
     let previous = previous.cloned().unwrap_or_default();
     let conversions = reports.iter().filter_map(|report| report.conversion);
     let status = StorageStatus {
@@ -23,27 +31,33 @@ pub(super) fn summarise(
     (status != StorageStatus::default()).then_some(status)
 }
 
+/// The status, reason and message of a condition.
 type Finding = (&'static str, &'static str, String);
 
-/// The condition SearchAvailable. It is present only while it is False.
+/// Returns the condition SearchAvailable. It is present only while it is False.
 pub(super) fn search(reports: &[Reported]) -> Option<Finding> {
     let paused = reports.iter().filter(|report| report.search_paused).count();
-    let why = format!(
+    let message = format!(
         "{paused} of {} nodes lack the free space to build their search index; raise \
          spec.storage.size, or lower spec.storage.records",
         reports.len()
     );
-    (paused > 0).then_some(("False", "NoSpaceForIndex", why))
+    (paused > 0).then_some(("False", "NoSpaceForIndex", message))
 }
 
-/// The condition HistoryComplete, once a validator has reported.
+/// Returns the condition HistoryComplete, once a validator has reported.
 pub(super) fn history(members: &[MemberStatus]) -> Option<Finding> {
     members.iter().find_map(|member| member.sequence)?;
-    let progress = |it: &MemberStatus| Some(format!("{} ({}%)", it.name, it.backfill_percent?));
+
+    let progress =
+        |member: &MemberStatus| Some(format!("{} ({}%)", member.name, member.backfill_percent?));
     let copying: Vec<String> = members.iter().filter_map(progress).collect();
-    // Such a node may be empty, and has yet to say whether it will copy.
-    let is_joining = |it: &&MemberStatus| ["Waiting", "Learner", "Foreign"].contains(&&*it.role);
+
+    // A node that is still joining may be empty, and has yet to report whether it will copy.
+    let is_joining =
+        |member: &&MemberStatus| ["Waiting", "Learner", "Foreign"].contains(&&*member.role);
     let joining = members.iter().find(is_joining).filter(|_| copying.is_empty());
+
     Some(if let Some(member) = joining {
         ("Unknown", "Joining", format!("{} has not joined yet", member.name))
     } else if let Some(missing) = missing_records(members).filter(|_| copying.is_empty()) {
@@ -58,23 +72,24 @@ pub(super) fn history(members: &[MemberStatus]) -> Option<Finding> {
 /// Names the validators whose backfill gave up records. Nothing is missing if no validator has
 /// them, and one lacks them on purpose: it has pruned them, or was restored without them.
 fn missing_records(members: &[MemberStatus]) -> Option<String> {
-    let is_truncated = |it: &&MemberStatus| it.history_truncated == Some(true);
-    let expected = members
+    let is_truncated = |member: &&MemberStatus| member.history_truncated == Some(true);
+    let expected_first = members
         .iter()
-        .filter(|it| !is_truncated(it))
-        .filter_map(|it| it.first_sequence)
+        .filter(|member| !is_truncated(member))
+        .filter_map(|member| member.first_sequence)
         .min()
         .unwrap_or(1);
-    let describe = |it: &MemberStatus| {
-        let first = it.first_sequence.filter(|first| *first > expected)?;
-        Some(format!("{} (before {first})", it.name))
+
+    let describe = |member: &MemberStatus| {
+        let first = member.first_sequence.filter(|first| *first > expected_first)?;
+        Some(format!("{} (before {first})", member.name))
     };
     let missing: Vec<String> = members.iter().filter(is_truncated).filter_map(describe).collect();
     (!missing.is_empty())
         .then(|| format!("no peer supplied older records to {}", missing.join(", ")))
 }
 
-/// The condition VolumesFilling, once a node has a forecast.
+/// Returns the condition VolumesFilling, once a node has a forecast.
 pub(super) fn filling(cluster: &Cluster, reports: &[Reported]) -> Option<Finding> {
     reports.iter().find_map(|report| report.growth_bytes_per_day)?;
     let days = reports.iter().filter_map(|report| report.days_until_full).min();
@@ -85,6 +100,7 @@ pub(super) fn filling(cluster: &Cluster, reports: &[Reported]) -> Option<Finding
             format!("no volume fills within {WARNING_DAYS} days"),
         ));
     };
+
     let fix = match &cluster.spec.storage.auto_expand {
         Some(auto) => format!(
             "volumes grow up to spec.storage.autoExpand.maxSize, {}, if their StorageClass \
@@ -96,6 +112,7 @@ pub(super) fn filling(cluster: &Cluster, reports: &[Reported]) -> Option<Finding
     Some(("True", "VolumeFullSoon", format!("a volume is full in {days} days; {fix}")))
 }
 
+/// Returns `old` if it is within a tenth of `new`, and `new` otherwise.
 fn damped(new: Option<u64>, old: Option<i64>) -> Option<i64> {
     let new = i64::try_from(new?).unwrap_or(i64::MAX);
     Some(old.filter(|old| old.abs_diff(new) <= new.unsigned_abs() / 10).unwrap_or(new))
@@ -123,6 +140,7 @@ mod tests {
         let copying =
             MemberStatus { name: "prod-2".into(), backfill_percent: Some(7), ..complete.clone() };
         let members = [MemberStatus::default(), complete, copying];
+
         assert_eq!(history(&members[..1]), None);
         assert_eq!(history(&members[..2]).unwrap().0, "True");
         let learner = MemberStatus { role: "Learner".into(), ..members[1].clone() };
@@ -140,6 +158,7 @@ mod tests {
             ..MemberStatus::default()
         };
         let beside = |other: MemberStatus| history(&[member(257, Some(true)), other]).unwrap().1;
+
         assert_eq!(beside(member(257, None)), "AsExpected");
         assert_eq!(beside(member(1, None)), "RecordsMissing");
         assert_eq!(beside(member(257, Some(true))), "RecordsMissing");
@@ -170,6 +189,7 @@ mod tests {
             ..Reported::default()
         };
         let status = summarise(&[converting(9, 1), Reported::default(), converting(1, 3)], None);
+
         assert_eq!(status.unwrap().conversion_percent, Some(25));
     }
 }

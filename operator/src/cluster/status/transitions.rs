@@ -1,10 +1,15 @@
-//! Events about changes of the status that people want to read about.
+//! Decides which changes of the status are published as Kubernetes Events.
+//!
+//! A reconcile calls this with the last status whose Events were published, and the new one. An
+//! Event is due only when something changes, so a lasting problem is published once.
 
 use super::{Reason, condition, find};
 use crate::cluster::{apply::Notice, plan::Assessment};
 use cretoai_crds::CretoClusterStatus;
 
-/// The changes between two statuses that people want to read about.
+/// Returns an Event for each change from `before` to `after` that people should know about.
+///
+/// `uid` is that of the CretoCluster. `assessment` is absent if the reconcile has no plan.
 #[must_use]
 pub fn transitions(
     uid: &str,
@@ -12,7 +17,7 @@ pub fn transitions(
     after: &CretoClusterStatus,
     assessment: Option<&Assessment>,
 ) -> Vec<Notice> {
-    let of = |status: &CretoClusterStatus, kind: &str| {
+    let read = |status: &CretoClusterStatus, kind: &str| {
         find(&status.conditions, kind).map(|condition| {
             (condition.status.clone(), condition.reason.clone(), condition.message.clone())
         })
@@ -20,30 +25,36 @@ pub fn transitions(
     let observed =
         |reason, note, warning| Notice { reason, action: "Observe", note, warning, related: None };
     let mut notices = Vec::new();
-    let (old, new) = (of(before, condition::QUORUM), of(after, condition::QUORUM));
+
+    let old = read(before, condition::QUORUM);
+    let new = read(after, condition::QUORUM);
     let before_status = old.as_ref().map_or("", |(status, ..)| status.as_str());
     if let Some((after_status, reason, message)) = &new {
         let note = message.clone();
-        // That the operator does not know is no loss, and neither is a chain that is not born.
-        let lost = after_status == "False" && reason == Reason::QuorumLost.as_str();
+        // An Unknown quorum is no loss, and neither is a chain that is not bootstrapped yet.
+        let is_lost = after_status == "False" && reason == Reason::QuorumLost.as_str();
         match (before_status, after_status.as_str()) {
-            ("True" | "Unknown", _) if lost => notices.push(observed("QuorumLost", note, true)),
+            ("True" | "Unknown", _) if is_lost => notices.push(observed("QuorumLost", note, true)),
             ("False" | "", "True") => notices.push(observed("QuorumAvailable", note, false)),
             _ => {}
         }
     }
+
     let new_suspect = after.suspected.iter().any(|name| !before.suspected.contains(name));
-    if let Some((_, _, note)) = of(after, condition::BYZANTINE).filter(|_| new_suspect) {
+    if let Some((_, _, note)) = read(after, condition::BYZANTINE).filter(|_| new_suspect) {
         notices.push(observed(Reason::MemberSuspected.as_str(), note, true));
     }
-    let stranger = |status: &CretoClusterStatus| {
-        of(status, condition::KEYS)
+
+    let unknown_member = |status: &CretoClusterStatus| {
+        read(status, condition::KEYS)
             .filter(|(_, reason, _)| reason == Reason::MemberUnknown.as_str())
             .map(|(_, _, message)| message)
     };
-    if let Some(note) = stranger(after).filter(|_| stranger(before).is_none()) {
+    if let Some(note) = unknown_member(after).filter(|_| unknown_member(before).is_none()) {
         notices.push(observed(Reason::MemberUnknown.as_str(), note, true));
     }
+
+    // These reasons are published when they first appear in their condition.
     for (kind, reason, warning) in [
         (condition::HOSTS, Reason::HostLost, true),
         (condition::EARLIER_LEDGER, Reason::LedgerFound, true),
@@ -61,35 +72,44 @@ pub fn transitions(
         (condition::CONFIG_WARNING, Reason::TailPending, true),
         (condition::HIBERNATED, Reason::Hibernated, false),
     ] {
-        let with = |status| of(status, kind).filter(|(_, found, _)| found == reason.as_str());
-        if let (None, Some((_, _, note))) = (with(before), with(after)) {
+        let with_reason =
+            |status| read(status, kind).filter(|(_, found, _)| found == reason.as_str());
+        if let (None, Some((_, _, note))) = (with_reason(before), with_reason(after)) {
             notices.push(observed(reason.as_str(), note, warning));
         }
     }
-    let superseded = |status| of(status, condition::SUPERSEDED).filter(|(it, ..)| it == "True");
+
+    let superseded =
+        |status| read(status, condition::SUPERSEDED).filter(|(value, ..)| value == "True");
     if let (None, Some((_, _, note))) = (superseded(before), superseded(after)) {
         notices.push(observed(condition::SUPERSEDED, note, true));
     }
-    if let Some(refusal) = assessment.and_then(Assessment::terminal_error) {
-        let tells = |status: &CretoClusterStatus| {
-            of(status, condition::DEGRADED)
-                .is_some_and(|(_, reason, _)| reason == refusal.reason.as_str())
+
+    // An error that no retry fixes is published when Degraded first reports it.
+    if let Some(error) = assessment.and_then(Assessment::terminal_error) {
+        let is_reported = |status: &CretoClusterStatus| {
+            read(status, condition::DEGRADED)
+                .is_some_and(|(_, reason, _)| reason == error.reason.as_str())
         };
-        if tells(after) && !tells(before) {
+        if is_reported(after) && !is_reported(before) {
             notices.push(Notice {
-                reason: refusal.reason.as_str(),
+                reason: error.reason.as_str(),
                 action: "Refuse",
-                note: refusal.message.clone(),
+                note: error.message.clone(),
                 warning: true,
                 related: None,
             });
         }
     }
+
+    // This CretoCluster has taken over a chain that another one bootstrapped.
     let adopted =
         assessment.and_then(|assessment| assessment.identity.as_ref()).filter(|identity| {
             !before.bootstrapped && after.bootstrapped && identity.cluster_uid != uid
         });
-    if let Some((identity, genesis)) = adopted.and_then(|it| Some((it, it.genesis.as_ref()?))) {
+    if let Some((identity, genesis)) =
+        adopted.and_then(|identity| Some((identity, identity.genesis.as_ref()?)))
+    {
         let note = format!(
             "the cluster runs chain {}, bootstrapped by CretoCluster {}",
             genesis.genesis.chain_id(),

@@ -1,4 +1,9 @@
-//! Assesses the pods of the archiver and of the history reader.
+//! Reads the reports of the archiver's and the history reader's pods from a reconcile's snapshot.
+//!
+//! The archiver uploads each new record to the backup destination, a bucket; [`Lag`] turns its
+//! reports into the status. The history reader serves old records from that bucket, and its
+//! condition HistoryAvailable is derived here. After the destination has changed, an earlier one is
+//! the source from which the history has to be copied.
 
 use super::lag::{ArchiverObservation, Lag, Report};
 use crate::{
@@ -26,7 +31,7 @@ use cretoai_control::archiver::ARCHIVER_STATUS_PATH;
 use cretoai_crds::{Backup, Destination};
 use kube::ResourceExt;
 
-/// The state of continuous archiving after a check, if the spec asks for it.
+/// Returns the state of continuous archiving after a check, if the spec enables it.
 pub(in crate::cluster::status) fn assess(
     cluster: &Cluster,
     snapshot: &Snapshot,
@@ -37,18 +42,21 @@ pub(in crate::cluster::status) fn assess(
     let observed =
         cluster.status.chain_id.as_ref().map(|_| archivers(cluster, backup, snapshot, outcome));
     let observed = observed.unwrap_or_default();
-    let (has_history, place) = (observed.has_history, backup.destination.location());
-    let mut lag = Lag::new(cluster, (spec, place), before, observed, snapshot.now);
+    let has_history = observed.has_history;
+    let location = backup.destination.location();
+    let mut lag = Lag::new(cluster, (spec, location), before, observed, snapshot.now);
+
     let is_archived = lag.status.sequence.is_some();
-    let list = destinations::updated(&snapshot.due.destinations, backup, is_archived, has_history);
-    if let Some(source) = destinations::source(&list, backup) {
+    let destination_list =
+        destinations::updated(&snapshot.due.destinations, backup, is_archived, has_history);
+    if let Some(source) = destinations::source(&destination_list, backup) {
         lag.await_history(&source.location());
     }
-    lag.status.destinations = list;
+    lag.status.destinations = destination_list;
     Some(lag)
 }
 
-/// Why the Deployment `name` gets no pod, such as a quota.
+/// Returns why the Deployment `name` cannot create a pod, such as an exceeded quota.
 pub(in crate::cluster::status) fn replica_failure(
     snapshot: &Snapshot,
     name: String,
@@ -60,13 +68,14 @@ pub(in crate::cluster::status) fn replica_failure(
     Some(Failure::of_creation("the pod", failure["message"].as_str()?))
 }
 
+/// Collects the reports of the archiver's current pods, and the first reason why one may not work.
 fn archivers(
     cluster: &Cluster,
     backup: &Backup,
     snapshot: &Snapshot,
     outcome: &Outcome<'_>,
 ) -> ArchiverObservation {
-    // The plan has the error if the pods are unknown.
+    // If the pods could not be listed, the plan reports that error.
     let mut pods = snapshot.pods(&selector(&cluster.names, "archiver")).unwrap_or_default();
     // A pod with outdated Secrets must not hide that its successor fails.
     let inputs = outcome.assessment.archiver_inputs.as_ref().filter(|_| !cluster.spec.paused);
@@ -75,17 +84,21 @@ fn archivers(
             && (inputs.is_none() || pod.annotations().get(INPUTS) == inputs)
             && pod.annotations().get(LOCATION) == Some(&backup.destination.location())
     });
+
     let cause = outcome
         .error(Component::Archiver)
         .or_else(|| outcome.error(Component::ArchiverKey))
-        .or_else(|| replica_failure(snapshot, cluster.names.archiver()).map(|it| it.message))
+        .or_else(|| {
+            replica_failure(snapshot, cluster.names.archiver()).map(|failure| failure.message)
+        })
         .or_else(|| pods.iter().copied().find_map(start_failure));
-    let (note, history) =
-        (outcome.assessment.expiry_note.clone(), history(cluster, snapshot, outcome));
+    let note = outcome.assessment.expiry_note.clone();
+    let history = history(cluster, snapshot, outcome);
     let mut observed =
         ArchiverObservation { cause, note, history, ..ArchiverObservation::default() };
-    let known = &snapshot.due.destinations;
-    let source = destinations::source(known, backup).map(Destination::location);
+
+    let known_destinations = &snapshot.due.destinations;
+    let source = destinations::source(known_destinations, backup).map(Destination::location);
     for pod in pods.into_iter().filter(|pod| running_ip(pod).is_some()) {
         let report = snapshot.report::<Report>(pod, ARCHIVER_STATUS_PATH);
         match report.and_then(|report| report.context("404 Not Found")) {
@@ -99,8 +112,9 @@ fn archivers(
                 observed.cause.get_or_insert(format!("the archiver does not respond: {error}"));
             }
         }
+
         if let Ok(report) = snapshot.report(pod, ANCHORS_STATUS_PATH)
-            && !destinations::has_later_source(known, backup)
+            && !destinations::has_later_source(known_destinations, backup)
         {
             observed.anchors.extend(report);
         }
@@ -108,12 +122,13 @@ fn archivers(
     observed
 }
 
-/// The condition HistoryAvailable. It stays until a reader that was switched off is gone.
+/// Returns the condition HistoryAvailable. It stays until a reader that was switched off is gone.
 fn history(cluster: &Cluster, snapshot: &Snapshot, outcome: &Outcome<'_>) -> Option<Finding> {
     let is_desired = cluster.continuous()?.history.is_some();
     if !is_desired {
         cluster.condition(condition::HISTORY)?;
     }
+
     let pods = snapshot.pods(&selector(&cluster.names, "history"));
     Some(match (outcome.error(Component::History), pods) {
         (Some(error), _) => evaluate(&[], Some(error)),
@@ -135,16 +150,19 @@ fn history(cluster: &Cluster, snapshot: &Snapshot, outcome: &Outcome<'_>) -> Opt
             });
             let reports =
                 pods.iter().filter_map(|pod| snapshot.report(pod, HISTORY_STATUS_PATH).ok()?);
-            let cause = replica_failure(snapshot, cluster.names.history()).map(|it| it.message);
+            let cause =
+                replica_failure(snapshot, cluster.names.history()).map(|failure| failure.message);
             let cause = cause.or_else(|| pods.iter().copied().find_map(start_failure));
             evaluate(&Vec::from_iter(reports), cause)
         }
     })
 }
 
+/// Returns HistoryAvailable for the readers' reports. One ready reader suffices. `cause` explains
+/// the failure if no reader reports.
 fn evaluate(reports: &[NodeStatus], cause: Option<String>) -> Finding {
     if let Some(report) = reports.iter().find(|report| report.ready) {
-        // A ready reader names a hole in place of what it waits for.
+        // A ready reader uses `waiting_for` to name a gap in the archive.
         let mut ready = reports.iter().filter(|report| report.ready);
         if let Some(report) = ready.find(|report| !report.waiting_for.is_empty()) {
             return ("False", "RecordsMissing", report.waiting_for.clone());
@@ -155,6 +173,7 @@ fn evaluate(reports: &[NodeStatus], cause: Option<String>) -> Finding {
             format!("the reader has the archive from sequence {} on", report.first),
         );
     }
+
     let cause = reports.first().map(|report| report.waiting_for.clone()).or(cause);
     ("False", "ReaderUnavailable", cause.unwrap_or_else(|| "no reader responds".into()))
 }

@@ -1,7 +1,10 @@
-//! The health of a cluster's backups, derived purely from the CretoBackups.
+//! Derives the condition BackupHealthy and `status.lastBackup` from a cluster's CretoBackups,
+//! without any I/O, when a reconcile checks the backups.
+//!
+//! A backup is verified once it has been read back from its destination, a bucket, and checked.
 //!
 //! Invariant: health counts from the newest verified backup of the present chain in the present
-//! destination, whatever kept a later one from being made. Before the first one is due, it is
+//! destination, whatever kept a later one from being created. Before the first one is due, it is
 //! Unknown.
 
 use super::rereads;
@@ -13,15 +16,15 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 /// How long after its scheduled time a backup may be missing. It covers a change to winter time.
 const GRACE: SignedDuration = SignedDuration::from_mins(90);
-/// The same while the cause is known, which lets a passing one clear.
+/// How long a backup may be missing for a known cause. It lets a transient cause clear.
 const GRACE_WITH_CAUSE: SignedDuration = SignedDuration::from_mins(5);
-/// The same while a backup is making progress.
+/// How long a backup may be missing while it is making progress.
 const GRACE_IN_PROGRESS: SignedDuration = SignedDuration::from_hours(6);
 
 /// The first scheduled backup after the newest verified one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NextBackup {
-    /// Its time.
+    /// When the backup is scheduled.
     pub at: Timestamp,
     /// What keeps the schedule from creating a CretoBackup, if that is known.
     pub cause: Option<String>,
@@ -30,30 +33,31 @@ pub struct NextBackup {
 /// The health of a cluster's backups.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Health {
-    /// The newest verified one.
+    /// The newest verified backup.
     pub last: Option<LastBackup>,
-    /// Status, reason and message of the condition; nothing for a cluster without backups.
+    /// The status, reason and message of the condition, or `None` for a cluster without backups.
     pub finding: Option<(&'static str, &'static str, String)>,
     /// The time after which the next backup is late, if there is a schedule.
     pub deadline: Option<Timestamp>,
 }
 
 impl Health {
-    /// Whether a person should look.
+    /// Returns true if the condition is False.
     #[must_use]
     pub fn is_unhealthy(&self) -> bool {
         self.finding.as_ref().is_some_and(|(status, ..)| *status == "False")
     }
 
-    /// The same, where something that backups need cannot be had, such as a schedule that the API
-    /// server refuses.
+    /// Marks this health as failed, because something that backups need is unavailable, such as a
+    /// schedule that the API server rejects. `problems` has a message for each such thing.
     #[must_use]
-    pub fn without(self, refusals: &[String]) -> Self {
-        let message = format!("cannot reconcile the backup resources: {}", refusals.join("; "));
+    pub fn without(self, problems: &[String]) -> Self {
+        let message = format!("cannot reconcile the backup resources: {}", problems.join("; "));
         Self { finding: Some(("False", "ReconcileFailed", message)), ..self }
     }
 
-    /// This health after a failure to observe the backups. It expires at its deadline.
+    /// Returns this health after a failure to observe the backups. It stays valid until its
+    /// deadline.
     #[must_use]
     pub fn unobserved(self, error: &str, now: Timestamp) -> Self {
         if self.deadline.is_some_and(|deadline| now > deadline) {
@@ -63,17 +67,20 @@ impl Health {
     }
 }
 
-/// The time after which the backup that is `due` is late, and why it is not verified yet.
+/// Returns the time after which the backup that is `due` is late, and cause it is not verified yet.
+///
+/// `unfinished` is the oldest CretoBackup that has neither completed nor failed.
 fn lateness(due: &NextBackup, unfinished: Option<&CretoBackup>) -> (Timestamp, String) {
     let status = unfinished.and_then(|backup| backup.status.as_ref());
     let name = unfinished.and_then(|backup| backup.metadata.name.as_deref());
     let message = status.and_then(|status| status.message.as_deref());
     let blocked = status.and_then(|status| status.blocked_since.as_ref());
     let phase = unfinished.map(phase).unwrap_or_default();
-    let (from, grace, why) = match (name, blocked, &due.cause) {
+
+    let (from, grace, cause) = match (name, blocked, &due.cause) {
         (Some(name), Some(since), _) => {
-            let why = format!("backup {name} is blocked: {}", message.unwrap_or_default());
-            (due.at.max(since.0), GRACE_WITH_CAUSE, why)
+            let cause = format!("backup {name} is blocked: {}", message.unwrap_or_default());
+            (due.at.max(since.0), GRACE_WITH_CAUSE, cause)
         }
         (Some(name), ..) if phase == RUNNING || phase == VERIFYING => {
             (due.at, GRACE_IN_PROGRESS, format!("backup {name} is still {phase}"))
@@ -81,24 +88,26 @@ fn lateness(due: &NextBackup, unfinished: Option<&CretoBackup>) -> (Timestamp, S
         (.., Some(cause)) => (due.at, GRACE_WITH_CAUSE, cause.clone()),
         (Some(name), ..) => (due.at, GRACE, format!("backup {name} has not started")),
         (None, ..) => {
-            let why = "no CretoBackup exists for it; check the Events of the CronJob, and that \
+            let cause = "no CretoBackup exists for it; check the Events of the CronJob, and that \
                 kube-controller-manager runs";
-            (due.at, GRACE, why.to_owned())
+            (due.at, GRACE, cause.to_owned())
         }
     };
+
     // A cause that keeps clearing and returning does not extend the longest grace.
     let after = |time: Timestamp, grace| time.checked_add(grace).unwrap_or(Timestamp::MAX);
-    (after(from, grace).min(after(due.at, GRACE_IN_PROGRESS)), why)
+    (after(from, grace).min(after(due.at, GRACE_IN_PROGRESS)), cause)
 }
 
-/// Why the API server refuses an object of this backup, while the backup waits for that.
+/// Returns cause the API server rejects an object of this backup, while the backup waits for it.
 pub(in crate::cluster::status) fn rejection(backup: &CretoBackup) -> Option<Rejection> {
     let Rejection { reason, message } = Rejection::reported(&backup.status.as_ref()?.conditions)?;
     let message = format!("backup {}: {message}", backup.metadata.name.as_ref()?);
     is_unfinished(backup).then_some(Rejection { reason, message })
 }
 
-/// Judges the `backups` of a cluster with the chain `chain_id`.
+/// Returns the health of the `backups` of a cluster with the chain `chain_id`. `due` is the next
+/// scheduled backup, if there is one.
 #[must_use]
 pub fn evaluate(
     spec: Option<&Backup>,
@@ -110,42 +119,56 @@ pub fn evaluate(
     let last = newest_verified(spec, chain_id, backups);
     let Some(spec) = spec else { return Health { last, finding: None, deadline: None } };
     let ours = || backups.iter().filter(|backup| !is_foreign(backup, chain_id));
-    let failed = ours().filter(|backup| phase(backup) == FAILED).max_by_key(|it| created_at(it));
+
+    // A failure counts only until a later backup is verified.
+    let failed =
+        ours().filter(|backup| phase(backup) == FAILED).max_by_key(|backup| created_at(backup));
     let failed =
         failed.filter(|failed| created_at(failed) > last.as_ref().map(|backup| backup.time.0));
+
     let unfinished = ours().filter(|backup| is_unfinished(backup));
     let unfinished = unfinished.min_by_key(|backup| created_at(backup));
     let lateness = due.map(|due| (due.at, lateness(due, unfinished)));
     let deadline = lateness.as_ref().map(|(_, (deadline, _))| *deadline);
-    let newest_good = last.as_ref().map_or_else(
+
+    let last_verified_note = last.as_ref().map_or_else(
         || format!("{} has no verified backup", spec.destination.location()),
         |backup| format!("the newest verified backup is {} from {}", backup.name, backup.time.0),
     );
-    let newest = ours().find(|it| it.metadata.name.as_ref() == last.as_ref().map(|it| &it.name));
+    let last_name = last.as_ref().map(|last| &last.name);
+    let newest = ours().find(|backup| backup.metadata.name.as_ref() == last_name);
     let newest = newest.and_then(|backup| backup.status.as_ref());
     let overdue = newest.and_then(|status| rereads::overdue(spec, status.reread_overdue_bytes));
     let missing = newest.and_then(|status| status.missing_records.as_ref());
+
+    // The first problem that applies is reported.
     let finding = if let Some(failed) = failed {
         let name = failed.metadata.name.as_deref().unwrap_or_default();
         let status = failed.status.as_ref();
-        let why = status.and_then(|status| status.message.as_deref()).unwrap_or("no reason given");
-        ("False", "BackupFailed", format!("backup {name} failed: {why}; {newest_good}"))
-    } else if let Some((at, (_, why))) = lateness.filter(|(_, (deadline, _))| now > *deadline) {
+        let cause =
+            status.and_then(|status| status.message.as_deref()).unwrap_or("no reason given");
+        ("False", "BackupFailed", format!("backup {name} failed: {cause}; {last_verified_note}"))
+    } else if let Some((at, (_, cause))) = lateness.filter(|(_, (deadline, _))| now > *deadline) {
         // The cause comes first: the status column truncates.
-        ("False", "BackupLate", format!("{why}; a backup was due by {at}, and {newest_good}"))
-    } else if let Some(why) = missing {
-        ("False", "RecordsMissing", format!("{why}; {newest_good}"))
-    } else if let Some(why) = overdue {
-        ("False", "RereadOverdue", format!("{why}; {newest_good}"))
+        (
+            "False",
+            "BackupLate",
+            format!("{cause}; a backup was due by {at}, and {last_verified_note}"),
+        )
+    } else if let Some(cause) = missing {
+        ("False", "RecordsMissing", format!("{cause}; {last_verified_note}"))
+    } else if let Some(cause) = overdue {
+        ("False", "RereadOverdue", format!("{cause}; {last_verified_note}"))
     } else if let Some(LastBackup { name, sequence, .. }) = &last {
         let period = newest.and_then(|status| rereads::stretched(spec, status));
         let period = period.map(|period| format!("; {period}")).unwrap_or_default();
         let message = format!("backup {name} is verified up to sequence {sequence}{period}");
         ("True", "BackupVerified", message)
     } else if let Some(LastBackup { name, .. }) = newest_verified(None, chain_id, backups) {
-        let why =
-            format!("{newest_good}, and {name} is in an earlier destination; create a backup");
-        ("False", "DestinationChanged", why)
+        let cause = format!(
+            "{last_verified_note}, and {name} is in an earlier destination; create a backup"
+        );
+        ("False", "DestinationChanged", cause)
     } else if spec.schedule.is_none() || spec.suspend {
         let message = "no backup exists and no schedule is active; create a CretoBackup, or set \
             spec.backup.suspend to false";
@@ -230,6 +253,7 @@ mod tests {
             reason(&evaluate(&[backup(2, "Running")], Some(2), 3)),
             ("Unknown", "NotDueYet")
         );
+
         let good = evaluate(&[backup(2, "Completed")], Some(26), 25);
         assert_eq!(reason(&good), ("True", "BackupVerified"));
         assert_eq!(good.last.unwrap().name, "b2");
@@ -248,6 +272,7 @@ mod tests {
             evaluate(Some(&nightly), CHAIN, std::slice::from_ref(&old), Some(&due(26)), at(33));
         assert_eq!(reason(&late), ("False", "BackupLate"));
         assert!(late.is_unhealthy() && late.finding.unwrap().2.contains("b2"));
+
         let failed = evaluate(
             Some(&nightly),
             CHAIN,
@@ -257,10 +282,11 @@ mod tests {
         );
         assert_eq!(reason(&failed), ("False", "BackupFailed"));
         assert!(failed.finding.unwrap().2.contains("the bucket is full"));
+
         // A later one makes up for it.
-        let made_up = [backup(26, "Failed"), old, backup(27, "Completed")];
+        let recovered = [backup(26, "Failed"), old, backup(27, "Completed")];
         assert_eq!(
-            reason(&evaluate(Some(&nightly), CHAIN, &made_up, Some(&due(50)), at(33))),
+            reason(&evaluate(Some(&nightly), CHAIN, &recovered, Some(&due(50)), at(33))),
             ("True", "BackupVerified")
         );
     }
@@ -268,11 +294,11 @@ mod tests {
     #[test]
     fn backup_in_an_earlier_destination_does_not_count() {
         let mut old = [backup(2, "Completed")];
-        for (place, expected) in [
+        for (location, expected) in [
             ("s3://chain", ("True", "BackupVerified")),
             ("s3://old", ("False", "DestinationChanged")),
         ] {
-            old[0].status.as_mut().unwrap().place = Some(place.into());
+            old[0].status.as_mut().unwrap().place = Some(location.into());
             let health = evaluate(Some(&spec(None)), CHAIN, &old, None, at(3));
             assert_eq!((reason(&health), health.last.is_some()), (expected, expected.0 == "True"));
         }
@@ -292,6 +318,7 @@ mod tests {
         backups[0].status.as_mut().unwrap().missing_records = Some("records 3 to 5".into());
         let health = evaluate(Some(&spec(None)), CHAIN, &backups, None, at(4));
         assert_eq!(reason(&health), ("False", "RecordsMissing"));
+
         backups.push(backup(5, "Completed"));
         assert!(!evaluate(Some(&spec(None)), CHAIN, &backups, None, at(7)).is_unhealthy());
     }
@@ -301,10 +328,12 @@ mod tests {
         let mut backups = vec![backup(2, "Completed")];
         backups[0].status.as_mut().unwrap().reread_overdue_bytes = Some(3 << 30);
         assert!(!evaluate(Some(&spec(None)), CHAIN, &backups, None, at(4)).is_unhealthy());
+
         let weekly = Backup { reread_within_days: Some(7), ..spec(None) };
         let health = evaluate(Some(&weekly), CHAIN, &backups, None, at(4));
         assert_eq!(reason(&health), ("False", "RereadOverdue"));
         assert!(health.finding.unwrap().2.contains("3.0 GiB"));
+
         backups.push(backup(3, "Completed"));
         assert!(!evaluate(Some(&weekly), CHAIN, &backups, None, at(4)).is_unhealthy());
     }
@@ -321,11 +350,12 @@ mod tests {
     fn backups_of_a_deleted_chain_are_none_of_the_next_one() {
         let by_hand = spec(None);
         let old = [backup(2, "Completed"), backup(3, "Failed")];
-        // The next chain of the same name, before its birth and after it.
+        // The next chain of the same name, before its bootstrap and after it.
         for chain in [None, Some("c2")] {
             let health = evaluate(Some(&by_hand), chain, &old, None, at(4));
             assert_eq!((reason(&health), health.last), (("Unknown", "NoSchedule"), None));
         }
+
         // The same chain was adopted by a cluster of the same name.
         assert!(evaluate(Some(&by_hand), CHAIN, &old, None, at(4)).last.is_some());
     }

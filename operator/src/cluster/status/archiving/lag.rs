@@ -1,4 +1,9 @@
-//! The lag of continuous archiving, derived purely from the archiver's reports.
+//! Derives `status.archive` and the condition ContinuousArchiving from the archiver's reports,
+//! without any I/O.
+//!
+//! The archiver uploads each new record to the backup destination, a bucket. Records are numbered
+//! by their sequence. The lag is the time since `archivedUntil`, the last moment for which the
+//! archive is known to have every final record. It keeps growing while no archiver reports.
 //!
 //! Invariant: the lag shrinks only through a report about the present chain and destination, and
 //! only if the archive has the sequence that the validators had reached by then.
@@ -46,11 +51,13 @@ pub(crate) struct ArchiverObservation {
     pub(crate) reports: Vec<Report>,
     /// The reason why a pod does not run or cannot read from the validators.
     pub(crate) cause: Option<String>,
-    /// Something that the condition says without being False for it.
+    /// A remark for the message of the condition that does not make it False.
     pub(crate) note: Option<String>,
     /// Whether a pod has received the history of the oldest earlier destination.
     pub(crate) has_history: bool,
+    /// The pods' reports about anchors, the hashes of the chain that witnesses cosign.
     pub(crate) anchors: Vec<anchors::Report>,
+    /// The condition HistoryAvailable.
     pub(crate) history: Option<Finding>,
 }
 
@@ -64,40 +71,58 @@ pub(crate) struct Lag {
     pending: Option<(i64, Timestamp)>,
     /// The permitted lag in seconds, unless no archiver is meant to run.
     limit: Option<i64>,
-    /// Status, reason and message of the condition.
+    /// The condition ContinuousArchiving.
     finding: Finding,
-    /// The same for HistoryAvailable and Witnessed, if the spec asks for them.
+    /// The condition HistoryAvailable, if the spec enables the history reader.
     history: Option<Finding>,
+    /// The condition Witnessed, if the spec enables anchoring.
     witnessed: Option<Finding>,
 }
 
 impl Lag {
-    /// The state after a check. `before` is the previous one, unless the operator has restarted.
+    /// Returns the state after a check of the archiver that writes to `location`.
+    ///
+    /// `before` is the previous state. After a restart of the operator there is none, and
+    /// `status.archive` takes its role.
     pub(crate) fn new(
         cluster: &Cluster,
-        (spec, place): (&Continuous, String),
+        (spec, location): (&Continuous, String),
         before: Option<&Self>,
         observed: ArchiverObservation,
         now: Timestamp,
     ) -> Self {
-        let known = before.map(|before| &before.status).or(cluster.status.archive.as_ref());
-        let known = known.filter(|known| known.place == place).cloned();
-        let mut status = known.unwrap_or(ArchiveStatus { place, ..ArchiveStatus::default() });
+        // Nothing that is known about another destination or another chain counts.
+        let previous = before.map(|before| &before.status).or(cluster.status.archive.as_ref());
+        let previous = previous.filter(|previous| previous.place == location).cloned();
+        let mut status =
+            previous.unwrap_or(ArchiveStatus { place: location, ..ArchiveStatus::default() });
         let mut reports = observed.reports;
         reports.retain(|report| cluster.status.chain_id.as_ref() == Some(&report.chain_id));
         let best = reports.iter().min_by_key(|report| report.lag_seconds.unwrap_or(u32::MAX));
+
+        // The archiver's own figure is not enough. While the archive lacks a sequence that the
+        // validators have reached, the lag counts at least from when the operator first saw that.
         let mut pending = before.and_then(|before| before.pending);
-        if let Some((sequence, lag)) = best.and_then(|it| it.sequence.zip(it.lag_seconds)) {
+        if let Some((sequence, lag)) =
+            best.and_then(|report| report.sequence.zip(report.lag_seconds))
+        {
             let sequence = i64::try_from(sequence).unwrap_or(i64::MAX);
             let reached = cluster.status.sequence.map(|reached| (reached, now));
-            pending = [pending, reached].into_iter().flatten().find(|it| it.0 > sequence);
-            let until = now.checked_sub(SignedDuration::from_secs(lag.into())).unwrap_or(now);
-            let until = pending.map_or(until, |(_, seen)| until.min(seen));
+            pending = [pending, reached]
+                .into_iter()
+                .flatten()
+                .find(|(final_sequence, _)| *final_sequence > sequence);
+
+            let reported_until =
+                now.checked_sub(SignedDuration::from_secs(lag.into())).unwrap_or(now);
+            let until =
+                pending.map_or(reported_until, |(_, first_seen)| reported_until.min(first_seen));
             status.sequence = Some(sequence);
             status.archived_until = Timestamp::from_second(until.as_second()).ok().map(Time);
         }
         let until = status.archived_until.as_ref().map(|time| time.0.as_second());
         status.lag_seconds = until.map(|until| now.as_second() - until);
+
         let limit = i64::from(spec.max_lag_seconds);
         let cause = best.and_then(|report| report.error.clone()).or(observed.cause);
         let state = match (status.sequence, &status.archived_until) {
@@ -107,10 +132,11 @@ impl Lag {
             _ => format!("nothing is archived in {} yet", status.place),
         };
         let state = observed.note.map_or(state.clone(), |note| format!("{state}; {note}"));
+
         let is_stopped = cluster.hibernates() || cluster.status.chain_id.is_none();
         status.problems =
             best.filter(|_| !is_stopped).map(|report| report.problems.clone()).unwrap_or_default();
-        // A silent archiver has not emptied the trash, so its last report stands.
+        // A silent archiver has not emptied the trash, so its last report is kept.
         if let Some(report) = best {
             status.trash.clone_from(&report.trash);
             status.oldest_record.clone_from(&report.oldest_record);
@@ -120,6 +146,9 @@ impl Lag {
             Some(time) => format!("{state}; the first records expire from {} on", time.0),
             None => state,
         };
+
+        // An error with a problem code makes the condition False at once. Any other error does so
+        // only if the lag exceeds its limit or is unknown.
         let finding = match (status.lag_seconds, cause) {
             _ if is_stopped => ("Unknown", "NotRunning", format!("no chain runs; {state}")),
             (_, Some(cause)) if !status.problems.is_empty() => {
@@ -139,6 +168,7 @@ impl Lag {
                 ("False", "ArchiverUnavailable", format!("no archiver pod runs; {state}"))
             }
         };
+
         let witnessed =
             spec.anchoring.as_ref().map(|_| anchors::evaluate(&observed.anchors, is_stopped, now));
         Self {
@@ -152,9 +182,9 @@ impl Lag {
         }
     }
 
-    /// Says that the earlier destination at `place` is still needed. A rollback or a lagging
-    /// archive keeps its reason.
-    pub(crate) fn await_history(&mut self, place: &str) {
+    /// Reports that the earlier destination at `location` is still needed, because its history has
+    /// not been copied yet. A rollback or a lagging archive keeps its reason.
+    pub(crate) fn await_history(&mut self, location: &str) {
         let is_current =
             self.status.lag_seconds.zip(self.limit).is_some_and(|(lag, max)| lag <= max);
         let (status, reason, message) = &mut self.finding;
@@ -162,44 +192,52 @@ impl Lag {
         if problems.iter().any(|code| code == ROLLBACK) {
             return;
         }
+
         if is_current && problems.iter().all(|code| code != RECEIVING_HISTORY) {
             problems.push(RECEIVING_HISTORY.to_owned());
         }
+
         let prefix = if problems.is_empty() { "" } else { DEGRADED_PREFIX };
         *message = format!(
-            "{prefix}do not retire {place} until its history is copied; to give that up, \
+            "{prefix}do not retire {location} until its history is copied; to give that up, \
              list it in spec.backup.abandonedDestinations; {}",
             message.trim_start_matches(DEGRADED_PREFIX)
         );
         if is_current {
-            (*status, *reason) = ("False", "ReceivingHistory");
+            *status = "False";
+            *reason = "ReceivingHistory";
         }
     }
 
+    /// Returns true if ContinuousArchiving is True.
     pub(crate) fn is_healthy(&self) -> bool {
         self.finding.0 == "True"
     }
 
-    /// Whether records are missing from the archive, or its merges keep failing.
+    /// Returns true if the archive has a problem, such as missing records or merges that keep
+    /// failing.
     pub(crate) fn is_degraded(&self) -> bool {
         !self.status.problems.is_empty()
     }
 
-    /// `archivedUntil` in Unix seconds or 0, and the permitted lag, while an archiver should run.
+    /// Returns `archivedUntil` in Unix seconds (or 0) and the permitted lag, while an archiver
+    /// should run.
     pub(crate) fn metrics(&self) -> Option<(i64, i64)> {
         let until = self.status.archived_until.as_ref().map_or(0, |time| time.0.as_second());
         Some((until, self.limit?))
     }
 
+    /// Returns true if Witnessed is False.
     pub(crate) fn is_unwitnessed(&self) -> bool {
         self.witnessed.as_ref().is_some_and(|finding| finding.0 == "False")
     }
 
+    /// Returns true if HistoryAvailable is False.
     pub(crate) fn is_history_unavailable(&self) -> bool {
         self.history.as_ref().is_some_and(|finding| finding.0 == "False")
     }
 
-    /// ContinuousArchiving, Witnessed and HistoryAvailable.
+    /// Returns ContinuousArchiving, Witnessed and HistoryAvailable, in that order.
     pub(in crate::cluster::status) fn findings(&self) -> [Option<&Finding>; 3] {
         [Some(&self.finding), self.witnessed.as_ref(), self.history.as_ref()]
     }
@@ -215,7 +253,7 @@ mod tests {
     /// A cluster, and what the operator remembers about its archive.
     struct World {
         cluster: Cluster,
-        place: &'static str,
+        location: &'static str,
         lag: Option<Lag>,
     }
 
@@ -223,8 +261,9 @@ mod tests {
         /// Sequence 9 is final and archived at second 1000.
         fn healthy() -> Self {
             let mut cluster = crate::testing::cluster(json!({ "replicas": 4 }));
-            (cluster.status.chain_id, cluster.status.sequence) = (Some("c1".into()), Some(9));
-            let mut world = Self { cluster, place: "s3://first", lag: None };
+            cluster.status.chain_id = Some("c1".into());
+            cluster.status.sequence = Some(9);
+            let mut world = Self { cluster, location: "s3://first", lag: None };
             assert_eq!(world.check(1000, vec![report(9, 5)]), ("True", "Archiving"));
             world
         }
@@ -235,11 +274,10 @@ mod tests {
 
         fn check_json(&mut self, second: i64, reports: serde_json::Value) -> (&str, &str) {
             let reports = serde_json::from_value(reports).unwrap();
-            let spec = (&Continuous::default(), self.place.to_owned());
-            let (observed, now) = (
-                ArchiverObservation { reports, ..ArchiverObservation::default() },
-                Timestamp::from_second(second).unwrap(),
-            );
+            let spec = (&Continuous::default(), self.location.to_owned());
+            let observed = ArchiverObservation { reports, ..ArchiverObservation::default() };
+            let now = Timestamp::from_second(second).unwrap();
+
             let lag = Lag::new(&self.cluster, spec, self.lag.as_ref(), observed, now);
             self.cluster.status.archive = Some(lag.status.clone());
             let (status, reason, _) = &self.lag.insert(lag).finding;
@@ -248,7 +286,8 @@ mod tests {
     }
 
     fn report(sequence: u64, lag: u32) -> ArchiverStatus {
-        let (sequence, lag_seconds) = (Some(sequence), Some(lag));
+        let sequence = Some(sequence);
+        let lag_seconds = Some(lag);
         ArchiverStatus { chain_id: "c1".into(), sequence, lag_seconds, ..Default::default() }
     }
 
@@ -280,6 +319,7 @@ mod tests {
         assert_eq!(world.check(1010, vec![failing("merging: 503")]).0, "True");
         assert!(world.lag.as_ref().unwrap().finding.2.ends_with("merging: 503"));
         assert!(!world.lag.as_ref().unwrap().is_degraded());
+
         let mut degraded = json!(failing("degraded: merging: 503"));
         degraded["problems"] = json!(["merges_failing"]);
         assert_eq!(world.check_json(1020, json!([degraded])), ("False", "ArchivingFailed"));
@@ -293,8 +333,10 @@ mod tests {
             ("of a later release", &["new_code"], ("False", "ArchivingFailed")),
             ("degraded: rollback", &[], ("True", "Archiving")),
         ] {
-            let (mut world, mut response) = (World::healthy(), json!(report(9, 5)));
-            (response["error"], response["problems"]) = (json!(error), json!(problems));
+            let mut world = World::healthy();
+            let mut response = json!(report(9, 5));
+            response["error"] = json!(error);
+            response["problems"] = json!(problems);
             assert_eq!(world.check_json(1010, json!([response])), condition);
             let mut lag = world.lag.unwrap();
             assert_eq!(lag.status.problems, problems);
@@ -305,7 +347,8 @@ mod tests {
 
     #[test]
     fn records_in_the_trash_are_shown_until_an_archiver_reports_none() {
-        let (mut world, mut response) = (World::healthy(), json!(report(9, 5)));
+        let mut world = World::healthy();
+        let mut response = json!(report(9, 5));
         let trash = json!({ "records": 274, "since": "2026-01-01T00:00:00Z", "keptBy": "hold" });
         response["trash"] = trash.clone();
         for (reports, expected) in [
@@ -320,11 +363,13 @@ mod tests {
 
     #[test]
     fn overdue_record_is_shown_and_degrades_only_as_a_problem() {
-        let (mut world, mut response) = (World::healthy(), json!(report(9, 5)));
+        let mut world = World::healthy();
+        let mut response = json!(report(9, 5));
         let oldest = json!({ "time": "2026-01-01T00:00:00Z", "keptBy": "notRemoved" });
         response["oldestRecord"] = oldest.clone();
         for (problems, is_degraded) in [(json!([]), false), (json!(["expiry_overdue"]), true)] {
-            (response["problems"], response["error"]) = (problems, json!("records are overdue"));
+            response["problems"] = problems;
+            response["error"] = json!("records are overdue");
             world.check_json(1010, json!([response]));
             let lag = world.lag.as_ref().unwrap();
             assert_eq!(json!(lag.status.oldest_record), oldest);
@@ -347,7 +392,7 @@ mod tests {
     #[test]
     fn changed_destination_starts_with_nothing_archived() {
         let mut world = World::healthy();
-        world.place = "s3://second";
+        world.location = "s3://second";
         assert_eq!(world.check(1001, vec![]), ("Unknown", "Starting"));
         assert_eq!(world.lag.unwrap().metrics(), Some((0, 60)));
     }

@@ -1,4 +1,8 @@
-//! When the next scheduled backup is due, and why it is missing.
+//! Finds out when the next scheduled backup is due, and why it is missing.
+//!
+//! A CronJob runs on `spec.backup.schedule`, and each of its Jobs creates a CretoBackup. When a
+//! reconcile checks the backups, this module examines that CronJob and its Jobs, and passes the
+//! result to [`evaluate`], which derives the condition BackupHealthy.
 
 use super::backups::{Health, NextBackup, evaluate};
 use crate::{
@@ -13,7 +17,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use serde_json::Value;
 
-/// Judges the backups, and looks for the cause if a scheduled one is missing.
+/// Returns the health of the backups, with the cause if a scheduled one is missing.
 pub(crate) fn assess(
     cluster: &Cluster,
     cron_job: Option<&Value>,
@@ -21,22 +25,25 @@ pub(crate) fn assess(
     backups: &[CretoBackup],
     now: Timestamp,
 ) -> Health {
-    let (spec, chain_id) = (cluster.spec.backup.as_ref(), cluster.status.chain_id.as_deref());
+    let spec = cluster.spec.backup.as_ref();
+    let chain_id = cluster.status.chain_id.as_deref();
     let since = newest_verified(spec, chain_id, backups).map(|backup| backup.time.0);
 
     // Hibernation excuses only a backup that fell due after the pods had stopped.
     let hibernated = cluster.condition(condition::HIBERNATED);
     let is_excused = |at: Timestamp| {
         cluster.spec.hibernate
-            && hibernated.is_none_or(|it| it.status == "True" && it.last_transition_time.0 <= at)
+            && hibernated
+                .is_none_or(|found| found.status == "True" && found.last_transition_time.0 <= at)
     };
+
     let next = cron_job.and_then(|job| schedule::due(job, since)).filter(|at| !is_excused(*at));
     let due =
         next.map(|at| NextBackup { at, cause: cause(cluster, runs, since).filter(|_| now > at) });
     evaluate(spec, chain_id, backups, due.as_ref(), now)
 }
 
-/// What has kept the CronJob from requesting a backup after `since`, if anything is known to.
+/// Returns what has kept the CronJob from requesting a backup after `since`, if that is known.
 fn cause(cluster: &Cluster, runs: &ScheduleRuns, since: Option<Timestamp>) -> Option<String> {
     if cluster.spec.paused {
         return Some("spec.paused is true".to_owned());
@@ -44,19 +51,25 @@ fn cause(cluster: &Cluster, runs: &ScheduleRuns, since: Option<Timestamp>) -> Op
     if cluster.spec.backup.as_ref()?.suspend {
         return Some("spec.backup.suspend is true".to_owned());
     }
+
     let is_later = |run: &&ObservedJob| run.job.creation_timestamp().map(|time| time.0) > since;
     let mut jobs = runs.jobs.iter().filter(is_later).peekable();
     if jobs.peek().is_none() {
-        let (key, why) = (schedule::key(cluster), runs.create_failure.as_ref()?);
-        return Some(Failure::of_creation(&format!("the Jobs of {key}"), why).message);
+        let key = schedule::key(cluster);
+        let message = runs.create_failure.as_ref()?;
+        return Some(Failure::of_creation(&format!("the Jobs of {key}"), message).message);
     }
+
     jobs.find_map(|job| {
-        let (name, blocker) = (job.job.name_any(), job.blocker.as_ref().map(|it| &it.message));
+        let name = job.job.name_any();
+        let blocker = job.blocker.as_ref().map(|blocker| &blocker.message);
         match (&job.run, job.last_restart()) {
             (Run::Succeeded(_), _) => None,
-            (Run::Failed(why), _) => Some(format!("Job {name} failed: {}", blocker.unwrap_or(why))),
-            (_, Some(why)) => {
-                Some(format!("Job {name} cannot create a CretoBackup: {}", why.trim()))
+            (Run::Failed(message), _) => {
+                Some(format!("Job {name} failed: {}", blocker.unwrap_or(message)))
+            }
+            (_, Some(message)) => {
+                Some(format!("Job {name} cannot create a CretoBackup: {}", message.trim()))
             }
             (_, None) => blocker.cloned(),
         }

@@ -1,4 +1,9 @@
-//! The status and conditions of backups, of the archiver, and of what depends on them.
+//! Derives the status and conditions about a cluster's backup destination, a bucket.
+//!
+//! Scheduled backups save the whole chain and verify it, and the archiver uploads each new record
+//! in between. Other features depend on the bucket: pruning of old records from the validators, the
+//! history reader that serves them afterwards, and the recovery file that opens the bucket. The
+//! parent's module `components` calls these modules when their checks are due.
 
 pub(super) mod anchors;
 pub(super) mod archive;

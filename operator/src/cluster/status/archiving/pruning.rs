@@ -1,4 +1,8 @@
-//! The condition PruningBlocked, from the nodes' responses to the watermark.
+//! Derives the condition PruningBlocked, as part of a reconcile's check of the backups.
+//!
+//! Pruning deletes old records from the validators' volumes. With `requireArchived`, a node prunes
+//! only up to the watermark, which the operator sends to tell it how far verified backups reach.
+//! The condition comes from the nodes' responses to that.
 
 use crate::{
     cluster::{Finding, plan::components::watermark},
@@ -7,7 +11,8 @@ use crate::{
 use cretoai_control::archiver::PruningStatus;
 use cretoai_crds::conditions::KEY_NOT_SAVED;
 
-/// `error` says why the watermark was not sent.
+/// Returns the condition, unless the cluster needs no watermark. `error` says why the watermark was
+/// not sent, and `nodes` has the response of each node by name.
 pub(in crate::cluster::status) fn finding(
     cluster: &Cluster,
     error: Option<String>,
@@ -16,40 +21,46 @@ pub(in crate::cluster::status) fn finding(
     if !watermark::is_required(cluster) {
         return None;
     }
+
     if cluster.spec.backup.is_none() {
-        let why = "nothing is pruned, because no backup has the records; set spec.backup, or set \
+        let message = "nothing is pruned, because no backup has the records; set spec.backup, or set \
                    spec.storage.records.requireArchived to false to delete them for good";
-        return Some(("True", "NoBackups", why.to_owned()));
+        return Some(("True", "NoBackups", message.to_owned()));
     }
     if cluster.has_unsaved_key() {
-        let why = "nothing is pruned until `kubectl creto recovery-file` has saved the backup key";
-        return Some(("True", KEY_NOT_SAVED, why.to_owned()));
+        let message =
+            "nothing is pruned until `kubectl creto recovery-file` has saved the backup key";
+        return Some(("True", KEY_NOT_SAVED, message.to_owned()));
     }
     if !cluster.runs_supported_image() {
-        let why = "nothing is pruned until all nodes run the same supported image, because \
+        let message = "nothing is pruned until all nodes run the same supported image, because \
                    spec.storage.records.requireArchived is in force";
-        return Some(("True", "WaitingForImage", why.to_owned()));
+        return Some(("True", "WaitingForImage", message.to_owned()));
     }
+
     Some(error.map_or_else(|| evaluate(nodes), |error| ("Unknown", "NodesUnreachable", error)))
 }
 
+/// Returns the condition for the nodes' responses. It is False only if all of them confirm that
+/// they prune nothing but archived records, and none is blocked.
 fn evaluate(nodes: &[(String, PruningStatus)]) -> Finding {
     let blocked: Vec<&str> =
-        nodes.iter().filter(|it| it.1.blocked).map(|it| it.0.as_str()).collect();
+        nodes.iter().filter(|(_, node)| node.blocked).map(|(name, _)| name.as_str()).collect();
     // The archiver's watermark may count although that of an older backup is refused.
     let unarchived = nodes.iter().map(|(_, node)| node).filter(|node| node.archived.is_none());
+
     if PruningStatus::refusal(unarchived).is_some() {
-        let why = "pruning waits, because the destination lacks the history of the earlier one; run \
+        let message = "pruning waits, because the destination lacks the history of the earlier one; run \
                    `cretoai-backup copy` and make a backup, or list that one in \
                    spec.backup.abandonedDestinations";
-        ("True", "OtherArchive", why.to_owned())
+        ("True", "OtherArchive", message.to_owned())
     } else if !blocked.is_empty() {
-        let why = format!(
+        let message = format!(
             "{} exceed spec.storage.records, but no recently verified backup has their oldest records; \
              check BackupHealthy and ContinuousArchiving, or create a backup",
             blocked.join(", ")
         );
-        ("True", "NotArchived", why)
+        ("True", "NotArchived", message)
     } else if nodes.is_empty() {
         ("Unknown", "NodesUnreachable", "no node responded".to_owned())
     } else if nodes.iter().all(|(_, node)| node.required) {
@@ -68,9 +79,11 @@ mod tests {
         let node = |required, blocked| {
             ("prod-0".to_owned(), PruningStatus { required, blocked, ..PruningStatus::default() })
         };
+
         assert_eq!(evaluate(&[node(true, false)]).0, "False");
         assert_eq!(evaluate(&[node(true, false), node(true, true)]).0, "True");
         assert_eq!(evaluate(&[node(true, false), node(false, false)]).0, "Unknown");
+
         let mut refusing = node(true, true);
         refusing.1.awaited_archives.insert("a".repeat(16));
         assert_eq!(evaluate(&[refusing]).1, "OtherArchive");

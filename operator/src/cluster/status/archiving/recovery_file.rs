@@ -1,4 +1,8 @@
-//! The condition RecoveryFileCurrent.
+//! Derives the condition RecoveryFileCurrent, as part of a reconcile's check of the credentials.
+//!
+//! A recovery file is saved by a person, outside Kubernetes. It holds what a restore needs to open
+//! the bucket with the backups: its address, its credentials and the backup key. The operator never
+//! sees the file, only the digests of its parts, and compares those with the current ones.
 
 use crate::{
     cluster::{Finding, plan::components::Component, snapshot::Snapshot, status::outcome::Outcome},
@@ -37,6 +41,7 @@ pub(crate) fn check(
     for name in references.secrets {
         secrets.extend(snapshot.secret(&name)?.cloned());
     }
+
     let saved = saved_digests(cluster, &secrets);
     let current = digests(name, &cluster.portable_spec, &secrets, &config_maps);
     let changed = outdated(&saved, &current);
@@ -49,8 +54,8 @@ pub(crate) fn check(
     let unsaved_key = key.filter(|key| changed.contains(key) || !current.contains_key(key));
     Ok(Some(match unsaved_key {
         Some(key) => {
-            let why = format!("{fix}: only {key} has the newest backup key");
-            ("False", KEY_NOT_SAVED, why)
+            let message = format!("{fix}: only {key} has the newest backup key");
+            ("False", KEY_NOT_SAVED, message)
         }
         None if saved.is_empty() => ("False", "NotSaved", format!("{fix}: none is saved yet")),
         None if changed.is_empty() => ("True", "Saved", "the recovery file is current".to_owned()),
@@ -58,7 +63,8 @@ pub(crate) fn check(
     }))
 }
 
-/// Returns what the last recovery file holds. The key ring keeps that for a later CretoCluster.
+/// Returns the digests of the last recovery file. The key ring, a Secret, keeps a copy of them for
+/// a later CretoCluster.
 fn saved_digests(cluster: &Cluster, secrets: &[Secret]) -> Digests {
     let ring = secrets.iter().find(|secret| secret.name_any() == cluster.names.key_ring());
     let retained =

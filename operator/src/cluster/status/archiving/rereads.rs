@@ -1,8 +1,10 @@
-//! Says how often the verifications read the whole archive again.
+//! Describes how often backup verifications re-read the whole archive, for the condition
+//! BackupHealthy.
 //!
-//! Each verification re-reads its share of a period, but at most a limit. An archive outgrows the
-//! two defaults at 448 GiB, which is no fault: the limit then stretches the period. Only a period
-//! that the user has set can be overdue.
+//! Besides its own backup, each verification re-reads a share of the older objects in the bucket,
+//! so that all are read within a period (`rereadWithinDays`). The share is capped
+//! (`rereadLimitMb`). An archive outgrows the two defaults at 448 GiB, which is no fault: the limit
+//! then stretches the period. Only a period that the user has set can be overdue.
 
 use crate::{
     resources::backup::jobs::{REREAD_DAYS, REREAD_LIMIT_MB},
@@ -16,7 +18,8 @@ use k8s_openapi::jiff::Timestamp;
 const SAMPLED_RUNS: u32 = 35;
 const DAY_SECONDS: u64 = 86_400;
 
-/// Returns a message if a verification has left this many bytes of the user's period unread.
+/// Returns a message if the user has set a period, and a verification has left `unread` bytes
+/// overdue.
 pub(crate) fn overdue(spec: &Backup, unread: Option<i64>) -> Option<String> {
     let unread = bytes(unread.filter(|_| spec.reread_within_days.is_some())?);
     Some(format!(
@@ -25,7 +28,8 @@ pub(crate) fn overdue(spec: &Backup, unread: Option<i64>) -> Option<String> {
     ))
 }
 
-/// Returns the period in which the limit lets all objects be read, if that exceeds the default.
+/// Returns a message with the period in which the limit lets all objects be read, if that exceeds
+/// the default.
 pub(in crate::cluster::status) fn stretched(
     spec: &Backup,
     status: &CretoBackupStatus,
@@ -35,6 +39,7 @@ pub(in crate::cluster::status) fn stretched(
     // The size of a backup leaves out the records that only earlier chains have.
     let size = status.size_bytes.unwrap_or_default().max(unread.saturating_add(limit));
     let runs = size.unsigned_abs().div_ceil(limit.unsigned_abs());
+
     let since = status.verified_at.as_ref().map_or(Timestamp::UNIX_EPOCH, |time| time.0);
     let period = match spec.schedule.as_deref().and_then(|text| interval_seconds(text, since)) {
         Some(seconds) => {

@@ -1,7 +1,11 @@
-//! The condition Superseded: a restored chain has taken the place of this cluster's chain.
+//! Derives `status.successors` and the condition Superseded, with the status of the components.
 //!
-//! The archiver searches the bucket, and the gateways ask it themselves, so their fence also works
-//! without an operator. This module reports and remembers what they say.
+//! A successor is a chain that was restored from this cluster's backups, and so replaces its chain.
+//! It is authentic if the backup key vouches for it, and abandoned if the spec gives it up. With
+//! the fence enabled, the gateways refuse writes once there is an authentic successor.
+//!
+//! The archiver searches the bucket, and the gateways query it themselves, so their fence also
+//! works without an operator. This module only reports and remembers what they say.
 
 use crate::{
     cluster::{Finding, snapshot::Snapshot},
@@ -13,14 +17,14 @@ use cretoai_crds::{MAX_SUCCESSORS, Successor};
 /// The archiver's response at [`SUCCESSORS_PATH`].
 type Report = cretoai_control::archiver::SuccessorReport<Successor>;
 
-/// The reports of the archivers of the cluster's chain.
+/// Returns the reports of the archivers of the cluster's chain.
 fn reports(cluster: &Cluster, snapshot: &Snapshot) -> Vec<Report> {
     let pods = snapshot.pods(&selector(&cluster.names, "archiver")).into_iter().flatten();
     let reports = pods.filter_map(|pod| snapshot.report::<Report>(pod, SUCCESSORS_PATH).ok()?);
     reports.filter(|report| cluster.status.chain_id.as_ref() == Some(&report.chain_id)).collect()
 }
 
-/// The condition as Unknown, if no archiver has a current result for the fence to act on.
+/// Returns the condition as Unknown, if no archiver has a current result for the fence to act on.
 pub(in crate::cluster::status) fn unknown(
     cluster: &Cluster,
     snapshot: &Snapshot,
@@ -29,11 +33,12 @@ pub(in crate::cluster::status) fn unknown(
     if reports.iter().any(|report| report.successors.is_some() && report.error.is_none()) {
         return None;
     }
-    let (reason, why) = match reports.into_iter().find_map(|report| report.error) {
+
+    let (reason, cause) = match reports.into_iter().find_map(|report| report.error) {
         Some(error) => ("SearchFailed", format!("the archiver cannot search the bucket: {error}")),
         None => ("NoReport", "no archiver has searched the bucket".to_owned()),
     };
-    Some(("Unknown", reason, format!("the fence would not notice a restored chain; {why}")))
+    Some(("Unknown", reason, format!("the fence would not notice a restored chain; {cause}")))
 }
 
 /// Returns the successors that an archiver reports, the authentic ones first. With a fence, an
@@ -43,15 +48,18 @@ pub(in crate::cluster::status) fn reported(
     snapshot: &Snapshot,
     known: &[Successor],
 ) -> Option<Vec<Successor>> {
-    let own = reports(cluster, snapshot).into_iter();
-    let mut successors = own.filter_map(|report| report.successors).max_by_key(Vec::len)?;
-    let is_fencing =
-        |next: &&Successor| cluster.fences() && next.authentic && !is_abandoned(cluster, next);
-    for next in known.iter().filter(is_fencing) {
-        successors.retain(|other| other.chain_id != next.chain_id);
-        successors.push(next.clone());
+    let own_reports = reports(cluster, snapshot).into_iter();
+    let mut successors = own_reports.filter_map(|report| report.successors).max_by_key(Vec::len)?;
+
+    let is_fencing = |successor: &&Successor| {
+        cluster.fences() && successor.authentic && !is_abandoned(cluster, successor)
+    };
+    for successor in known.iter().filter(is_fencing) {
+        successors.retain(|other| other.chain_id != successor.chain_id);
+        successors.push(successor.clone());
     }
-    successors.sort_by_key(|next| (is_abandoned(cluster, next), !next.authentic));
+
+    successors.sort_by_key(|successor| (is_abandoned(cluster, successor), !successor.authentic));
     successors.truncate(MAX_SUCCESSORS);
     Some(successors)
 }
@@ -60,14 +68,16 @@ fn is_abandoned(cluster: &Cluster, successor: &Successor) -> bool {
     cluster.spec.backup.iter().any(|backup| backup.abandoned_chains.contains(&successor.chain_id))
 }
 
-/// The condition as True, if a successor stands. `is_fenced` is what the gateways confirm.
+/// Returns the condition as True, if there is a successor that is not abandoned. `is_fenced` says
+/// whether the gateways confirm that they refuse writes.
 pub(in crate::cluster::status) fn finding(
     cluster: &Cluster,
     successors: &[Successor],
     is_fenced: bool,
 ) -> Option<Finding> {
-    let standing = successors.iter().filter(|next| !is_abandoned(cluster, next));
-    let Successor { chain_id, authentic } = standing.min_by_key(|next| !next.authentic)?;
+    let active = successors.iter().filter(|successor| !is_abandoned(cluster, successor));
+    let Successor { chain_id, authentic } = active.min_by_key(|successor| !successor.authentic)?;
+
     let (reason, consequence) = if cluster.hibernates() {
         ("Hibernated", "do not resume this one")
     } else if !authentic {
@@ -80,6 +90,7 @@ pub(in crate::cluster::status) fn finding(
     } else {
         ("SuccessorFound", "events that this cluster accepts will not be in that ledger")
     };
+
     let verb = if *authentic { "was" } else { "may have been" };
     let message = format!(
         "chain {chain_id} {verb} restored from this cluster's backups under the same name; \

@@ -1,9 +1,13 @@
-//! The quorum over many reconciles, while members are absent in every way.
+//! Tests QuorumAvailable over many reconciles, while validators are absent in different ways.
+//!
+//! The condition must never be False while a quorum (`q` validators) votes, and must be False once
+//! a weak quorum (`w`, enough to include an honest one) reports the loss.
 
 use super::*;
 use cretoai_test_support::seeds;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
+/// How a validator is absent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Absence {
     /// Its container does not run.
@@ -27,7 +31,7 @@ fn reconcile(
     healthy: &World,
     absences: &[Option<Absence>],
     before: &CretoClusterStatus,
-    pass: i64,
+    round: i64,
 ) -> CretoClusterStatus {
     let mut world = healthy.clone();
     world.resource.status = Some(before.clone());
@@ -35,25 +39,32 @@ fn reconcile(
         let pod = world.pods.get_mut(&ordinal).unwrap();
         match absence {
             Some(Down) => pod.up = false,
-            Some(Silent | PoweredOff) => (pod.isolated, pod.reachable) = (true, false),
+            Some(Silent | PoweredOff) => {
+                pod.isolated = true;
+                pod.reachable = false;
+            }
             Some(Isolated) => pod.isolated = true,
             Some(Empty) => world.disks.get_mut(&ordinal).unwrap().chain = None,
             Some(Unreachable) => pod.reachable = false,
             None => {}
         }
     }
+
     let mut view = world.view();
     for (pod, absence) in view.pods.values_mut().zip(absences) {
         pod.ready |= *absence == Some(PoweredOff);
     }
-    status_of(&view, &[], at(2 * pass))
+    status_of(&view, &[], at(2 * round))
 }
 
+/// Asserts that the columns of `kubectl get` agree with each other and with Ready.
 fn check_columns(status: &CretoClusterStatus) {
-    let (summary, required) = (status.summary.as_ref().unwrap(), status.quorum.as_ref().unwrap());
+    let summary = status.summary.as_ref().unwrap();
+    let quorum = status.quorum.as_ref().unwrap();
     let nodes: i32 = summary.nodes.split('/').next().unwrap().parse().unwrap();
     let has_quorum = summary.quorum.starts_with("yes");
-    assert_eq!(has_quorum, nodes >= required.required, "{summary:?}");
+
+    assert_eq!(has_quorum, nodes >= quorum.required, "{summary:?}");
     assert_eq!(has_quorum, is(status, condition::READY).0 == "True", "{summary:?}");
     assert!(has_quorum || summary.tolerates == "0 faulty", "{summary:?}");
 }
@@ -68,7 +79,10 @@ fn quorum_follows_the_nodes_under_any_mix_of_absences_explored() {
     for seed in seeds(12, 60) {
         let mut random = StdRng::seed_from_u64(seed);
         let healthy = &worlds[random.random_range(0..worlds.len())];
-        let (quorum, mut status, mut pass) = (healthy.quorum(), status(healthy), 0);
+        let quorum = healthy.quorum();
+        let mut status = status(healthy);
+        let mut round = 0;
+
         for _ in 0..3 {
             let kinds = [Down, Silent, PoweredOff, Isolated, Empty, Unreachable];
             let absences = Vec::from_iter((0..quorum.n).map(|_| {
@@ -80,9 +94,10 @@ fn quorum_follows_the_nodes_under_any_mix_of_absences_explored() {
             let has_quorum = count(&[None, Some(Unreachable)]) >= quorum.q;
             let is_reported = !has_quorum && count(&[None, Some(Isolated)]) >= quorum.w;
             let context = format!("seed {seed}: {absences:?}");
+
             for _ in 0..24 {
-                pass += 1;
-                let next = reconcile(healthy, &absences, &status, pass);
+                round += 1;
+                let next = reconcile(healthy, &absences, &status, round);
                 check_columns(&next);
                 let value = is(&next, condition::QUORUM).0;
                 assert!(!has_quorum || value != "False", "{context}");
@@ -97,20 +112,22 @@ fn quorum_follows_the_nodes_under_any_mix_of_absences_explored() {
                 }
                 status = next;
             }
+
             let is_seen = count(&[None]) >= quorum.q;
             assert_eq!(is(&status, condition::QUORUM).0 == "True", is_seen, "{context}");
         }
     }
 }
 
-/// Returns the view in which no node is ready, and each hears its peers as `hear` says.
-fn unready(world: &World, hear: impl Fn(usize, usize) -> Option<u64>) -> ClusterView {
+/// Returns the view in which no node is ready. `last_seen_ms` gives, for a node and a peer, the
+/// time since their last contact, or `None` if they are not connected.
+fn unready(world: &World, last_seen_ms: impl Fn(usize, usize) -> Option<u64>) -> ClusterView {
     let mut view = world.view();
     for (ordinal, report) in &mut view.reports {
         let Report::Status(status) = report else { continue };
         status.ready = false;
         for (other, peer) in status.peers.iter_mut().enumerate() {
-            peer.last_seen_ms = hear(*ordinal, other);
+            peer.last_seen_ms = last_seen_ms(*ordinal, other);
             peer.connected = peer.last_seen_ms.is_some();
         }
     }
@@ -122,6 +139,7 @@ fn even_partition_of_responding_validators_is_a_lost_quorum() {
     let world = World::alive(6);
     let view = unready(&world, |own, other| (own / 3 == other / 3).then_some(100));
     let status = status_of(&view, &[], world.now());
+
     check_columns(&status);
     assert!(has_loss_event(world.resource.status.as_ref().unwrap(), &status));
 }
@@ -131,7 +149,8 @@ fn slow_validator_beside_a_restarting_one_is_no_loss_until_it_times_out() {
     let mut world = World::alive(4);
     world.pods.get_mut(&3).unwrap().up = false;
     world.pods.get_mut(&2).unwrap().reachable = false;
-    // In the last case it is heard, so the others are unready because it does not sign.
+
+    // In the last case it is connected, so the others are unready because it does not sign.
     for (silence_ms, expected) in [(3_000, "True"), (11_000, "False"), (100, "False")] {
         let view = unready(&world, |_, other| [100, 100, silence_ms].get(other).copied());
         let status = status_of(&view, &[], world.now());
@@ -147,11 +166,13 @@ fn planned_changes_show_no_lost_quorum() {
     world.tick();
     world.resource.spec.keys.rotation.requested_at = Some(Time(world.now()));
     world.resource.spec.replicas = 5;
+
     for _ in 0..200 {
         world.settle(1);
         world.remember();
         assert_eq!(is(world.resource.status.as_ref().unwrap(), condition::QUORUM).0, "True");
     }
+
     let status = status_now(&world);
     assert!(is_healthy_and_settled(&status) && status.epoch > Some(4), "{status:?}");
 }

@@ -1,4 +1,5 @@
-//! What Argo CD makes of the status, and the actions that it offers.
+//! Tests the Lua scripts in `config/argocd`: the health that Argo CD derives from a cluster's
+//! status, and the actions that it offers.
 
 use super::*;
 use cretoai_crds::{CretoBackup, CretoCluster};
@@ -15,7 +16,8 @@ const SANDBOX: &str = "
     getmetatable('').__index = nil
     package.preload.os = function() return safe end";
 
-/// A Lua interpreter with a cluster of this status, as Argo CD has it.
+/// Returns a Lua interpreter that is set up like that of Argo CD, with a cluster of this status in
+/// `obj`.
 fn argo_cd(world: &World, status: CretoClusterStatus) -> Lua {
     let resource = CretoCluster { status: Some(status), ..world.resource.clone() };
     let lua = Lua::new();
@@ -26,7 +28,7 @@ fn argo_cd(world: &World, status: CretoClusterStatus) -> Lua {
     lua
 }
 
-/// What Argo CD says of a cluster with this status.
+/// Returns the health and the message that Argo CD shows for a cluster with this status.
 pub(super) fn in_argo_cd(world: &World, status: CretoClusterStatus) -> (String, String) {
     let lua = argo_cd(world, status);
     let script = include_str!("../../../../../config/argocd/health.lua");
@@ -39,22 +41,29 @@ fn argo_cd_waits_for_what_goes_on_and_tells_what_does_not() {
     let mut world = World::new(json!({"replicas": 4}));
     let health = |world: &World| in_argo_cd(world, status_now(world)).0;
     assert_eq!(health(&world), "Progressing", "before birth");
+
     world = World::alive(4);
     let before = status_now(&world);
-    let (word, message) = in_argo_cd(&world, before.clone());
-    assert_eq!((word.as_str(), message.as_str()), ("Healthy", is(&before, condition::READY).2));
+    let (health_status, message) = in_argo_cd(&world, before.clone());
+    assert_eq!(
+        (health_status.as_str(), message.as_str()),
+        ("Healthy", is(&before, condition::READY).2)
+    );
+
     *world.resource.metadata.generation.as_mut().unwrap() += 1;
     assert_eq!(in_argo_cd(&world, before).0, "Progressing", "the operator has not seen the spec");
     world.resource.spec.paused = true;
     assert_eq!(health(&world), "Suspended");
+
     world.resource.spec.paused = false;
     world.pods.get_mut(&3).unwrap().up = false;
     assert_eq!(health(&world), "Progressing", "one is missing, and may come back");
     (0..130).for_each(|_| world.tick());
     assert_eq!(health(&world), "Degraded", "it does not come back");
+
     world.pods.get_mut(&2).unwrap().up = false;
-    let (word, message) = in_argo_cd(&world, status_now(&world));
-    assert_eq!(word, "Degraded");
+    let (health_status, message) = in_argo_cd(&world, status_now(&world));
+    assert_eq!(health_status, "Degraded");
     assert!(message.contains("2 of 4") && message.contains("prod-2"), "{message}");
 }
 
@@ -63,6 +72,7 @@ fn argo_cd_calls_a_standby_healthy_once_its_nodes_run() {
     let backup = json!({ "destination": { "s3": { "bucket": "replica" } }, "standby": {} });
     let mut world = World::new(json!({ "replicas": 4, "backup": backup }));
     assert_eq!(in_argo_cd(&world, status_now(&world)).0, "Progressing");
+
     world.settle(20);
     assert_eq!(in_argo_cd(&world, status_now(&world)).0, "Healthy");
     assert!(world.genesis.is_none());
@@ -73,10 +83,11 @@ fn a_sync_ends_if_a_person_has_to_decide() {
     let mut world = World::alive(4);
     world.recreate();
     world.disks.remove(&0);
+
     let status = status_now(&world);
     assert_eq!(is(&status, condition::READY).0, "Unknown");
-    let (word, message) = in_argo_cd(&world, status);
-    assert_eq!(word, "Degraded", "Argo CD waiting for ever while it is Unknown");
+    let (health_status, message) = in_argo_cd(&world, status);
+    assert_eq!(health_status, "Degraded", "Argo CD waiting for ever while it is Unknown");
     assert!(message.contains("data-prod-0"), "{message}");
 }
 
@@ -103,14 +114,17 @@ fn argo_cd_offers_what_can_be_done_and_does_it() {
         let script = definition["action.lua"].as_str().unwrap();
         lua.from_value(lua.load(script).eval().unwrap()).unwrap()
     };
+
     assert_eq!(run("pause")["spec"]["paused"], true);
     assert_eq!(run("resume")["spec"]["paused"], false);
+
     let rotated = run("rotate-keys");
-    let asked = rotated["spec"]["keys"]["rotation"]["requestedAt"].as_str().unwrap();
-    assert!(asked.parse::<Timestamp>().is_ok(), "{asked}");
-    let made = run("back-up");
-    assert_eq!(made[0]["operation"], "create");
-    let backup: CretoBackup = serde_json::from_value(made[0]["resource"].clone()).unwrap();
+    let requested_at = rotated["spec"]["keys"]["rotation"]["requestedAt"].as_str().unwrap();
+    assert!(requested_at.parse::<Timestamp>().is_ok(), "{requested_at}");
+
+    let created = run("back-up");
+    assert_eq!(created[0]["operation"], "create");
+    let backup: CretoBackup = serde_json::from_value(created[0]["resource"].clone()).unwrap();
     assert_eq!(backup.spec.cluster, "prod");
 
     assert_eq!(offered(&world), ["pause", "rotate-keys"], "there is no bucket for a backup");

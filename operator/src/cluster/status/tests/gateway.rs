@@ -1,4 +1,5 @@
-//! The gateway and its Service.
+//! Tests the gateway, the server between clients and validators: the objects that the spec produces
+//! for it, and how its problems show in the status.
 
 use super::*;
 use crate::resources::{Key, Kind};
@@ -8,10 +9,12 @@ fn a_service_that_stays_closed_is_told_until_it_opens() {
     let mut world = World::alive(4);
     let api = json!({ "tokens": { "secretName": "tokens" }, "service": { "type": "NodePort" } });
     world.resource.spec.api = serde_json::from_value(api).unwrap();
-    let told = status_now(&world);
-    let (condition_status, reason, message) = is(&told, condition::PROGRESSING);
+
+    let reported = status_now(&world);
+    let (condition_status, reason, message) = is(&reported, condition::PROGRESSING);
     assert_eq!((condition_status, reason), ("True", "RollingOut"));
     assert!(message.contains("Service prod-api stays ClusterIP until all pods"), "{message}");
+
     world.settle(6);
     assert_eq!(is(&status_now(&world), condition::PROGRESSING).1, "Settled");
 }
@@ -21,21 +24,25 @@ fn a_gateway_that_is_not_ready_is_told_with_the_reason() {
     let mut world = World::alive(4);
     world.resource.spec.api = serde_json::from_value(json!({})).unwrap();
     world.settle(6);
-    let (kind, name) = (crate::resources::Kind::Deployment, "prod-api".to_string());
+    let kind = crate::resources::Kind::Deployment;
+    let name = "prod-api".to_string();
     let key = crate::resources::Key { kind, name };
-    let told = |updated: u32, ready: u32, progresses: &str| {
+    let status_with = |updated: u32, ready: u32, progresses: &str| {
         let mut view = world.view();
         let status = &mut view.live.get_mut(&key).unwrap()["status"];
-        (status["updatedReplicas"], status["readyReplicas"]) = (json!(updated), json!(ready));
+        status["updatedReplicas"] = json!(updated);
+        status["readyReplicas"] = json!(ready);
         status["conditions"] = json!([{ "type": "Progressing", "status": progresses }]);
         view.gateway_failure = Some("prod-api-x: its container is waiting: ErrImagePull".into());
         status_of(&view, &[], world.now())
     };
-    let status = told(1, 2, "True");
+
+    let status = status_with(1, 2, "True");
     assert_eq!(is(&status, condition::PROGRESSING).1, "RollingOut", "one pod is of an older image");
     assert_eq!(is(&status, condition::READY).0, "True");
+
     // The nodes serve nobody but the gateway.
-    let status = told(2, 0, "False");
+    let status = status_with(2, 0, "False");
     for (kind, desired) in
         [(condition::READY, "False"), (condition::DEGRADED, "True"), (condition::STALLED, "True")]
     {
@@ -46,7 +53,8 @@ fn a_gateway_that_is_not_ready_is_told_with_the_reason() {
             "{message}"
         );
     }
-    // It follows the nodes, and they are the cause.
+
+    // The gateway depends on the nodes, so their absence is reported as the cause.
     world.pods.values_mut().take(3).for_each(|pod| pod.up = false);
     let mut view = world.view();
     view.live.get_mut(&key).unwrap()["status"]["readyReplicas"] = json!(0);
@@ -59,9 +67,10 @@ fn a_pod_of_the_gateway_that_stays_away_after_a_rollout_is_told() {
     let mut world = World::alive(4);
     world.resource.spec.api = serde_json::from_value(json!({})).unwrap();
     world.settle(6);
-    let (kind, name) = (crate::resources::Kind::Deployment, "prod-api".to_string());
+    let kind = crate::resources::Kind::Deployment;
+    let name = "prod-api".to_string();
     let key = crate::resources::Key { kind, name };
-    let told = |minutes: i64| {
+    let conditions_after = |minutes: i64| {
         let mut view = world.view();
         let since = (world.now() - SignedDuration::from_mins(minutes)).to_string();
         let status = &mut view.live.get_mut(&key).unwrap()["status"];
@@ -75,10 +84,12 @@ fn a_pod_of_the_gateway_that_stays_away_after_a_rollout_is_told() {
         let kinds = [condition::RECONCILING, condition::STALLED, condition::DEGRADED];
         kinds.map(|kind| is(&status, kind).0 == "True")
     };
-    assert_eq!(told(9), [true, false, false], "it may come back");
-    assert_eq!(told(10), [false, true, true]);
+
+    assert_eq!(conditions_after(9), [true, false, false], "it may come back");
+    assert_eq!(conditions_after(10), [false, true, true]);
 }
 
+/// Returns a settled cluster whose gateway has the spec `api`, and authenticates with tokens.
 fn exposed(api: serde_json::Value) -> World {
     let mut world = World::alive(4);
     world.resource.spec.api = serde_json::from_value(api).unwrap();
@@ -98,6 +109,7 @@ fn service_and_route_take_class_port_and_timeout_from_the_spec() {
     let world = exposed(json!({ "service": {
         "type": "LoadBalancer", "loadBalancerClass": "example.com/lb", "port": 443, "route": route,
     } }));
+
     let service = &world.live[&key(Kind::Service)];
     assert_eq!(service["spec"]["loadBalancerClass"], "example.com/lb");
     let port = &service["spec"]["ports"][0];
@@ -105,6 +117,7 @@ fn service_and_route_take_class_port_and_timeout_from_the_spec() {
     let rule = &world.live[&key(Kind::HTTPRoute)]["spec"]["rules"][0];
     assert_eq!(rule["backendRefs"][0]["port"], 443);
     assert_eq!(rule["timeouts"]["request"], "0s");
+
     let mut live = service.clone();
     live["spec"]["loadBalancerClass"] = json!("example.com/public");
     let desired = crate::resources::seal(Kind::Service, service.clone());
@@ -117,6 +130,7 @@ fn existing_load_balancer_keeps_its_numeric_target_port() {
     let mut world = exposed(json!({ "service": { "type": "LoadBalancer" } }));
     let service = world.live.get_mut(&key(Kind::Service)).unwrap();
     service["spec"]["ports"][0]["targetPort"] = json!(8080);
+
     world.settle(6);
     assert_eq!(world.live[&key(Kind::Service)]["spec"]["ports"][0]["targetPort"], 8080);
 }
@@ -126,6 +140,7 @@ fn internal_aws_load_balancer_is_internal_for_the_legacy_controller_too() {
     let annotations = json!({ "service.beta.kubernetes.io/aws-load-balancer-scheme": "internal" });
     let world =
         exposed(json!({ "service": { "type": "LoadBalancer", "annotations": annotations } }));
+
     let annotations = &world.live[&key(Kind::Service)]["metadata"]["annotations"];
     assert_eq!(annotations["service.beta.kubernetes.io/aws-load-balancer-internal"], "true");
     assert_eq!(is(&status_now(&world), condition::CONFIG_WARNING).1, "LoadBalancerClassMissing");
@@ -137,6 +152,7 @@ fn cors_origins_and_environment_reach_the_gateway() {
     let proxy = json!({ "name": "HTTPS_PROXY", "valueFrom": source });
     let cors = json!({ "allowedOrigins": ["https://a.example", "https://b.example"] });
     let world = exposed(json!({ "cors": cors, "env": [proxy] }));
+
     let pod = &world.live[&key(Kind::Deployment)]["spec"]["template"]["spec"];
     let env = pod["containers"][0]["env"].as_array().unwrap();
     let origins = "https://a.example,https://b.example";
@@ -149,6 +165,7 @@ fn service_of_an_earlier_operator_is_updated_without_opening_the_nodes() {
     let mut world = exposed(json!({ "service": { "type": "NodePort" } }));
     let selector = &mut world.live.get_mut(&key(Kind::Service)).unwrap()["spec"]["selector"];
     selector.as_object_mut().unwrap().remove("app.kubernetes.io/managed-by").unwrap();
+
     let steps = world.plan().steps;
     assert!(matches!(steps[..], [crate::cluster::plan::Step::Apply { .. }]), "{steps:?}");
 }
@@ -177,6 +194,7 @@ fn specific_problems_show_in_the_general_conditions() {
         ..Default::default()
     };
     let failed = |reason| Some(("False", reason, "the fix".to_owned()));
+
     for (kind, finding, general, expected) in [
         (condition::CREDENTIALS, failed("Propagating"), condition::DEGRADED, "False"),
         (condition::CREDENTIALS, failed("TokensRejected"), condition::DEGRADED, "True"),
@@ -208,6 +226,7 @@ fn unconfirmed_credentials_degrade_five_minutes_after_the_gateways_should_run() 
         k8s_openapi::jiff::Timestamp::now(),
     );
     let resumed = Timestamp::now() + SignedDuration::from_hours(24);
+
     for (minutes, expected) in [(0, "False"), (4, "False"), (5, "True")] {
         let mut status = before.clone();
         set(

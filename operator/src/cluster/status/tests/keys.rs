@@ -1,4 +1,7 @@
-//! The keys of the admin, of the operator and of the members.
+//! Tests what the status, above all KeysValid, says about a cluster's keys.
+//!
+//! The admin key authorizes changes of the validators, the control key authenticates the operator
+//! to the nodes, and each validator signs with a key of its own.
 
 use super::*;
 use crate::testing::{Disk, key};
@@ -9,20 +12,22 @@ use serde_json::Value;
 fn a_control_key_that_does_not_go_is_named() {
     let mut world = World::alive(4);
     world.control = None;
-    let of = |world: &World| {
+    let status_while_deleting = |world: &World| {
         let view = ClusterView { control_key_terminating: true, ..world.view() };
         let plan = crate::cluster::plan::plan(&view, &settings(), world.now_ms);
         assert!(plan.steps.is_empty(), "it cannot be created: {:?}", plan.steps);
         status_of(&view, &[], at(0))
     };
-    let status = of(&world);
+
+    let status = status_while_deleting(&world);
     let (condition_status, reason, message) = is(&status, condition::PROGRESSING);
     assert_eq!((condition_status, reason), ("True", "WaitingForDeletion"));
     assert!(message.contains("Secret prod-control-key"), "{message}");
-    // Before the birth, too.
+
+    // The same holds before the bootstrap.
     let mut world = World::new(json!({"replicas": 4}));
     world.take(&crate::cluster::plan::Step::CreateAdminKey);
-    let status = of(&world);
+    let status = status_while_deleting(&world);
     let (_, reason, message) = is(&status, condition::PROGRESSING);
     assert_eq!(reason, "WaitingForDeletion");
     assert!(message.contains("Secret prod-control-key"), "{message}");
@@ -33,6 +38,7 @@ fn a_member_with_another_key_makes_the_keys_invalid() {
     let mut view = World::alive(4).view();
     view.reports.insert(1, Report::Refused("it holds the key of prod-2".into()));
     let status = status_of(&view, &[], at(0));
+
     let (condition_status, reason, message) = is(&status, condition::KEYS);
     assert_eq!((condition_status, reason), ("False", "MemberForeign"));
     assert!(message.contains("prod-1"), "{message}");
@@ -50,12 +56,13 @@ fn a_validator_that_somebody_else_added_is_told_and_leaves_again() {
     world.disks.remove(&9);
     world.others.insert("mallory-0".into());
 
-    let told = status_now(&world);
-    let (condition_status, reason, message) = is(&told, condition::KEYS);
+    let reported = status_now(&world);
+    let (condition_status, reason, message) = is(&reported, condition::KEYS);
     assert_eq!((condition_status, reason), ("False", "MemberUnknown"));
     assert!(message.contains("mallory-0") && message.contains("admin.replaces"), "{message}");
     let events = |before, after| transitions("uid-1", before, after, None).len();
-    assert_eq!((events(&before, &told), events(&told, &told)), (1, 0));
+    assert_eq!((events(&before, &reported), events(&reported, &reported)), (1, 0));
+
     world.settle(5);
     assert_eq!(world.epoch().unwrap().validators.members.len(), 4);
     assert_eq!(is(&status_now(&world), condition::KEYS).0, "True");
@@ -65,6 +72,7 @@ fn a_validator_that_somebody_else_added_is_told_and_leaves_again() {
 fn a_lost_admin_key_is_told() {
     let mut world = World::alive(4);
     assert!(!is_stuck(&status(&world)));
+
     world.admin = None;
     let status = status(&world);
     assert!(is_stuck(&status), "only a person can bring it back");
@@ -74,8 +82,8 @@ fn a_lost_admin_key_is_told() {
     assert_eq!(is(&status, condition::QUORUM).0, "True", "the nodes answer to the control key");
 
     world.resource.spec.replicas = 3;
-    let told = status_now(&world);
-    let (condition_status, reason, message) = is(&told, condition::PROGRESSING);
+    let reported = status_now(&world);
+    let (condition_status, reason, message) = is(&reported, condition::PROGRESSING);
     assert_eq!(
         (condition_status, reason),
         ("False", "ValidatorsBlocked"),
@@ -87,9 +95,14 @@ fn a_lost_admin_key_is_told() {
 #[test]
 fn an_admin_key_that_cannot_take_the_place_of_another_is_not_called_the_chains() {
     let world = World::alive(4);
-    let (holder, needed, why) = ("Secret former".into(), "a1".into(), "it is missing".into());
-    let error = Arc::new(StepError::FormerAdmin { holder, needed, why });
+    let error = Arc::new(StepError::FormerAdmin {
+        holder: "Secret former".into(),
+        needed: "a1".into(),
+        why: "it is missing".into(),
+    });
+
     let status = status_of(&world.view(), &[error], at(0));
+
     let (condition_status, reason, message) = is(&status, condition::KEYS);
     assert_eq!((condition_status, reason), ("False", "AdminKeyWrong"));
     assert!(message.contains("Secret former"), "{message}");
@@ -101,11 +114,12 @@ fn a_next_admin_key_is_called_the_chains_once_the_chain_knows_it() {
     let admin = json!({ "secretName": "next", "replaces": "prod-admin-key" });
     world.resource.spec.keys.admin = serde_json::from_value(admin).unwrap();
     world.admin = Some((key(99), Some("uid-1".into()), false));
-    let told = status_now(&world);
-    let (condition_status, reason, message) = is(&told, condition::KEYS);
+    let reported = status_now(&world);
+    let (condition_status, reason, message) = is(&reported, condition::KEYS);
     assert_eq!((condition_status, reason), ("Unknown", "AdminKeyChanging"));
     assert!(message.contains(&key(99).public_key().fingerprint().to_string()), "{message}");
-    assert!(!is_stuck(&told), "nobody has to do anything");
+    assert!(!is_stuck(&reported), "nobody has to do anything");
+
     world.settle(20);
     world.remember();
     assert_eq!(is(&status_now(&world), condition::KEYS).0, "True");
@@ -122,13 +136,15 @@ fn an_admin_key_is_judged_by_the_newest_epoch_alone() {
     world.remember();
     world.resource.spec.keys.admin = admin(json!({ "secretName": "next" }));
     let keys = |world: &World| {
-        let told = status_now(world);
-        assert_ne!(is(&told, condition::DEGRADED).1, "AdminKeyWrong");
-        let (condition_status, reason, _) = is(&told, condition::KEYS);
+        let reported = status_now(world);
+        assert_ne!(is(&reported, condition::DEGRADED).1, "AdminKeyWrong");
+        let (condition_status, reason, _) = is(&reported, condition::KEYS);
         (condition_status.to_string(), reason.to_string())
     };
+
     assert_eq!(keys(&world), ("True".into(), "Valid".into()));
-    // An operator that was started again knows the genesis alone, which names the key before.
+
+    // An operator that was started again knows the genesis alone, which names the old key.
     world.pods.values_mut().for_each(|pod| pod.reachable = false);
     assert_eq!(keys(&world), ("Unknown".into(), "NodesUnreachable".into()));
 }

@@ -1,4 +1,7 @@
-//! Members that are absent, dissent, are suspected or are to join.
+//! Tests the status of members that are absent, report another chain hash (dissent), are suspected
+//! of violating the protocol, or are about to join.
+//!
+//! In the names of the tests, `w` is a weak quorum: enough nodes to include an honest one.
 
 use super::*;
 use crate::cluster::members::Candidate;
@@ -10,9 +13,13 @@ fn a_conflicting_minority_never_wins_and_is_named() {
     let Some(Report::Status(liar)) = view.reports.get_mut(&2) else { panic!() };
     let head = liar.sequence;
     let mut lie = crate::testing::report("prod-2", head + 40, "lie");
-    (lie.chain_id, lie.view, lie.leader) = (liar.chain_id.clone(), 99, Some("prod-2".into()));
+    lie.chain_id = liar.chain_id.clone();
+    lie.view = 99;
+    lie.leader = Some("prod-2".into());
     **liar = lie;
+
     let status = status_of(&view, &[], at(0));
+
     assert_eq!(status.sequence, Some(i64::try_from(head).unwrap()));
     assert_eq!((status.view, status.leader.as_deref()), (Some(0), Some("prod-0")));
     let (condition_status, reason, message) = is(&status, condition::DEGRADED);
@@ -20,7 +27,8 @@ fn a_conflicting_minority_never_wins_and_is_named() {
     assert!(message.contains("prod-2"), "{message}");
     assert_eq!(is(&status, condition::READY).0, "True", "three agree");
     assert_eq!(status.members[2].role, "Dissenting");
-    // One late answer makes nobody forget it.
+
+    // One missed response does not clear the dissent.
     view.cluster.status = status;
     view.reports.insert(2, Report::Silent("no answer within 2 s".into()));
     assert_eq!(status_of(&view, &[], at(10)).members[2].role, "Dissenting");
@@ -37,14 +45,17 @@ fn accuse(view: &mut ClusterView, accusers: &[usize], suspect: &str) {
 #[test]
 fn a_member_that_w_nodes_suspect_is_named() {
     let world = World::alive(4);
-    let well = status(&world);
-    assert!(well.suspected.is_empty());
-    assert_eq!(well.summary.as_ref().unwrap().suspected, "none");
-    assert_eq!(is(&well, condition::BYZANTINE).0, "False");
+    let healthy = status(&world);
+    assert!(healthy.suspected.is_empty());
+    assert_eq!(healthy.summary.as_ref().unwrap().suspected, "none");
+    assert_eq!(is(&healthy, condition::BYZANTINE).0, "False");
+
     let mut view = world.view();
     accuse(&mut view, &[0, 1, 2], "prod-3");
     accuse(&mut view, &[0, 1], "a stranger");
+
     let status = status_of(&view, &[], at(0));
+
     assert_eq!(status.suspected, ["prod-3"]);
     assert_eq!(status.summary.as_ref().unwrap().suspected, "prod-3");
     let (condition_status, reason, message) = is(&status, condition::BYZANTINE);
@@ -65,11 +76,13 @@ fn one_node_alone_can_neither_accuse_nor_acquit() {
     let world = World::alive(4);
     let mut view = world.view();
     accuse(&mut view, &[3], "prod-0");
+
     let status = status_of(&view, &[], at(0));
+
     assert!(status.suspected.is_empty(), "{:?}", status.suspected);
     assert_eq!(is(&status, condition::DEGRADED).0, "False");
 
-    // An agreed suspicion stays while too few nodes answer, and ends when w nodes say so.
+    // An agreed suspicion stays while too few nodes respond, and ends when w nodes say so.
     let mut view = world.view();
     view.cluster.status.suspected = vec!["prod-3".into()];
     for ordinal in [0, 1, 2] {
@@ -87,7 +100,9 @@ fn more_suspects_than_the_chain_tolerates_stop_the_clients() {
     let mut view = world.view();
     accuse(&mut view, &[0, 1], "prod-2");
     accuse(&mut view, &[0, 1], "prod-3");
+
     let status = status_of(&view, &[], at(0));
+
     assert_eq!(status.summary.as_ref().unwrap().suspected, "prod-2, prod-3");
     assert!(is(&status, condition::BYZANTINE).2.contains("stop the clients"));
 }
@@ -96,7 +111,9 @@ fn more_suspects_than_the_chain_tolerates_stop_the_clients() {
 fn one_absent_member_degrades_and_stays_named() {
     let mut world = World::alive(4);
     world.pods.get_mut(&2).unwrap().up = false;
+
     let status = status(&world);
+
     assert_eq!(is(&status, condition::READY).0, "True");
     let (condition_status, reason, message) = is(&status, condition::DEGRADED);
     assert_eq!((condition_status, reason), ("True", "MembersAbsent"));
@@ -109,13 +126,15 @@ fn one_absent_member_degrades_and_stays_named() {
 fn a_pod_that_stays_on_a_lost_host_is_told_with_the_way_out() {
     let world = World::alive(4);
     let mut view = world.view();
-    let mut told = |seconds: u64| {
+    let mut message_after = |seconds: u64| {
         let pod = view.pods.get_mut(&2).unwrap();
-        (pod.terminating, pod.deletion_deadline_ms) = (true, Some(world.now_ms - seconds * 1_000));
+        pod.terminating = true;
+        pod.deletion_deadline_ms = Some(world.now_ms - seconds * 1_000);
         status_of(&view, &[], world.now()).members[2].message.clone().unwrap()
     };
-    assert_eq!(told(5), "its pod is being deleted");
-    let late = told(90);
+
+    assert_eq!(message_after(5), "its pod is being deleted");
+    let late = message_after(90);
     for words in ["its host host-2", "kubectl delete pod prod-2 --force"] {
         assert!(late.contains(words), "{late}");
     }
@@ -126,16 +145,23 @@ fn a_finalizer_that_keeps_a_pod_or_its_claim_is_told_and_no_host_is_blamed() {
     let world = World::alive(4);
     let mut view = world.view();
     let pod = view.pods.get_mut(&2).unwrap();
-    (pod.terminating, pod.deletion_deadline_ms) = (true, Some(world.now_ms - 90_000));
+    pod.terminating = true;
+    pod.deletion_deadline_ms = Some(world.now_ms - 90_000);
     pod.finalizers = vec!["example.com/audit".into()];
     view.pods.remove(&1);
     view.reports.remove(&1);
     view.volumes.get_mut(&1).unwrap().terminating = true;
+
     let members = status_of(&view, &[], world.now()).members;
-    let told = |ordinal: usize| members[ordinal].message.clone().unwrap();
-    assert!(told(2).contains("example.com/audit") && !told(2).contains("--force"), "{}", told(2));
+    let message_of = |ordinal: usize| members[ordinal].message.clone().unwrap();
+
+    assert!(
+        message_of(2).contains("example.com/audit") && !message_of(2).contains("--force"),
+        "{}",
+        message_of(2)
+    );
     let words = "data-prod-1 is being deleted, and no pod can have it; whoever set its finalizers";
-    assert!(told(1).contains(words), "{}", told(1));
+    assert!(message_of(1).contains(words), "{}", message_of(1));
 }
 
 #[test]
@@ -143,7 +169,9 @@ fn a_pod_that_is_to_join_is_shown_with_what_it_does() {
     let mut world = World::alive(4);
     world.resource.spec.replicas = 5;
     world.settle(3);
+
     let status = status(&world);
+
     let joining = status.members.last().unwrap();
     assert_eq!((joining.name.as_str(), joining.node_id), ("prod-4", None));
     assert_eq!(joining.role, "Learner");
@@ -161,7 +189,9 @@ fn a_pod_that_is_to_join_and_is_refused_is_told_with_the_reason() {
     world.resource.spec.replicas = 5;
     let mut view = world.view();
     view.pods_refused = Some("exceeded quota: pods=4".into());
+
     let status = status_of(&view, &[], world.now());
+
     let message = is(&status, condition::PROGRESSING).2;
     assert!(message.contains("prod-4 becomes a validator: exceeded quota: pods=4"), "{message}");
 }
@@ -180,6 +210,7 @@ fn a_status_has_no_more_members_than_the_api_server_takes() {
         version: None,
     };
     plan.assessment.membership.candidates = vec![candidate; 28];
+
     assert_eq!(
         derive(&view.cluster, &plan.assessment, &ApplyResult::default(), world.now()).members.len(),
         31
@@ -189,18 +220,24 @@ fn a_status_has_no_more_members_than_the_api_server_takes() {
 #[test]
 fn transient_failure_to_create_a_pod_is_no_refusal() {
     let world = World::alive(4);
-    for (why, is_refusal) in [
+    for (failure, is_rejection) in [
         ("pods prod-3 is forbidden: exceeded quota", true),
         ("admission webhook policy denied the request", true),
         ("pvc data-prod-3 is being deleted", false),
         ("failed calling webhook deny-invalid: context deadline exceeded", false),
     ] {
         let mut view = world.view();
-        view.pods_refused = Some(why.into());
+        view.pods_refused = Some(failure.into());
+
         let status = status_of(&view, &[], world.now());
+
         let message = is(&status, condition::DEGRADED).2;
-        assert!(message.contains(why), "{message}");
-        assert_eq!(has(&status.conditions, condition::ADMITTED, "False"), is_refusal, "{why}");
-        assert_eq!(is(&status, condition::STALLED).0 == "True", is_refusal, "{why}");
+        assert!(message.contains(failure), "{message}");
+        assert_eq!(
+            has(&status.conditions, condition::ADMITTED, "False"),
+            is_rejection,
+            "{failure}"
+        );
+        assert_eq!(is(&status, condition::STALLED).0 == "True", is_rejection, "{failure}");
     }
 }

@@ -1,4 +1,5 @@
-//! Mistakes and risks that must not leave the status green.
+//! Tests that mistakes and risks in the spec, and the failures and warnings of a restore from a
+//! backup, do not leave the status green.
 
 use super::*;
 use crate::cluster::plan::{Restore, RestoreWarning, WarningKind};
@@ -16,6 +17,7 @@ fn fence_without_a_key_and_standby_with_a_chain_are_warnings() {
         let assessment = world.plan().assessment;
         world.resource.spec.api = serde_json::from_value(json!({})).unwrap();
         world.resource.spec.backup = serde_json::from_value(backup).unwrap();
+
         let status =
             derive(&world.view().cluster, &assessment, &ApplyResult::default(), world.now());
         assert_eq!(is(&status, condition::CONFIG_WARNING).1, expected);
@@ -30,6 +32,7 @@ fn zone_whose_loss_takes_the_quorum_is_named() {
         view.pods.values_mut().zip(zones).for_each(|(pod, zone)| pod.zone = Some(zone.into()));
         status_of(&view, &[], world.now())
     };
+
     let three = in_zones(["a", "b", "c", "a"]);
     let (condition_status, reason, message) = is(&three, condition::FAILURE_DOMAINS);
     assert_eq!((condition_status, reason), ("False", "ZonesShared"));
@@ -58,13 +61,15 @@ fn failed_restore_is_stalled_until_it_makes_progress() {
         world.now_ms += minutes * 60_000;
         let stage = Stage::Bootstrapping(format!("{restore:?}"));
         let assessment = Assessment { restore: Some(restore), stage, ..world.plan().assessment };
+
         let status =
             derive(&world.view().cluster, &assessment, &ApplyResult::default(), world.now());
         let (condition_status, _, message) = is(&status, condition::STALLED);
-        let why = (condition_status == "True").then(|| message.to_owned());
+        let stall_message = (condition_status == "True").then(|| message.to_owned());
         world.resource.status = Some(status);
-        why.unwrap_or_default()
+        stall_message.unwrap_or_default()
     };
+
     assert_eq!(stalled(Restore::Blocked, 0), "");
     assert!(stalled(Restore::Failed, 1).starts_with("Failed"));
     assert!(stalled(Restore::Starting, 1).starts_with("Failed"), "the Job is only retried");
@@ -81,6 +86,7 @@ fn bootstrap_left_in_the_spec_is_a_warning_and_its_removal_changes_no_object() {
     let restored = json!({ "chainId": "old", "sequence": 128, "time": "2026-01-01T00:00:00Z" });
     let mut status = status_now(&world);
     status.restored = serde_json::from_value(restored).unwrap();
+
     let warning = spec::warning(
         &world.view().cluster,
         &world.plan().assessment,
@@ -89,6 +95,7 @@ fn bootstrap_left_in_the_spec_is_a_warning_and_its_removal_changes_no_object() {
     );
     assert_eq!((warning.status, warning.reason), ("True", Reason::BootstrapLeft));
     assert!(warning.message.contains("sequence 128"), "{}", warning.message);
+
     world.settle(2);
     world.resource.spec.bootstrap = None;
     assert_eq!(
@@ -114,7 +121,9 @@ fn rollback_is_a_warning_until_bootstrap_is_removed() {
     world.resource.status =
         Some(derive(&world.view().cluster, &assessment, &ApplyResult::default(), world.now()));
     let status = status_now(&world);
+
     assert_eq!(is(&status, condition::CONFIG_WARNING), ("True", "RolledBack", "newer backup"));
+
     world.resource.spec.bootstrap = None;
     assert_eq!(is(&status_now(&world), condition::CONFIG_WARNING).0, "False");
 }
@@ -127,6 +136,7 @@ fn chain_of_several_owners_reports_that_it_is_open_until_the_spec_accepts_that()
     {
         let spec = json!({ "replicas": 4, "members": { "chain": "trade" }, "api": api });
         let cluster = Cluster::new(&crate::testing::resource(spec)).unwrap();
+
         let status =
             derive(&cluster, &world.plan().assessment, &ApplyResult::default(), world.now());
         assert_eq!(is(&status, condition::CONFIG_WARNING).1, expected);
@@ -148,6 +158,7 @@ fn short_restore_is_called_a_rollback_only_if_it_omits_something_else() {
         let assessment = Assessment { restore_warning, ..world.plan().assessment };
         world.resource.status =
             Some(derive(&world.view().cluster, &assessment, &ApplyResult::default(), world.now()));
+
         assert_eq!(is(&status_now(&world), condition::CONFIG_WARNING), ("True", reason, "why"));
     }
 }
@@ -182,6 +193,7 @@ fn tail_is_named_for_as_long_as_a_node_reports_it() {
             StorageStatus { pending_tail, ..StorageStatus::default() },
         ];
         let assessment = Assessment { storage, ..world.plan().assessment };
+
         let status =
             derive(&world.view().cluster, &assessment, &ApplyResult::default(), world.now());
         let (_, reason, message) = is(&status, condition::CONFIG_WARNING);
@@ -194,14 +206,17 @@ fn tail_is_named_for_as_long_as_a_node_reports_it() {
 #[test]
 fn warning_of_the_restore_neither_masks_the_reminder_of_a_tail_nor_ends_with_it() {
     use cretoai_control::report::{PendingTail, StorageStatus};
-    let (mut world, tail) = (World::alive(4), Some(PendingTail { first: 65, last: 94 }));
+    let mut world = World::alive(4);
+    let tail = Some(PendingTail { first: 65, last: 94 });
     let recovery = json!({ "recovery": { "backup": "monday", "newestMb": 256 } });
     world.resource.spec.bootstrap = serde_json::from_value(recovery).unwrap();
     let mut warning = Some(RestoreWarning { message: "why".into(), kind: WarningKind::Short });
+
     for pending_tail in [None, tail, tail, None] {
         let storage = vec![StorageStatus { pending_tail, ..StorageStatus::default() }];
         let assessment =
             Assessment { storage, restore_warning: warning.take(), ..world.plan().assessment };
+
         let status =
             derive(&world.view().cluster, &assessment, &ApplyResult::default(), world.now());
         let (_, reason, message) = is(&status, condition::CONFIG_WARNING);

@@ -1,4 +1,7 @@
-//! Whether a quorum takes part, and what it would not survive.
+//! Tests what the status says about the quorum: whether enough validators participate, whether they
+//! can finalize records, and which failure they would not survive.
+//!
+//! In the names of the tests, `w` is a weak quorum: enough nodes to include an honest one.
 
 use super::*;
 use cretoai_crds::MemberStatus;
@@ -11,7 +14,9 @@ fn a_lost_quorum_names_the_missing_and_keeps_the_facts() {
     for ordinal in [1, 3] {
         world.pods.get_mut(&ordinal).unwrap().up = false;
     }
+
     let status = status(&world);
+
     let (condition_status, reason, message) = is(&status, condition::QUORUM);
     assert_eq!((condition_status, reason), ("False", "QuorumLost"));
     assert!(
@@ -34,6 +39,7 @@ fn a_quorum_of_lost_volumes_is_told_with_the_way_out_and_nobody_waits_for_it() {
     }
     world.settle(10);
     let status = status_now(&world);
+
     let (condition_status, reason, message) = is(&status, condition::READY);
     assert_eq!((condition_status, reason), ("False", "QuorumLost"));
     assert!(message.contains("2 of 4 validators are participating"), "{message}");
@@ -52,7 +58,9 @@ fn nodes_that_we_cannot_reach_make_the_quorum_unknown_and_the_facts_stale() {
     for pod in world.pods.values_mut() {
         pod.reachable = false;
     }
+
     let status = status_of(&world.view(), &[], at(600));
+
     let (condition_status, reason, message) = is(&status, condition::QUORUM);
     assert_eq!((condition_status, reason), ("Unknown", "NodesUnreachable"));
     assert!(message.contains("prod-0") && message.contains("prod-3"), "{message}");
@@ -72,7 +80,9 @@ fn nodes_that_answer_but_are_not_connected_are_no_quorum() {
         status.ready = false;
         status.waiting_for = "waiting for connections to 2 more validators".into();
     }
+
     let status = status_of(&view, &[], at(0));
+
     let (condition_status, reason, message) = is(&status, condition::QUORUM);
     assert_eq!((condition_status, reason), ("False", "NotConnected"));
     assert!(message.contains("waiting for connections"), "{message}");
@@ -89,15 +99,18 @@ fn a_quorum_that_decides_nothing_is_told_once_payloads_wait_at_w_nodes() {
         }
         status_of(&view, &[], at(0))
     };
+
     for (nodes, waiting_ms) in [(1, 150_000), (4, 59_999)] {
         assert_eq!(is(&after(nodes, waiting_ms), condition::READY).0, "True", "{nodes}");
     }
-    let told = after(2, 150_000);
-    let (condition_status, reason, message) = is(&told, condition::READY);
+
+    let reported = after(2, 150_000);
+
+    let (condition_status, reason, message) = is(&reported, condition::READY);
     assert_eq!((condition_status, reason), ("False", "ConsensusStalled"));
     assert!(message.contains("2 min") && message.contains("kubectl creto report"), "{message}");
-    assert_eq!(is(&told, condition::DEGRADED).1, "ConsensusStalled");
-    assert_eq!(is(&told, condition::QUORUM).0, "True");
+    assert_eq!(is(&reported, condition::DEGRADED).1, "ConsensusStalled");
+    assert_eq!(is(&reported, condition::QUORUM).0, "True");
 }
 
 #[test]
@@ -107,8 +120,10 @@ fn nodes_without_space_are_no_lost_quorum_and_are_told_with_the_fix() {
     for (full, ready) in [(1, "True"), (2, "False"), (4, "False")] {
         for ordinal in 0..full {
             let Some(Report::Status(status)) = view.reports.get_mut(&ordinal) else { panic!() };
-            (status.ready, status.storage_low) = (false, true);
+            status.ready = false;
+            status.storage_low = true;
         }
+
         let status = status_of(&view, &[], at(0));
         assert_eq!(is(&status, condition::QUORUM).0, "True", "they vote");
         assert_eq!(is(&status, condition::READY).0, ready);
@@ -120,6 +135,7 @@ fn nodes_without_space_are_no_lost_quorum_and_are_told_with_the_fix() {
         assert!(message.contains("make a backup and then let nodes keep less"), "{message}");
         assert_eq!(status.summary.as_ref().unwrap().status, message);
     }
+
     // A person raised the size already.
     view.volumes.get_mut(&1).unwrap().awaiting_expansion = true;
     let status = status_of(&view, &[], at(0));
@@ -133,7 +149,8 @@ fn full_node_that_has_fallen_behind_counts_against_the_quorum_with_space() {
     let mut view = World::alive(4).view();
     for (ordinal, ready) in [(0, "True"), (1, "False")] {
         let Some(Report::Status(status)) = view.reports.get_mut(&ordinal) else { panic!() };
-        (status.ready, status.storage_low) = (false, ordinal == 1);
+        status.ready = false;
+        status.storage_low = ordinal == 1;
         view.storage.insert(ordinal, Default::default());
         let status = status_of(&view, &[], at(0));
         assert_eq!(is(&status, condition::READY).0, ready);
@@ -148,8 +165,13 @@ fn a_pause_hides_no_lost_quorum() {
     for ordinal in [1, 3] {
         world.pods.get_mut(&ordinal).unwrap().up = false;
     }
-    let told = status(&world).summary.unwrap().status;
-    assert!(told.contains("spec.paused is true") && told.contains("2 of 4 validators"), "{told}");
+
+    let summary = status(&world).summary.unwrap().status;
+
+    assert!(
+        summary.contains("spec.paused is true") && summary.contains("2 of 4 validators"),
+        "{summary}"
+    );
 }
 
 #[test]
@@ -174,10 +196,11 @@ fn nodes_that_miss_one_look_do_not_make_the_quorum_unknown() {
     for pod in world.pods.values_mut() {
         pod.reachable = false;
     }
-    let told = status_of(&world.view(), &[], at(10));
-    assert_eq!(is(&told, condition::QUORUM).0, "True", "it took part a moment ago");
-    let told = status_of(&world.view(), &[], at(16));
-    assert_eq!(is(&told, condition::QUORUM).1, "NodesUnreachable");
+
+    let reported = status_of(&world.view(), &[], at(10));
+    assert_eq!(is(&reported, condition::QUORUM).0, "True", "it took part a moment ago");
+    let reported = status_of(&world.view(), &[], at(16));
+    assert_eq!(is(&reported, condition::QUORUM).1, "NodesUnreachable");
 }
 
 #[test]
@@ -187,24 +210,31 @@ fn an_operator_that_hears_no_node_keeps_what_it_knew_of_a_chain_that_has_grown()
     world.settle(200);
     world.remember();
     let before = world.resource.status.clone().unwrap();
-    // It was started again, and knows the genesis alone. Two of seven are away, and five decide.
+    // The operator was restarted, and knows the genesis alone. Two of seven are away, and five decide.
     for (ordinal, pod) in &mut world.pods {
-        (pod.up, pod.reachable) = (*ordinal > 1, false);
+        pod.up = *ordinal > 1;
+        pod.reachable = false;
     }
-    let told = status_of(&world.view(), &[], world.now() + std::time::Duration::from_secs(600));
-    assert_eq!(is(&told, condition::QUORUM).1, "NodesUnreachable", "and not that it is lost");
-    assert_eq!(is(&told, condition::PROGRESSING).1, "Settled", "nobody is to join");
-    assert_eq!((told.replicas, told.summary.unwrap().nodes.as_str()), (Some(7), "0/7"));
+
+    let reported = status_of(&world.view(), &[], world.now() + std::time::Duration::from_secs(600));
+    assert_eq!(is(&reported, condition::QUORUM).1, "NodesUnreachable", "and not that it is lost");
+    assert_eq!(is(&reported, condition::PROGRESSING).1, "Settled", "nobody is to join");
+    assert_eq!((reported.replicas, reported.summary.unwrap().nodes.as_str()), (Some(7), "0/7"));
+
     let keys = |members: &[MemberStatus]| -> BTreeMap<_, _> {
-        let key = |one: &MemberStatus| {
-            (one.name.clone(), (one.node_id, one.key_fingerprint.clone(), one.key_since.clone()))
+        let key = |member: &MemberStatus| {
+            (
+                member.name.clone(),
+                (member.node_id, member.key_fingerprint.clone(), member.key_since.clone()),
+            )
         };
         members.iter().map(key).collect()
     };
-    assert_eq!(keys(&told.members), keys(&before.members));
+    assert_eq!(keys(&reported.members), keys(&before.members));
+
     world.pods.values_mut().for_each(|pod| pod.up = false);
-    let told = status_of(&world.view(), &[], world.now() + std::time::Duration::from_secs(600));
-    assert_eq!(is(&told, condition::QUORUM).1, "QuorumLost", "no pod runs");
+    let reported = status_of(&world.view(), &[], world.now() + std::time::Duration::from_secs(600));
+    assert_eq!(is(&reported, condition::QUORUM).1, "QuorumLost", "no pod runs");
 }
 
 #[test]
@@ -213,8 +243,9 @@ fn a_host_whose_loss_takes_the_quorum_is_named() {
     assert_eq!(is(&status_now(&world), condition::FAILURE_DOMAINS).0, "True");
     let mut view = world.view();
     view.pods.get_mut(&1).unwrap().host = Some("host-0".into());
-    let told = status_of(&view, &[], at(0));
-    let (condition_status, reason, message) = is(&told, condition::FAILURE_DOMAINS);
+    let reported = status_of(&view, &[], at(0));
+
+    let (condition_status, reason, message) = is(&reported, condition::FAILURE_DOMAINS);
     assert_eq!((condition_status, reason), ("False", "HostsShared"));
     assert!(message.contains("prod-0, prod-1 on host host-0"), "{message}");
 }
@@ -226,8 +257,10 @@ fn chain_time_ahead_of_w_clocks_degrades_the_cluster() {
         let mut view = world.view();
         for report in view.reports.values_mut().take(nodes) {
             let Report::Status(status) = report else { panic!("{report:?}") };
-            (status.clock_ms, status.time_ms) = (Some(world.now_ms), world.now_ms + 3_600_000);
+            status.clock_ms = Some(world.now_ms);
+            status.time_ms = world.now_ms + 3_600_000;
         }
+
         let status = status_of(&view, &[], at(0));
         assert_eq!(is(&status, condition::DEGRADED).1 == "ChainTimeAhead", is_ahead);
     }

@@ -1,4 +1,5 @@
-//! How far a change is, and what holds it up.
+//! Tests what Progressing reports about a change of the pods, volumes or validators: how far it is,
+//! what holds it up, and when it counts as stalled.
 
 use super::*;
 use cretoai_types::Hash;
@@ -10,6 +11,7 @@ fn a_change_is_settled_once_all_nodes_run_the_newest_settings() {
     let Some(Report::Status(behind)) = view.reports.get_mut(&2) else { panic!() };
     behind.config = Some(Hash::ZERO.to_string());
     let status = status_of(&view, &[], at(0));
+
     let (condition_status, reason, message) = is(&status, condition::PROGRESSING);
     assert_eq!((condition_status, reason), ("True", "RollingOut"));
     assert!(message.starts_with("prod-2 still run older settings"), "{message}");
@@ -18,15 +20,18 @@ fn a_change_is_settled_once_all_nodes_run_the_newest_settings() {
 #[test]
 fn an_object_that_is_being_deleted_is_told_until_it_is_made_again() {
     let mut world = World::alive(4);
-    let (kind, name) = (crate::resources::Kind::Service, "prod-api".to_string());
+    let kind = crate::resources::Kind::Service;
+    let name = "prod-api".to_string();
     let key = crate::resources::Key { kind, name };
     let metadata = &mut world.live.get_mut(&key).unwrap()["metadata"];
     metadata["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
-    let told = status_now(&world);
-    let (condition_status, reason, message) = is(&told, condition::PROGRESSING);
+    let reported = status_now(&world);
+
+    let (condition_status, reason, message) = is(&reported, condition::PROGRESSING);
     assert_eq!((condition_status, reason), ("True", "WaitingForDeletion"));
     assert!(message.contains("Service prod-api") && message.contains("finalizers"), "{message}");
-    assert_eq!(is(&told, condition::READY).0, "True", "the chain keeps running");
+    assert_eq!(is(&reported, condition::READY).0, "True", "the chain keeps running");
+
     world.live.remove(&key);
     world.settle(1);
     assert_eq!(is(&status_now(&world), condition::PROGRESSING).1, "Settled");
@@ -41,9 +46,11 @@ fn another_number_of_validators_is_not_settled_while_no_node_tells_who_they_are(
     // The operator was started again, and reaches no node.
     world.pods.values_mut().for_each(|pod| pod.reachable = false);
     assert_eq!(is(&status_now(&world), condition::PROGRESSING).1, "Settled");
+
     world.resource.spec.replicas = 4;
-    let told = status_now(&world);
-    let (condition_status, reason, message) = is(&told, condition::PROGRESSING);
+    let reported = status_now(&world);
+
+    let (condition_status, reason, message) = is(&reported, condition::PROGRESSING);
     assert_eq!((condition_status, reason), ("True", "ValidatorsChanging"));
     assert_eq!(message, "scaling from 5 to 4 validators; waiting for a node to prove the epoch");
 }
@@ -61,13 +68,16 @@ fn a_larger_size_is_settled_once_the_volumes_have_grown() {
     let (reason, message) = progressing(&view);
     assert_eq!(reason, "VolumesTooSmall");
     assert!(message.starts_with("the volumes of data-prod-1 have not been expanded"), "{message}");
-    // That of a validator that left has no pod, and so never grows.
+
+    // The volume of a validator that left has no pod, and so never grows.
     let mut left = view.volumes[&1].clone();
-    (left.name, left.retired) = ("data-prod-9".into(), true);
+    left.name = "data-prod-9".into();
+    left.retired = true;
     view.volumes.get_mut(&1).unwrap().awaiting_expansion = false;
     view.volumes.insert(9, left);
     assert_eq!(progressing(&view).0, "Settled");
-    // The claims are asked to grow in the pass that writes this.
+
+    // The reconcile that writes this status also requests the larger claims.
     world.resource.spec.storage.size = "20Gi".into();
     assert_eq!(progressing(&world.view()).0, "VolumesTooSmall");
 }
@@ -76,21 +86,26 @@ fn a_larger_size_is_settled_once_the_volumes_have_grown() {
 fn nobody_waits_for_ever_for_volumes_that_never_grow() {
     let mut view = World::alive(4).view();
     view.volumes.get_mut(&1).unwrap().awaiting_expansion = true;
-    let mut told = |minutes: i64, generation: i64| {
+    let mut conditions_at = |minutes: i64, generation: i64| {
         view.cluster.generation = generation;
         view.cluster.status = status_of(&view, &[], at(minutes * 60));
         let kinds = [condition::RECONCILING, condition::STALLED, condition::DEGRADED];
         kinds.map(|kind| is(&view.cluster.status, kind).0 == "True")
     };
-    let (waits, stalls) = ([true, false, false], [false, true, true]);
-    assert_eq!([0, 59, 60, 300].map(|minutes| told(minutes, 1)), [waits, waits, stalls, stalls]);
-    assert_eq!([301, 302].map(|minutes| told(minutes, 2)), [waits, waits]);
+    let waits = [true, false, false];
+    let stalls = [false, true, true];
+
+    assert_eq!(
+        [0, 59, 60, 300].map(|minutes| conditions_at(minutes, 1)),
+        [waits, waits, stalls, stalls]
+    );
+    assert_eq!([301, 302].map(|minutes| conditions_at(minutes, 2)), [waits, waits]);
 }
 
 #[test]
 fn volumes_have_an_hour_to_grow_although_a_longer_rollout_came_before() {
     let mut view = World::alive(4).view();
-    let mut told = |minutes: i64, generation: i64, is_behind: bool, is_small: bool| {
+    let mut progressing_at = |minutes: i64, generation: i64, is_behind: bool, is_small: bool| {
         let Some(Report::Status(node)) = view.reports.get_mut(&2) else { panic!() };
         node.config = is_behind.then(|| Hash::ZERO.to_string());
         view.volumes.get_mut(&1).unwrap().awaiting_expansion = is_small;
@@ -99,12 +114,13 @@ fn volumes_have_an_hour_to_grow_although_a_longer_rollout_came_before() {
         let (condition_status, reason, _) = is(&view.cluster.status, condition::PROGRESSING);
         format!("{reason} {condition_status}")
     };
-    assert_eq!(told(0, 1, true, false), "RollingOut True");
-    assert_eq!(told(90, 2, true, true), "RollingOut True");
-    let later = [100, 149, 150].map(|minutes| told(minutes, 2, false, true));
+
+    assert_eq!(progressing_at(0, 1, true, false), "RollingOut True");
+    assert_eq!(progressing_at(90, 2, true, true), "RollingOut True");
+    let later = [100, 149, 150].map(|minutes| progressing_at(minutes, 2, false, true));
     assert_eq!(later, ["VolumesTooSmall True", "VolumesTooSmall True", "VolumesTooSmall False"]);
-    assert_eq!(told(151, 2, false, false), "Settled False");
-    assert_eq!(told(152, 2, false, true), "VolumesTooSmall True");
+    assert_eq!(progressing_at(151, 2, false, false), "Settled False");
+    assert_eq!(progressing_at(152, 2, false, true), "VolumesTooSmall True");
 }
 
 #[test]
@@ -114,6 +130,7 @@ fn the_image_that_all_nodes_run_is_remembered_although_another_step_fails() {
     world.settle(150);
     // Such as volumes that cannot grow.
     let status = status_of(&world.view(), &[Arc::new(StepError::AdminKeyChanged)], world.now());
+
     assert_eq!(status.image.as_deref(), Some("newer"));
     assert_eq!(status.image_version.unwrap(), status.version.unwrap());
 }
@@ -127,9 +144,10 @@ fn a_change_that_is_blocked_hides_no_rollout() {
         "prod-4 becomes a validator; waiting for signatures".into();
     plan.assessment.membership.blocked = true;
     plan.assessment.outdated = vec!["prod-1".into()];
-    let told = derive(&view.cluster, &plan.assessment, &ApplyResult::default(), world.now());
+
+    let reported = derive(&view.cluster, &plan.assessment, &ApplyResult::default(), world.now());
     for kind in [condition::PROGRESSING, condition::DEGRADED] {
-        let (_, reason, message) = is(&told, kind);
+        let (_, reason, message) = is(&reported, kind);
         assert_eq!(reason, "ValidatorsBlocked");
         assert!(message.contains("signatures; prod-1 still run an older template"), "{message}");
     }
@@ -142,12 +160,13 @@ fn a_rollout_and_a_pause_are_told() {
     for step in world.plan().steps {
         world.take(&step);
     }
-    let told = status(&world);
-    assert_eq!(is(&told, condition::PROGRESSING).1, "RollingOut");
+    let reported = status(&world);
+    assert_eq!(is(&reported, condition::PROGRESSING).1, "RollingOut");
+
     world.resource.spec.paused = true;
-    let told = status(&world);
-    assert_eq!(is(&told, condition::PAUSED).0, "True");
-    assert!(told.summary.unwrap().status.contains("paused"));
+    let reported = status(&world);
+    assert_eq!(is(&reported, condition::PAUSED).0, "True");
+    assert!(reported.summary.unwrap().status.contains("paused"));
 }
 
 #[test]
@@ -156,6 +175,7 @@ fn settled_comes_after_the_rollout_and_never_before() {
     assert_eq!(is(&status_now(&world), condition::PROGRESSING).1, "Settled");
     world.resource.spec.pod_template.labels.insert("a".into(), "b".into());
     *world.resource.metadata.generation.as_mut().unwrap() += 1;
+
     let mut settled_with = None;
     for _ in 0..120 {
         for step in world.plan().steps {
@@ -168,19 +188,20 @@ fn settled_comes_after_the_rollout_and_never_before() {
             name: "prod".into(),
         };
         view.live.get_mut(&set).unwrap()["metadata"]["generation"] = json!(2);
-        let blind = status_of(&view, &[], world.now());
-        assert_eq!(is(&blind, condition::PROGRESSING).1, "RollingOut");
-        let told = status_now(&world);
-        if is(&told, condition::PROGRESSING).0 == "False" {
-            settled_with = told.updated_replicas;
-            assert_eq!(is(&told, condition::RECONCILING).0, "False");
-            assert_eq!(is(&told, condition::STALLED).0, "False");
+        let unobserved = status_of(&view, &[], world.now());
+        assert_eq!(is(&unobserved, condition::PROGRESSING).1, "RollingOut");
+        let reported = status_now(&world);
+        if is(&reported, condition::PROGRESSING).0 == "False" {
+            settled_with = reported.updated_replicas;
+            assert_eq!(is(&reported, condition::RECONCILING).0, "False");
+            assert_eq!(is(&reported, condition::STALLED).0, "False");
             break;
         }
-        assert_eq!(is(&told, condition::PROGRESSING).1, "RollingOut");
-        assert_eq!(is(&told, condition::RECONCILING).0, "True");
+        assert_eq!(is(&reported, condition::PROGRESSING).1, "RollingOut");
+        assert_eq!(is(&reported, condition::RECONCILING).0, "True");
         world.tick();
     }
+
     assert_eq!(settled_with, Some(4));
     assert_eq!(world.participating(), 4);
 }
@@ -202,14 +223,15 @@ fn a_rollout_that_stalls_is_told_with_the_pod_and_the_way_out() {
             }
         }
     }
-    let told = status_now(&world);
-    let (condition_status, reason, message) = is(&told, condition::PROGRESSING);
+    let reported = status_now(&world);
+
+    let (condition_status, reason, message) = is(&reported, condition::PROGRESSING);
     assert_eq!((condition_status, reason), ("False", "RolloutStalled"));
     assert!(message.contains("prod-6 is to run the newest template"), "{message}");
     assert!(message.contains("set it back to what ran before"), "{message}");
-    assert_eq!(is(&told, condition::DEGRADED).1, "RolloutStalled");
-    assert_eq!(is(&told, condition::STALLED).0, "True");
-    assert_eq!(told.updated_replicas, Some(1), "it costs one node");
+    assert_eq!(is(&reported, condition::DEGRADED).1, "RolloutStalled");
+    assert_eq!(is(&reported, condition::STALLED).0, "True");
+    assert_eq!(reported.updated_replicas, Some(1), "it costs one node");
 }
 
 #[test]
@@ -221,9 +243,10 @@ fn a_rollout_that_the_quorum_forbids_is_told_as_blocked() {
         world.take(&step);
     }
     world.pods.get_mut(&1).unwrap().reachable = false;
-    let told = status_now(&world);
-    assert_eq!(is(&told, condition::PROGRESSING).1, "RolloutBlocked");
-    assert_eq!(is(&told, condition::STALLED).0, "True");
+    let reported = status_now(&world);
+
+    assert_eq!(is(&reported, condition::PROGRESSING).1, "RolloutBlocked");
+    assert_eq!(is(&reported, condition::STALLED).0, "True");
 }
 
 #[test]
@@ -235,9 +258,10 @@ fn a_pod_that_stays_because_of_its_volume_is_told_apart_from_what_a_person_may_a
     }
     let mut view = world.view();
     view.volumes.values_mut().for_each(|volume| volume.terminating = true);
-    let told = status_of(&view, &[], world.now());
+    let reported = status_of(&view, &[], world.now());
+
     for kind in [condition::PROGRESSING, condition::STALLED, condition::DEGRADED] {
-        assert_eq!(is(&told, kind).1, "VolumeDeleted");
+        assert_eq!(is(&reported, kind).1, "VolumeDeleted");
     }
 }
 
@@ -247,6 +271,7 @@ fn deleted_claim_of_a_running_validator_is_reported_without_a_rollout() {
     let mut view = world.view();
     view.volumes.get_mut(&2).unwrap().terminating = true;
     let status = status_of(&view, &[], world.now());
+
     let (value, reason, message) = is(&status, condition::DEGRADED);
     assert_eq!((value, reason), ("True", "VolumeDeleted"));
     assert!(message.contains("data-prod-2"), "{message}");
@@ -265,11 +290,15 @@ fn validator_claim_that_its_class_never_binds_stalls_and_names_the_command() {
         let mut view = world.view();
         view.cluster.status.bootstrapped = true;
         view.cluster.spec.storage.storage_class_name = class.map(str::to_owned);
-        let (claim, pod) = (view.volumes.get_mut(&3).unwrap(), view.pods.get_mut(&3).unwrap());
-        (claim.pending, claim.class) = (true, Some("typo".into()));
-        (pod.running, pod.ready) = (false, false);
+        let claim = view.volumes.get_mut(&3).unwrap();
+        let pod = view.pods.get_mut(&3).unwrap();
+        claim.pending = true;
+        claim.class = Some("typo".into());
+        pod.running = false;
+        pod.ready = false;
         claim.provisioning_failure = Some(failure.into());
         let status = status_of(&view, &[], world.now());
+
         let stalled = find(&status.conditions, condition::STALLED).unwrap();
         assert_eq!((stalled.status == "True", stalled.reason == "VolumeUnbound"), (stalls, stalls));
         assert_eq!(stalled.message.contains("`kubectl creto replace prod-3`"), stalls);
