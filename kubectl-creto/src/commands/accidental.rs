@@ -1,4 +1,8 @@
-//! Removes a chain that started empty under the name of a lost ledger.
+//! A step of `restore --recovery-file`: removes a chain that started empty under the name of a lost
+//! ledger, as when the manifest is applied again before the restore.
+//!
+//! The genesis is the document that starts a chain, and the admin key signs it. A recovery file
+//! holds a cluster's spec and Secrets, encrypted with a passphrase.
 //!
 //! Invariant: nothing of it is deleted until its writes have stopped, the bucket is verified to
 //! have all its records, and its keys are in a recovery file. The genesis is deleted first, so a
@@ -39,9 +43,10 @@ use std::{
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(600);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The ID of the chain that `cluster` runs, and the question to confirm its replacement with.
+/// Checks that the chain of `cluster` may be replaced. Returns its ID, and the question with which
+/// the user confirms that.
 ///
-/// The ledger has the chains `lineage` and its backups at `place`. With `is_copy`, it ran in
+/// The ledger has the chains `lineage` and its backups at `location`. With `is_copy`, it ran in
 /// another namespace or is restored as a drill.
 ///
 /// # Errors
@@ -49,16 +54,20 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) fn check(
     cluster: &CretoCluster,
     lineage: &[String],
-    (place, is_copy): (&str, bool),
+    (location, is_copy): (&str, bool),
 ) -> Result<(String, String), Error> {
-    let (name, spec) = (cluster.name_any(), &cluster.spec);
+    let name = cluster.name_any();
+    let spec = &cluster.spec;
     let status = cluster.status.clone().unwrap_or_default();
     let chain = status.chain_id.unwrap_or_default();
     let backup = spec.backup.as_ref();
     let abandons = |backup: &Backup| lineage.iter().any(|id| backup.abandoned_chains.contains(id));
-    let has_lost_quorum =
-        status.conditions.iter().any(|it| it.type_ == kind::QUORUM && it.reason == "QuorumLost");
-    let obstacle = if lineage.contains(&chain) && has_lost_quorum && !is_copy {
+    let has_lost_quorum = status
+        .conditions
+        .iter()
+        .any(|condition| condition.type_ == kind::QUORUM && condition.reason == "QuorumLost");
+
+    let blocker = if lineage.contains(&chain) && has_lost_quorum && !is_copy {
         return Err(failed(format!(
             "CretoCluster {name} exists and runs this ledger without a quorum; --lost-quorum \
              replaces its chain"
@@ -73,7 +82,7 @@ pub(super) fn check(
         "runs another chain, which a copy never replaces"
     } else if backup.is_none() {
         "runs another chain, without backups"
-    } else if backup.is_some_and(|backup| backup.destination.location() != place) {
+    } else if backup.is_some_and(|backup| backup.destination.location() != location) {
         "runs another chain, with another backup destination"
     } else if backup.is_some_and(abandons) {
         "lists this ledger in spec.backup.abandonedChains"
@@ -93,7 +102,7 @@ pub(super) fn check(
         );
         return Ok((chain, question));
     };
-    Err(failed(format!("CretoCluster {name} exists and {obstacle}; delete it, or pass another -n")))
+    Err(failed(format!("CretoCluster {name} exists and {blocker}; delete it, or pass another -n")))
 }
 
 /// Returns true if an archiver uploads the records of `cluster` continuously.
@@ -109,7 +118,7 @@ fn has_no_events(cluster: &CretoCluster) -> bool {
     safeguards.is_some_and(|safeguards| !safeguards.accepts_writes) && !has_own_image
 }
 
-/// The merge patch that removes what [`drain`] adds to `cluster`.
+/// Returns the merge patch that removes what [`drain`] adds to `cluster`.
 fn undo_drain(cluster: &CretoCluster) -> Value {
     if is_archived(cluster) {
         json!({ "spec": { "hibernate": null } })
@@ -118,13 +127,15 @@ fn undo_drain(cluster: &CretoCluster) -> Value {
     }
 }
 
-/// Hibernates the cluster, which first refuses clients and archives all records.
+/// Hibernates the cluster, which first refuses clients and archives all records. Returns the
+/// resource once it has stopped.
 async fn drain(
     scope: &Scope,
     write_options: WriteOptions,
     cluster: &CretoCluster,
 ) -> Result<CretoCluster, Error> {
-    let (api, name) = (scope.api::<CretoCluster>(), cluster.name_any());
+    let api = scope.api::<CretoCluster>();
+    let name = cluster.name_any();
     let mut spec = json!({ "hibernate": true });
     if !is_archived(cluster) {
         spec["backup"] = json!({ "continuous": { "disabled": false } });
@@ -132,7 +143,9 @@ async fn drain(
     let patch = Patch::Merge(json!({ "metadata": { "uid": cluster.uid() }, "spec": spec }));
     limited("hibernating the cluster", api.patch(&name, &write_options.restore_patch(), &patch))
         .await?;
-    let (started, mut shown) = (Instant::now(), String::new());
+
+    let started = Instant::now();
+    let mut shown = String::new();
     loop {
         let current = scope.cluster(&name).await?;
         if current.uid() != cluster.uid() || !current.spec.hibernate {
@@ -140,15 +153,19 @@ async fn drain(
                 "spec.hibernate was set back; remove it from the manifest, and run this again",
             ));
         }
-        let found = current.status.as_ref().and_then(|status| condition(status, kind::HIBERNATED));
-        let found = found.filter(|found| found.observed_generation == current.metadata.generation);
-        if found.is_some_and(|found| found.status == "True") {
+
+        let hibernated =
+            current.status.as_ref().and_then(|status| condition(status, kind::HIBERNATED));
+        let hibernated = hibernated
+            .filter(|hibernated| hibernated.observed_generation == current.metadata.generation);
+        if hibernated.is_some_and(|hibernated| hibernated.status == "True") {
             return Ok(current);
         }
-        if let Some(found) = found.filter(|found| found.message != shown) {
-            shown.clone_from(&found.message);
+        if let Some(hibernated) = hibernated.filter(|hibernated| hibernated.message != shown) {
+            shown.clone_from(&hibernated.message);
             eprintln!("{shown}");
         }
+
         if started.elapsed() > DRAIN_TIMEOUT {
             return Err(failed(format!(
                 "CretoCluster {name} has not stopped, and nothing was deleted; see `kubectl creto \
@@ -166,6 +183,7 @@ async fn verify(file: &RecoveryFile, sequence: u64, proxy: Option<&Route>) -> Re
         .through(proxy)
         .with_long_timeout();
     let chain = file.chain_id.parse().map_err(|_| "its ID is malformed")?;
+
     let replay = async {
         // This chain started empty, so it shares no record with another one.
         let mut unrelated = reader.chains().await?;
@@ -174,6 +192,7 @@ async fn verify(file: &RecoveryFile, sequence: u64, proxy: Option<&Route>) -> Re
         let outcome = run_preflight(async || reader.repository(chain), &request, |_| ()).await?;
         outcome.approved()?.1.prove(1, |_| ()).await
     };
+
     let verified = Box::pin(replay).await.map_err(|error| error.to_string())?;
     let (first, last) = verified.records.into_inner();
     if first > 1 || last < sequence {
@@ -196,7 +215,7 @@ fn confirmed_end(stopped: &CretoCluster, chain: &str) -> Result<u64, Error> {
     })
 }
 
-/// Deletes exactly this object. One that is gone already is no error.
+/// Deletes exactly this object, by its UID. One that is gone already is no error.
 pub(super) async fn delete<K>(
     scope: &Scope,
     write_options: WriteOptions,
@@ -208,8 +227,9 @@ where
         + Debug
         + DeserializeOwned,
 {
-    let (api, name, parameters) =
-        (scope.api::<K>(), object.name_any(), write_options.delete(object.uid()));
+    let api = scope.api::<K>();
+    let name = object.name_any();
+    let parameters = write_options.delete(object.uid());
     let request = async {
         match api.delete(&name, &parameters).await {
             Err(kube::Error::Api(status)) if status.is_not_found() => Ok(()),
@@ -228,8 +248,11 @@ pub(super) async fn retire(
     (path, passphrase): (&Path, &SecretString),
     proxy: Option<&Route>,
 ) -> Result<(), Error> {
-    let (name, saved) = (cluster.name_any(), path.with_added_extension(format!("{chain:.8}")));
-    let (config_maps, genesis) = (scope.api::<ConfigMap>(), format!("{name}-genesis"));
+    let name = cluster.name_any();
+    let saved = path.with_added_extension(format!("{chain:.8}"));
+
+    let config_maps = scope.api::<ConfigMap>();
+    let genesis = format!("{name}-genesis");
     if let Some(genesis) = limited("reading the genesis", config_maps.get_opt(&genesis)).await? {
         let secure = async {
             let stopped = drain(scope, write_options, cluster).await?;
@@ -237,9 +260,9 @@ pub(super) async fn retire(
             let end = end.transpose()?;
             let file = RecoveryFile::collect(scope, stopped).await?;
             if let Some(sequence) = end {
-                verify(&file, sequence, proxy).await.map_err(|why| {
+                verify(&file, sequence, proxy).await.map_err(|reason| {
                     let what = format!("chain {chain} is not deleted");
-                    failed(format!("{what}: its backup does not verify: {why}"))
+                    failed(format!("{what}: its backup does not verify: {reason}"))
                 })?;
             }
             file.write(&saved, passphrase, true)
@@ -259,17 +282,21 @@ pub(super) async fn retire(
              status {name}`"
         )));
     }
+
     let nodes = format!("{CLUSTER}={name},app.kubernetes.io/name=cretoai-node");
-    let (claims, nodes) =
-        (scope.api::<PersistentVolumeClaim>(), ListParams::default().labels(&nodes));
-    for claim in limited("listing volume claims", claims.list(&nodes)).await? {
+    let claims = scope.api::<PersistentVolumeClaim>();
+    let selector = ListParams::default().labels(&nodes);
+    for claim in limited("listing volume claims", claims.list(&selector)).await? {
         delete(scope, write_options, &claim).await?;
     }
-    let (secrets, admin_key) = (scope.api::<Secret>(), format!("{name}-admin-key"));
+
+    let secrets = scope.api::<Secret>();
+    let admin_key = format!("{name}-admin-key");
     let admin_key = limited("reading the admin key", secrets.get_opt(&admin_key)).await?;
     if let Some(key) = admin_key.filter(super::existing::is_generated) {
         delete(scope, write_options, &key).await?;
     }
+
     if has_no_events(cluster) {
         eprintln!("Chain {chain} never accepted a write, so it has no backup.");
         return Ok(());
@@ -312,14 +339,17 @@ mod tests {
             },
             "status": { "chainId": "new", "sequence": 3, "restored": null },
         });
+
         let parsed = |cluster| serde_json::from_value::<CretoCluster>(cluster).unwrap();
         let checked =
             |cluster, is_copy| check(&parsed(cluster), &["old".into()], ("s3://chains", is_copy));
         assert_eq!(checked(empty.clone(), false).unwrap().0, "new");
         assert!(checked(empty.clone(), true).is_err());
+
         let undone =
             json!({ "spec": { "hibernate": null, "backup": { "continuous": continuous } } });
         assert_eq!(undo_drain(&parsed(empty.clone())), undone);
+
         let restored = json!({ "chainId": "old", "sequence": 9, "time": "2026-01-01T00:00:00Z" });
         for (pointer, value) in [
             ("/status/chainId", json!("old")),

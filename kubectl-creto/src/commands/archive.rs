@@ -1,6 +1,7 @@
-//! `kubectl creto check` and `repair`: run those commands of `cretoai-backup` in the cluster.
+//! `kubectl creto check` and `repair`: verify and repair the archive, which is the copy of the
+//! ledger in the backup bucket. Both run `cretoai-backup` in a temporary pod.
 //!
-//! The pod is a copy of one that the operator has made for the same bucket, so it has that one's
+//! The pod is a copy of one that the operator created for the same bucket, so it has that one's
 //! image, credentials, keys, identity and placement. This machine needs no access to the bucket.
 
 use super::{WriteOptions, bucket_access::temporary_pod, confirm};
@@ -18,9 +19,9 @@ use k8s_openapi::api::{
 use kube::{ResourceExt, api::ListParams};
 use serde_json::{Value, json};
 
-/// The exit code of a command line that the program does not know.
+/// The exit code with which `cretoai-backup` rejects its arguments.
 const USAGE_ERROR: i32 = 2;
-/// The labels by which Services, Jobs and the operator would take the pod for the original.
+/// The labels by which Services, Jobs and the operator would mistake the copy for the original pod.
 const IDENTIFYING_LABELS: [&str; 4] =
     ["app.kubernetes.io/component", "cretoai.io/backup", "job-name", "controller-uid"];
 
@@ -61,7 +62,8 @@ pub struct Repair {
 }
 
 impl Repair {
-    /// Returns the command of `cretoai-backup` that makes the decision, and its argument.
+    /// Returns the subcommand of `cretoai-backup` and its argument, if a flag decides about damage
+    /// that a repair cannot undo.
     fn decision(&self) -> Option<(&'static str, String)> {
         let decisions = [
             ("accept-loss", self.accept_loss.clone()),
@@ -78,23 +80,28 @@ pub async fn check(scope: &Scope, args: &Check) -> Result<(), Error> {
     if let Some(standby) = standby(&cluster) {
         return check_standby(scope, &cluster, standby, args.quick).await;
     }
+
     let arguments = ["check"].into_iter().chain(args.quick.then_some("--quick"));
     run(scope, &cluster, arguments.map(str::to_owned).collect()).await
 }
 
+/// Returns the standby status. A standby runs no chain, and watches a replica of another region's
+/// bucket in order to take over from there.
 fn standby(cluster: &CretoCluster) -> Option<&StandbyStatus> {
     cluster.status.as_ref()?.standby.as_ref()
 }
 
-/// Runs the standby's own check now. With the backup key, it then replays the chain that a restore
-/// would take.
+/// Runs the standby's periodic check now. Unless `is_quick`, it then replays the chain that a
+/// restore would select, which needs the backup key.
 async fn check_standby(
     scope: &Scope,
     cluster: &CretoCluster,
     standby: &StandbyStatus,
     is_quick: bool,
 ) -> Result<(), Error> {
-    let (name, template) = (cluster.name_any(), template(scope, cluster).await?);
+    let name = cluster.name_any();
+    let template = template(scope, cluster).await?;
+
     let abandoned = cluster.spec.backup.iter().flat_map(|backup| &backup.abandoned_chains);
     let mut ledgers = vec!["ledgers".into(), "--check".into()];
     ledgers.push(format!("--cluster={}/{name}", scope.namespace));
@@ -102,6 +109,7 @@ async fn check_standby(
     let replayed = standby.chain_id.as_ref().filter(|_| standby.key_missing != Some(true));
     let replay = replayed
         .map(|chain| vec!["check".into(), "--read-only".into(), format!("--chain-id={chain}")]);
+
     for arguments in [ledgers].into_iter().chain(replay.filter(|_| !is_quick)) {
         let (code, output) =
             temporary_pod::run(scope, pod(&name, template.clone(), arguments)).await?;
@@ -116,6 +124,7 @@ async fn check_standby(
         };
         return Err(Error::Check(problem.into()));
     }
+
     if replayed.is_none() && !is_quick {
         let problem = "no record was replayed, because the standby's last check read none; give the \
                        standby its backup key, or check only the listing with --quick";
@@ -145,11 +154,13 @@ pub async fn repair(scope: &Scope, args: &Repair) -> Result<(), Error> {
             ["repair".to_owned(), owner].into_iter().chain(dry_run).collect()
         }
     };
+
     let cluster = scope.cluster(&args.name).await?;
     if standby(&cluster).is_some() {
         let fix = "repair the bucket of the active region, and let the replication copy the result";
         return Err(Error::Check(format!("CretoCluster {} is a standby; {fix}", args.name)));
     }
+
     let repaired = run(scope, &cluster, arguments).await;
     // Only the archiver knows its settings, so this decision comes from its status.
     if is_decision || !disputes_cutoff(&cluster) {
@@ -163,10 +174,13 @@ pub async fn repair(scope: &Scope, args: &Repair) -> Result<(), Error> {
     )))
 }
 
+/// Runs `cretoai-backup` with `arguments` against the cluster's bucket, and prints its output.
 async fn run(scope: &Scope, cluster: &CretoCluster, arguments: Vec<String>) -> Result<(), Error> {
-    let (name, template) = (&cluster.name_any(), template(scope, cluster).await?);
+    let name = &cluster.name_any();
+    let template = template(scope, cluster).await?;
     let (code, output) = temporary_pod::run(scope, pod(name, template, arguments)).await?;
     crate::print(&output)?;
+
     match code {
         0 => Ok(()),
         USAGE_ERROR => Err(Error::Check(
@@ -179,12 +193,13 @@ async fn run(scope: &Scope, cluster: &CretoCluster, arguments: Vec<String>) -> R
     }
 }
 
-/// Returns the pod template of the archiver, or else of the newest backup Job, provided that it is
-/// for the cluster's present chain and bucket.
+/// Returns the pod template of the archiver, which uploads records continuously, or else of the
+/// newest backup Job. A template for another chain or bucket than the current one is skipped.
 async fn template(scope: &Scope, cluster: &CretoCluster) -> Result<PodTemplateSpec, Error> {
     let name = cluster.name_any();
     let backup = cluster.spec.backup.as_ref().ok_or_else(|| Error::NoDestination(name.clone()))?;
     let chain_id = cluster.status.as_ref().and_then(|status| status.chain_id.as_deref());
+
     let store = backup.destination.store();
     let expected = [
         ("CRETO_CHAIN_ID", chain_id),
@@ -202,13 +217,15 @@ async fn template(scope: &Scope, cluster: &CretoCluster) -> Result<PodTemplateSp
                 == value.unwrap_or_default()
         })
     };
-    let archiver = format!("{name}-archiver");
+
+    let archiver_name = format!("{name}-archiver");
     let archiver =
-        limited("reading the archiver", scope.api::<Deployment>().get_opt(&archiver)).await?;
+        limited("reading the archiver", scope.api::<Deployment>().get_opt(&archiver_name)).await?;
     let archiver = archiver.and_then(|deployment| deployment.spec).map(|spec| spec.template);
     if let Some(template) = archiver.filter(is_current) {
         return Ok(template);
     }
+
     let selector = ListParams::default().labels(&format!("{CLUSTER}={name},cretoai.io/backup"));
     let mut jobs =
         limited("listing the backup Jobs", scope.api::<Job>().list(&selector)).await?.items;
@@ -230,18 +247,22 @@ async fn template(scope: &Scope, cluster: &CretoCluster) -> Result<PodTemplateSp
 
 /// Returns a pod like `template` that runs `cretoai-backup` once with these arguments.
 fn pod(cluster: &str, template: PodTemplateSpec, arguments: Vec<String>) -> Value {
-    let (metadata, mut spec) =
-        (template.metadata.unwrap_or_default(), template.spec.unwrap_or_default());
+    let metadata = template.metadata.unwrap_or_default();
+    let mut spec = template.spec.unwrap_or_default();
+
     let mut labels = metadata.labels.unwrap_or_default();
     labels.retain(|name, _| {
         !IDENTIFYING_LABELS.contains(&name.as_str()) && !name.starts_with("batch.kubernetes.io/")
     });
+
     // The key for the nodes' archives is not needed, and that of a Job may be gone.
     spec.volumes.iter_mut().for_each(|volumes| volumes.retain(|volume| volume.name != "key"));
     for container in &mut spec.containers {
-        let (mut env, mut mounts) = (container.env.take(), container.volume_mounts.take());
+        let mut env = container.env.take();
+        let mut mounts = container.volume_mounts.take();
         // The validators confirmed that chain hash for one backup only.
-        env.iter_mut().for_each(|env| env.retain(|set| set.name != "CRETO_BACKUP_CONFIRMED"));
+        env.iter_mut()
+            .for_each(|env| env.retain(|variable| variable.name != "CRETO_BACKUP_CONFIRMED"));
         mounts.iter_mut().for_each(|mounts| mounts.retain(|mount| mount.name != "key"));
         *container = Container {
             name: temporary_pod::CONTAINER.into(),
@@ -254,7 +275,9 @@ fn pod(cluster: &str, template: PodTemplateSpec, arguments: Vec<String>) -> Valu
             ..container.clone()
         };
     }
-    (spec.restart_policy, spec.topology_spread_constraints) = (Some("Never".into()), None);
+    spec.restart_policy = Some("Never".into());
+    spec.topology_spread_constraints = None;
+
     let metadata = json!({
         "generateName": format!("{cluster}-archive-"),
         "labels": labels,

@@ -1,4 +1,4 @@
-//! `kubectl creto backup`: makes a CretoBackup, and the operator does the rest.
+//! `kubectl creto backup`: creates a CretoBackup, for which the operator then runs a backup Job.
 
 use super::{WriteOptions, tell_pause};
 use crate::{
@@ -10,7 +10,7 @@ use cretoai_crds::{CretoBackup, CretoBackupSpec};
 use k8s_openapi::jiff::SignedDuration;
 use std::time::{Duration, Instant};
 
-/// How often a backup is looked at.
+/// The interval at which `--wait` reads the CretoBackup.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Which cluster.
@@ -28,7 +28,7 @@ pub struct Backup {
     pub write_options: WriteOptions,
 }
 
-/// Asks for a backup.
+/// Creates a CretoBackup that is named after the cluster and the time, and waits for it if asked.
 pub async fn backup(scope: &Scope, args: &Backup) -> Result<(), Error> {
     let (now, cluster) = tokio::join!(scope.now(), scope.cluster(&args.name));
     let cluster = cluster?;
@@ -36,6 +36,7 @@ pub async fn backup(scope: &Scope, args: &Backup) -> Result<(), Error> {
         return Err(Error::NoDestination(args.name.clone()));
     }
     tell_pause(&cluster);
+
     let name = format!("{}-{}", args.name, now?.strftime("%Y%m%dt%H%M%Sz"));
     let mut backup = CretoBackup::new(&name, CretoBackupSpec { cluster: args.name.clone() });
     cluster.spec.inherited_metadata.add_to(&mut backup.metadata);
@@ -43,47 +44,53 @@ pub async fn backup(scope: &Scope, args: &Backup) -> Result<(), Error> {
     let parameters = args.write_options.post();
     let created = api.create(&parameters, &backup);
     limited(&format!("creating CretoBackup {name}"), created).await?;
+
     let watch = format!("kubectl get cretobackup {name}{} -w", scope.flags());
     args.write_options.done(&format!("cretobackup/{name} created"), &watch)?;
     if args.wait { wait(scope, &name, args.timeout).await } else { Ok(()) }
 }
 
-async fn wait(scope: &Scope, name: &str, limit: SignedDuration) -> Result<(), Error> {
+/// Waits until the backup has completed, and prints each change of its phase. A timeout does not
+/// cancel the backup.
+async fn wait(scope: &Scope, name: &str, timeout: SignedDuration) -> Result<(), Error> {
     let api = scope.api::<CretoBackup>();
-    let end = Instant::now() + limit.unsigned_abs();
-    let mut shown = String::new();
+    let deadline = Instant::now() + timeout.unsigned_abs();
+    let mut last_printed = String::new();
+
     loop {
         let backup = limited("reading the CretoBackup", api.get(name)).await;
         let status = match backup {
             Ok(backup) => backup.status.unwrap_or_default(),
             // The backup goes on without us.
-            Err(error) if error.is_passing() && Instant::now() < end => {
+            Err(error) if error.is_passing() && Instant::now() < deadline => {
                 tokio::time::sleep(POLL_INTERVAL).await;
                 continue;
             }
             Err(error) => return Err(error),
         };
+
         let phase = status.phase.unwrap_or_else(|| "Pending".into());
         // Progress messages change all the time; only causes and warnings are printed.
         let is_notable = status.blocked_since.is_some() || phase == "Completed";
         let state = match status.message.as_ref().filter(|_| is_notable) {
-            Some(why) => format!("{name} is {phase}: {why}"),
+            Some(reason) => format!("{name} is {phase}: {reason}"),
             None => format!("{name} is {phase}"),
         };
-        if state != shown {
+        if state != last_printed {
             eprintln!("{state}");
-            shown = state;
+            last_printed = state;
         }
+
         match phase.as_str() {
             "Completed" => return Ok(()),
             "Failed" => {
-                let why = status.message.unwrap_or_else(|| "no reason was given".into());
-                return Err(Error::BackupFailed { name: name.into(), why });
+                let reason = status.message.unwrap_or_else(|| "no reason was given".into());
+                return Err(Error::BackupFailed { name: name.into(), why: reason });
             }
-            _ if Instant::now() >= end => {
+            _ if Instant::now() >= deadline => {
                 let name = name.to_owned();
                 return Err(match status.message.filter(|_| is_notable) {
-                    Some(why) => Error::BackupBlocked { name, why },
+                    Some(reason) => Error::BackupBlocked { name, why: reason },
                     None => Error::BackupGoesOn { name, phase },
                 });
             }

@@ -1,7 +1,12 @@
-//! `kubectl creto ceremony`: copies files between a folder that the owners of a chain share and the
-//! ConfigMap in which this owner's operator looks for them.
+//! `kubectl creto ceremony`: exchanges files between the owners of a chain whose validators several
+//! organizations run.
 //!
-//! The rule: only the genesis and this owner's own files leave the cluster. They hold no secret.
+//! Each owner has a CretoCluster and an admin key, which signs the genesis that starts the chain
+//! and each later change of its members. The operators never contact each other. This command
+//! copies their offers and signatures between a directory that the owners share and the ConfigMap
+//! in which this owner's operator reads and writes them.
+//!
+//! Invariant: only the genesis and this owner's own files leave the cluster. They hold no secret.
 
 use super::{WriteOptions, status_of};
 use crate::{
@@ -24,8 +29,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The extensions of the files, in the order in which an owner makes them.
-const ENDS: [&str; 5] = [OFFER, SIGNATURE, GENESIS, ORDER, APPROVAL];
+/// The extensions of the files, in the order in which an owner creates them. The offer is first.
+const EXTENSIONS: [&str; 5] = [OFFER, SIGNATURE, GENESIS, ORDER, APPROVAL];
 
 /// The directory that the owners share.
 #[derive(clap::Args, Clone, Debug)]
@@ -52,56 +57,65 @@ pub struct Ceremony {
 }
 
 impl Ceremony {
-    /// The fields of `spec.members` that a person wants to change. One owner joins or leaves at a
-    /// time.
-    fn wishes(&self) -> Value {
-        let mut wishes = Map::new();
+    /// Returns the fields of `spec.members` that the flags change. Only one owner joins or leaves
+    /// at a time, so `--admit` and `--expel` clear each other's field.
+    fn member_changes(&self) -> Value {
+        let mut member_changes = Map::new();
         if let Some(id) = &self.sign {
-            wishes.insert("sign".into(), json!(id));
+            member_changes.insert("sign".into(), json!(id));
         }
         if self.admit.is_some() || self.expel.is_some() {
-            wishes.insert("admits".into(), json!(self.admit));
-            wishes.insert("expels".into(), json!(self.expel));
+            member_changes.insert("admits".into(), json!(self.admit));
+            member_changes.insert("expels".into(), json!(self.expel));
         }
-        Value::Object(wishes)
+        Value::Object(member_changes)
     }
 }
 
-/// Writes this owner's files into the directory, and takes the others' files from there.
+/// Writes this owner's files into the directory, and copies the others' files into the ConfigMap.
 pub async fn ceremony(scope: &Scope, args: &Ceremony) -> Result<(), Error> {
-    let (name, write_options) = (&args.name, args.write_options);
+    let name = &args.name;
+    let write_options = args.write_options;
     let parameters = write_options.patch();
     let cluster = scope.cluster(name).await?;
     if cluster.spec.owners().is_none() {
         return Err(Error::OneOwner(name.clone()));
     }
-    let wishes = args.wishes();
-    if wishes != json!({}) {
-        let patch = Patch::Merge(json!({ "spec": { "members": wishes } }));
+
+    let member_changes = args.member_changes();
+    if member_changes != json!({}) {
+        let patch = Patch::Merge(json!({ "spec": { "members": member_changes } }));
         let api = scope.api::<CretoCluster>();
         let patched = api.patch(name, &parameters, &patch);
         let patched = limited("setting spec.members", patched).await?;
         super::ownership::disown(scope, write_options, patched).await?;
     }
+
     let map = format!("{name}-ceremony");
     let api = scope.api::<ConfigMap>();
     let found = limited(&format!("reading ConfigMap {map}"), api.get_opt(&map)).await?;
-    let there = found.and_then(|found| found.data).unwrap_or_default();
-    let own = ENDS.map(|end| format!("{name}{end}"));
+    let stored = found.and_then(|found| found.data).unwrap_or_default();
+    let own = EXTENSIONS.map(|extension| format!("{name}{extension}"));
     let status = cluster.status.unwrap_or_default();
-    if !there.contains_key(&own[0]) {
-        let why =
-            status.summary.map_or_else(|| "no operator has seen it".into(), |told| told.status);
-        return Err(Error::NoOffer { name: name.clone(), why });
+    if !stored.contains_key(&own[0]) {
+        let reason = status
+            .summary
+            .map_or_else(|| "no operator has seen it".into(), |summary| summary.status);
+        return Err(Error::NoOffer { name: name.clone(), why: reason });
     }
-    let (mut ours, mut others) = (there.clone(), files(&args.directory)?);
+
+    let mut ours = stored.clone();
+    let mut others = files(&args.directory)?;
+    // An offer under this name with another admin key is another owner's, and must not be
+    // overwritten.
     let admins =
-        [&there, &others].map(|files| files.get(&own[0]).and_then(|offer| admin_of(offer)));
+        [&stored, &others].map(|files| files.get(&own[0]).and_then(|offer| admin_of(offer)));
     if let [Some(admin), Some(found)] = admins
         && admin != found
     {
         return Err(Error::OtherOwner { name: name.clone(), path: args.directory.join(&own[0]) });
     }
+
     ours.retain(|file, _| own.contains(file));
     if status.bootstrapped {
         // Only an owner who joins needs the genesis, and one copy is enough for all of them.
@@ -115,40 +129,42 @@ pub async fn ceremony(scope: &Scope, args: &Ceremony) -> Result<(), Error> {
         let path = args.directory.join(file);
         fs::write(&path, text).map_err(Error::file(path))?;
     }
+
     others.retain(|file, _| !own.contains(file));
-    let changes = changes(&there, &own, &others);
+    let changes = changes(&stored, &own, &others);
     if !changes.is_empty() {
         let patch = Patch::Merge(json!({ "data": changes }));
         let patched = api.patch(&map, &parameters, &patch);
         limited(&format!("writing ConfigMap {map}"), patched).await?;
     }
-    let taken: Vec<&str> = others.keys().map(String::as_str).collect();
+
+    let imported: Vec<&str> = others.keys().map(String::as_str).collect();
     let what = format!(
         "{}: written {}; of the other owners there {}",
         args.directory.display(),
         ours.into_keys().collect::<Vec<_>>().join(", "),
-        if taken.is_empty() {
+        if imported.is_empty() {
             "is nothing yet".into()
         } else {
-            format!("are {}", taken.join(", "))
+            format!("are {}", imported.join(", "))
         }
     );
     write_options.done(&what, &status_of(scope, name))
 }
 
-/// The admin key in an offer.
+/// Returns the admin key in a base64-encoded offer.
 fn admin_of(offer: &str) -> Option<PublicKey> {
     let offer: Offer = decode(&decode_base64(offer.trim())?).ok()?;
     Some(offer.admin)
 }
 
-/// The owners' files in a directory.
+/// Reads the ceremony files in `directory`, by name.
 fn files(directory: &Path) -> Result<BTreeMap<String, String>, Error> {
     let mut files = BTreeMap::new();
     for entry in fs::read_dir(directory).map_err(Error::file(directory))? {
         let path = entry.map_err(Error::file(directory))?.path();
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-        if ENDS.iter().any(|end| name.ends_with(end)) {
+        if EXTENSIONS.iter().any(|extension| name.ends_with(extension)) {
             let text = fs::read_to_string(&path).map_err(Error::file(&path))?;
             files.insert(name.to_owned(), text);
         }
@@ -156,16 +172,17 @@ fn files(directory: &Path) -> Result<BTreeMap<String, String>, Error> {
     Ok(files)
 }
 
-/// The changes that make the ConfigMap hold the other owners' files exactly as the directory does.
+/// Returns the entries of a merge patch after which the ConfigMap, which has the files `stored`,
+/// holds the other owners' files exactly as the directory does.
 fn changes(
-    there: &BTreeMap<String, String>,
+    stored: &BTreeMap<String, String>,
     own: &[String],
     others: &BTreeMap<String, String>,
 ) -> BTreeMap<String, Value> {
-    let gone = there.keys().filter(|file| !own.contains(file) && !others.contains_key(*file));
+    let gone = stored.keys().filter(|file| !own.contains(file) && !others.contains_key(*file));
     let gone = gone.map(|file| (file.clone(), Value::Null));
-    let news = others.iter().filter(|(file, text)| there.get(*file) != Some(text));
-    gone.chain(news.map(|(file, text)| (file.clone(), json!(text)))).collect()
+    let updated = others.iter().filter(|(file, text)| stored.get(*file) != Some(text));
+    gone.chain(updated.map(|(file, text)| (file.clone(), json!(text)))).collect()
 }
 
 #[cfg(test)]
@@ -177,9 +194,11 @@ mod tests {
         let map = |files: &[(&str, &str)]| -> BTreeMap<String, String> {
             files.iter().map(|(name, text)| ((*name).into(), (*text).into())).collect()
         };
-        let there = map(&[("a.offer", "1"), ("b.offer", "2"), ("c.offer", "3"), ("d.offer", "4")]);
+        let stored = map(&[("a.offer", "1"), ("b.offer", "2"), ("c.offer", "3"), ("d.offer", "4")]);
         let others = map(&[("b.offer", "2"), ("c.offer", "new"), ("e.offer", "5")]);
-        let changes = changes(&there, &["a.offer".into()], &others);
+
+        let changes = changes(&stored, &["a.offer".into()], &others);
+
         let expected =
             [("c.offer", json!("new")), ("d.offer", Value::Null), ("e.offer", json!("5"))];
         assert_eq!(changes, expected.map(|(name, value)| (name.to_string(), value)).into());

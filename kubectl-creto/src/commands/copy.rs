@@ -1,6 +1,6 @@
-//! The settings that a copy of a cluster must not inherit.
+//! Removes the settings that a restored copy of a cluster must not inherit.
 //!
-//! A drill, or a restore under another name, runs beside the original. Some settings make other
+//! A rehearsal, or a restore under another name, runs beside the original. Some settings make other
 //! systems act on the cluster's behalf. For example, an annotation can ask a replicator to copy a
 //! client's Secret into the shippers' namespace. The copy's Secret has the same name, so the real
 //! shippers would then write to the copy, and lose their events when it is deleted.
@@ -28,7 +28,8 @@ const OUTWARD: [(&str, Reset); 6] = [
     ("inheritedMetadata.annotations", |spec| {
         !take(&mut spec.inherited_metadata.annotations).is_empty()
     }),
-    // The copy would write to the anchor log that the original has taken over.
+    // The copy would write to the anchor log that the original has taken over. That is the log of
+    // the chain's hashes which outside witnesses sign.
     ("backup.continuous.anchoring.takeOverFrom", |spec| {
         let continuous = spec.backup.as_mut().and_then(|backup| backup.continuous.as_mut());
         let anchoring = continuous.and_then(|continuous| continuous.anchoring.as_mut());
@@ -67,6 +68,7 @@ mod tests {
     /// Kubernetes defines the fields below these, and they only size and place pods.
     const NATIVE: [&str; 4] = ["affinity", "resources", "tolerations", "topologySpreadConstraints"];
 
+    /// Adds the path of each field in `schema` to `fields`, apart from the outward ones.
     fn collect_fields(schema: &Value, prefix: &str, fields: &mut BTreeSet<String>) {
         let schema = schema.get("items").unwrap_or(schema);
         for (name, child) in schema["properties"].as_object().into_iter().flatten() {
@@ -87,6 +89,7 @@ mod tests {
         let spec = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"];
         let mut fields = BTreeSet::new();
         collect_fields(spec, "", &mut fields);
+
         let lines = include_str!("copy/inherited.txt").lines();
         let objects = lines.filter(|line| !line.starts_with('#')).map(|line| line.split_once(':'));
         let inherited: BTreeSet<String> = objects
@@ -96,6 +99,7 @@ mod tests {
             })
             .map(|path| path.trim_start_matches("spec.").to_owned())
             .collect();
+
         let undecided: Vec<_> = fields.symmetric_difference(&inherited).collect();
         assert!(undecided.is_empty(), "may a copy inherit these fields? {undecided:?}");
     }
@@ -124,8 +128,10 @@ mod tests {
             }))
             .unwrap()
         };
+
         let mut copy = spec(true);
         detach(&mut copy);
+
         assert_eq!(copy, spec(false));
     }
 }

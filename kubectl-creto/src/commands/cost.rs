@@ -1,28 +1,31 @@
-//! The cost of taking a validator away.
+//! Tells whether the chain keeps its quorum, the number of validators that a decision needs, while
+//! one validator is down. `restart` and `replace` check this before they act.
 
 use crate::status::StatusReport;
 
-/// The validators that would be left.
+/// The effect on the quorum of taking one validator down.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cost {
-    /// Whether the validator takes part now.
+    /// Whether the validator participates in consensus now.
     takes_part: bool,
-    /// Others that take part and can be relied on.
+    /// The number of other validators that participate and are not suspected of a fault.
     left: usize,
-    /// Validators that a decision needs.
+    /// The size of a quorum.
     required: usize,
-    /// The other others.
+    /// The pods of the other validators that are absent or suspected.
     missing: Vec<String>,
 }
 
 impl Cost {
-    /// The cost of taking `pod` away.
+    /// Computes the cost of taking `pod` down.
     pub fn of(status_report: &StatusReport, pod: &str) -> Self {
         let (own, others): (Vec<_>, Vec<_>) =
             status_report.members.iter().partition(|member| member.pod == pod);
+
         // A suspected member may stop at any moment.
         let (left, missing): (Vec<_>, Vec<_>) =
             others.into_iter().partition(|member| member.takes_part && !member.suspected);
+
         Self {
             takes_part: own.iter().any(|member| member.takes_part),
             left: left.len(),
@@ -31,25 +34,25 @@ impl Cost {
         }
     }
 
-    /// Whether the others decide without it.
+    /// Returns true if the other validators form a quorum.
     pub const fn quorum_stays(&self) -> bool {
         self.left >= self.required && self.required > 0
     }
 
-    /// Whether nothing becomes final while it is away, and that would be new.
+    /// Returns true if the validator participates now, and the others cannot decide without it.
     pub const fn pauses(&self) -> bool {
         self.takes_part && !self.quorum_stays()
     }
 
-    /// The validators that would be left, in words.
+    /// Explains to the user why the other validators are too few.
     pub fn sentence(&self) -> String {
-        let told = format!(
+        let shortfall = format!(
             "only {} others can be relied on, but {} validators are needed",
             self.left, self.required
         );
         match self.missing.as_slice() {
-            [] => told,
-            missing => format!("{told}; bring back {}", missing.join(", ")),
+            [] => shortfall,
+            missing => format!("{shortfall}; bring back {}", missing.join(", ")),
         }
     }
 }

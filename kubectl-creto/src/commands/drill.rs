@@ -1,4 +1,5 @@
-//! The verdict of `kubectl creto restore --drill`.
+//! The verdict of `kubectl creto restore --drill`, which rehearses a recovery on a copy. It also
+//! verifies an extract, a file with the events of one topic and their proofs.
 //!
 //! The copy proves that the newest records restore. It may hold only those that its retention
 //! keeps, so this machine reads the whole ledger from the bucket.
@@ -34,13 +35,15 @@ pub(super) async fn evaluate(
     let directory = tempfile::tempdir().map_err(Error::file(std::env::temp_dir()))?;
     let path = directory.path().join("drill.extract");
     let mut findings = match drill(repository, args.topic.clone(), &path).await {
-        Ok(drilled) => of_bucket(drilled),
+        Ok(drilled) => bucket_findings(drilled),
         Err(error) => vec![Err(format!("the bucket: {error}"))],
     };
     // The extract is not encrypted.
     drop(directory);
+
     eprintln!("waiting for the copy");
     findings.push(await_copy(scope, name, args.timeout.unsigned_abs()).await);
+
     let mut out = std::io::stdout().lock();
     let printed = findings.iter().try_for_each(|finding| match finding {
         Ok(fact) => writeln!(out, "ok      {}", fact.trim_end().replace('\n', "\n        ")),
@@ -51,6 +54,7 @@ pub(super) async fn evaluate(
          delete it from namespace {}.",
         scope.namespace
     );
+
     if let Some(problem) = findings.into_iter().find_map(Result::err) {
         return Err(Error::Check(format!("the drill failed: {problem}")));
     }
@@ -58,10 +62,12 @@ pub(super) async fn evaluate(
     Ok(writeln!(out, "the drill passed")?)
 }
 
-fn of_bucket(Drilled { checked, extract, problems }: Drilled) -> Vec<Finding> {
+/// Turns the result of reading the bucket into findings.
+fn bucket_findings(Drilled { checked, extract, problems }: Drilled) -> Vec<Finding> {
     let mut findings: Vec<Finding> = problems.into_iter().map(Err).collect();
     if findings.is_empty() {
-        let (first, last) = (checked.first, checked.sequence);
+        let first = checked.first;
+        let last = checked.sequence;
         let start = match (first, checked.starts_at_cutoff) {
             (1, _) => "",
             (_, true) => "; earlier ones have expired",
@@ -79,37 +85,45 @@ fn of_bucket(Drilled { checked, extract, problems }: Drilled) -> Vec<Finding> {
             findings.push(Ok("the ledger has no events, so there is no extract to verify".into()));
         }
     }
+
     findings.extend(extract.map(|summary| Ok(format!("an extract verifies:\n{summary}"))));
     findings
 }
 
-async fn await_copy(scope: &Scope, name: &str, limit: Duration) -> Finding {
-    let (started, see) = (Instant::now(), status_of(scope, name));
+/// Waits until the restored copy is ready or stalled, or until the `timeout`.
+async fn await_copy(scope: &Scope, name: &str, timeout: Duration) -> Finding {
+    let started = Instant::now();
+    let status_command = status_of(scope, name);
+
     loop {
         match scope.cluster(name).await {
             Ok(cluster) => {
-                if let Some(finding) = cluster.status.as_ref().and_then(of_copy) {
-                    return finding.map_err(|problem| format!("{problem}; see `{see}`"));
+                if let Some(finding) = cluster.status.as_ref().and_then(copy_finding) {
+                    return finding.map_err(|problem| format!("{problem}; see `{status_command}`"));
                 }
             }
             Err(error) if error.is_passing() => {}
             Err(error) => return Err(format!("the copy: {error}")),
         }
-        if started.elapsed() >= limit {
-            return Err(format!("the copy is not ready within --timeout; see `{see}`"));
+
+        if started.elapsed() >= timeout {
+            return Err(format!("the copy is not ready within --timeout; see `{status_command}`"));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Returns the finding about a copy, unless it is still being restored.
-fn of_copy(status: &CretoClusterStatus) -> Option<Finding> {
-    let holding = |kind: &str| condition(status, kind).filter(|found| found.status == "True");
-    if let Some(restored) = holding(kind::READY).and(status.restored.as_ref()) {
-        let (sequence, time) = (restored.sequence, restored.time.0);
+fn copy_finding(status: &CretoClusterStatus) -> Option<Finding> {
+    let true_condition =
+        |kind: &str| condition(status, kind).filter(|found| found.status == "True");
+    if let Some(restored) = true_condition(kind::READY).and(status.restored.as_ref()) {
+        let sequence = restored.sequence;
+        let time = restored.time.0;
         return Some(Ok(format!("the copy is ready, and continues record {sequence} of {time}")));
     }
-    holding(kind::STALLED).map(|stalled| Err(format!("the copy is stalled: {}", stalled.message)))
+    true_condition(kind::STALLED)
+        .map(|stalled| Err(format!("the copy is stalled: {}", stalled.message)))
 }
 
 #[cfg(test)]
@@ -134,7 +148,7 @@ mod tests {
                 "lastTransitionTime": time,
             });
             let status = json!({ "conditions": [condition], "restored": restored });
-            let finding = of_copy(&serde_json::from_value(status).unwrap());
+            let finding = copy_finding(&serde_json::from_value(status).unwrap());
             assert_eq!(finding.map(|finding| finding.is_ok()), passes, "{kind}");
         }
     }

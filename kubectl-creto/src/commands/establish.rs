@@ -1,4 +1,9 @@
-//! Puts a restore request into a CretoCluster, while a GitOps tool may be creating the same one.
+//! The last write of `restore --recovery-file`: puts the restore request, `spec.bootstrap`, into a
+//! CretoCluster.
+//!
+//! A GitOps tool may be creating the same resource meanwhile. So the resource is created if it is
+//! missing, and patched if it exists and is waiting, which means that it has no chain yet. A chain
+//! exists from the moment when its genesis, the document that starts it, is in a ConfigMap.
 
 use super::{WriteOptions, ownership::hand_over, settings::StoredClients};
 use crate::{
@@ -18,10 +23,11 @@ use kube::{ResourceExt, api::Patch};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// How often, and at which interval, the creation is tried while a predecessor is being deleted.
-const RETRIES: (usize, Duration) = (120, Duration::from_millis(500));
+/// How often the creation is tried while an earlier CretoCluster of the name is being deleted.
+const ATTEMPTS: usize = 120;
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Fails unless `live` has no chain, and no restore request of its manifest.
+/// Fails if `live` already has a genesis, or if its manifest sets `spec.bootstrap` itself.
 pub(super) async fn check_waiting(scope: &Scope, live: &CretoCluster) -> Result<(), Error> {
     let name = live.name_any();
     let is_foreign_request = |entry: &ManagedFieldsEntry| {
@@ -30,7 +36,9 @@ pub(super) async fn check_waiting(scope: &Scope, live: &CretoCluster) -> Result<
     if live.managed_fields().iter().any(is_foreign_request) {
         return Err(failed(format!("the manifest of {name} has spec.bootstrap; remove it there")));
     }
-    let (api, genesis) = (scope.api::<ConfigMap>(), format!("{name}-genesis"));
+
+    let api = scope.api::<ConfigMap>();
+    let genesis = format!("{name}-genesis");
     match limited("reading the genesis", api.get_opt(&genesis)).await? {
         None => Ok(()),
         Some(_) => Err(failed(format!(
@@ -40,87 +48,97 @@ pub(super) async fn check_waiting(scope: &Scope, live: &CretoCluster) -> Result<
     }
 }
 
-/// The merge patch that turns `old` into exactly `new`.
-fn replacing(old: &Value, mut new: Value) -> Value {
+/// Returns the merge patch that turns `old` into exactly `new`.
+fn merge_patch(old: &Value, mut new: Value) -> Value {
     if let (Some(old), Some(new)) = (old.as_object(), new.as_object_mut()) {
         for (key, value) in old {
-            let patch = new.remove(key).map_or(Value::Null, |desired| replacing(value, desired));
+            let patch = new.remove(key).map_or(Value::Null, |desired| merge_patch(value, desired));
             new.insert(key.clone(), patch);
         }
     }
     new
 }
 
-/// The patch that adds the request of `new` to `live`, and leaves the rest to its manifest.
+/// Returns the patch that adds the restore request of `new` to `live`, and leaves the rest to its
+/// manifest. `take_over_from` is the chain whose anchor log, the log of hashes that outside
+/// witnesses sign, the new chain continues.
 pub(super) fn request(
     live: &CretoCluster,
     new: &CretoCluster,
     take_over_from: Option<&str>,
 ) -> Value {
-    let bootstrap = replacing(&json!(live.spec.bootstrap), json!(new.spec.bootstrap));
+    let bootstrap = merge_patch(&json!(live.spec.bootstrap), json!(new.spec.bootstrap));
     let mut spec = json!({ "bootstrap": bootstrap });
     if live.spec.backup.clone().is_some_and(|mut backup| backup.take_over_anchors(None)) {
         let anchoring = json!({ "anchoring": { "takeOverFrom": take_over_from } });
         spec["backup"] = json!({ "continuous": anchoring });
     }
+
     let annotations = json!({ ANNOTATION: new.annotations().get(ANNOTATION) });
     json!({ "metadata": { "uid": live.uid(), "annotations": annotations }, "spec": spec })
 }
 
-async fn fill(
+/// Applies `request` to a waiting CretoCluster, and undoes that if a chain has started meanwhile.
+async fn add_request(
     scope: &Scope,
     write_options: WriteOptions,
     live: &CretoCluster,
     request: Value,
 ) -> Result<CretoCluster, Error> {
     check_waiting(scope, live).await?;
-    let (api, name, parameters) =
-        (scope.api::<CretoCluster>(), live.name_any(), write_options.restore_patch());
+
+    let api = scope.api::<CretoCluster>();
+    let name = live.name_any();
+    let parameters = write_options.restore_patch();
     let request = Patch::Merge(request);
-    let filled = limited("setting spec.bootstrap", api.patch(&name, &parameters, &request)).await?;
-    if let Err(error) = check_waiting(scope, &filled).await {
+    let patched =
+        limited("setting spec.bootstrap", api.patch(&name, &parameters, &request)).await?;
+
+    if let Err(error) = check_waiting(scope, &patched).await {
         // The operator was faster. With the request, it would refuse to run that chain.
         let undo = Patch::Merge(json!({ "spec": { "bootstrap": null } }));
         limited("removing spec.bootstrap", api.patch(&name, &parameters, &undo)).await?;
         return Err(error);
     }
-    Ok(filled)
+    Ok(patched)
 }
 
 /// A CretoCluster with a restore request.
 pub(super) struct Request<'a> {
     /// The resource to create if there is none.
     pub(super) new: CretoCluster,
-    /// The rules that a resource which somebody else has created meanwhile must have.
+    /// The stored topic rules, which a resource that somebody else has created must have too.
     pub(super) stored: &'a StoredClients,
-    /// The manager of its manifest, if that is known.
+    /// The field manager of the user's manifest, if that is known.
     pub(super) manager: Option<&'a ManagedFieldsEntry>,
-    /// The chain whose anchor log it takes over.
+    /// The chain whose anchor log the new chain takes over.
     pub(super) take_over_from: Option<&'a str>,
     /// The UID of a CretoCluster of this name that was just deleted.
     pub(super) predecessor: Option<String>,
 }
 
-/// Creates the resource, or fills one that waits. Returns the verb for what was done.
+/// Creates the CretoCluster, or adds the request to a waiting one. Returns the verb to print.
 pub(super) async fn establish(
     scope: &Scope,
     write_options: WriteOptions,
     args: &Request<'_>,
 ) -> Result<&'static str, Error> {
-    let (api, name) = (scope.api::<CretoCluster>(), args.new.name_any());
-    for _ in 0..RETRIES.0 {
+    let api = scope.api::<CretoCluster>();
+    let name = args.new.name_any();
+
+    for _ in 0..ATTEMPTS {
         let (cluster, verb) = match limited("reading the CretoCluster", api.get_opt(&name)).await? {
             Some(live)
                 if live.metadata.deletion_timestamp.is_some()
                     || (live.uid().is_some() && live.uid() == args.predecessor) =>
             {
-                tokio::time::sleep(RETRIES.1).await;
+                tokio::time::sleep(RETRY_INTERVAL).await;
                 continue;
             }
             Some(live) => {
                 args.stored.check_rules(&live.spec)?;
                 let request = request(&live, &args.new, args.take_over_from);
-                (fill(scope, write_options, &live, request).await?, "configured")
+                (add_request(scope, write_options, &live, request).await?, "configured")
             }
             None => {
                 let parameters = write_options.restore_post();
@@ -131,6 +149,7 @@ pub(super) async fn establish(
                 }
             }
         };
+
         if !write_options.dry_run {
             hand_over(scope, write_options, cluster, args.manager).await?;
         }
@@ -139,13 +158,14 @@ pub(super) async fn establish(
     Err(failed(format!("CretoCluster {name} is still being deleted; run this again afterwards")))
 }
 
-/// `live` as its manifest has it, without what a restore set in order to stop it.
+/// Returns `live` as its manifest has it, without the fields that a restore set to stop its chain.
 pub(super) fn without_drain(live: &CretoCluster) -> CretoCluster {
     let mut cluster = live.clone();
     let added_archiver = live.managed_fields().iter().any(|entry| {
         entry.manager.as_deref() == Some(RESTORE_MANAGER)
             && owns(entry, "/f:spec/f:backup/f:continuous/f:disabled")
     });
+
     if let Some(backup) = cluster.spec.backup.as_mut().filter(|_| added_archiver) {
         backup.continuous.get_or_insert_default().disabled = Some(true);
     }
@@ -166,7 +186,9 @@ mod tests {
             CretoCluster::new("prod", serde_json::from_value(spec).unwrap())
         };
         let live = cluster(7, json!({ "id": "monday", "sequence": 9 }));
+
         let patch = request(&live, &cluster(4, json!({ "id": "latest" })), Some("old"));
+
         let recovery = json!({ "id": "latest", "sequence": null });
         assert_eq!(patch["spec"], json!({ "bootstrap": { "recovery": recovery } }));
     }

@@ -1,8 +1,9 @@
-//! The Secrets that a restore from a recovery file finds in its namespace.
+//! Merges the Secrets of a recovery file with those that a restore finds in its namespace.
 //!
-//! They take precedence, so that new bucket credentials work. But a manifest that was applied again
-//! after the disaster leaves a new seed, CA and backup key behind, which must not displace the saved
-//! ones.
+//! The live ones take precedence, so that new bucket credentials work. But a manifest that was
+//! applied again after the disaster leaves a new CA, backup key and seed behind, which must not
+//! displace the saved ones. The seed authenticates the list of clients, and the key ring holds the
+//! earlier backup keys.
 
 use super::WriteOptions;
 use crate::{
@@ -24,19 +25,20 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::json;
 use std::{collections::BTreeSet, fmt::Debug, slice::from_ref};
 
-/// Whether the operator generated a Secret.
+/// Returns true if the operator generated `secret`.
 pub(super) fn is_generated(secret: &Secret) -> bool {
     let manager = secret.labels().get("app.kubernetes.io/managed-by");
     manager.is_some_and(|manager| manager == "creto-operator")
 }
 
-/// Whether the operator generated a Secret for `cluster`, which does not run the lost ledger.
+/// Returns true if the operator generated `secret` for `cluster`, which is assumed not to run the
+/// lost ledger.
 pub(super) fn is_regenerated(secret: &Secret, cluster: &CretoCluster) -> bool {
     is_generated(secret) && secret.creation_timestamp() >= cluster.creation_timestamp()
 }
 
-/// Creates `object` unless it exists, and gives it the UID that it has now. Returns the existing
-/// one.
+/// Creates `object` unless it exists, and sets its UID to that of the live object. Returns the live
+/// object if it existed before.
 pub(super) async fn create_missing<K>(
     scope: &Scope,
     write_options: WriteOptions,
@@ -49,10 +51,13 @@ where
         + Serialize
         + DeserializeOwned,
 {
-    let (api, what) = (scope.api::<K>(), format!("{} {}", K::kind(&()), object.name_any()));
+    let api = scope.api::<K>();
+    let what = format!("{} {}", K::kind(&()), object.name_any());
     let ObjectMeta { name, labels, annotations, .. } = object.meta().clone();
     *object.meta_mut() = ObjectMeta { name, labels, annotations, ..ObjectMeta::default() };
-    let (name, reading) = (object.name_any(), format!("reading {what}"));
+
+    let name = object.name_any();
+    let reading = format!("reading {what}");
     let live = match limited(&reading, api.get_opt(&name)).await? {
         Some(live) => live,
         None => {
@@ -84,20 +89,24 @@ pub(super) async fn write_secrets(
         let name = live.name_any();
         let is_kept = !is_generated(&live) || kept.iter().any(|kept| kept.name_any() == name);
         let mut data = if is_kept { live.data.clone() } else { secret.data.clone() };
+
         if name == ring {
             let own = value(from_ref(&live), ring, OLD_KEYS).to_vec();
             let merged = merged_ring(from_ref(&live), from_ref(secret), ring).into_bytes();
             let keys = if merged.len() > own.len() { merged } else { own };
             data.get_or_insert_default().insert(OLD_KEYS.into(), ByteString(keys));
         }
+
         if is_kept {
             eprintln!("Secret {name} exists, and is kept");
         } else {
             // The keys of an accidental chain do not outdate the recovery file.
             secret.data.clone_from(&data);
         }
+
         if data != live.data {
-            let (api, patch) = (scope.api::<Secret>(), Patch::Merge(json!({ "data": data })));
+            let api = scope.api::<Secret>();
+            let patch = Patch::Merge(json!({ "data": data }));
             limited(
                 &format!("writing Secret {name}"),
                 api.patch(&name, &write_options.patch(), &patch),
@@ -108,7 +117,8 @@ pub(super) async fn write_secrets(
     Ok(())
 }
 
-/// A value of the first Secret with this name.
+/// Returns the value of `key` in the first Secret with this `name`, or nothing if either is
+/// missing.
 pub(super) fn value<'a>(secrets: &'a [Secret], name: &str, key: &str) -> &'a [u8] {
     let secret = secrets.iter().find(|secret| secret.name_any() == name);
     secret.and_then(|secret| secret.data.as_ref()?.get(key)).map_or(&[], |value| &value.0)
@@ -121,7 +131,7 @@ pub(super) fn check_unchanged(
     values: impl IntoIterator<Item = (String, String)>,
 ) -> Result<(), String> {
     let differs = |(name, key): &(String, String)| {
-        live.iter().any(|it| it.name_any() == *name)
+        live.iter().any(|secret| secret.name_any() == *name)
             && value(live, name, key) != value(saved, name, key)
     };
     let names: Vec<_> = values.into_iter().filter(differs).map(|(name, _)| name).collect();
@@ -135,23 +145,27 @@ pub(super) fn check_unchanged(
     ))
 }
 
-/// The keys of both key rings.
+/// Returns the union of the live and the saved key ring, one key per line.
 fn merged_ring(live: &[Secret], saved: &[Secret], name: &str) -> String {
-    let rings = [live, saved].map(|it| String::from_utf8_lossy(value(it, name, OLD_KEYS)));
+    let rings =
+        [live, saved].map(|secrets| String::from_utf8_lossy(value(secrets, name, OLD_KEYS)));
     let keys: BTreeSet<&str> = rings.iter().flat_map(|ring| ring.split_whitespace()).collect();
     Vec::from_iter(keys).join("\n")
 }
 
-/// The live client list if it belongs to the seed in use, and otherwise the saved one.
+/// Returns the live client list if the seed in use verifies it, and otherwise the saved one.
 pub(super) fn client_list(
     live: &[Secret],
     saved: &[Secret],
     cluster: &str,
 ) -> Result<ClientList, String> {
-    let [ours, theirs] =
-        [saved, live].map(|it| String::from_utf8_lossy(value(it, &list_secret(cluster), LIST_KEY)));
-    ClientList::verify(&theirs, value(&[live, saved].concat(), &seed_secret(cluster), SEED_KEY))
-        .or_else(|_| ClientList::decode(&ours))
+    let [saved_list, live_list] = [saved, live]
+        .map(|secrets| String::from_utf8_lossy(value(secrets, &list_secret(cluster), LIST_KEY)));
+    let secrets = [live, saved].concat();
+    let seed = value(&secrets, &seed_secret(cluster), SEED_KEY);
+
+    ClientList::verify(&live_list, seed)
+        .or_else(|_| ClientList::decode(&saved_list))
         .map_err(|error| error.to_string())
 }
 
@@ -161,7 +175,7 @@ mod tests {
 
     use super::*;
 
-    /// The seed, list and key ring that the operator generates.
+    /// Returns the seed, client list and key ring as the operator generates them.
     fn generated(seed: &str, revision: i64) -> [Secret; 3] {
         let list = ClientList { revision, ..ClientList::default() }.encode(seed.as_bytes());
         [
@@ -179,8 +193,10 @@ mod tests {
 
     #[test]
     fn secrets_generated_after_the_disaster_do_not_displace_the_saved_ones() {
-        let (saved, live) = (generated("a", 1), generated("b", 2));
+        let saved = generated("a", 1);
+        let live = generated("b", 2);
         let check = |live| check_unchanged(live, &saved, [("p-api-seed".into(), SEED_KEY.into())]);
+
         assert!(check(&live).unwrap_err().contains("p-api-seed"));
         assert_eq!((check(&live[1..]), check(&saved)), (Ok(()), Ok(())));
         assert_eq!(client_list(&live[1..], &saved, "p").unwrap().revision, 1);

@@ -1,8 +1,9 @@
-//! Tells whether a restore would fence a chain that still runs.
+//! A check of `restore --recovery-file`: tells whether the restore would fence a chain that still
+//! runs, that is, make it refuse writes.
 //!
 //! A restored chain with the same namespace and name makes the gateways of its origin refuse
 //! writes. That is meant after a disaster, and an outage after a rehearsal in another Kubernetes
-//! cluster. The bucket is all that both can see, so this looks at whether records still arrive. An
+//! cluster. The bucket is all that both can see, so this checks whether records still arrive. An
 //! idle chain archives nothing, and cannot be told from a lost one.
 
 use crate::{access::Scope, error::Error, recovery_file::failed, times::to_kubernetes};
@@ -28,6 +29,7 @@ pub(super) async fn question(
     let Some(archiver) = archiver.filter(|archiver| archiver.fence == Some(true)) else {
         return Ok(None);
     };
+
     let (sequence, time) = match repository.increments().last().await {
         Ok(Some(last)) => last,
         // The restore's own check has reported the damage, and a running chain would heal it.
@@ -36,9 +38,10 @@ pub(super) async fn question(
         Err(error) => return Err(failed(error)),
     };
 
-    // A chain that has events stores its next increment within the lag.
+    // A chain that has events uploads its next increment, a batch of records, within the lag.
     let period = SignedDuration::from_secs(i64::from(archiver.max_lag_seconds) + MARGIN_SECONDS);
-    let age = scope.now().await?.duration_since(to_kubernetes(time).map_err(failed)?);
+    let now = scope.now().await?;
+    let age = now.duration_since(to_kubernetes(time).map_err(failed)?);
     let remaining = (period - age).clamp(SignedDuration::ZERO, period).unsigned_abs();
     if remaining.is_zero() {
         return Ok(None);

@@ -1,4 +1,8 @@
-//! Checks a restore against the bucket before anything is created, as its Job will again.
+//! Checks a restore against the bucket before anything is created. The restore's Job repeats the
+//! same preflight in the cluster.
+//!
+//! A restore starts a new chain from a checkpoint of a backup. The final records after the last
+//! checkpoint are the tail, whose events have to be resubmitted to the new chain.
 
 use super::bucket_access::bucket::Reader;
 use crate::times::from_kubernetes;
@@ -17,53 +21,62 @@ use cretoai_crds::{CretoClusterSpec, Recovery};
 use cretoai_types::Hash;
 use jiff::SignedDuration;
 
-/// What the bucket has for a restore.
+/// The result of checking a restore against the bucket.
 pub(super) struct Inspection {
     /// The bytes that each volume needs.
     pub(super) bytes: u64,
-    /// What the user has to confirm.
+    /// The warnings that the user has to confirm.
     pub(super) questions: Vec<String>,
     /// Whether the Job may find a later chain, which it leaves out only for a newer request.
     pub(super) has_later_chain: bool,
     /// Whether the nodes get a tail.
     pub(super) has_tail: bool,
-    /// What the Job would deliver, if that could be read.
+    /// The records that the Job would deliver, if they could be read.
     pub(super) contents: Option<Box<Preflight>>,
 }
 
-fn hash(text: Option<&String>) -> Option<Hash> {
+fn parse_hash(text: Option<&String>) -> Option<Hash> {
     text?.parse().ok()
 }
 
-/// The request that the Job of a cluster with this `spec` will make, with the intent and the wait
-/// that are `given`.
+/// Returns the request that the Job of a cluster with this `spec` will make. `base` supplies what
+/// the spec lacks, such as the intent and the time to wait.
 fn request(
     recovery: &Recovery,
     spec: &CretoClusterSpec,
-    given: Request,
+    base: Request,
 ) -> Result<Request, BackupError> {
-    let (kept, bytes) =
-        (spec.storage.records.as_ref(), |mib: i32| u64::from(mib.unsigned_abs()) << 20);
-    let max_age =
-        kept.and_then(|it| it.max_age_hours).map(|it| SignedDuration::from_hours(it.into()));
+    let retention = spec.storage.records.as_ref();
+    let bytes = |mib: i32| u64::from(mib.unsigned_abs()) << 20;
+    let max_age = retention
+        .and_then(|limits| limits.max_age_hours)
+        .map(|hours| SignedDuration::from_hours(hours.into()));
+
     let sequence = recovery.sequence.map(|sequence| Point::Sequence(sequence.unsigned_abs()));
     let time = recovery.time.as_ref().map(|time| from_kubernetes(time.0)).transpose()?;
     let end = recovery.end.as_deref().map(str::parse).transpose();
+
     let variables = spec.backup.iter().flat_map(|backup| &backup.env);
-    let lists = variables.filter(|it| it.name == "CRETO_UNRELATED_CHAINS").flat_map(|it| &it.value);
+    let lists = variables
+        .filter(|variable| variable.name == "CRETO_UNRELATED_CHAINS")
+        .flat_map(|variable| &variable.value);
     let unrelated = lists.flat_map(|list| list.split(',')).filter_map(|id| id.parse().ok());
     let abandoned = spec.backup.iter().flat_map(|backup| &backup.abandoned_chains);
+
     Ok(Request {
         id: recovery.id.clone().unwrap_or_else(|| LATEST.into()),
-        chain_hash: hash(recovery.chain_hash.as_ref()),
+        chain_hash: parse_hash(recovery.chain_hash.as_ref()),
         point: sequence.or(time.map(Point::Time)),
-        retained: Retained { max_age, max_size: kept.and_then(|it| it.max_size_mb).map(bytes) },
+        retained: Retained {
+            max_age,
+            max_size: retention.and_then(|limits| limits.max_size_mb).map(bytes),
+        },
         newest: recovery.newest_mb.map(bytes),
-        end: end.map_err(|why: &str| BackupError::Settings(why.into()))?,
+        end: end.map_err(|reason: &str| BackupError::Settings(reason.into()))?,
         starts_after_hidden: recovery.start_after_hidden == Some(true),
         unrelated: unrelated.collect(),
         abandoned: abandoned.filter_map(|id| id.parse().ok()).collect(),
-        ..given
+        ..base
     })
 }
 
@@ -73,38 +86,44 @@ pub(super) async fn inspect(
     reader: &Reader,
     recovery: &Recovery,
     spec: &CretoClusterSpec,
-    given: Request,
+    base: Request,
     resubmit: &str,
 ) -> Result<Inspection, BackupError> {
-    let unchecked = |why: String| BackupError::outage("opening", "it".into(), why);
-    let Some(chain) = hash(recovery.chain_id.as_ref()).filter(|_| recovery.id.is_some()) else {
+    let unchecked = |reason: String| BackupError::outage("opening", "it".into(), reason);
+    let Some(chain) = parse_hash(recovery.chain_id.as_ref()).filter(|_| recovery.id.is_some())
+    else {
         return Err(unchecked("the backup has no valid chain ID".into()));
     };
     reader.repository(chain).map_err(|error| unchecked(error.to_string()))?;
-    let request = request(recovery, spec, given)?;
+
+    let request = request(recovery, spec, base)?;
     let is_strict =
         request.intent.is_replica || request.needs_whole_history() || !request.wait.is_zero();
-    let on_wait = |lack: &str| eprintln!("waiting: {lack}");
+    let on_wait = |missing: &str| eprintln!("waiting: {missing}");
     let outcome =
         Box::pin(run_preflight(async || reader.repository(chain), &request, on_wait)).await?;
     let Approval { mut warnings, abandoned, has_later_chain, .. } = outcome.decision?;
-    let found = match outcome.contents {
+    let preflight = match outcome.contents {
         Err(error) if is_strict => return Err(error),
-        found => found,
+        preflight => preflight,
     };
-    let bytes = measure(reader, chain, &request, found.as_ref().ok()).await?;
-    match &found {
-        Ok(found) => {
-            let (first, last) = (*found.records.start(), found.records.end());
+    let bytes = measure(reader, chain, &request, preflight.as_ref().ok()).await?;
+
+    match &preflight {
+        Ok(preflight) => {
+            let first = *preflight.records.start();
+            let last = preflight.records.end();
             eprintln!("the nodes get records {first} to {last}");
-            found.uncompared_note().iter().for_each(|note| eprintln!("note: {note}"));
-            warnings
-                .extend(request.only_copy_warning(first).map(|it| Warning::new("only_copy", it)));
-            warnings.extend(found.tail_warnings(resubmit));
+            preflight.uncompared_note().iter().for_each(|note| eprintln!("note: {note}"));
+            warnings.extend(
+                request.only_copy_warning(first).map(|message| Warning::new("only_copy", message)),
+            );
+            warnings.extend(preflight.tail_warnings(resubmit));
         }
         Err(error) => eprintln!("warning: the restore's Job may fail: {error}"),
     }
     abandoned.iter().for_each(|abandoned| eprintln!("warning: {abandoned}"));
+
     let mut questions = Vec::new();
     for Warning { code, message, needs_confirmation, .. } in warnings {
         let advice = match code {
@@ -121,19 +140,21 @@ pub(super) async fn inspect(
             eprintln!("warning: {message} [{code}]");
         }
     }
-    let contents = found.ok().map(Box::new);
-    let has_tail = contents.as_ref().is_some_and(|found| found.has_tail());
+
+    let contents = preflight.ok().map(Box::new);
+    let has_tail = contents.as_ref().is_some_and(|preflight| preflight.has_tail());
     Ok(Inspection { bytes, questions, has_later_chain, has_tail, contents })
 }
 
-/// Returns the bytes that each volume needs. It opens the timeline only if `found` will not do.
+/// Returns the bytes that each volume needs. It opens the backup's timeline again only if that of
+/// `preflight` is missing or cannot be read.
 async fn measure(
     reader: &Reader,
     chain: Hash,
     request: &Request,
-    found: Option<&Preflight>,
+    preflight: Option<&Preflight>,
 ) -> Result<u64, BackupError> {
-    if let Some(Preflight { repository, timeline, .. }) = found {
+    if let Some(Preflight { repository, timeline, .. }) = preflight {
         match measure_timeline(repository, timeline.clone(), request).await {
             // This timeline loads its pages on demand. If one is lost, `latest` is another backup.
             Err(error)
@@ -145,6 +166,7 @@ async fn measure(
             measured => return measured,
         }
     }
+
     let repository = reader.repository(chain)?;
     let timeline = open_view(&repository, &request.id, request.chain_hash, Paging::Eager).await?;
     measure_timeline(&repository, timeline, request).await
@@ -159,16 +181,19 @@ async fn measure_timeline(
     if request.point.is_none() {
         timeline.check_complete()?;
     }
-    let (sequence, time) = (timeline.manifest.sequence, timeline.manifest.made_at);
+
+    let sequence = timeline.manifest.sequence;
+    let time = timeline.manifest.made_at;
     let first = timeline.manifest.first();
     let is_later = request.point.is_some_and(|point| match point {
-        Point::Sequence(args) => args > sequence,
-        Point::Time(args) => args > time,
+        Point::Sequence(requested) => requested > sequence,
+        Point::Time(requested) => requested > time,
     });
     if is_later {
-        let why = format!("it ends at sequence {sequence} and {time}; name an earlier point");
-        return Err(BackupError::Settings(why));
+        let reason = format!("it ends at sequence {sequence} and {time}; name an earlier point");
+        return Err(BackupError::Settings(reason));
     }
+
     // This also loads the page of the last record.
     timeline.retain(repository, request.limits(), sequence).await?;
     match timeline.end_time(repository).await {

@@ -1,4 +1,5 @@
-//! `kubectl creto migrate-storage`: moves the validators to `spec.storage.storageClassName`.
+//! `kubectl creto migrate-storage`: moves the validators to `spec.storage.storageClassName`. It
+//! replaces them one at a time, and each copies the ledger from its peers onto a new volume.
 //!
 //! Invariant: a volume is deleted only while all validators participate and have their history. The
 //! command keeps no state, so it can be interrupted and run again.
@@ -46,11 +47,11 @@ pub struct MigrateStorage {
     pub write_options: WriteOptions,
 }
 
-/// The class to move to, unless no wait can make the move safe.
+/// Returns the StorageClass to move to. Fails if no wait could make the move safe.
 fn target_class(cluster: &CretoCluster) -> Result<String, Error> {
-    let (spec, quorum) =
-        (&cluster.spec, cluster.status.as_ref().and_then(|status| status.quorum.as_ref()));
-    let why = match &spec.storage.storage_class_name {
+    let spec = &cluster.spec;
+    let quorum = cluster.status.as_ref().and_then(|status| status.quorum.as_ref());
+    let reason = match &spec.storage.storage_class_name {
         None => "set spec.storage.storageClassName to the new class first",
         _ if quorum.is_none_or(|quorum| quorum.fault_tolerance == 0) => {
             "the chain tolerates no fault; raise spec.replicas to 4 first"
@@ -61,17 +62,19 @@ fn target_class(cluster: &CretoCluster) -> Result<String, Error> {
         }
         Some(class) => return Ok(class.clone()),
     };
-    Err(Error::Migration(why.into()))
+    Err(Error::Migration(reason.into()))
 }
 
-/// Why no volume may be deleted now. `moved` is the last validator, as it was before its move.
-fn obstacle(snapshot: &Snapshot, moved: Option<&MemberStatus>) -> Option<String> {
+/// Returns the reason why no volume may be deleted now, if there is one. `moved` is the validator
+/// that was replaced last, as it was before its move.
+fn wait_reason(snapshot: &Snapshot, moved: Option<&MemberStatus>) -> Option<String> {
     let status = snapshot.cluster.status.as_ref();
     let Some(status) =
         status.filter(|status| status.observed_generation == snapshot.cluster.metadata.generation)
     else {
         return Some("the operator has not seen the spec yet".into());
     };
+
     if let Some(old) = moved
         && status.members.iter().any(|member| member.key_fingerprint == old.key_fingerprint)
     {
@@ -82,6 +85,7 @@ fn obstacle(snapshot: &Snapshot, moved: Option<&MemberStatus>) -> Option<String>
     {
         return Some(format!("{} is absent or suspected", absent.pod));
     }
+
     [(kind::HISTORY_COMPLETE, "True"), (kind::RECONCILING, "False"), (kind::STALLED, "False")]
         .into_iter()
         .find_map(|(kind, healthy)| match condition(status, kind) {
@@ -90,31 +94,35 @@ fn obstacle(snapshot: &Snapshot, moved: Option<&MemberStatus>) -> Option<String>
         })
 }
 
+/// Waits until a volume may be deleted, and returns the CretoCluster at that moment. A dry run
+/// fails instead of waiting.
 async fn wait_until_settled(
     scope: &Scope,
     args: &MigrateStorage,
     class: &str,
     moved: Option<&MemberStatus>,
 ) -> Result<CretoCluster, Error> {
-    let (started, mut shown) = (Instant::now(), String::new());
+    let started = Instant::now();
+    let mut shown = String::new();
     loop {
         let snapshot = snapshot::observe(scope, &args.name).await?;
         if target_class(&snapshot.cluster)? != class {
             return Err(Error::Migration("the class was changed meanwhile; run this again".into()));
         }
-        let Some(why) = obstacle(&snapshot, moved) else { return Ok(snapshot.cluster) };
+
+        let Some(reason) = wait_reason(&snapshot, moved) else { return Ok(snapshot.cluster) };
         if args.write_options.dry_run || started.elapsed() > args.timeout.unsigned_abs() {
-            return Err(Error::Migration(format!("{why}; run this again to continue")));
+            return Err(Error::Migration(format!("{reason}; run this again to continue")));
         }
-        if why != shown {
-            eprintln!("waiting: {why}");
-            shown = why;
+        if reason != shown {
+            eprintln!("waiting: {reason}");
+            shown = reason;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// The start of the names of the test claim and its pod.
+/// Returns the name prefix of the test claim and its pod.
 fn check_prefix(cluster: &CretoCluster) -> String {
     format!("{}-storage-check-", cluster.name_any())
 }
@@ -130,11 +138,13 @@ async fn remove_leftovers(
         metadata.generate_name == Some(check_prefix(cluster))
             && owners.any(|owner| Some(&owner.uid) == cluster.metadata.uid.as_ref())
     };
+
     let all = ListParams::default();
     let pods = limited("listing pods", scope.api::<Pod>().list(&all)).await?;
     for pod in pods.iter().filter(|pod| is_leftover(&pod.metadata)) {
         delete(scope, write_options, pod).await?;
     }
+
     let claims = limited("listing claims", scope.api::<PersistentVolumeClaim>().list(&all)).await?;
     for claim in claims.iter().filter(|claim| is_leftover(&claim.metadata)) {
         delete(scope, write_options, claim).await?;
@@ -142,7 +152,8 @@ async fn remove_leftovers(
     Ok(())
 }
 
-/// Checks that a claim like the validators' next ones binds. Most classes wait for a pod.
+/// Checks that a claim like the validators' next ones binds. It mounts the claim in a pod, because
+/// most classes wait for one.
 async fn check_binding(
     scope: &Scope,
     cluster: &CretoCluster,
@@ -159,6 +170,7 @@ async fn check_binding(
             "StatefulSet {name} does not create claims of class {class}; upgrade the operator"
         )));
     };
+
     let prefix = check_prefix(cluster);
     let mut claim: PersistentVolumeClaim = serde_json::from_value(template.clone())?;
     let owner_references = cluster.owner_ref(&()).map(|owner| vec![owner]);
@@ -173,6 +185,7 @@ async fn check_binding(
     if write_options.dry_run {
         return Ok(());
     }
+
     let mut pod = temporary_pod::manifest(&cluster.spec, &prefix, image, "--version");
     pod["metadata"]["ownerReferences"] = json!(claim.owner_references());
     pod["spec"]["affinity"]["nodeAffinity"] = json!(cluster.spec.affinity)["nodeAffinity"].take();
@@ -180,6 +193,7 @@ async fn check_binding(
         json!([{ "name": "data", "persistentVolumeClaim": { "claimName": claim.name_any() } }]);
     pod["spec"]["containers"][0]["volumeMounts"] =
         json!([{ "name": "data", "mountPath": "/data" }]);
+
     let started = temporary_pod::start(scope, pod).await;
     if let Ok(pod) = &started {
         temporary_pod::delete(scope, pod).await;
@@ -194,7 +208,7 @@ async fn check_binding(
     })
 }
 
-/// The validators whose claims have another class.
+/// Returns the validators whose claims have another class than the spec.
 fn outdated(cluster: &CretoCluster) -> Vec<MemberStatus> {
     let mut status = cluster.status.clone().unwrap_or_default();
     status
@@ -205,10 +219,12 @@ fn outdated(cluster: &CretoCluster) -> Vec<MemberStatus> {
 
 /// Replaces each validator whose claim has another class, one at a time.
 pub async fn migrate_storage(scope: &Scope, args: &MigrateStorage) -> Result<(), Error> {
-    let (cluster, write_options) = (scope.cluster(&args.name).await?, args.write_options);
+    let cluster = scope.cluster(&args.name).await?;
+    let write_options = args.write_options;
     remove_leftovers(scope, &cluster, write_options).await?;
     let class = target_class(&cluster)?;
     let cluster = wait_until_settled(scope, args, &class, None).await?;
+
     let pods = Vec::from_iter(outdated(&cluster).into_iter().map(|member| member.name));
     if !pods.is_empty() {
         let risk = format!(
@@ -220,6 +236,7 @@ pub async fn migrate_storage(scope: &Scope, args: &MigrateStorage) -> Result<(),
         confirm(args.yes, write_options, &risk)?;
         check_binding(scope, &cluster, &class, write_options).await?;
     }
+
     for pod in pods.iter().filter(|_| !write_options.dry_run) {
         let find = |cluster| outdated(&cluster).into_iter().find(|member| member.name == *pod);
         let Some(member) = find(wait_until_settled(scope, args, &class, None).await?) else {
@@ -233,6 +250,7 @@ pub async fn migrate_storage(scope: &Scope, args: &MigrateStorage) -> Result<(),
             )));
         }
     }
+
     write_options.done(
         &format!("{} validators moved to class {class}", pods.len()),
         &status_of(scope, &args.name),

@@ -1,4 +1,5 @@
-//! The commands that change a cluster. They use only what `kubectl` and other tools can use too.
+//! The commands of `kubectl creto` that change a cluster, and the helpers that they share. They use
+//! only the API that `kubectl` and other tools can use too.
 //!
 //! A command states its cost before it acts, identifies its object by UID, and then says how to
 //! watch the result. With `--dry-run` the API server validates the request and changes nothing.
@@ -58,7 +59,7 @@ use kube::{
 };
 use std::io::{BufRead, IsTerminal, Write};
 
-/// The name of this program as a field manager.
+/// The field manager under which this program writes.
 const MANAGER: &str = "kubectl-creto";
 
 /// Flags of every order.
@@ -82,7 +83,8 @@ impl WriteOptions {
         }
     }
 
-    /// For the creation of a CretoCluster, whose fields [`ownership::hand_over`] then passes on.
+    /// Returns the parameters for creating a restored CretoCluster. They name a separate field
+    /// manager, whose fields [`ownership::hand_over`] then passes on.
     fn restore_post(self) -> PostParams {
         PostParams { field_manager: Some(RESTORE_MANAGER.into()), ..self.post() }
     }
@@ -91,14 +93,14 @@ impl WriteOptions {
         PatchParams { field_manager: Some(RESTORE_MANAGER.into()), ..self.patch() }
     }
 
-    /// Deletes an object only if it is still the one that was looked at.
+    /// Returns parameters that delete an object only if it still has the `uid` that was read.
     fn delete(self, uid: Option<String>) -> DeleteParams {
         let preconditions = Preconditions { uid, resource_version: None };
         DeleteParams { dry_run: self.dry_run, ..DeleteParams::default() }
             .preconditions(preconditions)
     }
 
-    /// Says what was done, as kubectl does, and how to watch it.
+    /// Prints what was done, as kubectl does, and the command to `watch` the result with.
     fn done(self, what: &str, watch: &str) -> Result<(), Error> {
         let mut out = std::io::stdout().lock();
         if self.dry_run {
@@ -110,7 +112,8 @@ impl WriteOptions {
     }
 }
 
-/// Asks a person, unless the answer was given as a flag.
+/// Prints `what` and fails unless the user agrees. `--yes` and `--dry-run` skip the prompt, and
+/// without them it needs a terminal.
 fn confirm(yes: bool, write_options: WriteOptions, what: &str) -> Result<(), Error> {
     if yes || write_options.dry_run {
         return Ok(());
@@ -118,16 +121,17 @@ fn confirm(yes: bool, write_options: WriteOptions, what: &str) -> Result<(), Err
     if !std::io::stdin().is_terminal() {
         return Err(Error::NotInteractive(what.into()));
     }
+
     eprint!("{what}\nContinue? [y/N] ");
-    let mut answer = String::new();
-    std::io::stdin().lock().read_line(&mut answer)?;
-    match answer.trim() {
+    let mut reply = String::new();
+    std::io::stdin().lock().read_line(&mut reply)?;
+    match reply.trim() {
         "y" | "Y" | "yes" => Ok(()),
         _ => Err(Error::NotConfirmed),
     }
 }
 
-/// Says that an order waits, if the operator does nothing for its cluster now.
+/// Warns if the cluster is paused, because the operator then does not act on the command.
 fn tell_pause(cluster: &CretoCluster) {
     if cluster.spec.paused {
         let name = cluster.name_any();
@@ -137,23 +141,25 @@ fn tell_pause(cluster: &CretoCluster) {
     }
 }
 
-/// A node's pod, and how its cluster is now.
+/// Reads the pod of a Creto node, and returns it with the current state of its cluster.
 async fn node(scope: &Scope, pod: &str) -> Result<(Pod, Snapshot, StatusReport), Error> {
     let found = limited("reading the pod", scope.api::<Pod>().get_opt(pod)).await?;
-    let node = |pod: &Pod| {
+    let cluster_of = |pod: &Pod| {
         let labels = pod.labels();
-        let is_node = labels.get("app.kubernetes.io/name").is_some_and(|it| it == "cretoai-node");
+        let is_node =
+            labels.get("app.kubernetes.io/name").is_some_and(|name| name == "cretoai-node");
         labels.get(CLUSTER).cloned().filter(|_| is_node)
     };
-    let found = found.and_then(|found| Some((node(&found)?, found)));
+    let found = found.and_then(|found| Some((cluster_of(&found)?, found)));
     let (cluster, found) = found
         .ok_or_else(|| Error::NoNode { pod: pod.into(), namespace: scope.namespace.clone() })?;
+
     let snapshot = snapshot::observe(scope, &cluster).await?;
     let status_report = status_report(&snapshot);
     Ok((found, snapshot, status_report))
 }
 
-/// The command that shows how it goes on.
+/// Returns the command line that shows the status of `cluster`.
 fn status_of(scope: &Scope, cluster: &str) -> String {
     format!("kubectl creto status {cluster}{}", scope.flags())
 }

@@ -1,4 +1,4 @@
-//! Recreates the namespace of a restore.
+//! Prepares the namespace that a restore writes to, which may have been lost with the cluster.
 
 use super::WriteOptions;
 use crate::{
@@ -18,8 +18,10 @@ pub(super) async fn prepare_namespace(
     write_options: WriteOptions,
     secret: Option<Secret>,
 ) -> Result<bool, Error> {
-    let (api, name) = (Api::<Namespace>::all(scope.client.clone()), &scope.namespace);
-    // A user may lack the right to read namespaces.
+    let api = Api::<Namespace>::all(scope.client.clone());
+    let name = &scope.namespace;
+
+    // A user may lack the permission to read namespaces, so only "not found" counts.
     if matches!(limited("reading the namespace", api.get_opt(name)).await, Ok(None)) {
         let metadata = ObjectMeta { name: Some(name.clone()), ..ObjectMeta::default() };
         let namespace = Namespace { metadata, ..Namespace::default() };
@@ -29,9 +31,12 @@ pub(super) async fn prepare_namespace(
         }
         eprintln!("namespace/{name} created");
     }
+
     if let Some(secret) = secret {
-        let (api, name) = (scope.api::<Secret>(), secret.name_any());
-        let (parameters, patch) = (write_options.patch(), Patch::Apply(&secret));
+        let api = scope.api::<Secret>();
+        let name = secret.name_any();
+        let parameters = write_options.patch();
+        let patch = Patch::Apply(&secret);
         limited(&format!("applying Secret {name}"), api.patch(&name, &parameters, &patch)).await?;
     }
     Ok(true)

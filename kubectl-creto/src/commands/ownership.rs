@@ -1,4 +1,8 @@
-//! Leaves the spec to the user's manifest after a write, and `kubectl creto release-fields`.
+//! Transfers the managed fields of a CretoCluster after this plugin has written to its spec, and
+//! implements `kubectl creto release-fields`.
+//!
+//! The spec should belong to the user's manifest. A field that the plugin still owned would
+//! conflict with the next server-side apply, or stay although the manifest lacks it.
 
 use super::{MANAGER, WriteOptions, status_of};
 use crate::{
@@ -13,7 +17,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ManagedFieldsEntry;
 use kube::{ResourceExt, api::Patch};
 use serde_json::json;
 
-/// The operator's status writes change the resource version, too.
+/// How often a conflicting patch is tried. The operator's status writes cause conflicts too.
 const ATTEMPTS: usize = 10;
 
 /// Which cluster.
@@ -33,17 +37,22 @@ async fn rewrite(
     mut cluster: CretoCluster,
     change: impl Fn(&[ManagedFieldsEntry]) -> Vec<ManagedFieldsEntry>,
 ) -> Result<bool, Error> {
-    let (api, name, mut attempts) = (scope.api::<CretoCluster>(), cluster.name_any(), 0);
+    let api = scope.api::<CretoCluster>();
+    let name = cluster.name_any();
+    let mut attempts = 0;
+
     loop {
         let entries = change(cluster.managed_fields());
         if entries == cluster.managed_fields() {
             return Ok(false);
         }
+
         let version = cluster.resource_version();
         let metadata = json!({ "resourceVersion": version, "managedFields": entries });
-        let (parameters, patch) =
-            (write_options.patch(), Patch::Merge(json!({ "metadata": metadata })));
+        let parameters = write_options.patch();
+        let patch = Patch::Merge(json!({ "metadata": metadata }));
         let what = format!("releasing the fields of CretoCluster {name}");
+
         attempts += 1;
         match limited(&what, api.patch(&name, &parameters, &patch)).await {
             Err(error) if error.is_conflict() && attempts < ATTEMPTS => {
@@ -78,16 +87,21 @@ pub(super) async fn disown(
     if write_options.dry_run {
         return Ok(());
     }
+
     let is_ours = |entry: &ManagedFieldsEntry| entry.manager.as_deref() == Some(MANAGER);
     rewrite(scope, write_options, cluster, |entries| ownership::release(entries, is_ours, None))
         .await?;
     Ok(())
 }
 
-/// Repairs a resource that an earlier release restored, or whose restore was interrupted.
+/// Gives the spec to its manifest if a restore still owns it, as after an interrupted restore.
 pub async fn release_fields(scope: &Scope, args: &ReleaseFields) -> Result<(), Error> {
-    let (name, write_options) = (&args.name, args.write_options);
-    let what = if hand_over(scope, write_options, scope.cluster(name).await?, None).await? {
+    let name = &args.name;
+    let write_options = args.write_options;
+    let cluster = scope.cluster(name).await?;
+    let is_changed = hand_over(scope, write_options, cluster, None).await?;
+
+    let what = if is_changed {
         format!(
             "cretocluster/{name} belongs to its manifest; the next apply removes the clients and \
              fields that the manifest lacks"

@@ -1,4 +1,6 @@
-//! `kubectl creto protocol`: asks for a higher protocol version, and the operator does the rest.
+//! `kubectl creto protocol`: requests a higher version of the protocol that the validators run.
+//!
+//! The command sets an annotation, and the operator activates the version. That cannot be undone.
 
 use super::{WriteOptions, confirm, status_of, tell_pause};
 use crate::{
@@ -25,15 +27,18 @@ pub struct Protocol {
     pub write_options: WriteOptions,
 }
 
-/// Asks for a higher protocol version.
+/// Requests a higher protocol version, after a confirmation.
 pub async fn protocol(scope: &Scope, args: &Protocol) -> Result<(), Error> {
-    let (name, protocol, write_options) = (&args.name, args.protocol, args.write_options);
+    let name = &args.name;
+    let protocol = args.protocol;
+    let write_options = args.write_options;
     let cluster = scope.cluster(name).await?;
     let current = cluster.status.as_ref().and_then(|status| status.protocol_version).unwrap_or(1);
     if current > i64::from(protocol) {
         let what = format!("cretocluster/{name} already runs protocol version {current}");
         return write_options.done(&what, &status_of(scope, name));
     }
+
     tell_pause(&cluster);
     let risk = format!(
         "There is no way back: once protocol version {protocol} is in force, releases that do not \
@@ -46,12 +51,14 @@ pub async fn protocol(scope: &Scope, args: &Protocol) -> Result<(), Error> {
         );
     }
     confirm(args.yes, write_options, &risk)?;
+
     let annotations = json!({ PROTOCOL_VERSION: protocol.to_string() });
     let patch = Patch::Merge(json!({ "metadata": { "annotations": annotations } }));
     let api = scope.api::<CretoCluster>();
     let parameters = write_options.patch();
     let patched = api.patch(name, &parameters, &patch);
     limited(&format!("setting the annotation {PROTOCOL_VERSION}"), patched).await?;
+
     let what = format!("cretocluster/{name} asks for protocol version {protocol}");
     write_options.done(&what, &status_of(scope, name))
 }

@@ -1,4 +1,5 @@
-//! The end of a restore: it waits for the new chain, and removes the request from the spec.
+//! The last step of `restore --wait-ready`: waits until the restored chain is ready, and then
+//! removes the restore request, `spec.bootstrap`. `restore --lost-quorum` shares the helpers.
 
 use super::{WriteOptions, status_of};
 use crate::{
@@ -48,11 +49,14 @@ pub(super) async fn finish_restore(
     write_options: WriteOptions,
     timeout: Duration,
 ) -> Result<(), Error> {
-    let (started, mut shown) = (Instant::now(), String::new());
+    let started = Instant::now();
+    let mut shown = String::new();
+
     let (uid, status) = loop {
         match scope.cluster(name).await {
             Ok(cluster) => {
-                let (uid, status) = (cluster.uid(), cluster.status.unwrap_or_default());
+                let uid = cluster.uid();
+                let status = cluster.status.unwrap_or_default();
                 if status.restored.is_some() && is_ready(&status) {
                     break (uid, status);
                 }
@@ -62,6 +66,7 @@ pub(super) async fn finish_restore(
             Err(error) if error.is_passing() => {}
             Err(error) => return Err(error),
         }
+
         if started.elapsed() > timeout {
             return Err(failed(format!(
                 "the new chain is not ready yet, and the restore goes on; `{}` names the steps \
@@ -71,10 +76,12 @@ pub(super) async fn finish_restore(
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     };
+
     if may_remove_request(&status) {
         let patch =
             Patch::Merge(json!({ "metadata": { "uid": uid }, "spec": { "bootstrap": null } }));
-        let (api, parameters) = (scope.api::<CretoCluster>(), write_options.restore_patch());
+        let api = scope.api::<CretoCluster>();
+        let parameters = write_options.restore_patch();
         limited("removing spec.bootstrap", api.patch(name, &parameters, &patch)).await?;
     }
     write_options.done(&format!("cretocluster/{name} is ready"), &status_of(scope, name))

@@ -1,6 +1,10 @@
 //! `kubectl creto restore --recovery-file`: recreates a cluster so that its clients resume
 //! unchanged.
 //!
+//! A recovery file holds the spec and the Secrets of a cluster. Each restore starts a new chain
+//! that continues an earlier one, so one ledger can consist of several chains, and the bucket may
+//! have newer ones than the file names. A drill is a rehearsal, which restores a copy.
+//!
 //! Everything is checked before anything is created, apart from a pod that reads the bucket and
 //! what that needs. The restore request comes last, so a run that fails can be repeated. A
 //! CretoCluster that exists keeps its spec, which its manifest owns. Otherwise the spec is the
@@ -44,15 +48,18 @@ use kube::{ResourceExt, api::Patch};
 use serde_json::json;
 use std::{io::IsTerminal, path::Path};
 
-/// The file's chain and those that restores of the same cluster have made of it, the newest last.
-/// Also returns the chains that only claim to be among them.
+/// Returns the file's chain and those that restores of the same cluster have derived from it, the
+/// newest last. The second list has the chains that claim this, but are not authenticated.
 fn lineage(family: &Family, file: &RecoveryFile, scope: &Scope) -> Result<[Vec<Hash>; 2], Error> {
     let first = file.chain_id.parse().map_err(failed)?;
-    let own = [&file.namespace, &scope.namespace].map(|it| format!("{it}/{}", file.name));
-    let (mut authentic, mut claimed) = (vec![first], Vec::new());
+    let own =
+        [&file.namespace, &scope.namespace].map(|namespace| format!("{namespace}/{}", file.name));
+    let mut authentic = vec![first];
+    let mut claimed = Vec::new();
     for later in family.successors(first) {
         if own.contains(&later.cluster) {
-            if later.is_authentic { &mut authentic } else { &mut claimed }.push(later.chain_id);
+            let chains = if later.is_authentic { &mut authentic } else { &mut claimed };
+            chains.push(later.chain_id);
         }
     }
     Ok([authentic, claimed])
@@ -100,7 +107,8 @@ fn check_callers(file: &RecoveryFile, kept: &[Secret]) -> Result<(), Error> {
     check_unchanged(kept, &file.secrets, ca.into_iter().chain(tokens)).map_err(failed)
 }
 
-/// The resource for a namespace that has none. Each volume needs `needed` bytes.
+/// Builds the CretoCluster from the file, for a namespace that has none. Each volume needs `needed`
+/// bytes.
 fn from_file(
     args: &Restore,
     file: &RecoveryFile,
@@ -122,6 +130,7 @@ fn from_file(
     } else if is_copy {
         eprintln!("warning: this copy backs up beside the original; for a rehearsal, pass --drill");
     }
+
     new.spec.replicas = args.replicas.unwrap_or(new.spec.replicas);
     // Volumes may have grown since the file was saved.
     new.spec.storage.size = match &args.storage_size {
@@ -137,7 +146,7 @@ fn from_file(
     Ok(new)
 }
 
-/// The resource with the spec of the one that exists.
+/// Builds the CretoCluster from the spec of the `live` one. Fails if its volumes are too small.
 fn from_live(live: &CretoCluster, recovery: Recovery, needed: u64) -> Result<CretoCluster, Error> {
     let is_partial = recovery.sequence.is_some() || recovery.time.is_some();
     let mut new = CretoCluster::new(&live.name_any(), without_drain(live).spec);
@@ -152,17 +161,19 @@ fn from_live(live: &CretoCluster, recovery: Recovery, needed: u64) -> Result<Cre
     Ok(new)
 }
 
-/// The CretoCluster that has the name already, if a restore may use it.
+/// Returns the CretoCluster that already has the name, if any. Fails if a restore may not use it.
 async fn existing(
     scope: &Scope,
     args: &Restore,
     file: &RecoveryFile,
 ) -> Result<Option<CretoCluster>, Error> {
-    let (api, name) = (scope.api::<CretoCluster>(), &file.name);
+    let api = scope.api::<CretoCluster>();
+    let name = &file.name;
     let Some(mut live) = limited("reading the CretoCluster", api.get_opt(name)).await? else {
         return Ok(None);
     };
     live.spec = resolve(&live).portable;
+
     if args.drill || (is_running(&live) && scope.namespace != file.namespace) {
         return Err(failed(format!("CretoCluster {name} exists; delete it, or pass another -n")));
     }
@@ -177,7 +188,8 @@ async fn existing(
     Ok(Some(live))
 }
 
-/// Says what becomes of the witnessed log of `chain`. `saved` is the spec in the recovery file.
+/// Describes what becomes of the anchor log of `chain`, the log of its hashes that outside
+/// witnesses sign. `saved` is the backup spec in the recovery file.
 fn describe_anchoring(
     new: &Backup,
     saved: Option<&Backup>,
@@ -199,6 +211,7 @@ fn describe_anchoring(
     }
 }
 
+/// Returns true if the cluster has started a chain.
 fn is_running(cluster: &CretoCluster) -> bool {
     cluster.status.as_ref().is_some_and(|status| status.bootstrapped)
 }
@@ -207,13 +220,15 @@ fn is_running(cluster: &CretoCluster) -> bool {
 pub async fn recover(scope: &Scope, args: &Restore, path: &Path) -> Result<(), Error> {
     let mut pods = Pods::default();
     let (file, passphrase) = RecoveryFile::read(path)?;
-    let (scope, name) = (&scope.or_within(&file.namespace), file.name.clone());
+    let scope = &scope.or_within(&file.namespace);
+    let name = file.name.clone();
     let result = recover_with(scope, args, file, (path, &passphrase), &mut pods).await;
     pods.delete().await;
     result?;
     args.finish(scope, &name).await
 }
 
+/// Checks and performs the restore. Records the temporary pods that it starts in `pods`.
 async fn recover_with(
     scope: &Scope,
     args: &Restore,
@@ -221,14 +236,17 @@ async fn recover_with(
     (path, passphrase): (&Path, &SecretString),
     pods: &mut Pods,
 ) -> Result<(), Error> {
-    let (name, write_options) = (file.name.clone(), args.write_options);
+    let name = file.name.clone();
+    let write_options = args.write_options;
     if !args.new.is_empty() && args.new != name {
         return Err(failed(format!(
             "the recovery file is of cluster {name}; for a copy, pass another namespace"
         )));
     }
+
+    // Decide which Secrets and ConfigMaps of the namespace stay.
     let live = live_secrets(scope, &file, &[]).await?;
-    // It is read after the Secrets, so it is known if it has caused any of them.
+    // The cluster is read after the Secrets, so it is found if it has caused any of them.
     let existing = existing(scope, args, &file).await?;
     let is_replaced = |secret: &Secret| {
         !args.keep_secrets && existing.iter().any(|cluster| is_regenerated(secret, cluster))
@@ -238,11 +256,14 @@ async fn recover_with(
         let seed = [(seed_secret(&name), SEED_KEY.into())];
         check_unchanged(&kept, &file.secrets, seed).map_err(failed)?;
     }
+
     let mut config_maps = Vec::new();
     for saved in &file.config_maps {
         let live = limited("reading a ConfigMap", scope.api().get_opt(&saved.name_any())).await?;
         config_maps.push(live.unwrap_or_else(|| saved.clone()));
     }
+
+    // Choose the bucket, and find the chains of the ledger in it.
     let saved =
         file.spec.backup.clone().ok_or_else(|| Error::NoDestination(name.clone()))?.destination;
     let mut flags = args.location.over(&saved);
@@ -251,20 +272,25 @@ async fn recover_with(
     let mut secrets = [&kept[..], &file.secrets, &regenerated].concat();
     // Without a Secret of that name, the reader takes the same credentials from the environment.
     secrets.retain(|secret| credentials.iter().all(|new| new.name_any() != secret.name_any()));
+
     let spec = existing.as_ref().map_or(&file.spec, |cluster| &cluster.spec);
     let waiting = existing.iter().filter(|cluster| !is_running(cluster));
     let waiting = waiting.flat_map(|cluster| &cluster.spec.backup).next();
     let is_standby = waiting.is_some_and(|backup| backup.standby.is_some());
     let waiting = waiting.map(|backup| &backup.destination);
+
     let mut connector = Connector::new(scope, args.connect_options(), spec, pods);
-    (connector.secrets, connector.config_maps) = (secrets, config_maps);
+    connector.secrets = secrets;
+    connector.config_maps = config_maps;
     connector.service_accounts.clone_from(&file.service_accounts);
     connector.credentials.clone_from(&credentials);
     let saved_chain = file.chain_id.parse().map_err(failed)?;
     let (destination, reader) = connector.choose((&saved, saved_chain), flags, waiting).await?;
+
     // In a failback, the file's own destination has become the replica.
     let is_replica = is_standby || destination.location() != saved.location();
-    let (route, family) = (connector.route, reader.family().await.map_err(failed)?);
+    let route = connector.route;
+    let family = reader.family().await.map_err(failed)?;
     let [mut chains, claimed] = lineage(&family, &file, scope)?;
     let named = args.named_chain().and_then(|id| id.parse::<Hash>().ok());
 
@@ -280,6 +306,7 @@ async fn recover_with(
         check_callers(&file, &kept)?;
     }
 
+    // Choose the chain to restore.
     let backup = existing.as_ref().map_or(&file.spec, |cluster| &cluster.spec).backup.as_ref();
     let abandoned = backup.iter().flat_map(|backup| &backup.abandoned_chains);
     let abandoned: Vec<Hash> = abandoned.filter_map(|id| id.parse().ok()).collect();
@@ -303,12 +330,16 @@ async fn recover_with(
 
     let running = existing.as_ref().filter(|cluster| is_running(cluster));
     let own: Vec<String> = chains.iter().map(Hash::to_string).collect();
-    let place = destination.location();
-    let source_account = destination.service_account_name.clone();
-    let accident =
-        running.map(|cluster| accidental::check(cluster, &own, (&place, is_copy))).transpose()?;
+    let location = destination.location();
+    let source_service_account = destination.service_account_name.clone();
+    let accident = running
+        .map(|cluster| accidental::check(cluster, &own, (&location, is_copy)))
+        .transpose()?;
+
+    // Build the restore request, and check it against the bucket.
     let mut recovery = recovery(args, None, Some(&destination))?;
-    (recovery.chain_id, recovery.destination) = (Some(chain.to_string()), Some(destination));
+    recovery.chain_id = Some(chain.to_string());
+    recovery.destination = Some(destination);
     recovery.requested_at.take_if(|_| !args.rolls_back());
     eprintln!("restoring chain {chain}");
     let mut spec = existing.as_ref().map_or(&file.spec, |cluster| &cluster.spec).clone();
@@ -328,6 +359,7 @@ async fn recover_with(
     let resubmit = format!("kubectl creto resubmit {name}{}", scope.flags());
     let Inspection { bytes: needed, mut questions, has_later_chain, has_tail, .. } =
         inspect(&reader, &recovery, &spec, request, &resubmit).await.map_err(failed)?;
+
     let overrules = running.is_some() || !abandoned.is_empty() || has_later_chain;
     let (mut new, manifest) = match &existing {
         Some(live) => {
@@ -339,6 +371,7 @@ async fn recover_with(
             (from_file(args, &file, recovery, (needed, is_copy))?, manifest)
         }
     };
+
     if let Some(backup) = &mut new.spec.backup
         && backup.take_over_anchors(replaced.clone())
         && let Some(chain) = &replaced
@@ -346,7 +379,7 @@ async fn recover_with(
         eprintln!("{}", describe_anchoring(backup, file.spec.backup.as_ref(), chain, is_replica));
     }
     if let Some(backup) = &new.spec.backup
-        && backup.destination.service_account_name != source_account
+        && backup.destination.service_account_name != source_service_account
         && backup.destination.store().credentials_secret.is_none()
     {
         eprintln!(
@@ -355,6 +388,8 @@ async fn recover_with(
         );
     }
     check_reader(&new.spec.effective(&name)).map_err(failed)?;
+
+    // Ask all questions at once, before anything is changed.
     let waiting = existing.as_ref().map(|cluster| &cluster.spec);
     questions.extend(stored.question(&name, &file.spec, waiting));
     // A switchover has stopped the old chain, and a copy has another name.
@@ -383,38 +418,46 @@ async fn recover_with(
         )
         .await?;
     }
+
     if let Some(bootstrap) = new.spec.bootstrap.as_mut().filter(|_| overrules) {
         // The Job refuses to leave out a backup that is newer than the request.
         let now = scope.now().await?.max(Timestamp::now()).as_second();
         bootstrap.recovery.requested_at = Timestamp::from_second(now + 1).ok().map(Time);
     }
+
+    // Write the saved objects, and the restore request last.
     let mut verb = "created";
     if prepare_namespace(scope, args.write_options, credentials).await? {
         let secrets = file.secrets.iter_mut().map(|secret| &mut secret.metadata);
         let config_maps = file.config_maps.iter_mut().map(|map| &mut map.metadata);
-        let accounts = file.service_accounts.iter_mut().map(|account| &mut account.metadata);
+        let service_accounts = file.service_accounts.iter_mut().map(|object| &mut object.metadata);
         secrets
             .chain(config_maps)
-            .chain(accounts)
+            .chain(service_accounts)
             .for_each(|metadata| new.spec.inherited_metadata.add_to(metadata));
+
         write_secrets(scope, write_options, &mut file.secrets, (&kept, &Backup::key_ring(&name)))
             .await?;
         for config_map in &mut file.config_maps {
             create_missing(scope, write_options, config_map).await?;
         }
-        for account in &mut file.service_accounts {
-            create_missing(scope, write_options, account).await?;
+        for service_account in &mut file.service_accounts {
+            create_missing(scope, write_options, service_account).await?;
         }
+
         if let Some(list) = stored.list.clone().filter(|_| !write_options.dry_run) {
             // The gateway admits no client until the operator has rendered this list.
             let list = ByteString(list.into());
             let patch = Patch::Merge(json!({ "data": { LIST_KEY: list, TOKENS_KEY: "" } }));
-            let (api, secret) = (scope.api::<Secret>(), list_secret(&name));
+            let api = scope.api::<Secret>();
+            let secret = list_secret(&name);
             limited("writing the client list", api.patch(&secret, &write_options.patch(), &patch))
                 .await?;
         }
+
         let Manifest { labels, annotations, manager } = manifest;
-        (*new.labels_mut(), *new.annotations_mut()) = (labels, annotations);
+        *new.labels_mut() = labels;
+        *new.annotations_mut() = annotations;
         new.annotations_mut().insert(ANNOTATION.into(), file.annotation()?);
         if let Some(cluster) = running {
             accidental::delete(scope, write_options, cluster).await?;
@@ -428,6 +471,7 @@ async fn recover_with(
         };
         verb = establish(scope, write_options, &request).await?;
     }
+
     if !args.drill {
         // With --end, the restore was refused unless the bucket has every record of the chain.
         if has_tail {

@@ -1,4 +1,5 @@
-//! `kubectl creto rejoin POD`: annotates the pod, and the operator tells its node.
+//! `kubectl creto rejoin POD`: lets a node that cannot catch up with its peers delete its records
+//! and continue from a snapshot. The command annotates the pod, and the operator tells the node.
 
 use super::{WriteOptions, confirm, node, replace::check_backfills, status_of, tell_pause};
 use crate::{
@@ -25,11 +26,13 @@ pub struct Rejoin {
     pub write_options: WriteOptions,
 }
 
-/// Allows a node to take one snapshot in place of its records.
+/// Allows the node to replace its records with a snapshot, once. Fails if it has caught up.
 pub async fn rejoin(scope: &Scope, args: &Rejoin) -> Result<(), Error> {
     let (pod, snapshot, status_report) = node(scope, &args.pod).await?;
-    let (name, write_options) = (pod.name_any(), args.write_options);
-    let refuse = |why| Err(Error::CannotRejoin { pod: name.clone(), why });
+    let name = pod.name_any();
+    let write_options = args.write_options;
+
+    let refuse = |reason| Err(Error::CannotRejoin { pod: name.clone(), why: reason });
     let (first, sequence) = match snapshot.node_statuses.get(&name) {
         Some(Ok(status)) if status.ready || status.storage_low => {
             return refuse("it has caught up");
@@ -40,14 +43,17 @@ pub async fn rejoin(scope: &Scope, args: &Rejoin) -> Result<(), Error> {
     if !args.force {
         check_backfills(&snapshot.cluster, &name)?;
     }
+
     let risk = format!(
         "{name} deletes its records {first} to {sequence} and continues from a snapshot, with the \
          same key. Records that neither another validator nor a backup has are lost."
     );
     tell_pause(&snapshot.cluster);
     confirm(args.yes, write_options, &risk)?;
+
     let metadata = json!({ "uid": pod.uid(), "annotations": { REJOIN_AT: sequence.to_string() } });
-    let (pods, patch) = (scope.api::<Pod>(), Patch::Merge(json!({ "metadata": metadata })));
+    let pods = scope.api::<Pod>();
+    let patch = Patch::Merge(json!({ "metadata": metadata }));
     limited(&format!("annotating pod {name}"), pods.patch(&name, &write_options.patch(), &patch))
         .await?;
     write_options.done(

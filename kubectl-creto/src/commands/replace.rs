@@ -1,4 +1,8 @@
-//! `kubectl creto replace POD`: for a lost disk, or a key that others may know.
+//! `kubectl creto replace POD`: replaces a validator whose disk is lost or whose key has leaked.
+//!
+//! The command only deletes the volume claim and the pod. The new node generates a key, and the
+//! operator swaps that into the validator set. The node copies the older records from its peers,
+//! which is called a backfill.
 
 use super::{Cost, WriteOptions, confirm, node, status_of, tell_pause};
 use crate::{
@@ -28,7 +32,8 @@ pub struct Replace {
     pub write_options: WriteOptions,
 }
 
-/// Fails while another validator may still need the records of `pod`.
+/// Fails while the records of `pod` are still needed: it has the only copy of some, or another
+/// validator is in the middle of a backfill.
 pub(super) fn check_backfills(
     cluster: &cretoai_crds::CretoCluster,
     pod: &str,
@@ -42,21 +47,24 @@ pub(super) fn check_backfills(
         is_truncated: member.history_truncated == Some(true),
         ..History::default()
     };
-    let others: Vec<_> = members.clone().filter(|it| it.name != pod).map(history).collect();
-    if members.clone().any(|it| it.name == pod && is_only_copy(history(it), &others)) {
+
+    let others: Vec<_> = members.clone().filter(|member| member.name != pod).map(history).collect();
+    if members.clone().any(|member| member.name == pod && is_only_copy(history(member), &others)) {
         return Err(Error::OnlyCopy(pod.into()));
     }
+
     let copying = members.find(|member| member.name != pod && member.backfill_percent.is_some());
     copying.map_or(Ok(()), |other| {
         Err(Error::Backfilling { pod: pod.into(), other: other.name.clone() })
     })
 }
 
-/// Deletes the volume claim and the pod of a validator. The operator then lets a node with a new key
-/// take its place.
+/// Deletes the volume claim and the pod of a validator, provided that the others keep a quorum.
 pub async fn replace(scope: &Scope, args: &Replace) -> Result<(), Error> {
     let (pod, snapshot, status_report) = node(scope, &args.pod).await?;
-    let (name, write_options) = (pod.name_any(), args.write_options);
+    let name = pod.name_any();
+    let write_options = args.write_options;
+
     if snapshot.cluster.spec.remediation.lost_volume == LostVolume::Alert {
         return Err(Error::OnlyAlerts(status_report.name, name));
     }
@@ -67,27 +75,31 @@ pub async fn replace(scope: &Scope, args: &Replace) -> Result<(), Error> {
     if !args.force {
         check_backfills(&snapshot.cluster, &name)?;
     }
+
     let claim = format!("data-{name}");
-    let signed = match snapshot.cluster.spec.owners() {
+    let signing_note = match snapshot.cluster.spec.owners() {
         Some(_) => " The other owners have to sign the new key first (`kubectl creto ceremony`).",
         None => "",
     };
     let risk = format!(
         "The volume of {claim} is deleted with the key and the records on it, unless its reclaim \
          policy is Retain. {name} syncs the chain from the others and takes its place with a new \
-         key.{signed} The old key is void from then on; until then, anybody who has it can still \
-         use it."
+         key.{signing_note} The old key is void from then on; until then, anybody who has it \
+         can still use it."
     );
     tell_pause(&snapshot.cluster);
     confirm(args.yes, write_options, &risk)?;
+
     let claims = scope.api::<PersistentVolumeClaim>();
     let what = format!("deleting volume claim {claim}");
     if let Some(found) = limited(&what, claims.get_opt(&claim)).await? {
         limited(&what, claims.delete(&claim, &write_options.delete(found.uid()))).await?;
     }
+
     let pods = scope.api::<Pod>();
     let parameters = write_options.delete(pod.uid());
     limited(&format!("deleting pod {name}"), pods.delete(&name, &parameters)).await?;
+
     let mut what = format!("persistentvolumeclaim/{claim} and pod/{name} deleted");
     let lost = snapshot.cluster.status.as_ref().map(lost_nodes).unwrap_or_default();
     let host = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref());

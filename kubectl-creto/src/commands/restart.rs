@@ -1,4 +1,7 @@
-//! `kubectl creto restart POD`: by eviction, so that the PodDisruptionBudget judges.
+//! `kubectl creto restart POD`: restarts a validator, which is a node that votes on the ledger.
+//!
+//! The pod is evicted, so that the PodDisruptionBudget can refuse. If the other validators would be
+//! too few to decide, the chain pauses, and only `--force` deletes the pod.
 
 use super::{Cost, WriteOptions, confirm, node, status_of};
 use crate::{
@@ -30,34 +33,38 @@ pub struct Restart {
 /// Restarts the pod of a validator.
 pub async fn restart(scope: &Scope, args: &Restart) -> Result<(), Error> {
     let (pod, _, status_report) = node(scope, &args.pod).await?;
-    let (name, write_options) = (pod.name_any(), args.write_options);
+    let name = pod.name_any();
+    let write_options = args.write_options;
     let api = scope.api::<Pod>();
+
     let cost = Cost::of(&status_report, &name);
-    let kept = if cost.pauses() {
+    let blocker = if cost.pauses() {
         Some(cost.sentence())
     } else {
         evict(&api, &pod, write_options).await?
     };
-    let Some(why) = kept else {
+    let Some(reason) = blocker else {
         return write_options
             .done(&format!("pod/{name} evicted"), &status_of(scope, &status_report.name));
     };
+
     if !args.force {
-        return Err(Error::Pauses { pod: name, why });
+        return Err(Error::Pauses { pod: name, why: reason });
     }
     let risk = format!(
-        "The chain may pause until {name} is back: {why}. If it does not come back, the chain \
+        "The chain may pause until {name} is back: {reason}. If it does not come back, the chain \
          stays paused. Final payloads stay final."
     );
     confirm(args.yes, write_options, &risk)?;
+
     let parameters = write_options.delete(pod.uid());
     limited(&format!("deleting pod {name}"), api.delete(&name, &parameters)).await?;
     write_options.done(&format!("pod/{name} deleted"), &status_of(scope, &status_report.name))
 }
 
-/// Evicts a pod. Returns why the PodDisruptionBudget keeps it, if it does.
+/// Evicts a pod. Returns the API server's message if the PodDisruptionBudget refuses that.
 ///
-/// Not by the library's own call: that writes `delete_options` instead of `deleteOptions`, and the
+/// It avoids `Api::evict`, which writes `delete_options` instead of `deleteOptions`, so that the
 /// API server would ignore the precondition.
 async fn evict(
     api: &Api<Pod>,
@@ -73,18 +80,19 @@ async fn evict(
             ..DeleteOptions::default()
         }),
     };
+
     let parameters = write_options.post();
-    let answer = api.create_subresource::<_, Value>("eviction", &name, &parameters, &eviction);
-    match limited(&format!("evicting pod {name}"), answer).await {
+    let request = api.create_subresource::<_, Value>("eviction", &name, &parameters, &eviction);
+    match limited(&format!("evicting pod {name}"), request).await {
         Ok(_) => Ok(None),
-        Err(Error::Api { source, .. }) if code(&source) == Some(TOO_MANY_REQUESTS) => {
+        Err(Error::Api { source, .. }) if status_code(&source) == Some(TOO_MANY_REQUESTS) => {
             Ok(Some(api_message(&source)))
         }
         Err(error) => Err(error),
     }
 }
 
-fn code(error: &kube::Error) -> Option<u16> {
+fn status_code(error: &kube::Error) -> Option<u16> {
     let kube::Error::Api(status) = error else { return None };
     Some(status.code)
 }

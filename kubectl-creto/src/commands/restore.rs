@@ -1,4 +1,11 @@
-//! `kubectl creto restore NEW`: makes a CretoCluster whose chain continues that of a backup.
+//! `kubectl creto restore NEW`: creates a CretoCluster whose new chain continues that of a backup.
+//!
+//! The command selects the backup, derives the spec from an existing cluster or from defaults,
+//! checks the bucket, and creates the resource with the restore request in `spec.bootstrap`. The
+//! operator's Job then does the restore.
+//!
+//! The flags and helpers here also serve `--recovery-file`, in `recover`, and `--lost-quorum`, in
+//! `lost_quorum`.
 
 use super::{
     WriteOptions, accidental,
@@ -177,7 +184,7 @@ impl Restore {
         }
     }
 
-    /// The file in which --lost-quorum saves the keys of the cluster `name`.
+    /// Returns the file in which --lost-quorum saves the keys of the cluster `name`.
     pub(super) fn new_recovery_file(&self, name: &str) -> std::path::PathBuf {
         self.recovery_file.clone().unwrap_or_else(|| format!("{name}.recovery.age").into())
     }
@@ -190,7 +197,7 @@ impl Restore {
         finish_restore(scope, name, self.write_options, self.timeout.unsigned_abs()).await
     }
 
-    /// The chain that --chain-id or --end names.
+    /// Returns the chain that --chain-id or --end names.
     pub(super) fn named_chain(&self) -> Option<String> {
         self.chain_id.clone().or(self.end.map(|end| end.chain_id.to_string()))
     }
@@ -200,7 +207,7 @@ impl Restore {
         Request { intent, wait: self.wait.unwrap_or_default().unsigned_abs(), ..Request::default() }
     }
 
-    /// Whether the user asks for less than all that the bucket has.
+    /// Returns true if the user asks for less than all that the bucket has.
     pub(super) fn rolls_back(&self) -> bool {
         self.roll_back
             || self.from != LATEST
@@ -214,7 +221,7 @@ fn hash(text: &str) -> Result<String, cretoai_types::NotAHash> {
     Ok(text.trim().parse::<cretoai_types::Hash>()?.to_string())
 }
 
-/// Creates the cluster.
+/// Creates the restored cluster, and deletes the temporary pods whether or not that succeeds.
 pub async fn restore(scope: &Scope, args: &Restore) -> Result<(), Error> {
     let mut pods = Pods::default();
     let result = restore_with(scope, args, &mut pods).await;
@@ -239,15 +246,18 @@ async fn list(
     reader
         .list()
         .await
-        .map_err(|why| Error::NoBackup { name: args.from.clone(), why: why.to_string() })
+        .map_err(|error| Error::NoBackup { name: args.from.clone(), why: error.to_string() })
 }
 
+/// Lists the backups, or creates the cluster. Records the temporary pods that it starts in `pods`.
 async fn restore_with(scope: &Scope, args: &Restore, pods: &mut Pods) -> Result<(), Error> {
-    let failed = |why: String| Error::NoBackup { name: args.from.clone(), why };
+    let failed = |reason: String| Error::NoBackup { name: args.from.clone(), why: reason };
     if let Some(destination) = args.location.destination().filter(|_| args.list) {
         print!("{}", list(scope, args, &destination, pods).await?);
         return Ok(());
     }
+
+    // Find the backup, and the cluster whose settings the new one inherits.
     let archiving = archiving_chain(scope, args).await;
     let backup = match (args.named_chain(), &archiving) {
         (None, None) => Some(verified(scope, args, pods).await?),
@@ -264,24 +274,32 @@ async fn restore_with(scope: &Scope, args: &Restore, pods: &mut Pods) -> Result<
             found => Some(found?),
         },
     };
-    let present = like.as_ref().and_then(|like| like.spec.backup.as_ref());
+
+    let current = like.as_ref().and_then(|like| like.spec.backup.as_ref());
     // The bucket may have records after the newest CretoBackup, unless archiving is off.
     let is_archived = like.as_ref().is_none_or(accidental::is_archived);
-    let is_latest = args.from == LATEST && backup.as_ref().is_none_or(|it| it.name_any() != LATEST);
+    let is_latest =
+        args.from == LATEST && backup.as_ref().is_none_or(|backup| backup.name_any() != LATEST);
     let status = backup.and_then(|backup| backup.status);
-    let whole_size = status.as_ref().and_then(|it| it.restore_bytes.or(it.size_bytes));
-    let mut recovery = recovery(args, status, present.map(|backup| &backup.destination))?;
+    let whole_size = status.as_ref().and_then(|status| status.restore_bytes.or(status.size_bytes));
+    let mut recovery = recovery(args, status, current.map(|backup| &backup.destination))?;
     recovery.chain_id = recovery.chain_id.or(archiving);
     if is_latest && (is_archived || args.end.is_some()) {
-        (recovery.id, recovery.chain_hash) = (Some(LATEST.into()), args.chain_hash.clone());
+        recovery.id = Some(LATEST.into());
+        recovery.chain_hash = args.chain_hash.clone();
     }
     let destination = recovery.destination.get_or_insert_default();
     let secret = secret(args, &args.new, destination).map_err(failed)?;
-    let is_live = like.iter().flat_map(|it| &it.status).any(|it| it.chain_id == recovery.chain_id);
+
+    let is_live = like
+        .iter()
+        .flat_map(|cluster| &cluster.status)
+        .any(|status| status.chain_id == recovery.chain_id);
     // A copy of a chain that still runs rolls nothing back.
     let rolls_back = is_live || args.rolls_back();
     // Without a time, the restore's Job checks too, in case this machine cannot.
     recovery.requested_at.take_if(|_| !rolls_back);
+
     let mut spec = match &like {
         Some(like) => continued(like, recovery.clone()),
         None => with_defaults(recovery.clone())?,
@@ -289,6 +307,8 @@ async fn restore_with(scope: &Scope, args: &Restore, pods: &mut Pods) -> Result<
     spec.replicas = args.replicas.unwrap_or(spec.replicas);
     let is_partial = recovery.sequence.is_some() || recovery.time.is_some();
     check_reader(&spec.effective(&args.new)).map_err(failed)?;
+
+    // Check the restore against the bucket, which also tells how large the volumes must be.
     let mut connector = Connector::new(scope, args.connect_options(), &spec, pods);
     connector.credentials.clone_from(&secret);
     let reader = connector.connect(&recovery.destination.clone().unwrap_or_default()).await?;
@@ -309,9 +329,14 @@ async fn restore_with(scope: &Scope, args: &Restore, pods: &mut Pods) -> Result<
         }
         Err(error) => return Err(failed(error.to_string())),
     };
-    let size = args.storage_size.clone().or(like.as_ref().map(|it| it.spec.storage.size.clone()));
+
+    let size = args
+        .storage_size
+        .clone()
+        .or(like.as_ref().map(|cluster| cluster.spec.storage.size.clone()));
     spec.storage.size =
         volume_size(size, needed.unwrap_or_default(), is_partial).map_err(failed)?;
+
     // The default settings lack the rules of the lost ones.
     let chain = recovery.chain_id.as_ref().and_then(|chain| chain.parse().ok());
     if let Some(chain) = chain.filter(|_| like.is_none())
@@ -325,6 +350,7 @@ async fn restore_with(scope: &Scope, args: &Restore, pods: &mut Pods) -> Result<
              add writers to spec.api.clients together with the rules of their topics"
         );
     }
+
     let new = CretoCluster::new(&args.new, spec);
     if !prepare_namespace(scope, args.write_options, secret).await? {
         let what = format!("namespace/{} and cretocluster/{} created", scope.namespace, args.new);
@@ -337,6 +363,7 @@ async fn restore_with(scope: &Scope, args: &Restore, pods: &mut Pods) -> Result<
     if !args.write_options.dry_run {
         hand_over(scope, args.write_options, created, None).await?;
     }
+
     let settings = match &like {
         Some(like) => format!("{} is not touched", like.name_any()),
         None => format!(
@@ -347,10 +374,11 @@ async fn restore_with(scope: &Scope, args: &Restore, pods: &mut Pods) -> Result<
     };
     let what = format!("cretocluster/{} created with a new chain ID; {settings}", args.new);
     args.write_options.done(&what, &status_of(scope, &args.new))?;
+
     if resolve(&new).effective.api.is_none_or(|api| api.admits_anonymous()) {
         eprintln!("warning: it admits anonymous clients, as the cluster whose settings it has");
     }
-    let service = |of: &CretoCluster| of.spec.api.as_ref().map(|api| api.service.clone());
+    let service = |cluster: &CretoCluster| cluster.spec.api.as_ref().map(|api| api.service.clone());
     if let Some(like) = like.filter(|like| service(&new) != service(like)) {
         eprintln!(
             "external clients still reach {}: move its spec.api.service to {} to switch them over",
@@ -361,15 +389,16 @@ async fn restore_with(scope: &Scope, args: &Restore, pods: &mut Pods) -> Result<
     Ok(())
 }
 
-/// The chain of the cluster --like, if `latest` is wanted and that cluster archives continuously.
-/// It may have no CretoBackup.
+/// Returns the chain of the cluster --like, if `latest` is requested and that cluster archives
+/// continuously. Such a cluster may have no CretoBackup.
 async fn archiving_chain(scope: &Scope, args: &Restore) -> Option<String> {
     let name = args.like.as_ref().filter(|_| args.from == LATEST)?;
     let status = scope.cluster(name).await.ok()?.status?;
     status.archive?.sequence.and(status.chain_id)
 }
 
-/// The Secret of the cluster `name` for --credentials-from-env. `destination` then refers to it.
+/// Builds the Secret of the cluster `name` for --credentials-from-env, and makes `destination`
+/// refer to it. Returns `None` without that flag.
 pub(super) fn secret(
     args: &Restore,
     name: &str,
@@ -378,12 +407,17 @@ pub(super) fn secret(
     if !args.location.credentials_from_env {
         return Ok(None);
     }
-    let (variables, keys) = (local_credentials(destination), destination.credential_keys());
+
+    let variables = local_credentials(destination);
+    let keys = destination.credential_keys();
     let is_set = |key: &str| variables.contains_key(key);
-    if !keys.iter().any(|(key, _)| is_set(key)) || keys.iter().any(|it| !it.1 && !is_set(it.0)) {
+    if !keys.iter().any(|(key, _)| is_set(key))
+        || keys.iter().any(|(key, is_optional)| !*is_optional && !is_set(key))
+    {
         let keys: Vec<_> = keys.iter().map(|(key, _)| *key).collect();
         return Err(format!("--credentials-from-env needs credentials in {}", keys.join(", ")));
     }
+
     let name = format!("{name}-bucket");
     let location = Location { credentials_secret: Some(name.clone()), ..args.location.clone() };
     *destination = location.over(destination).unwrap_or_default();
@@ -394,12 +428,13 @@ pub(super) fn secret(
     Ok(Some(Secret { metadata, string_data: Some(variables), ..Secret::default() }))
 }
 
-/// Refuses a short restore if nothing in the effective `spec` would serve the records that it
-/// leaves in the bucket.
+/// Refuses a restore with --newest if the effective `spec` has no history reader, which would serve
+/// the older records that stay in the bucket.
 pub(super) fn check_reader(spec: &CretoClusterSpec) -> Result<(), String> {
     let recovery = spec.bootstrap.as_ref().map(|bootstrap| &bootstrap.recovery);
-    let source =
-        recovery.filter(|it| it.newest_mb.is_some()).and_then(|it| it.destination.as_ref());
+    let source = recovery
+        .filter(|recovery| recovery.newest_mb.is_some())
+        .and_then(|recovery| recovery.destination.as_ref());
     match source.filter(|source| !spec.reads_history_from(source)) {
         None => Ok(()),
         Some(source) => Err(format!(
@@ -410,7 +445,7 @@ pub(super) fn check_reader(spec: &CretoClusterSpec) -> Result<(), String> {
     }
 }
 
-/// The bytes of a Kubernetes quantity.
+/// Parses a Kubernetes quantity, such as `10Gi`, into bytes.
 fn bytes(quantity: &str) -> Option<f64> {
     let units = ["k", "M", "G", "T", "P"].into_iter().zip(["Ki", "Mi", "Gi", "Ti", "Pi"]).zip(1..);
     let mut units = units.flat_map(|((decimal, binary), power)| {
@@ -421,8 +456,11 @@ fn bytes(quantity: &str) -> Option<f64> {
     Some(number.parse::<f64>().ok()? * unit)
 }
 
-/// The size of the new volumes: the `given` one if it holds the `needed` bytes, or else a default.
-/// A restore to an earlier point may need less, which only its Job finds out.
+/// Returns the size of the new volumes: the `given` one, or else twice the `needed` bytes and at
+/// least 10Gi.
+///
+/// Fails if the given size is too small, unless the restore `is_partial`. A restore to an earlier
+/// point may need less, which only its Job finds out.
 pub(super) fn volume_size(
     given: Option<String>,
     needed: u64,
@@ -441,9 +479,11 @@ pub(super) fn volume_size(
     }
 }
 
-/// The verified CretoBackup that --from names.
+/// Returns the CretoBackup that --from names, provided that it is verified. With --bucket, the
+/// error lists the backups there.
 async fn verified(scope: &Scope, args: &Restore, pods: &mut Pods) -> Result<CretoBackup, Error> {
-    let (api, name) = (scope.api::<CretoBackup>(), args.from.as_str());
+    let api = scope.api::<CretoBackup>();
+    let name = args.from.as_str();
     let found = match limited("reading the CretoBackup", api.get_opt(name)).await? {
         Some(backup) => Ok(backup),
         None => {
@@ -451,6 +491,7 @@ async fn verified(scope: &Scope, args: &Restore, pods: &mut Pods) -> Result<Cret
             select(all.items, name, args.like.as_deref())
         }
     };
+
     let checked = found.and_then(|backup| match &backup.status {
         Some(status) if status.verified_at.is_some() => Ok(backup),
         status => Err(format!(
@@ -458,16 +499,17 @@ async fn verified(scope: &Scope, args: &Restore, pods: &mut Pods) -> Result<Cret
             status.as_ref().and_then(|status| status.phase.as_deref()).unwrap_or("Pending")
         )),
     });
-    let mut why = match checked {
+
+    let mut reason = match checked {
         Ok(backup) => return Ok(backup),
-        Err(why) => why,
+        Err(reason) => reason,
     };
     if let Some(destination) = args.location.destination()
         && let Ok(listed) = list(scope, args, &destination, pods).await
     {
-        why = format!("{why}. Compare these with your records:\n{}", listed.trim_end());
+        reason = format!("{reason}. Compare these with your records:\n{}", listed.trim_end());
     }
-    Err(Error::NoBackup { name: name.into(), why })
+    Err(Error::NoBackup { name: name.into(), why: reason })
 }
 
 /// Resolves a `name` that no CretoBackup has: `latest` is the most recent verified one of
@@ -481,6 +523,7 @@ fn select(all: Vec<CretoBackup>, name: &str, cluster: Option<&str>) -> Result<Cr
             && backup.status.as_ref().is_some_and(|status| status.verified_at.is_some())
     });
     verified.sort_by_key(|backup| backup.creation_timestamp().map(|time| time.0));
+
     let Some(newest) = verified.pop() else {
         return Err(format!(
             "there is no such verified CretoBackup (there are: {}); a backup in the bucket needs \
@@ -497,12 +540,12 @@ fn select(all: Vec<CretoBackup>, name: &str, cluster: Option<&str>) -> Result<Cr
     }
 }
 
-/// Names the backup by its ID and location, so that the restore needs neither the old cluster nor
-/// its CretoBackup. `present` is the old cluster's current destination.
+/// Builds the restore request. It names the backup by its ID and location, so that the restore
+/// needs neither the old cluster nor its CretoBackup. `current` is the old cluster's destination.
 pub(super) fn recovery(
     args: &Restore,
     status: Option<CretoBackupStatus>,
-    present: Option<&Destination>,
+    current: Option<&Destination>,
 ) -> Result<Recovery, Error> {
     let status = status.unwrap_or_else(|| CretoBackupStatus {
         id: Some(args.from.clone()),
@@ -510,19 +553,23 @@ pub(super) fn recovery(
         chain_hash: args.chain_hash.clone(),
         ..CretoBackupStatus::default()
     });
-    let Some(destination) = args.location.destination().or_else(|| status.source(present)) else {
-        let why = match (status.place, present) {
-            (Some(place), Some(present)) => format!(
-                "it is in {place}, and the cluster now uses {}; name its location with --bucket",
-                present.location()
+
+    let Some(destination) = args.location.destination().or_else(|| status.source(current)) else {
+        let reason = match (status.place, current) {
+            (Some(location), Some(current)) => format!(
+                "it is in {location}, and the cluster now uses {}; name its location with --bucket",
+                current.location()
             ),
-            (Some(place), None) => format!("it is in {place}; name that location with --bucket"),
+            (Some(location), None) => {
+                format!("it is in {location}; name that location with --bucket")
+            }
             (None, _) => "its location is unknown; name it with --bucket, or with --like a \
                 CretoCluster whose spec.backup has it"
                 .to_owned(),
         };
-        return Err(Error::NoBackup { name: args.from.clone(), why });
+        return Err(Error::NoBackup { name: args.from.clone(), why: reason });
     };
+
     Ok(Recovery {
         backup: None,
         id: status.id,
@@ -539,7 +586,7 @@ pub(super) fn recovery(
     })
 }
 
-/// The request to restore all that the cluster's own bucket has of a chain.
+/// Returns the request to restore all that the cluster's own bucket has of a chain.
 pub(super) fn latest_of(
     args: &Restore,
     cluster: &CretoCluster,
@@ -552,29 +599,32 @@ pub(super) fn latest_of(
     Ok(Recovery { chain_id: Some(chain_id.into()), requested_at: None, ..latest })
 }
 
-/// Default settings, for a restore whose old cluster is gone.
+/// Returns default settings, for a restore whose old cluster is gone.
 fn with_defaults(recovery: Recovery) -> Result<CretoClusterSpec, Error> {
     let spec = serde_json::json!({ "replicas": 4, "bootstrap": Bootstrap { recovery } });
     serde_json::from_value(spec).map_err(|error| Error::NoSettings(error.to_string()))
 }
 
-/// The settings of `like`, for a copy that continues a backup beside it.
+/// Returns the settings of `like` for a copy that runs beside it.
 pub(super) fn continued(like: &CretoCluster, recovery: Recovery) -> CretoClusterSpec {
     let mut spec = continued_in_place(like, recovery);
     super::copy::detach(&mut spec);
     spec
 }
 
-/// The settings of `like`, for a chain that continues a backup and takes its place.
+/// Returns the settings of `like` for a chain that continues a backup and replaces it.
 pub(super) fn continued_in_place(like: &CretoCluster, recovery: Recovery) -> CretoClusterSpec {
     let mut spec = like.spec.clone();
     spec.bootstrap = Some(Bootstrap { recovery });
-    (spec.paused, spec.hibernate) = (false, false);
+    spec.paused = false;
+    spec.hibernate = false;
+
     // A chain that was restored has one owner, even if the old one had several. One owner cannot
     // run a chain of two validators.
     if spec.members.take().is_some() && spec.replicas == 2 {
         spec.replicas = 4;
     }
+
     // The new validators have new keys.
     let schedule = spec.keys.rotation.schedule.take();
     spec.keys.rotation = Rotation { schedule, ..Rotation::default() };
@@ -601,6 +651,7 @@ mod tests {
             },
         });
         let old: CretoCluster = serde_json::from_value(old).unwrap();
+
         let spec = continued(&old, Recovery::default());
         assert_eq!((spec.replicas, spec.paused, &spec.members), (7, false, &None));
         let mut owner = old.clone();
@@ -652,12 +703,13 @@ mod tests {
             restore: Restore,
         }
         let args = <Command as clap::Parser>::parse_from(["restore", "new", "--from", "b"]).restore;
-        let present = serde_json::from_value(json!({ "s3": { "bucket": "second" } })).unwrap();
+        let current = serde_json::from_value(json!({ "s3": { "bucket": "second" } })).unwrap();
         let mut status =
             json!({ "id": "i", "chainId": "c", "chainHash": "h", "place": "s3://first" });
         let of = |status: &serde_json::Value| {
-            recovery(&args, backup("b", "prod", 1, status.clone()).status, Some(&present))
+            recovery(&args, backup("b", "prod", 1, status.clone()).status, Some(&current))
         };
+
         let error = of(&status).unwrap_err().to_string();
         assert!(error.contains("s3://first") && error.contains("s3://second"), "{error}");
         status["destination"] = json!({ "s3": { "bucket": "first" } });
@@ -669,7 +721,7 @@ mod tests {
     #[test]
     fn the_way_of_clients_from_outside_stays_with_the_old_cluster() {
         let name = "creto.example.com";
-        let place = json!({ "s3": { "bucket": "chains", "credentialsSecret": "s" } });
+        let destination = json!({ "s3": { "bucket": "chains", "credentialsSecret": "s" } });
         let old = json!({
             "apiVersion": "cretoai.io/v1alpha1", "kind": "CretoCluster",
             "metadata": { "name": "prod" },
@@ -680,13 +732,14 @@ mod tests {
                     "annotations": { "external-dns.alpha.kubernetes.io/hostname": name },
                     "route": { "parentRefs": [{ "name": "public" }], "hostnames": [name] },
                 } },
-                "backup": { "destination": place },
+                "backup": { "destination": destination },
             },
         });
         let old: CretoCluster = serde_json::from_value(old).unwrap();
-        let mut asleep = old.clone();
-        asleep.spec.hibernate = true;
-        assert!(!continued(&asleep, Recovery::default()).hibernate);
+        let mut hibernated = old.clone();
+        hibernated.spec.hibernate = true;
+
+        assert!(!continued(&hibernated, Recovery::default()).hibernate);
         let api = continued(&old, Recovery::default()).api.unwrap();
         assert_eq!(api.service, GatewayService::default());
         assert_eq!(api.tokens, old.spec.api.unwrap().tokens);

@@ -1,4 +1,5 @@
-//! `kubectl creto rotate`: sets `spec.keys.rotation`, and the operator does the rest.
+//! `kubectl creto rotate`: requests new signing keys for validators by setting
+//! `spec.keys.rotation`. The operator then replaces the keys one at a time.
 
 use super::{WriteOptions, ownership::disown, status_of, tell_pause};
 use crate::{
@@ -26,22 +27,27 @@ pub struct Rotate {
     pub write_options: WriteOptions,
 }
 
-/// Asks for new keys.
+/// Requests a new key for the validator of one pod, or for all validators.
 pub async fn rotate(scope: &Scope, args: &Rotate) -> Result<(), Error> {
     let (now, cluster) = tokio::join!(scope.now(), scope.cluster(&args.name));
-    let (now, cluster) = (now?, cluster?);
+    let now = now?;
+    let cluster = cluster?;
     if let Some(pod) = &args.pod {
         let mut members = cluster.status.iter().flat_map(|status| &status.members);
         if owner_of(pod) != args.name || !members.any(|member| member.name == *pod) {
-            let (pod, namespace) = (pod.clone(), scope.namespace.clone());
+            let pod = pod.clone();
+            let namespace = scope.namespace.clone();
             return Err(Error::NoNode { pod, namespace });
         }
     }
+
     tell_pause(&cluster);
-    if let Some(planned) = cluster.spec.keys.rotation.requested_at.as_ref().filter(|it| it.0 > now)
+    if let Some(planned) =
+        cluster.spec.keys.rotation.requested_at.as_ref().filter(|time| time.0 > now)
     {
         eprintln!("warning: this replaces the rotation that was requested for {}", planned.0);
     }
+
     // The new request replaces the old one, so it includes the pods that are still waiting.
     let pods = args.pod.as_ref().map(|pod| {
         let mut pods = keys_to_rotate(&cluster, now);
@@ -49,19 +55,21 @@ pub async fn rotate(scope: &Scope, args: &Rotate) -> Result<(), Error> {
         pods.push(pod.clone());
         pods
     });
+
     let rotation = json!({ "requestedAt": Time(now), "pods": pods });
     let patch = Patch::Merge(json!({ "spec": { "keys": { "rotation": rotation } } }));
-    // An older definition would drop the names of pods, and all keys would be replaced.
+    // An older CRD would drop the names of pods, and all keys would be replaced.
     let parameters = args.write_options.patch().validation_strict();
     let api = scope.api::<CretoCluster>();
     let patched = api.patch(&args.name, &parameters, &patch);
     let patched = limited("setting spec.keys.rotation", patched).await?;
     disown(scope, args.write_options, patched).await?;
+
     let manifest = manifest_manager(cluster.managed_fields());
     if manifest.is_some_and(|entry| owns(entry, "/f:spec/f:keys/f:rotation/f:requestedAt")) {
         eprintln!("warning: the manifest sets spec.keys.rotation, so its next apply undoes this");
     }
-    let whose = args.pod.as_deref().unwrap_or("all validators, one after the other");
-    let what = format!("cretocluster/{} asks for new keys: {whose}", args.name);
+    let targets = args.pod.as_deref().unwrap_or("all validators, one after the other");
+    let what = format!("cretocluster/{} asks for new keys: {targets}", args.name);
     args.write_options.done(&what, &status_of(scope, &args.name))
 }

@@ -1,4 +1,9 @@
-//! Brings the settings of a recovery file up to date from the bucket.
+//! A step of `restore --recovery-file`: brings the settings in the file up to date from the bucket.
+//!
+//! A recovery file holds a cluster's spec and Secrets as of the day when it was saved. The client
+//! list names the clients that the gateway admits, and is authenticated with the seed, a Secret in
+//! that file. A topic with a `digestOnly` rule stores only the digests of its events, so a restore
+//! that lost the rule would store them in the clear.
 //!
 //! The newest client list in the bucket carries the spec and the Secrets that were in force with
 //! it. They replace those of the file, apart from what leads to the bucket: whoever can write there
@@ -25,7 +30,7 @@ use cretoai_types::Hash;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Resource, ResourceExt};
 
-/// What the bucket says about the clients.
+/// The client list and the topic rules that were found in the bucket.
 pub(super) struct StoredClients {
     /// The encoded client list to restore, if the file has the seed for one.
     pub(super) list: Option<String>,
@@ -91,11 +96,11 @@ pub(super) async fn update(
 ) -> Result<StoredClients, Error> {
     let lists = match read_lists(reader, chains).await {
         Ok(lists) => lists,
-        Err(why) if clients_from_file => {
-            eprintln!("warning: the settings are those of the file: {why}");
+        Err(reason) if clients_from_file => {
+            eprintln!("warning: the settings are those of the file: {reason}");
             Vec::new()
         }
-        Err(why) => return Err(unusable(&why)),
+        Err(reason) => return Err(unusable(&reason)),
     };
     apply(file, &lists, kept, clients_from_file)
 }
@@ -105,19 +110,21 @@ async fn read_lists(reader: &Reader, chains: &[Hash]) -> Result<Vec<String>, Str
     let mut lists = Vec::new();
     for chain in chains {
         let repository = reader.repository(*chain).map_err(|error| error.to_string())?;
-        lists
-            .extend(repository.documents().client_list().await.map_err(|error| error.to_string())?);
+        let list = repository.documents().client_list().await.map_err(|error| error.to_string())?;
+        lists.extend(list);
     }
     Ok(lists)
 }
 
-fn unusable(why: &str) -> Error {
+/// Returns the error for client lists that cannot be read or verified.
+fn unusable(reason: &str) -> Error {
     failed(format!(
-        "cannot tell which clients were revoked: {why}; use a newer file, or accept this one's \
-         clients with --clients-from-file"
+        "cannot tell which clients were revoked: {reason}; use a newer file, or accept this \
+         one's clients with --clients-from-file"
     ))
 }
 
+/// Updates `file` from the newest authentic one of the encoded `lists`. See [`update`].
 fn apply(
     file: &mut RecoveryFile,
     lists: &[String],
@@ -135,20 +142,20 @@ fn apply(
     let saved = client_list(kept, &file.secrets, &file.name).map_err(failed)?;
     let newest = match newest_list(saved.clone(), lists, &seed) {
         Ok(newest) => newest,
-        Err(why) if clients_from_file => {
-            eprintln!("warning: the settings are those of the file: {why}");
+        Err(reason) if clients_from_file => {
+            eprintln!("warning: the settings are those of the file: {reason}");
             saved.clone()
         }
-        Err(why) => return Err(unusable(&why)),
+        Err(reason) => return Err(unusable(&reason)),
     };
 
     let callers_of_file = file.spec.api.clone();
     if let Some(encrypted) = &newest.settings {
         let settings = StoredSettings::decrypt(encrypted, &seed)
             .or_else(|_| StoredSettings::decrypt(encrypted, &saved_seed));
-        take_settings(file, settings.map_err(failed)?);
+        apply_settings(file, settings.map_err(failed)?);
     } else if !clients_from_file {
-        take_clients(&mut file.spec, &newest, &saved);
+        apply_clients(&mut file.spec, &newest, &saved);
     }
     if clients_from_file && let Some(api) = &mut file.spec.api {
         let of_file = callers_of_file.unwrap_or_default();
@@ -161,8 +168,9 @@ fn apply(
     digest_topics.extend(unverified_digest_topics(lists, &newest));
     let has_new_tokens = newest.tokens_file.is_some() && newest.tokens_file != saved.tokens_file;
     let has_unchecked_callers = has_new_tokens && newest.settings.is_none() && !clients_from_file;
+
     let list = if clients_from_file { saved } else { newest };
-    take_tokens_file(file, &list);
+    apply_tokens_file(file, &list);
     describe_clients(file);
     Ok(StoredClients { list: Some(list.encode(&seed)), digest_topics, has_unchecked_callers })
 }
@@ -216,7 +224,7 @@ fn unverified_digest_topics(lists: &[String], used: &ClientList) -> Vec<String> 
 }
 
 /// Replaces the spec and the objects of `file`, apart from those that lead to the bucket.
-fn take_settings(file: &mut RecoveryFile, settings: StoredSettings) {
+fn apply_settings(file: &mut RecoveryFile, settings: StoredSettings) {
     let StoredSettings { mut spec, secrets, config_maps } = settings;
     spec.hibernate = false;
     spec.paused = false;
@@ -236,16 +244,18 @@ fn take_settings(file: &mut RecoveryFile, settings: StoredSettings) {
     file.spec = spec;
 
     let of_bucket = References::of_bucket(&file.name, &file.spec);
-    for secret in secrets.into_iter().filter(|one| !of_bucket.secrets.contains(&one.name_any())) {
+    for secret in
+        secrets.into_iter().filter(|secret| !of_bucket.secrets.contains(&secret.name_any()))
+    {
         replace(&mut file.secrets, secret);
     }
     let config_maps = config_maps.into_iter();
-    for map in config_maps.filter(|one| !of_bucket.config_maps.contains(&one.name_any())) {
+    for map in config_maps.filter(|map| !of_bucket.config_maps.contains(&map.name_any())) {
         replace(&mut file.config_maps, map);
     }
 }
 
-/// Puts `object` in the place of the saved one of its name, whose annotations it keeps.
+/// Replaces the saved object of the same name with `object`, and keeps its annotations.
 fn replace<K: Resource>(saved: &mut Vec<K>, mut object: K) {
     let name = object.name_any();
     if let Some(mut old) = saved.extract_if(.., |old| old.name_any() == name).last() {
@@ -256,9 +266,9 @@ fn replace<K: Resource>(saved: &mut Vec<K>, mut object: K) {
 
 /// Makes `spec` admit the clients of a `list` that has no settings, as 0.9 and earlier wrote it.
 ///
-/// Such a list does not tell which topics got a rule after the file, with the list `saved`, was
-/// made. So a client may write only to the topics that the file knows.
-fn take_clients(spec: &mut CretoClusterSpec, list: &ClientList, saved: &ClientList) {
+/// Such a list does not tell which topics got a rule after the file was saved. So a client may
+/// write only to the topics that the file knows, whose own list is `saved`.
+fn apply_clients(spec: &mut CretoClusterSpec, list: &ClientList, saved: &ClientList) {
     let mut known: Vec<String> = spec.intake_topics().map(|topic| topic.name.clone()).collect();
     known.extend(saved.clients.iter().flat_map(|client| client.spec.topics.clone()).flatten());
 
@@ -315,7 +325,7 @@ fn with_known_topics(
 }
 
 /// Puts the tokens file of `list` into the Secret that the spec names for it.
-fn take_tokens_file(file: &mut RecoveryFile, list: &ClientList) {
+fn apply_tokens_file(file: &mut RecoveryFile, list: &ClientList) {
     let tokens = file.spec.api.as_mut().and_then(|api| api.tokens.as_mut());
     let Some((tokens, content)) = tokens.zip(list.tokens_file.clone()) else { return };
     if tokens.secret_name.is_empty() {
@@ -337,6 +347,7 @@ fn take_tokens_file(file: &mut RecoveryFile, list: &ClientList) {
     file.secrets.push(secret);
 }
 
+/// Prints the clients that the restored cluster admits.
 fn describe_clients(file: &RecoveryFile) {
     let api = file.spec.effective(&file.name).api;
     if api.as_ref().is_none_or(|api| api.admits_anonymous()) {

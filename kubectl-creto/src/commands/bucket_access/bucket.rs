@@ -24,27 +24,28 @@ use tempfile::NamedTempFile;
 /// The retry period and response timeout. The endpoint may be reachable only inside the cluster.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The starts of the variables from which the stores take credentials, such as a login's file.
+/// The prefixes of the environment variables from which the object stores take credentials, such as
+/// the path of a login's file.
 const IDENTITY_VARIABLES: [&str; 5] =
     ["AWS_", "AZURE_", "GOOGLE_", "IDENTITY_ENDPOINT", INSTANCE_METADATA];
 
-/// The local end of a pod through which a bucket is read.
+/// The local end of the port-forward to a proxy pod, through which a bucket is read.
 #[derive(Clone)]
 pub struct Route {
     /// An S3 endpoint that reads with the destination's identity.
     pub url: String,
-    /// The token that it requires.
+    /// The token that the proxy requires.
     pub token: String,
 }
 
-/// The destination's credentials and encryption key in this process's environment.
+/// Returns the destination's credentials and encryption keys from this process's environment.
 pub fn local_credentials(destination: &Destination) -> BTreeMap<String, String> {
     let names = destination.credential_keys().iter().map(|(name, _)| *name).chain([KEY, OLD_KEYS]);
     let set = names.filter_map(|name| Some((name.to_owned(), std::env::var(name).ok()?)));
     set.filter(|(_, value)| !value.trim().is_empty()).collect()
 }
 
-/// A bucket with credentials.
+/// A bucket, with the credentials and keys to read it.
 pub struct Reader {
     bucket: Bucket,
     variables: BTreeMap<String, String>,
@@ -53,30 +54,36 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// Takes the credentials from the destination's Secrets, or else from this process. Any of the
-    /// Secrets may add to the key ring.
+    /// Creates a reader with the credentials from the destination's Secrets among `saved`, or else
+    /// from this process. Any of the Secrets may add to the key ring, which has the earlier backup
+    /// keys.
     pub fn with(destination: &Destination, saved: &[Secret], config_maps: &[ConfigMap]) -> Self {
-        let (store, s3) = (destination.store(), destination.s3.as_ref());
+        let store = destination.store();
+        let s3 = destination.s3.as_ref();
         let mut variables = local_credentials(destination);
         variables.extend(std::env::vars_os().filter_map(|(name, value)| {
             let name = name.into_string().ok()?;
-            let is_wanted = IDENTITY_VARIABLES.iter().any(|start| name.starts_with(start))
+            let is_relevant = IDENTITY_VARIABLES.iter().any(|start| name.starts_with(start))
                 || name.to_uppercase().ends_with("_PROXY");
-            is_wanted.then_some((name, value.into_string().ok()?))
+            is_relevant.then_some((name, value.into_string().ok()?))
         }));
+
         let secrets = [store.credentials_secret, destination.encryption_secret.as_deref()];
         for (name, is_key) in secrets.into_iter().zip([false, true]) {
-            let Some(secret) = saved.iter().find(|it| name == Some(&it.name_any())) else {
+            let Some(secret) = saved.iter().find(|secret| name == Some(&secret.name_any())) else {
                 continue;
             };
             let keys = destination.credential_keys().iter().map(|(key, _)| *key).chain([KEY]);
             for key in keys.filter(|key| (*key == KEY) == is_key) {
                 match secret.data.as_ref().and_then(|data| data.get(key)) {
-                    Some(it) => variables.insert(key.into(), String::from_utf8_lossy(&it.0).into()),
+                    Some(value) => {
+                        variables.insert(key.into(), String::from_utf8_lossy(&value.0).into())
+                    }
                     None => variables.remove(key),
                 };
             }
         }
+
         let rings = saved.iter().filter_map(|secret| secret.data.as_ref()?.get(OLD_KEYS));
         for ring in rings.filter(|_| destination.encryption_secret.is_some()) {
             variables
@@ -84,13 +91,15 @@ impl Reader {
                 .or_default()
                 .extend([",", &String::from_utf8_lossy(&ring.0)]);
         }
+
         let ca = config_maps
             .iter()
-            .find(|it| store.ca_config_map == Some(&it.name_any()))
+            .find(|map| store.ca_config_map == Some(&map.name_any()))
             .and_then(|ca| {
                 let file = NamedTempFile::new().ok()?;
                 std::fs::write(&file, ca.data.as_ref()?.get("ca.crt")?).ok().map(|()| file)
             });
+
         let bucket = Bucket {
             bucket: store.bucket,
             prefix: store.prefix.unwrap_or_default().to_owned(),
@@ -115,10 +124,11 @@ impl Reader {
         self.variables.iter().collect()
     }
 
-    /// Reads through a pod, if there is a `route`.
+    /// Makes the reader use the proxy pod, if there is a `route`.
     pub fn through(mut self, route: Option<&Route>) -> Self {
         let Some(Route { url, token }) = route else { return self };
         self.variables.retain(|name, _| !name.to_uppercase().ends_with("_PROXY"));
+
         // The pod presents any store as S3, and uses its own credentials.
         let name = self.bucket.bucket.rsplit('/').next().unwrap_or_default().to_owned();
         self.bucket = Bucket {
@@ -134,51 +144,61 @@ impl Reader {
         self.with_long_timeout()
     }
 
+    /// Opens the directory of `chain` in the bucket.
     pub fn repository(&self, chain: Hash) -> Result<Repository, BackupError> {
         self.bucket.repository_with(chain, &self.environment())
     }
 
     /// Waits longer for the bucket, for a caller that cannot do without it.
     pub fn with_long_timeout(mut self) -> Self {
-        (self.bucket.retry, self.bucket.patience) = (TIMEOUT * 10, TIMEOUT * 10);
+        self.bucket.retry = TIMEOUT * 10;
+        self.bucket.patience = TIMEOUT * 10;
         self
     }
 
-    /// The chains that have a directory in the bucket.
+    /// Lists the chains that have a directory in the bucket.
     pub async fn chains(&self) -> Result<Vec<Hash>, BackupError> {
         self.bucket.chains(&self.environment()).await
     }
 
-    /// Reads all chains of the bucket.
+    /// Reads all chains of the bucket, and which of them continues which.
     pub async fn family(&self) -> Result<Family, BackupError> {
         let chains = self.chains().await?.into_iter();
         let chains = chains.map(|chain| Ok((chain, self.repository(chain)?)));
         Family::read(&chains.collect::<Result<Vec<_>, BackupError>>()?).await
     }
 
-    /// The verified backups of each chain, one in a line.
+    /// Returns the output of `restore --list`: the verified backups of each chain, one per line.
     pub async fn list(&self) -> Result<String, BackupError> {
-        let (mut text, family) = (String::new(), self.family().await?);
+        let mut text = String::new();
+        let family = self.family().await?;
+
         for chain in self.chains().await? {
             let repository = self.repository(chain)?;
             writeln!(text, "chain {chain}").unwrap_or_default();
             if let Some(next) = family.successors(chain).last() {
                 writeln!(text, "  continued by {}", next.chain_id).unwrap_or_default();
             }
-            let (mut key, mut increments) =
-                (None, repository.increments().list_with_key(None).await?);
-            for backup in repository.backups().list().await?.into_iter().filter(|it| it.verified) {
-                let Ok(it) = backup.manifest else { continue };
-                if it.key != key {
-                    (key, increments) =
-                        (it.key, repository.increments().list_with_key(it.key).await?);
+
+            let mut key = None;
+            let mut increments = repository.increments().list_with_key(None).await?;
+            for backup in
+                repository.backups().list().await?.into_iter().filter(|backup| backup.verified)
+            {
+                let Ok(manifest) = backup.manifest else { continue };
+                if manifest.key != key {
+                    key = manifest.key;
+                    increments = repository.increments().list_with_key(manifest.key).await?;
                 }
-                let archived = continued_to(&it, &increments);
+                let archived = continued_to(&manifest, &increments);
                 let archived = archived.map(|to| format!(", archived to {to}")).unwrap_or_default();
-                let range = format!("sequences {} to {}{archived}", it.first, it.sequence);
-                writeln!(text, "  {}  {}  {range}", backup.id, it.cluster).unwrap_or_default();
+                let range =
+                    format!("sequences {} to {}{archived}", manifest.first, manifest.sequence);
+                writeln!(text, "  {}  {}  {range}", backup.id, manifest.cluster)
+                    .unwrap_or_default();
             }
         }
+
         Ok(if text.is_empty() {
             "the bucket has no backups under this prefix\n".into()
         } else {

@@ -17,15 +17,16 @@ use kube::{Api, api::ListParams};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
-/// The pod ends by itself if this command is killed.
+/// The pod's deadline, by which it ends by itself if this command is killed.
 const DEADLINE_SECONDS: i64 = 24 * 3600;
 
 /// Returns a pod that is placed like the Jobs of `spec`.
-fn placed(spec: &CretoClusterSpec, image: &str) -> Value {
+fn base_pod(spec: &CretoClusterSpec, image: &str) -> Value {
     let mut pod = temporary_pod::manifest(spec, "creto-relay-", image, "proxy");
     // Egress policies for the bucket select this label.
     pod["metadata"]["labels"]["app.kubernetes.io/name"] = json!("cretoai-backup");
     pod["spec"]["activeDeadlineSeconds"] = json!(DEADLINE_SECONDS);
+
     if let Some(resources) = spec.backup.as_ref().and_then(|backup| backup.resources.as_ref()) {
         pod["spec"]["containers"][0]["resources"] = json!(resources);
     }
@@ -42,17 +43,20 @@ pub(in crate::commands) fn manifest(
     image: &str,
     token: &str,
 ) -> Value {
-    let mut pod = placed(spec, image);
+    let mut pod = base_pod(spec, image);
+
     let container = &mut pod["spec"]["containers"][0];
     let hash = Hash::of_bytes(token.as_bytes());
     container["command"] = json!(["/usr/bin/cretoai-backup"]);
     container["args"] =
         json!(["proxy", format!("--port={RELAY_PORT}"), format!("--token-hash={hash}")]);
     container["env"] = variables(spec, destination).into();
+
     if let Some(name) = destination.store().ca_config_map {
         container["volumeMounts"] = json!([{ "name": "ca", "mountPath": "/etc/ca" }]);
         pod["spec"]["volumes"] = json!([{ "name": "ca", "configMap": { "name": name } }]);
     }
+
     pod["spec"]["serviceAccountName"] = json!(destination.service_account_name);
     if destination.azure.is_some() && destination.service_account_name.is_some() {
         // Azure's webhook injects the token only into pods with this label.
@@ -63,7 +67,8 @@ pub(in crate::commands) fn manifest(
 
 /// Returns the variables of the destination, and those of `spec.backup.env` that it does not set.
 fn variables(spec: &CretoClusterSpec, destination: &Destination) -> Vec<Value> {
-    let (store, s3) = (destination.store(), destination.s3.as_ref());
+    let store = destination.store();
+    let s3 = destination.s3.as_ref();
     let flag = |is_set: bool| is_set.then_some("true");
     let settings = [
         ("CRETO_BACKUP_BUCKET", Some(store.bucket.as_str())),
@@ -76,26 +81,29 @@ fn variables(spec: &CretoClusterSpec, destination: &Destination) -> Vec<Value> {
         ("AZURE_STORAGE_ACCOUNT", destination.azure.as_ref().map(|azure| azure.account.as_str())),
     ];
     let set = settings.into_iter().filter_map(|(name, value)| Some((name, value?)));
-    let mut all = Vec::from_iter(set.map(|(name, value)| json!({ "name": name, "value": value })));
+    let mut variables =
+        Vec::from_iter(set.map(|(name, value)| json!({ "name": name, "value": value })));
+
     if let Some(secret) = store.credentials_secret {
         // Without the Secret, the pod fails at once instead of waiting for it.
-        all.extend(destination.credential_keys().iter().map(|(key, _)| {
+        variables.extend(destination.credential_keys().iter().map(|(key, _)| {
             let source = json!({ "name": secret, "key": key, "optional": true });
             json!({ "name": key, "valueFrom": { "secretKeyRef": source } })
         }));
     }
+
     for variable in spec.backup.iter().flat_map(|backup| &backup.env) {
-        if all.iter().all(|set| set["name"] != variable.name) {
-            all.push(json!(variable));
+        if variables.iter().all(|existing| existing["name"] != variable.name) {
+            variables.push(json!(variable));
         }
     }
-    all
+    variables
 }
 
 /// Returns the images to try, in order, until one has the proxy. `named` is that of --relay-image.
 ///
-/// Scripts for releases before 0.7 name the operator's image, and a cluster may still run such a
-/// release. The last resort is therefore this release's node image in the same registry.
+/// An older script may name the operator's image, and a cluster may run a release without the
+/// proxy. The last resort is therefore this release's node image in the same registry.
 pub(in crate::commands) async fn images(
     scope: &Scope,
     spec: &CretoClusterSpec,
@@ -108,8 +116,9 @@ pub(in crate::commands) async fn images(
     if let Some(error) = default.err().filter(|_| images.is_empty()) {
         eprintln!("warning: no pod can read it, unless --relay-image names a node image: {error}");
     }
-    let mut split = images.iter().filter_map(|image| image.rsplit_once('/'));
-    let own = split
+
+    let mut references = images.iter().filter_map(|image| image.rsplit_once('/'));
+    let own = references
         .find(|(_, name)| name.starts_with("cretoai-"))
         .map(|(registry, _)| format!("{registry}/cretoai-node:{}", env!("CARGO_PKG_VERSION")));
     images.extend(own);
@@ -120,12 +129,14 @@ pub(in crate::commands) async fn images(
 /// Returns the operator's default image of nodes. Anybody can label a pod, so the candidates have
 /// to agree.
 async fn default_image(scope: &Scope) -> Result<String, Error> {
-    let (api, selector) =
-        (Api::<Pod>::all(scope.client.clone()), ListParams::default().labels(OPERATOR));
+    let api = Api::<Pod>::all(scope.client.clone());
+    let selector = ListParams::default().labels(OPERATOR);
     let pods = limited("looking for the operator's images", api.list(&selector)).await?;
+
     let containers = pods.into_iter().filter_map(|pod| pod.spec).flat_map(|spec| spec.containers);
-    let mut images =
-        Vec::from_iter(containers.filter(|it| it.name == "operator").filter_map(node_image));
+    let mut images = Vec::from_iter(
+        containers.filter(|container| container.name == "operator").filter_map(node_image),
+    );
     images.dedup();
     match images.as_slice() {
         [image] => Ok(image.clone()),
@@ -140,7 +151,8 @@ fn node_image(operator: Container) -> Option<String> {
 /// Forwards each connection of `listener` to the pod.
 pub(in crate::commands) async fn forward(listener: TcpListener, scope: Scope, pod: String) {
     while let Ok((stream, _)) = listener.accept().await {
-        let (scope, pod) = (scope.clone(), pod.clone());
+        let scope = scope.clone();
+        let pod = pod.clone();
         tokio::spawn(async move {
             if let Err(error) = forward_to(&scope, &pod, RELAY_PORT, stream).await {
                 eprintln!("warning: pod/{pod}: {error}");

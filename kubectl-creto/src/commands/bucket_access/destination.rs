@@ -1,4 +1,5 @@
-//! The flags that name a backup's location when no resource records it any more.
+//! The flags of `kubectl creto restore` that name a backup's bucket when no resource records it any
+//! more, and their conversion into the `Destination` of a CretoCluster.
 
 use cretoai_args::bucket_url::{BucketUrl, Store};
 use cretoai_crds::{Access, Azure, Destination, Gcs, S3};
@@ -41,10 +42,13 @@ pub struct Location {
     pub encryption_secret: Option<String>,
 }
 
+/// Parses the URL of --bucket into a destination without credentials.
 fn bucket(url: &str) -> Result<Destination, String> {
     let url = BucketUrl::parse(url).map_err(|error| error.to_string())?;
-    let (bucket, prefix) = (url.name.to_owned(), url.prefix.map(str::to_owned));
+    let bucket = url.name.to_owned();
+    let prefix = url.prefix.map(str::to_owned);
     let access = |prefix| Access { prefix, ..Access::default() };
+
     let mut destination = Destination::default();
     match url.store {
         Store::S3 => {
@@ -61,7 +65,8 @@ fn bucket(url: &str) -> Result<Destination, String> {
         }
         Store::Google => destination.gcs = Some(Gcs { bucket, access: access(prefix) }),
         Store::Azure { account: Some(account) } => {
-            let (account, container) = (account.to_owned(), bucket);
+            let account = account.to_owned();
+            let container = bucket;
             destination.azure = Some(Azure { account, container, access: access(prefix) });
         }
         // A pod has neither this machine's directories nor its variables.
@@ -74,11 +79,12 @@ fn bucket(url: &str) -> Result<Destination, String> {
 }
 
 impl Location {
-    /// The destination, if --bucket is given.
+    /// Returns the destination that the flags describe, if --bucket is given.
     pub fn destination(&self) -> Option<Destination> {
         let mut destination = self.bucket.clone()?;
         let common =
             || (self.endpoint.clone(), self.credentials_secret.clone(), self.ca_config_map.clone());
+
         if let Some(s3) = &mut destination.s3 {
             (s3.endpoint, s3.credentials_secret, s3.ca_config_map) = common();
             s3.virtual_hosted = self.virtual_hosted;
@@ -86,10 +92,12 @@ impl Location {
                 s3.region.clone_from(region);
             }
         }
+
         let azure = destination.azure.iter_mut().map(|azure| &mut azure.access);
         for access in azure.chain(destination.gcs.iter_mut().map(|gcs| &mut gcs.access)) {
             (access.endpoint, access.credentials_secret, access.ca_config_map) = common();
         }
+
         Some(Destination {
             encryption_secret: self.encryption_secret.clone(),
             service_account_name: self.service_account.clone(),
@@ -98,15 +106,19 @@ impl Location {
         })
     }
 
-    /// The destination, if --bucket is given, with what `saved` has for the other flags. The key
-    /// is always inherited, and the server and the identity within one kind of store.
+    /// Returns the destination if --bucket is given, with the values of `saved` for missing flags.
+    ///
+    /// The encryption key is always inherited. The server and the identity are inherited only
+    /// within the same kind of store, and the identity only if no flag names one.
     pub fn over(&self, saved: &Destination) -> Option<Destination> {
-        let (bucket, mut merged) = (self.bucket.as_ref()?, self.clone());
+        let bucket = self.bucket.as_ref()?;
+        let mut merged = self.clone();
         merged.encryption_secret = merged.encryption_secret.or(saved.encryption_secret.clone());
         if (bucket.s3.is_some(), bucket.gcs.is_some()) != (saved.s3.is_some(), saved.gcs.is_some())
         {
             return merged.destination();
         }
+
         let store = saved.store();
         merged.endpoint = merged.endpoint.or(store.endpoint.map(str::to_owned));
         merged.ca_config_map = merged.ca_config_map.or(store.ca_config_map.map(str::to_owned));
@@ -118,6 +130,7 @@ impl Location {
             merged.service_account.clone_from(&saved.service_account_name);
             merged.instance_metadata = saved.instance_metadata == Some(true);
         }
+
         let mut destination = merged.destination()?;
         if let Some((new, old)) = destination.s3.as_mut().zip(saved.s3.as_ref()) {
             new.region = self.region.clone().unwrap_or_else(|| old.region.clone());
@@ -151,10 +164,13 @@ mod tests {
             let flags = Location { bucket: bucket(url).ok(), ..flags };
             json!(flags.over(&serde_json::from_value(saved.clone()).unwrap()))
         };
+
         let mut expected = saved.clone();
         expected["s3"]["bucket"] = json!("west");
         assert_eq!(over("s3://west/prod", Location::default()), expected);
-        let (region, service_account) = (Some("us-west-1".into()), Some("backup".into()));
+
+        let region = Some("us-west-1".into());
+        let service_account = Some("backup".into());
         let s3 = json!({
             "bucket": "west", "region": "us-west-1", "virtualHosted": true,
             "endpoint": "https://s3.example",
@@ -163,6 +179,7 @@ mod tests {
             over("s3://west", Location { region, service_account, ..Location::default() }),
             json!({ "s3": s3, "encryptionSecret": "key", "serviceAccountName": "backup" })
         );
+
         let other_store = json!({ "gcs": { "bucket": "west" }, "encryptionSecret": "key" });
         assert_eq!(over("gs://west", Location::default()), other_store);
     }

@@ -1,8 +1,11 @@
 //! Chooses the bucket that a restore reads, and gets access to it.
 //!
-//! A recovery file names the bucket of the lost region, which may be gone too. So the flags come
-//! first, then the destination of a waiting CretoCluster if that has the file's chain, and then the
-//! file's own. The backup key always comes from the file, unless a flag names another.
+//! A recovery file, the saved spec and Secrets of a cluster, names the bucket of the lost region,
+//! which may be gone too. So the flags come first, then the destination of a CretoCluster that
+//! waits for the restore if that bucket has the file's chain, and then the file's own. The backup
+//! key always comes from the file, unless a flag names another.
+//!
+//! If this machine cannot read the bucket, a temporary pod in the cluster acts as a proxy.
 
 use super::{
     bucket::{Reader, Route},
@@ -45,11 +48,11 @@ pub(in crate::commands) struct ConnectOptions {
     pub(in crate::commands) may_create_namespace: bool,
 }
 
-/// What gives access to a bucket.
+/// Opens buckets, with the Kubernetes objects that hold their credentials.
 pub(in crate::commands) struct Connector<'a> {
     pub(in crate::commands) scope: &'a Scope,
     options: ConnectOptions,
-    /// The spec that places a temporary pod.
+    /// The spec from which a temporary pod gets its placement and settings.
     pub(in crate::commands) spec: &'a CretoClusterSpec,
     /// Of two objects with one name, the first counts.
     pub(in crate::commands) secrets: Vec<Secret>,
@@ -57,7 +60,7 @@ pub(in crate::commands) struct Connector<'a> {
     pub(in crate::commands) service_accounts: Vec<ServiceAccount>,
     /// The Secret for --credentials-from-env.
     pub(in crate::commands) credentials: Option<Secret>,
-    /// The way to the last bucket that was connected, unless this machine reads it.
+    /// The proxy for the last bucket that was connected, or `None` if this machine reads it.
     pub(in crate::commands) route: Option<Route>,
     pods: &'a mut Pods,
 }
@@ -94,36 +97,40 @@ impl<'a> Connector<'a> {
         let encryption_secret = saved.encryption_secret.clone();
         let waiting = waiting.map(|waiting| Destination { encryption_secret, ..waiting.clone() });
         if let Some(waiting) = waiting.filter(|waiting| flags.is_none() && waiting != saved) {
-            let (reader, place) =
-                (self.connect(&waiting).await?.with_long_timeout(), waiting.location());
+            let reader = self.connect(&waiting).await?.with_long_timeout();
+            let location = waiting.location();
             match reader.chains().await {
                 Ok(chains) if chains.contains(&chain) => {
-                    eprintln!("reading {place}, the destination of the waiting CretoCluster");
+                    eprintln!("reading {location}, the destination of the waiting CretoCluster");
                     return Ok((waiting, reader));
                 }
-                Ok(_) => eprintln!("{place} does not have chain {chain}"),
+                Ok(_) => eprintln!("{location} does not have chain {chain}"),
                 // The file's bucket may lack the newest chains, so an outage must not select it.
-                Err(error) if place != saved.location() && !error.is_forbidden() => {
+                Err(error) if location != saved.location() && !error.is_forbidden() => {
                     return Err(failed(format!(
                         "cannot tell whether the destination of the waiting CretoCluster has this \
                          ledger: {error}; name the bucket to read with --bucket"
                     )));
                 }
-                Err(error) => eprintln!("warning: cannot read {place}: {error}"),
+                Err(error) => eprintln!("warning: cannot read {location}: {error}"),
             }
             eprintln!("reading {}, the destination of the recovery file", saved.location());
         }
+
         let destination = flags.unwrap_or_else(|| saved.clone());
         let reader = self.connect(&destination).await?.with_long_timeout();
         Ok((destination, reader))
     }
 
-    /// Returns a reader of `destination`. If this machine cannot list it, that reads through a pod.
+    /// Returns a reader of `destination`. It reads through a pod if this machine cannot list the
+    /// bucket and the options allow one. If no pod works either, the reader's own calls fail.
     pub(in crate::commands) async fn connect(
         &mut self,
         destination: &Destination,
     ) -> Result<Reader, Error> {
-        let (scope, store) = (self.scope, destination.store());
+        let scope = self.scope;
+        let store = destination.store();
+
         // The objects for another bucket are in the namespace, and not in the file.
         let stored = store.credentials_secret.filter(|_| !self.options.credentials_from_env);
         for name in stored.into_iter().chain(destination.encryption_secret.as_deref()) {
@@ -138,6 +145,7 @@ impl<'a> Connector<'a> {
             let read = limited("reading the CA", scope.api().get_opt(name)).await;
             self.config_maps.extend(self.if_allowed(read)?);
         }
+
         let reader = Reader::with(destination, &self.secrets, &self.config_maps);
         self.route = None;
         if !self.options.may_start_pod {
@@ -149,8 +157,9 @@ impl<'a> Connector<'a> {
             eprintln!("without --dry-run, a temporary pod reads it");
             return Ok(reader);
         }
-        let named = self.options.relay_image.as_deref();
-        for image in bucket_pod::images(scope, self.spec, named).await {
+
+        let relay_image = self.options.relay_image.as_deref();
+        for image in bucket_pod::images(scope, self.spec, relay_image).await {
             match self.start_proxy(destination, &image).await {
                 Ok(route) => self.route = Some(route),
                 // The proxy itself fails with 1. Any other code comes from an image without it.
@@ -158,14 +167,15 @@ impl<'a> Connector<'a> {
                     eprintln!("warning: {image} is no node image: exit code {code}");
                     continue;
                 }
-                Err(why) => eprintln!("warning: cannot read it through the cluster: {why}"),
+                Err(error) => eprintln!("warning: cannot read it through the cluster: {error}"),
             }
             break;
         }
         Ok(reader.through(self.route.as_ref()))
     }
 
-    /// Without a recovery file, the user needs no right to read Secrets, because the Job checks too.
+    /// Turns a failed read into a warning, unless there is a recovery file. Without one, the user
+    /// needs no permission to read Secrets, because the restore's Job checks the bucket too.
     fn if_allowed<K>(&self, read: Result<Option<K>, Error>) -> Result<Option<K>, Error> {
         match read {
             Err(error) if !self.options.has_recovery_file => {
@@ -186,6 +196,7 @@ impl<'a> Connector<'a> {
         let manifest = bucket_pod::manifest(self.spec, destination, image, &token);
         let (listener, url, pod) = self.start_pod(manifest, destination).await?;
         tokio::spawn(bucket_pod::forward(listener, self.scope.clone(), pod.clone()));
+
         let route = Route { url, token };
         let reader = Reader::with(destination, &[], &[]).through(Some(&route));
         tokio::select! {
@@ -203,13 +214,19 @@ impl<'a> Connector<'a> {
         manifest: Value,
         destination: &Destination,
     ) -> Result<(TcpListener, String, String), Error> {
-        let (scope, spec, write_options, store) =
-            (self.scope, self.spec, self.options.write_options, destination.store());
+        let scope = self.scope;
+        let spec = self.spec;
+        let write_options = self.options.write_options;
+        let store = destination.store();
+
         if self.options.may_create_namespace {
             prepare_namespace(scope, write_options, self.credentials.clone()).await?;
         }
+
         let variables = spec.backup.iter().flat_map(|backup| &backup.env);
-        let needed = variables.flat_map(|it| &it.value_from).map(|it| &it.secret_key_ref.name);
+        let needed = variables
+            .flat_map(|variable| &variable.value_from)
+            .map(|source| &source.secret_key_ref.name);
         let needed = needed.chain(&spec.pod_template.image_pull_secrets).map(String::as_str);
         for name in needed.chain(store.credentials_secret) {
             if let Some(mut secret) = saved(&self.secrets, Some(name), spec) {
@@ -219,10 +236,11 @@ impl<'a> Connector<'a> {
         if let Some(mut ca) = saved(&self.config_maps, store.ca_config_map, spec) {
             create_missing(scope, write_options, &mut ca).await?;
         }
-        let account = destination.service_account_name.as_deref();
-        if let Some(mut account) = saved(&self.service_accounts, account, spec) {
-            create_missing(scope, write_options, &mut account).await?;
+        let service_account = destination.service_account_name.as_deref();
+        if let Some(mut service_account) = saved(&self.service_accounts, service_account, spec) {
+            create_missing(scope, write_options, &mut service_account).await?;
         }
+
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let url = format!("http://{}", listener.local_addr()?);
         let pod = temporary_pod::start(scope, manifest).await?;

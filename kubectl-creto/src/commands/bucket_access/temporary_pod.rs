@@ -1,4 +1,8 @@
-//! A pod that a command runs for a while, and that the namespace's policies admit.
+//! Creates, watches and deletes the short-lived pods of commands, such as a bucket proxy or a run
+//! of `cretoai-backup check`.
+//!
+//! The pods have a restricted security context and the cluster's own metadata, so that the
+//! namespace's policies admit them.
 
 use crate::{
     access::{Scope, limited},
@@ -18,18 +22,21 @@ pub(in crate::commands) const CONTAINER: &str = "main";
 const START_TIMEOUT: Duration = Duration::from_secs(300);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A restricted pod with the metadata, resources and Nodes of the validators.
+/// Returns a restricted pod with the metadata, resources, node selector and tolerations of the
+/// validators. Its name starts with `prefix`.
 pub(in crate::commands) fn manifest(
     spec: &CretoClusterSpec,
     prefix: &str,
     image: &str,
     argument: &str,
 ) -> Value {
-    let (template, mut inherited) = (&spec.pod_template, spec.inherited_metadata.clone());
+    let template = &spec.pod_template;
+    let mut inherited = spec.inherited_metadata.clone();
     inherited.labels.extend(template.labels.clone());
     inherited.annotations.extend(template.annotations.clone());
     let mut metadata = json!(inherited);
     metadata["generateName"] = json!(prefix);
+
     let pull_secrets =
         Vec::from_iter(template.image_pull_secrets.iter().map(|name| json!({ "name": name })));
     json!({
@@ -64,13 +71,13 @@ pub(in crate::commands) fn manifest(
 /// Creates the pod, and returns its name once its container has started. Otherwise deletes it.
 pub(in crate::commands) async fn start(scope: &Scope, manifest: Value) -> Result<String, Error> {
     let name = create(scope, manifest).await?;
-    let why = match wait_for_start(scope, &name).await {
+    let error = match wait_for_start(scope, &name).await {
         Ok(None | Some(0)) => return Ok(name),
         Ok(Some(code)) => exited(scope, &name, code).await,
         Err(error) => error,
     };
     delete(scope, &name).await;
-    Err(why)
+    Err(error)
 }
 
 /// Waits until a pod that should keep running has ended, and returns that as an error.
@@ -83,6 +90,7 @@ pub(in crate::commands) async fn failure(scope: &Scope, name: &str) -> Error {
     }
 }
 
+/// Returns the error for a pod that has exited with `code`, including its log.
 async fn exited(scope: &Scope, name: &str, code: i32) -> Error {
     let log = log(scope, name).await.unwrap_or_else(|error| error.to_string());
     Error::PodExited { name: name.to_owned(), code, log: log.trim_end().to_owned() }
@@ -107,6 +115,7 @@ pub(in crate::commands) async fn run(
             return Err(error);
         }
     };
+
     // From here on, an error leaves the pod to its work.
     eprintln!("follow it with: kubectl logs --namespace {} --follow {name}", scope.namespace);
     let code = loop {
@@ -119,13 +128,17 @@ pub(in crate::commands) async fn run(
             code => code?,
         };
     };
+
     let output = log(scope, &name).await?;
     delete(scope, &name).await;
     Ok((code, output))
 }
 
+/// Creates the pod, and returns its generated name.
 async fn create(scope: &Scope, manifest: Value) -> Result<String, Error> {
-    let (pod, deadline) = (serde_json::from_value(manifest)?, Instant::now() + START_TIMEOUT);
+    let pod = serde_json::from_value(manifest)?;
+    let deadline = Instant::now() + START_TIMEOUT;
+
     let name = loop {
         match limited("creating a pod", scope.api::<Pod>().create(&PostParams::default(), &pod))
             .await
@@ -148,16 +161,15 @@ async fn create(scope: &Scope, manifest: Value) -> Result<String, Error> {
 async fn wait_for_start(scope: &Scope, name: &str) -> Result<Option<i32>, Error> {
     let deadline = Instant::now() + START_TIMEOUT;
     loop {
-        let status = limited("reading a pod", scope.api::<Pod>().get(name))
-            .await?
-            .status
-            .unwrap_or_default();
+        let pod = limited("reading a pod", scope.api::<Pod>().get(name)).await?;
+        let status = pod.status.unwrap_or_default();
         let mut containers = status.container_statuses.into_iter().flatten();
         let state = containers
             .find(|container| container.name == CONTAINER)
-            .and_then(|own| own.state)
+            .and_then(|container| container.state)
             .unwrap_or_default();
-        let why = match state.terminated.map(|exit| exit.exit_code) {
+
+        let reason = match state.terminated.map(|exit| exit.exit_code) {
             Some(code) => return Ok(Some(code)),
             None if state.running.is_some() => return Ok(None),
             None if Instant::now() < deadline => {
@@ -166,13 +178,15 @@ async fn wait_for_start(scope: &Scope, name: &str) -> Result<Option<i32>, Error>
             }
             None => state.waiting.and_then(|waiting| waiting.message.or(waiting.reason)),
         };
-        let why =
-            why.or_else(|| status.conditions?.into_iter().find_map(|condition| condition.message));
-        let why = why.unwrap_or_else(|| "see the Events of the namespace".into());
-        return Err(Error::Connect(format!("pod/{name} does not start: {why}")));
+
+        let reason = reason
+            .or_else(|| status.conditions?.into_iter().find_map(|condition| condition.message));
+        let reason = reason.unwrap_or_else(|| "see the Events of the namespace".into());
+        return Err(Error::Connect(format!("pod/{name} does not start: {reason}")));
     }
 }
 
+/// Deletes the pod. A failure is only a warning.
 pub(in crate::commands) async fn delete(scope: &Scope, name: &str) {
     let what = format!("deleting pod {name}");
     if let Err(error) =

@@ -1,4 +1,5 @@
-//! Deletes the pods, the volumes and the genesis of a chain whose records the bucket has.
+//! The destructive step of `restore --lost-quorum`: deletes the pods, the volumes and the genesis
+//! ConfigMap of a chain, once the bucket is verified to have its records.
 
 use super::{
     environment::Environment,
@@ -12,7 +13,7 @@ use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Whether the deletion of a verified claim has been requested, which nothing can undo.
+/// Returns true if the deletion of a verified claim has been requested, which nothing can undo.
 pub(super) fn has_begun(cluster: &CretoCluster, claims: &[PersistentVolumeClaim]) -> bool {
     let kept = claims.iter().filter(|claim| claim.metadata.deletion_timestamp.is_none());
     let kept = Vec::from_iter(kept.filter_map(|claim| claim.metadata.uid.as_deref()));
@@ -22,10 +23,13 @@ pub(super) fn has_begun(cluster: &CretoCluster, claims: &[PersistentVolumeClaim]
 impl<E: Environment> Run<'_, E> {
     /// Deletes the chain, and waits until the operator has cleared its status.
     pub(super) async fn discard(&self, replacement: &Replacement) -> Result<(), Error> {
-        let (environment, name) = (self.environment, self.name);
+        let environment = self.environment;
+        let name = self.name;
         let deadline = environment.elapsed() + TIMEOUT;
+
         loop {
             let mut objects = environment.objects().await?;
+
             // The operator clears the status before it creates any object of the new chain. If the
             // status still names the old chain now, all that was read above is of that chain.
             let cluster = self.cluster(replacement).await?;
@@ -33,13 +37,16 @@ impl<E: Environment> Run<'_, E> {
             if chain_id != Some(&replacement.chain_id) {
                 return Ok(());
             }
-            let (members, surveyed) = (members(&cluster), inspected_claims(&cluster));
+
+            let members = members(&cluster);
+            let inspected = inspected_claims(&cluster);
             for claim in std::mem::take(&mut objects.claims) {
                 let Some(pod) = pod_of(&claim, name, &members) else { continue };
-                check_inspected(&claim, &pod, &surveyed, &self.args.lost)?;
+                check_inspected(&claim, &pod, &inspected, &self.args.lost)?;
                 objects.claims.push(claim);
             }
             environment.delete(&objects).await?;
+
             if environment.elapsed() > deadline {
                 return Err(failed(format!(
                     "the old chain is not gone yet; see whether the operator runs, and whether a \

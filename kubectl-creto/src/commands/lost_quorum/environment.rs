@@ -1,4 +1,5 @@
-//! Everything that a recovery reads or changes outside of its process.
+//! Everything that `restore --lost-quorum` reads or changes outside of its process. The real
+//! implementation is in `kubernetes`, and the tests have one in memory.
 
 use crate::{error::Error, snapshot::Snapshot};
 use age::secrecy::SecretString;
@@ -13,7 +14,7 @@ use k8s_openapi::{
 use serde_json::Value;
 use std::{ops::RangeInclusive, time::Duration};
 
-/// The objects that make up a chain.
+/// The Kubernetes objects that make up a chain. The genesis is the document that started it.
 #[derive(Default)]
 pub(super) struct Objects {
     pub(super) stateful_set: Option<StatefulSet>,
@@ -22,17 +23,18 @@ pub(super) struct Objects {
     pub(super) genesis: Option<ConfigMap>,
 }
 
-/// What the bucket has been verified to have.
+/// The result of verifying a chain's records in the bucket.
 pub(super) struct Proof {
     /// The chain to restore.
     pub(super) chain_id: String,
     /// The records that were verified. The restored ledger ends with the last of them.
     pub(super) records: RangeInclusive<u64>,
-    /// The time of the last one.
+    /// The time of the last verified record.
     pub(super) time: Option<Timestamp>,
-    /// The first record of a tail that stays in the bucket, and is not resubmitted.
+    /// The first record of a tail, the records after the last checkpoint, if that stays in the
+    /// bucket and is not resubmitted.
     pub(super) withheld_from: Option<u64>,
-    /// What the user has to confirm about the restore.
+    /// The warnings about the restore that the user has to confirm.
     pub(super) questions: Vec<String>,
 }
 
@@ -43,7 +45,7 @@ pub(super) trait Environment {
 
     /// Reads the CretoCluster.
     async fn cluster(&self) -> Result<CretoCluster, Error>;
-    /// Reads the CretoCluster and its pods, and asks the nodes. Also returns all claims of the
+    /// Reads the CretoCluster and its pods, and polls the nodes. Also returns all claims of the
     /// namespace, because one that was put back by hand has no labels.
     async fn observe(&self) -> Result<(Snapshot, Vec<PersistentVolumeClaim>), Error>;
     /// Reads the objects of the chain, with all claims of the namespace.
@@ -64,7 +66,7 @@ pub(super) trait Environment {
     ) -> Result<Self::Bucket, Error>;
     /// Deletes any pod through which the bucket was read.
     async fn close_bucket(&self);
-    /// Has the survivors backed up, and waits for the result.
+    /// Requests a backup of the surviving validators, and waits for the result.
     async fn back_up(&self) -> Result<(), Error>;
     /// Verifies the records of `chain_id` from `first` on. If the bucket has nothing to restore of
     /// that chain, and `origin` is given, it verifies that chain up to the restore point instead.
@@ -78,7 +80,7 @@ pub(super) trait Environment {
         first: u64,
     ) -> Result<Proof, Error>;
 
-    /// Makes the objects that outlive the chain fit for the next one.
+    /// Prepares the objects that outlive the chain for the next one.
     async fn prepare_restore(&self) -> Result<(), Error>;
     /// Deletes these objects, in the order of their fields.
     async fn delete(&self, objects: &Objects) -> Result<(), Error>;

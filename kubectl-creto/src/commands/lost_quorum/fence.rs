@@ -1,4 +1,8 @@
-//! Decides whether a chain can still acknowledge a write.
+//! Decides whether the fence of `restore --lost-quorum` is complete, so that the chain can no
+//! longer acknowledge a write.
+//!
+//! To fence a chain, the operator stops its gateways, which serve the clients, and sets the gateway
+//! that each node accepts to the zero hash, which matches none.
 
 use super::volumes::{Content, Volume};
 use crate::{snapshot::Snapshot, status::condition};
@@ -13,24 +17,30 @@ fn is_unready_for(cluster: &CretoCluster, reason: &str) -> bool {
     ready.is_some_and(|ready| ready.reason == reason)
 }
 
-/// Whether the operator reports that it keeps clients away from the chain.
+/// Returns true if the operator reports that it keeps clients away from the chain.
 pub(super) fn is_fenced(cluster: &CretoCluster) -> bool {
     is_unready_for(cluster, FENCED)
 }
 
-/// Whether a pod may serve. A terminating pod has left the Service. On a lost Node it never goes,
-/// so it is not waited for beyond its grace period.
+/// Returns true if a pod may still serve. A terminating pod has left the Service. On a lost Node it
+/// never disappears, so it counts only until the end of its grace period.
 fn is_running(snapshot: &Snapshot, pod: &Pod) -> bool {
     pod.status.iter().any(|status| status.phase.as_deref() == Some("Running"))
-        && pod.metadata.deletion_timestamp.as_ref().is_none_or(|due| due.0 >= snapshot.now)
+        && pod
+            .metadata
+            .deletion_timestamp
+            .as_ref()
+            .is_none_or(|deadline| deadline.0 >= snapshot.now)
 }
 
-/// Says what has to happen before the chain can acknowledge nothing more, if anything.
+/// Describes what still has to happen before the chain can acknowledge nothing more, in words that
+/// follow "waiting until". Returns `None` if the fence is complete.
 pub(super) fn opening(snapshot: &Snapshot, volumes: &[Volume]) -> Option<String> {
     let pods = match &snapshot.pods {
         Ok(pods) => pods,
-        Err(why) => return Some(format!("the pods can be listed: {why}")),
+        Err(reason) => return Some(format!("the pods can be listed: {reason}")),
     };
+
     let may_run_chain = |(name, pod): (&String, &Pod)| match snapshot.node_statuses.get(name) {
         Some(Ok(node)) => node.chain_id.is_some(),
         _ => is_running(snapshot, pod),
@@ -40,9 +50,11 @@ pub(super) fn opening(snapshot: &Snapshot, volumes: &[Volume]) -> Option<String>
     if is_unready_for(&snapshot.cluster, "GenesisMissing") && !pods.iter().any(may_run_chain) {
         return None;
     }
+
     if !is_fenced(&snapshot.cluster) {
         return Some("the operator fences the chain".into());
     }
+
     let gateway = snapshot.other_pods.iter().find(|pod| {
         pod.labels().get("app.kubernetes.io/name").is_some_and(|name| name == "cretoai-api")
             && is_running(snapshot, pod)
@@ -50,6 +62,7 @@ pub(super) fn opening(snapshot: &Snapshot, volumes: &[Volume]) -> Option<String>
     if let Some(gateway) = gateway {
         return Some(format!("the gateway {} has stopped", gateway.name_any()));
     }
+
     let nobody = Hash::ZERO.to_string();
     let open = volumes.iter().filter(|volume| volume.content != Content::Lost).find(|volume| {
         snapshot.node_statuses.get(&volume.pod).into_iter().flatten().any(|node| {

@@ -1,4 +1,7 @@
-//! The [`Environment`] of a real cluster.
+//! The [`Environment`] in which `restore --lost-quorum` acts on a real cluster and its bucket.
+//!
+//! A restored chain continues its origin, the earlier chain, from a checkpoint. The records after
+//! that are the tail. The admin key signs the genesis, the document that starts a chain.
 
 use super::environment::{Environment, Objects, Proof};
 use crate::{
@@ -46,6 +49,7 @@ const CLUSTER_UID: &str = "cretoai.io/cluster-uid";
 /// The least time between two lines about the progress of a verification.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
+/// The connection to one CretoCluster. `R` resubmits the tail to the cluster that it is given.
 pub(super) struct Kubernetes<'a, R> {
     scope: &'a Scope,
     args: &'a Restore,
@@ -69,14 +73,16 @@ impl<'a, R> Kubernetes<'a, R> {
     }
 
     async fn claims(&self) -> Result<Vec<PersistentVolumeClaim>, Error> {
-        let (api, all) = (self.scope.api(), ListParams::default());
+        let api = self.scope.api();
+        let all = ListParams::default();
         Ok(limited("listing volume claims", api.list(&all)).await?.items)
     }
 
     /// Lists the cluster's pods of one program.
     async fn pods(&self, program: &str) -> Result<Vec<Pod>, Error> {
         let labels = format!("{CLUSTER}={},app.kubernetes.io/name={program}", self.name);
-        let (api, parameters) = (self.scope.api(), ListParams::default().labels(&labels));
+        let api = self.scope.api();
+        let parameters = ListParams::default().labels(&labels);
         Ok(limited("listing pods", api.list(&parameters)).await?.items)
     }
 
@@ -89,9 +95,10 @@ impl<'a, R> Kubernetes<'a, R> {
         chain_id: &str,
         first: u64,
     ) -> Result<(Proof, u64), BackupError> {
-        let invalid = |why: &dyn std::fmt::Display| BackupError::Settings(why.to_string());
-        let recovery = latest_of(self.args, cluster, chain_id).map_err(|why| invalid(&why))?;
-        let chain = chain_id.parse().map_err(|why| invalid(&why))?;
+        let invalid = |error: &dyn std::fmt::Display| BackupError::Settings(error.to_string());
+        let recovery = latest_of(self.args, cluster, chain_id).map_err(|error| invalid(&error))?;
+        let chain = chain_id.parse().map_err(|error| invalid(&error))?;
+
         let request = self.args.request(Intent { form: Form::RecoveryFile, ..Intent::default() });
         let request = Request { keeps_newest_object: true, ..request };
         let inspection =
@@ -103,8 +110,9 @@ impl<'a, R> Kubernetes<'a, R> {
                 inspection.bytes >> 20
             )));
         }
-        let found = match inspection.contents {
-            Some(found) => *found,
+
+        let preflight = match inspection.contents {
+            Some(preflight) => *preflight,
             // The inspection only warns of a backup that it cannot read.
             None => {
                 let request = Request { id: LATEST.into(), ..Request::default() };
@@ -112,8 +120,11 @@ impl<'a, R> Kubernetes<'a, R> {
                 Box::pin(run_preflight(open, &request, |_| ())).await?.contents?
             }
         };
-        let (checkpoint, questions) = (*found.records.end(), inspection.questions);
-        let withheld_from = (found.has_tail() && found.may_hide_tail).then_some(checkpoint + 1);
+        let checkpoint = *preflight.records.end();
+        let questions = inspection.questions;
+        let withheld_from =
+            (preflight.has_tail() && preflight.may_hide_tail).then_some(checkpoint + 1);
+
         let shown = Cell::new(Instant::now());
         let show_progress = |sequence: u64| {
             if shown.get().elapsed() >= PROGRESS_INTERVAL {
@@ -121,14 +132,18 @@ impl<'a, R> Kubernetes<'a, R> {
                 shown.set(Instant::now());
             }
         };
-        let proved = found.prove(first, show_progress).await?;
-        let (chain_id, records) = (chain_id.into(), proved.records);
+
+        let proved = preflight.prove(first, show_progress).await?;
+        let chain_id = chain_id.into();
+        let records = proved.records;
         let time = proved.time.map(to_kubernetes).transpose()?;
         Ok((Proof { chain_id, records, time, withheld_from, questions }, checkpoint))
     }
 
+    /// Deletes a pod without a grace period. One that is gone already is no error.
     async fn force_delete(&self, pod: &Pod) -> Result<(), Error> {
-        let (api, name) = (self.scope.api::<Pod>(), pod.name_any());
+        let api = self.scope.api::<Pod>();
+        let name = pod.name_any();
         let parameters = self.args.write_options.delete(pod.uid()).grace_period(0);
         let request = async {
             match api.delete(&name, &parameters).await {
@@ -142,7 +157,8 @@ impl<'a, R> Kubernetes<'a, R> {
     /// Lets the new chain have the generated admin key. If the old chain was adopted, the key names
     /// an earlier CretoCluster, and the operator would refuse it as a leftover.
     async fn keep_admin_key(&self) -> Result<(), Error> {
-        let (api, name) = (self.scope.api::<Secret>(), format!("{}-admin-key", self.name));
+        let api = self.scope.api::<Secret>();
+        let name = format!("{}-admin-key", self.name);
         let key = limited("reading the admin key", api.get_opt(&name)).await?.filter(is_generated);
         if key.is_some_and(|key| key.annotations().get(CLUSTER_UID) != self.uid.as_ref()) {
             let patch =
@@ -154,8 +170,8 @@ impl<'a, R> Kubernetes<'a, R> {
     }
 }
 
-/// Whether the bucket has no backup of the chain that a new one could continue. `error` is the
-/// reason why its restore has failed.
+/// Returns true if the bucket has no backup of the chain that a new one could continue. `error` is
+/// the reason why its restore has failed.
 async fn has_no_backup(
     reader: &Reader,
     chain_id: &str,
@@ -181,7 +197,8 @@ impl<R: AsyncFn(&str) -> Result<(), Error>> Environment for Kubernetes<'_, R> {
     }
 
     async fn objects(&self) -> Result<Objects, Error> {
-        let (sets, maps) = (self.scope.api::<StatefulSet>(), self.scope.api::<ConfigMap>());
+        let sets = self.scope.api::<StatefulSet>();
+        let maps = self.scope.api::<ConfigMap>();
         let genesis = format!("{}-genesis", self.name);
         Ok(Objects {
             stateful_set: limited("reading the StatefulSet", sets.get_opt(self.name)).await?,
@@ -192,13 +209,13 @@ impl<R: AsyncFn(&str) -> Result<(), Error>> Environment for Kubernetes<'_, R> {
     }
 
     async fn patch(&self, patch: Value) -> Result<(), Error> {
-        let (api, parameters) =
-            (self.scope.api::<CretoCluster>(), self.args.write_options.restore_patch());
+        let api = self.scope.api::<CretoCluster>();
+        let parameters = self.args.write_options.restore_patch();
         let what = format!("patching CretoCluster {}", self.name);
         limited(&what, api.patch(self.name, &parameters, &Patch::Merge(patch))).await.map(drop)
     }
 
-    /// With --yes or --dry-run, this only prints the question.
+    /// Asks the user. With --yes or --dry-run, it only prints the question.
     fn confirm(&self, question: &str) -> Result<(), Error> {
         confirm(self.args.yes, self.args.write_options, question)?;
         if self.args.yes || self.args.write_options.dry_run {
@@ -222,6 +239,7 @@ impl<R: AsyncFn(&str) -> Result<(), Error>> Environment for Kubernetes<'_, R> {
         let path = self.args.new_recovery_file(self.name);
         file.store(self.scope, self.uid.clone(), (&path, passphrase), true).await?;
         eprintln!("saved {}", path.display());
+
         let options = ConnectOptions {
             has_recovery_file: true,
             may_create_namespace: false,
@@ -241,8 +259,9 @@ impl<R: AsyncFn(&str) -> Result<(), Error>> Environment for Kubernetes<'_, R> {
     }
 
     async fn back_up(&self) -> Result<(), Error> {
-        let (name, timeout, write_options) =
-            (self.name.into(), self.args.timeout, self.args.write_options);
+        let name = self.name.into();
+        let timeout = self.args.timeout;
+        let write_options = self.args.write_options;
         backup(self.scope, &Backup { name, wait: true, timeout, write_options }).await
     }
 
@@ -258,6 +277,7 @@ impl<R: AsyncFn(&str) -> Result<(), Error>> Environment for Kubernetes<'_, R> {
             Ok((proof, _)) => return Ok(proof),
             Err(error) => error,
         };
+
         let origin = match origin {
             Some(origin) if has_no_backup(reader, chain_id, &error).await? => origin,
             None if first == u64::MAX && has_no_backup(reader, chain_id, &error).await? => {
@@ -268,6 +288,7 @@ impl<R: AsyncFn(&str) -> Result<(), Error>> Environment for Kubernetes<'_, R> {
             }
             _ => return Err(failed(error)),
         };
+
         eprintln!("chain {chain_id} has no backup yet, so its origin is restored once more");
         let proved = Box::pin(self.prove_chain(reader, cluster, &origin.chain_id, first)).await;
         let (proof, checkpoint) = proved.map_err(failed)?;
@@ -279,6 +300,7 @@ impl<R: AsyncFn(&str) -> Result<(), Error>> Environment for Kubernetes<'_, R> {
                 origin.chain_id, origin.sequence
             )));
         }
+
         // The origin's tail has other records than those that followed in the lost chain.
         let records = *proof.records.start()..=checkpoint;
         Ok(Proof { records, time: Some(origin.time.0), withheld_from: None, ..proof })
@@ -296,8 +318,10 @@ impl<R: AsyncFn(&str) -> Result<(), Error>> Environment for Kubernetes<'_, R> {
     }
 
     async fn delete(&self, objects: &Objects) -> Result<(), Error> {
-        let (scope, write_options, now) =
-            (self.scope, self.args.write_options, self.scope.now().await?);
+        let scope = self.scope;
+        let write_options = self.args.write_options;
+        let now = self.scope.now().await?;
+
         if let Some(set) = &objects.stateful_set {
             delete(scope, write_options, set).await?;
         }
@@ -305,7 +329,7 @@ impl<R: AsyncFn(&str) -> Result<(), Error>> Environment for Kubernetes<'_, R> {
             match &pod.metadata.deletion_timestamp {
                 None => delete(scope, write_options, pod).await?,
                 // No kubelet confirms the end of a pod on a lost Node.
-                Some(due) if due.0 < now => self.force_delete(pod).await?,
+                Some(deadline) if deadline.0 < now => self.force_delete(pod).await?,
                 Some(_) => {}
             }
         }

@@ -1,4 +1,5 @@
-//! The records that are known to have been final, and that no restore brings back.
+//! Computes and records the loss that `restore --lost-quorum` asks the user to accept: the records
+//! that are known to have been final, and that no restore brings back.
 //!
 //! The volumes alone cannot tell, because a recreated one is empty. For example, the status has
 //! sequence 40, the only volume is lost, and the bucket ends at 3: records 4 to 40 are lost.
@@ -25,10 +26,10 @@ impl Losses {
     pub(super) fn recorded(cluster: &CretoCluster) -> Result<Self, Error> {
         let Some(text) = cluster.annotations().get(LOSS) else { return Ok(Self::default()) };
         serde_json::from_str(text)
-            .map_err(|why| failed(format!("remove the malformed annotation {LOSS}: {why}")))
+            .map_err(|error| failed(format!("remove the malformed annotation {LOSS}: {error}")))
     }
 
-    /// Sets what the replacement of `chain` loses.
+    /// Sets or clears the loss of the replacement of `chain`.
     pub(super) fn with(mut self, chain: &str, loss: Option<String>) -> Self {
         match loss {
             Some(loss) => self.0.insert(chain.into(), loss),
@@ -49,13 +50,13 @@ impl Losses {
         lines.reduce(|all, line| format!("{all} {line}"))
     }
 
-    /// Prints that line. A run calls it before a step that removes or replaces the annotation.
+    /// Prints all losses. A run calls it before a step that removes or replaces the annotation.
     pub(super) fn print(&self) {
         self.line().iter().for_each(|line| eprintln!("{line}"));
     }
 }
 
-/// The lost records.
+/// A range of lost records, by their sequence numbers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Loss {
     pub(super) first: u64,
@@ -93,20 +94,25 @@ pub(super) fn describe(proof: &Proof, loss: Option<&Loss>) -> Option<String> {
             proof.records.end()
         )
     });
-    withheld.into_iter().chain(loss.map(Loss::to_string)).reduce(|all, it| format!("{all} {it}"))
+    withheld
+        .into_iter()
+        .chain(loss.map(Loss::to_string))
+        .reduce(|all, part| format!("{all} {part}"))
 }
 
 /// Returns the highest sequence that the status or any node reports of the chain.
 ///
 /// One report is enough. A Byzantine node can only cause a needless question, while the last one
-/// that has heard of a record may be the only witness of its loss.
+/// that knows of a record may be the only witness of its loss.
 pub(super) fn highest_reported(snapshot: &Snapshot) -> u64 {
     let Some(status) = &snapshot.cluster.status else { return 0 };
     let members = status.members.iter().filter(|member| member.role != "Foreign");
     let recorded = members.filter_map(|member| member.sequence).chain(status.sequence);
+
     let nodes =
         snapshot.node_statuses.values().flatten().filter(|node| node.chain_id == status.chain_id);
-    let heard =
+    let reported_by_nodes =
         nodes.flat_map(|node| node.peers.iter().map(|peer| peer.sequence).chain([node.sequence]));
-    heard.chain(recorded.map(i64::unsigned_abs)).max().unwrap_or(0)
+
+    reported_by_nodes.chain(recorded.map(i64::unsigned_abs)).max().unwrap_or(0)
 }

@@ -1,4 +1,5 @@
-//! `kubectl creto restore --lost-quorum`: replaces a chain that has no quorum by its restore.
+//! `kubectl creto restore --lost-quorum`: replaces a chain that has too few validators left to
+//! decide anything with a new chain that is restored from its backups.
 //!
 //! The CretoCluster, its Service and its Secrets stay, so clients change nothing, and a GitOps sync
 //! finds nothing to undo. The steps are:
@@ -7,8 +8,8 @@
 //! 2. The keys are saved, the survivors are backed up, and the bucket is verified to prove every
 //!    record on their volumes. The user confirms any loss that is known.
 //! 3. One patch records that. Only then are the volumes deleted, and the restore is requested.
-//! 4. The tail is resubmitted once the new chain is ready. The last patch removes the annotations
-//!    and the restore request.
+//! 4. Once the new chain is ready, the tail is resubmitted: the final records after the old chain's
+//!    last checkpoint. The last patch removes the annotations and the restore request.
 //!
 //! A step that has nothing to protect is skipped, and a quorum that returns before a volume is
 //! deleted keeps its chain. The annotation of [`cretoai_crds::replacement`] records the step, so a
@@ -51,12 +52,14 @@ pub async fn replace_chain(
     let uid = scope.cluster(name).await?.uid();
     let environment = &Kubernetes::new(scope, args, (name, uid.clone()), resubmit);
     let run = Run { environment, args, name, uid, flags: scope.flags() };
+
     let done = |what: &str| {
         args.write_options.done(&format!("cretocluster/{name}{what}"), &status_of(scope, name))
     };
-    let repeat = |loss: Option<String>| -> Result<(), Error> {
+    let print_loss = |loss: Option<String>| -> Result<(), Error> {
         Ok(loss.map_or(Ok(()), |loss| writeln!(std::io::stdout(), "{loss}"))?)
     };
+
     match Box::pin(run.recover()).await? {
         Outcome::WouldReplace => done(" replaced"),
         Outcome::WouldResume(chain) => {
@@ -64,7 +67,7 @@ pub async fn replace_chain(
         }
         Outcome::Kept { loss } => {
             done(" keeps its chain, because its quorum has returned")?;
-            repeat(loss)
+            print_loss(loss)
         }
         Outcome::Replaced { origin, loss } => {
             eprintln!(
@@ -72,7 +75,7 @@ pub async fn replace_chain(
                  on, and hand over the new genesis from ConfigMap {name}-genesis."
             );
             done(" runs a new chain")?;
-            repeat(loss)
+            print_loss(loss)
         }
     }
 }

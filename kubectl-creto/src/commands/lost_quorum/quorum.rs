@@ -1,4 +1,8 @@
-//! Decides whether a chain is kept because it has a quorum.
+//! Decides whether `restore --lost-quorum` must keep a chain, because enough validators to decide
+//! (a quorum) are there or have returned.
+//!
+//! The command fences the chain first, so that it refuses clients. The fence can also keep the
+//! validators apart, so a quorum that merely responds with its keys may count as returned.
 
 use crate::{
     error::Error,
@@ -14,26 +18,28 @@ use kube::ResourceExt;
 pub(super) struct Watch<'a> {
     /// The nodes whose claim to be ready does not count.
     lost: &'a [String],
-    /// Whether a quorum that merely responds with its keys has returned.
+    /// Whether a quorum that merely responds with its keys counts as returned.
     counts_keys: bool,
 }
 
 impl<'a> Watch<'a> {
-    /// `first` is what the run has seen first, and `is_fenced` says that an earlier run had fenced
-    /// the chain.
+    /// Starts watching from the `first` snapshot of the run. `is_fenced` says that an earlier run
+    /// had fenced the chain.
     ///
     /// Validators that responded without forming a quorum before there was any fence prove nothing
-    /// by responding. One of them may be Byzantine, for example. If they counted, such a chain could
-    /// never be replaced.
+    /// by responding. One of them may be Byzantine, for example. If they counted, such a chain
+    /// could never be replaced.
     pub(super) fn new(first: &Snapshot, is_fenced: bool, lost: &'a [String]) -> Self {
         Self { lost, counts_keys: is_fenced || !has_quorum_of_keys(first) }
     }
 
-    /// Says why the chain has a quorum, if it has one.
+    /// Describes the evidence that the chain has a quorum, or returns `None` if there is none.
     pub(super) fn evidence(&self, snapshot: &Snapshot) -> Option<String> {
-        let quorum = snapshot.cluster.status.as_ref().and_then(|it| condition(it, kind::QUORUM));
+        let quorum =
+            snapshot.cluster.status.as_ref().and_then(|status| condition(status, kind::QUORUM));
         let mut nodes = snapshot.node_statuses.iter().filter(|(pod, _)| !self.lost.contains(pod));
         let ready = nodes.find(|(_, node)| node.iter().any(|node| node.ready || node.storage_low));
+
         if let Some((pod, _)) = ready {
             Some(format!("{pod} reports a quorum"))
         } else if quorum.is_some_and(|quorum| quorum.status == "True") {
@@ -46,12 +52,15 @@ impl<'a> Watch<'a> {
 
     /// Fails if the chain has a quorum, or if its validators have conflicting records.
     pub(super) fn check(&self, snapshot: &Snapshot) -> Result<(), Error> {
-        let quorum = snapshot.cluster.status.as_ref().and_then(|it| condition(it, kind::QUORUM));
+        let quorum =
+            snapshot.cluster.status.as_ref().and_then(|status| condition(status, kind::QUORUM));
         let divided = quorum.filter(|quorum| quorum.reason == "ChainDivided");
-        let why = self.evidence(snapshot).or(divided.map(|quorum| quorum.message.clone()));
-        let (Some(why), name) = (why, snapshot.cluster.name_any()) else { return Ok(()) };
+        let reason = self.evidence(snapshot).or(divided.map(|quorum| quorum.message.clone()));
+        let Some(reason) = reason else { return Ok(()) };
+
+        let name = snapshot.cluster.name_any();
         Err(failed(format!(
-            "CretoCluster {name} keeps its chain: {why}; see `kubectl creto status {name}{}`",
+            "CretoCluster {name} keeps its chain: {reason}; see `kubectl creto status {name}{}`",
             snapshot.flags
         )))
     }
@@ -66,13 +75,14 @@ pub(super) fn power_off_question(snapshot: &Snapshot, lost: &[String]) -> Option
     let members = snapshot.cluster.status.iter().flat_map(|status| &status.members);
     let validators = members.filter(|member| member.node_id.is_some());
     let is_gone = |name: &String| lost.contains(name) || !responds_with_key(snapshot, name);
-    let named = Vec::from_iter(validators.map(|it| it.name.clone()).filter(is_gone));
-    (!lost.is_empty() && named.len() >= quorum_size(snapshot).unwrap_or(1)).then(|| {
+    let gone = Vec::from_iter(validators.map(|member| member.name.clone()).filter(is_gone));
+
+    (!lost.is_empty() && gone.len() >= quorum_size(snapshot).unwrap_or(1)).then(|| {
         format!(
             "The validators {} are a quorum by themselves. If they still run, they go on \
              acknowledging events, and the ledger forks. Go on only if their machines are POWERED \
              OFF.",
-            named.join(", ")
+            gone.join(", ")
         )
     })
 }

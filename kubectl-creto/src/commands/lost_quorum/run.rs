@@ -1,4 +1,8 @@
-//! One run of the command, and the annotations in which it records how far it has come.
+//! One run of `restore --lost-quorum`, and the annotations of the CretoCluster in which it records
+//! its progress, so that an interrupted run can be resumed.
+//!
+//! The main annotation, a [`Replacement`], makes the operator fence the chain, which then refuses
+//! clients. If somebody removes it, clients may write again, so the run stops.
 
 use super::{
     environment::Environment,
@@ -14,14 +18,14 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The annotation with the UIDs of the claims that were verified or given up, with commas.
-pub(super) const SURVEYED: &str = "cretoai.io/replace-claims";
+/// The annotation with the comma-separated UIDs of the claims that were verified or given up.
+pub(super) const INSPECTED_CLAIMS: &str = "cretoai.io/replace-claims";
 /// The annotation with the chain to restore, if that is not the one that is replaced.
 pub(super) const SOURCE: &str = "cretoai.io/replace-source";
-/// The operator's status writes change the resource version, too.
+/// How often a conflicting patch is tried. The operator's status writes cause conflicts too.
 const PATCH_ATTEMPTS: usize = 10;
 
-/// What a verification has established. It allows deleting the volumes.
+/// The result of verifying the bucket, which allows deleting the volumes.
 pub(super) struct Verification {
     /// The chain to restore.
     pub(super) source: String,
@@ -40,20 +44,23 @@ pub(super) struct Run<'a, E> {
     /// The name and the UID of the CretoCluster.
     pub(super) name: &'a str,
     pub(super) uid: Option<String>,
-    /// The flags with which a command of kubectl means the same namespace.
+    /// The flags with which a suggested kubectl command selects the same namespace.
     pub(super) flags: String,
 }
 
-/// The patch that sets the annotation or removes it, and removes those that go with a verification.
+/// Returns the patch that sets or removes the main annotation, and removes those that describe a
+/// verification.
 pub(super) fn annotation_patch(value: Option<&Replacement>) -> Value {
     let value = value.map(ToString::to_string);
-    let annotations = json!({ ANNOTATION: value, SURVEYED: null, SOURCE: null, LOSS: null });
+    let annotations =
+        json!({ ANNOTATION: value, INSPECTED_CLAIMS: null, SOURCE: null, LOSS: null });
     json!({ "metadata": { "annotations": annotations } })
 }
 
 /// Returns the UIDs of the claims that the recorded verification covers.
 pub(super) fn inspected_claims(cluster: &CretoCluster) -> Vec<&str> {
-    let uids = cluster.annotations().get(SURVEYED).into_iter().flat_map(|uids| uids.split(','));
+    let uids =
+        cluster.annotations().get(INSPECTED_CLAIMS).into_iter().flat_map(|uids| uids.split(','));
     uids.filter(|uid| !uid.is_empty()).collect()
 }
 
@@ -102,6 +109,7 @@ impl<E: Environment> Run<'_, E> {
             let live = self.cluster(expected).await?;
             let mut patch = change(&live)?;
             patch["metadata"]["resourceVersion"] = json!(live.resource_version());
+
             attempts += 1;
             match self.patch(patch).await {
                 Err(error) if error.is_conflict() && attempts < PATCH_ATTEMPTS => {}
@@ -110,7 +118,7 @@ impl<E: Environment> Run<'_, E> {
         }
     }
 
-    /// Moves the annotation on from `fenced`, and returns its new value.
+    /// Records the verification in the annotations, and returns the new value of the main one.
     pub(super) async fn record_verification(
         &self,
         fenced: &Replacement,
@@ -120,12 +128,13 @@ impl<E: Environment> Run<'_, E> {
         let change = |live: &CretoCluster| {
             let annotations = json!({
                 ANNOTATION: verified.to_string(),
-                SURVEYED: claims.join(","),
+                INSPECTED_CLAIMS: claims.join(","),
                 SOURCE: (source != fenced.chain_id).then_some(&source),
                 LOSS: Losses::recorded(live)?.with(&fenced.chain_id, loss.clone()).annotation()?,
             });
             Ok(json!({ "metadata": { "annotations": annotations } }))
         };
+
         self.patch_unchanged(fenced, change).await?;
         Ok(verified)
     }

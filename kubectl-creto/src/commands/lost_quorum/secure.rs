@@ -1,4 +1,8 @@
-//! Secures the records of a fenced chain in the bucket, and its keys in a recovery file.
+//! The step of `restore --lost-quorum` before anything is deleted: saves the chain's records in the
+//! bucket, and its keys in a recovery file.
+//!
+//! It starts once the chain is fenced, which means that it refuses clients. It succeeds only if the
+//! bucket has every record of every readable volume, and the user has accepted any known loss.
 
 use super::{
     environment::Environment,
@@ -15,9 +19,9 @@ use cretoai_crds::replacement::Replacement;
 use std::time::Duration;
 
 const FENCE_TIMEOUT: Duration = Duration::from_secs(180);
-/// How often the nodes are asked during a long step.
+/// The interval at which the nodes are polled for a returned quorum during a long step.
 const WATCH_INTERVAL: Duration = Duration::from_secs(5);
-/// A validator that returns may have further records, so one backup may not do.
+/// The number of backups to try. A validator that returns may have further records.
 const BACKUP_ATTEMPTS: usize = 3;
 
 /// Returns the volumes with records that the chain itself has decided. A restored chain's nodes may
@@ -25,11 +29,14 @@ const BACKUP_ATTEMPTS: usize = 3;
 fn with_own_records<'a>(snapshot: &Snapshot, volumes: &'a [Volume]) -> Vec<&'a Volume> {
     let restored = snapshot.cluster.status.as_ref().and_then(|status| status.restored.as_ref());
     let start = restored.map_or(0, |restored| restored.sequence.unsigned_abs());
-    volumes.iter().filter(|volume| volume.records().is_some_and(|it| *it.end() > start)).collect()
+    volumes
+        .iter()
+        .filter(|volume| volume.records().is_some_and(|records| *records.end() > start))
+        .collect()
 }
 
-/// Whether a backup could read this volume. It reads only nodes that have a validator's key, and
-/// would time out if there were none.
+/// Returns true if a backup could read this volume. A backup skips learners, which are nodes
+/// without a validator's key, and would time out if it found only those.
 fn is_backup_source(snapshot: &Snapshot, volume: &Volume) -> bool {
     snapshot
         .node_statuses
@@ -46,7 +53,9 @@ impl<E: Environment> Run<'_, E> {
         fenced: &Replacement,
         watch: &Watch<'_>,
     ) -> Result<(Snapshot, Vec<Volume>), Error> {
-        let (deadline, mut shown) = (self.environment.elapsed() + FENCE_TIMEOUT, String::new());
+        let deadline = self.environment.elapsed() + FENCE_TIMEOUT;
+        let mut shown = String::new();
+
         loop {
             let (snapshot, claims) = self.environment.observe().await?;
             self.check_unchanged(&snapshot.cluster, fenced)?;
@@ -55,6 +64,7 @@ impl<E: Environment> Run<'_, E> {
             let Some(awaited) = opening(&snapshot, &volumes) else {
                 return Ok((snapshot, volumes));
             };
+
             if self.environment.elapsed() > deadline {
                 return Err(failed(format!("gave up waiting until {awaited}")));
             }
@@ -76,12 +86,13 @@ impl<E: Environment> Run<'_, E> {
         let returned = async {
             loop {
                 self.environment.sleep(WATCH_INTERVAL).await;
-                // The survey after the step reports an API server that does not respond.
+                // The inspection after the step reports an API server that does not respond.
                 if let Ok((snapshot, _)) = self.environment.observe().await {
                     watch.check(&snapshot)?;
                 }
             }
         };
+
         tokio::select! {
             biased;
             result = step => result,
@@ -101,17 +112,19 @@ impl<E: Environment> Run<'_, E> {
         let environment = self.environment;
         let (mut snapshot, mut volumes) = self.fenced_volumes(fenced, watch).await?;
         let bucket = environment.open_bucket(&snapshot.cluster, passphrase).await?;
-        let mut obstacle = String::new();
+
+        let mut failure = String::new();
         for _ in 0..BACKUP_ATTEMPTS {
             reported = reported.max(highest_reported(&snapshot));
             let own = with_own_records(&snapshot, &volumes);
             if own.iter().any(|volume| is_backup_source(&snapshot, volume)) {
                 self.while_lost(watch, environment.back_up()).await?;
             }
+
             let origin =
                 snapshot.cluster.status.as_ref().and_then(|status| status.restored.as_ref());
             let origin = origin.filter(|_| own.is_empty());
-            let first = volumes.iter().filter_map(|it| Some(*it.records()?.start())).min();
+            let first = volumes.iter().filter_map(|volume| Some(*volume.records()?.start())).min();
             let proof = environment.prove(
                 &bucket,
                 &snapshot.cluster,
@@ -120,8 +133,9 @@ impl<E: Environment> Run<'_, E> {
                 first.unwrap_or(u64::MAX),
             );
             let proof = self.while_lost(watch, proof).await?;
-            let (loss, was_proved) =
-                (Loss::beyond(&proof, reported), unproved(&volumes, &proof.records).is_none());
+
+            let loss = Loss::beyond(&proof, reported);
+            let was_proved = unproved(&volumes, &proof.records).is_none();
             let mut questions = proof.questions.clone();
             let description = describe(&proof, loss.as_ref());
             questions.extend(description.clone());
@@ -133,12 +147,13 @@ impl<E: Environment> Run<'_, E> {
             if was_proved && !questions.is_empty() {
                 environment.confirm(&questions.join("\n"))?;
             }
+
             // This comes last, because the nodes may have moved on during all of the above.
             let earlier = volumes;
             (snapshot, volumes) = self.fenced_volumes(fenced, watch).await?;
             let is_accepted = was_proved
                 && Loss::beyond(&proof, reported.max(highest_reported(&snapshot))) == loss;
-            let Some(lack) = unproved(&volumes, &proof.records) else {
+            let Some(gap) = unproved(&volumes, &proof.records) else {
                 if is_accepted {
                     let (first, last) = proof.records.into_inner();
                     eprintln!("verified records {first} to {last} in the bucket");
@@ -146,17 +161,17 @@ impl<E: Environment> Run<'_, E> {
                     let source = proof.chain_id;
                     return Ok(Verification { source, last, claims, loss: description });
                 }
-                obstacle = "the nodes keep reporting later records".into();
+                failure = "the nodes keep reporting later records".into();
                 continue;
             };
-            obstacle = format!(
-                "{lack}; `kubectl creto repair` may fill the gap, or else keep these volumes and \
+            failure = format!(
+                "{gap}; `kubectl creto repair` may fill the gap, or else keep these volumes and \
                  restore under another name"
             );
             if volumes == earlier {
                 break;
             }
         }
-        Err(failed(obstacle))
+        Err(failed(failure))
     }
 }

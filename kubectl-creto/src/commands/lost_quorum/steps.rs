@@ -1,4 +1,9 @@
-//! The order of the steps, and where a repeated run resumes.
+//! Runs the steps of `restore --lost-quorum` in order, and decides where a repeated run resumes.
+//!
+//! The steps are: fence the chain so that it refuses clients, verify that the bucket has its
+//! records, delete its volumes, request the restore, and resubmit the tail, which is the records
+//! after the last checkpoint. An annotation, the [`Replacement`], names the chain from the fence
+//! on, and has the last verified record once the deletion may begin.
 
 use super::{
     discard::has_begun,
@@ -31,8 +36,8 @@ use kube::ResourceExt;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// A chain that has just started, or whose fence was just lifted, may be unready for so long.
-const STARTUP: Duration = Duration::from_secs(120);
+/// How long a chain may be unready after it has started, or after its fence was lifted.
+const STARTUP_GRACE: Duration = Duration::from_secs(120);
 
 /// How a run has ended.
 #[derive(Debug)]
@@ -48,6 +53,7 @@ pub(super) enum Outcome {
     Replaced { origin: String, loss: Option<String> },
 }
 
+/// Returns true if the running chain was restored from the `replaced` one.
 fn continues(status: &CretoClusterStatus, replaced: &Replacement) -> bool {
     status.restored.as_ref().is_some_and(|restored| restored.chain_id == replaced.chain_id)
 }
@@ -60,24 +66,28 @@ fn has_lost_quorum(status: &CretoClusterStatus) -> bool {
 }
 
 impl<E: Environment> Run<'_, E> {
-    /// Takes the steps that are left.
+    /// Takes the steps that are left, according to the annotation.
     pub(super) async fn recover(&self) -> Result<Outcome, Error> {
         let (snapshot, claims) = self.environment.observe().await?;
-        let Some(begun) = Replacement::of(&snapshot.cluster).filter(|it| it.verified.is_some())
+        let Some(begun) =
+            Replacement::of(&snapshot.cluster).filter(|replacement| replacement.verified.is_some())
         else {
             return self.begin().await;
         };
+
         if self.args.write_options.dry_run {
             return Ok(Outcome::WouldResume(begun.chain_id));
         }
+
         let status = snapshot.cluster.status.clone().unwrap_or_default();
         if status.chain_id.as_ref().is_none_or(|running| *running == begun.chain_id) {
-            let is_whole = status.chain_id.is_some() && !has_begun(&snapshot.cluster, &claims);
-            if is_whole && has_quorum_of_keys(&snapshot) {
+            let is_intact = status.chain_id.is_some() && !has_begun(&snapshot.cluster, &claims);
+            if is_intact && has_quorum_of_keys(&snapshot) {
                 return self.keep(&begun).await;
             }
             return self.replace(&begun, status.chain_id.is_some()).await;
         }
+
         if !continues(&status, &begun) {
             eprintln!("the replacement of chain {} is obsolete: another one runs", begun.chain_id);
             self.patch_unchanged(&begun, |_| Ok(annotation_patch(None))).await?;
@@ -92,7 +102,8 @@ impl<E: Environment> Run<'_, E> {
 
     /// Takes all steps for the running chain, which an earlier run may have fenced.
     async fn begin(&self) -> Result<Outcome, Error> {
-        let (environment, name) = (self.environment, self.name);
+        let environment = self.environment;
+        let name = self.name;
         let (snapshot, claims) = environment.observe().await?;
         let chain_id = snapshot.cluster.status.as_ref().and_then(|status| status.chain_id.clone());
         let chain_id = chain_id.ok_or_else(|| {
@@ -101,43 +112,47 @@ impl<E: Environment> Run<'_, E> {
                  --lost-quorum"
             ))
         })?;
+
         let fenced = Replacement { chain_id, verified: None };
         let is_resumed = Replacement::of(&snapshot.cluster).as_ref() == Some(&fenced);
         let watch = Watch::new(&snapshot, is_resumed, &self.args.lost);
         if is_resumed && watch.evidence(&snapshot).is_some() {
             return self.keep(&fenced).await;
         }
+
         check_replaceable(&snapshot.cluster)?;
         watch.check(&snapshot)?;
-        self.confirm(
-            &snapshot,
-            &inspect_volumes(&snapshot, &claims, &self.args.lost)?,
-            &fenced.chain_id,
-        )?;
+        let volumes = inspect_volumes(&snapshot, &claims, &self.args.lost)?;
+        self.confirm(&snapshot, &volumes, &fenced.chain_id)?;
         if self.args.write_options.dry_run {
             return self
                 .patch(annotation_patch(Some(&fenced)))
                 .await
                 .map(|()| Outcome::WouldReplace);
         }
+
         let passphrase = environment.passphrase()?;
         if !is_resumed {
             // The user may have taken minutes.
             watch.check(&environment.observe().await?.0)?;
             let mut patch = annotation_patch(Some(&fenced));
             // This run takes over an unfinished replacement, and so has to repeat its loss.
-            if Replacement::of(&snapshot.cluster).is_some_and(|it| it.verified.is_some()) {
+            if Replacement::of(&snapshot.cluster)
+                .is_some_and(|replacement| replacement.verified.is_some())
+            {
                 patch["metadata"]["annotations"][LOSS] =
                     json!(snapshot.cluster.annotations().get(LOSS));
             }
             self.patch(patch).await?;
         }
+
         let verified = async {
             let secured = self.secure(&fenced, &watch, &passphrase, highest_reported(&snapshot));
             self.record_verification(&fenced, Box::pin(secured).await?).await
         };
         let verified = verified.await;
         environment.close_bucket().await;
+
         match verified {
             Ok(verified) => self.replace(&verified, true).await,
             Err(error) => self.give_up(&fenced, &watch, error).await,
@@ -161,18 +176,22 @@ impl<E: Environment> Run<'_, E> {
                 .to_owned()
         }));
         self.environment.confirm(&lines.join("\n"))?;
+
         let question = power_off_question(snapshot, &self.args.lost);
         question.map_or(Ok(()), |question| self.environment.confirm(&question))
     }
 
-    /// Ends a run that has failed before its verification was recorded.
+    /// Ends a run that has failed before its verification was recorded. It keeps a chain whose
+    /// quorum has returned, and otherwise tells the user whether clients are still refused.
     async fn give_up(
         &self,
         fenced: &Replacement,
         watch: &Watch<'_>,
         error: Error,
     ) -> Result<Outcome, Error> {
-        let (name, chain, flags) = (self.name, &fenced.chain_id, &self.flags);
+        let name = self.name;
+        let chain = &fenced.chain_id;
+        let flags = &self.flags;
         match self.environment.observe().await {
             Ok((snapshot, _)) if self.check_unchanged(&snapshot.cluster, fenced).is_ok() => {
                 if watch.evidence(&snapshot).is_some() {
@@ -203,7 +222,8 @@ impl<E: Environment> Run<'_, E> {
 
     /// Lifts the fence of a chain whose quorum has returned, and waits until it serves clients.
     async fn keep(&self, begun: &Replacement) -> Result<Outcome, Error> {
-        let (environment, chain) = (self.environment, &begun.chain_id);
+        let environment = self.environment;
+        let chain = &begun.chain_id;
         eprintln!(
             "a quorum of chain {chain} responds, and no volume is deleted; lifting the fence"
         );
@@ -211,7 +231,8 @@ impl<E: Environment> Run<'_, E> {
         // The annotation goes now, and the wait below may fail.
         losses.print();
         self.patch_unchanged(begun, |_| Ok(annotation_patch(None))).await?;
-        let deadline = environment.elapsed() + STARTUP;
+
+        let deadline = environment.elapsed() + STARTUP_GRACE;
         while !self.args.write_options.dry_run
             && !environment.cluster().await?.status.as_ref().is_some_and(is_ready)
         {
@@ -245,9 +266,13 @@ impl<E: Environment> Run<'_, E> {
         let source = self.cluster(verified).await?.annotations().get(SOURCE).cloned();
         let chain_id = source.unwrap_or_else(|| verified.chain_id.clone());
         let restored = Replacement { chain_id, ..verified.clone() };
+
         let change = |live: &CretoCluster| {
-            let requested =
-                live.spec.bootstrap.as_ref().and_then(|it| it.recovery.chain_id.as_ref());
+            let requested = live
+                .spec
+                .bootstrap
+                .as_ref()
+                .and_then(|bootstrap| bootstrap.recovery.chain_id.as_ref());
             // The user may have corrected a request that failed. A request for the origin is that
             // of the earlier restore, and may have limits.
             let mut patch = if requested == Some(&verified.chain_id) && restored == *verified {
@@ -265,12 +290,13 @@ impl<E: Environment> Run<'_, E> {
         Ok(restored)
     }
 
-    /// Whether the new chain has no quorum for longer than its start can explain.
+    /// Returns true if the new chain has no quorum for longer than its start can explain.
     async fn stays_without_quorum(&self, restored: &Replacement) -> Result<bool, Error> {
-        let (deadline, mut has_told) = (self.environment.elapsed() + STARTUP, false);
+        let deadline = self.environment.elapsed() + STARTUP_GRACE;
+        let mut has_announced = false;
         while self.cluster(restored).await?.status.as_ref().is_some_and(has_lost_quorum) {
-            if !std::mem::replace(&mut has_told, true) {
-                eprintln!("waiting {} s for a quorum of the new chain", STARTUP.as_secs());
+            if !std::mem::replace(&mut has_announced, true) {
+                eprintln!("waiting {} s for a quorum of the new chain", STARTUP_GRACE.as_secs());
             }
             if self.environment.elapsed() > deadline {
                 return Ok(true);
@@ -285,6 +311,7 @@ impl<E: Environment> Run<'_, E> {
         let cluster = self.wait_until_restored(restored).await?;
         let loss = Losses::recorded(&cluster)?.line();
         self.environment.resubmit().await?;
+
         let mut patch = annotation_patch(None);
         if cluster.status.as_ref().is_some_and(may_remove_request) {
             patch["spec"] = json!({ "bootstrap": Value::Null });
@@ -295,8 +322,11 @@ impl<E: Environment> Run<'_, E> {
 
     /// Waits until a chain that continues the replaced one is ready.
     async fn wait_until_restored(&self, restored: &Replacement) -> Result<CretoCluster, Error> {
-        let (environment, started) = (self.environment, self.environment.elapsed());
-        let (mut shown, mut has_warned) = (String::new(), false);
+        let environment = self.environment;
+        let started = self.environment.elapsed();
+        let mut shown = String::new();
+        let mut has_warned = false;
+
         loop {
             let cluster = self.cluster(restored).await?;
             let status = cluster.status.clone().unwrap_or_default();
@@ -310,10 +340,11 @@ impl<E: Environment> Run<'_, E> {
             if is_ready(&status) {
                 return Ok(cluster);
             }
+
             show_progress(&status, &mut shown);
             let waited = environment.elapsed().saturating_sub(started);
             if has_lost_quorum(&status)
-                && waited > STARTUP
+                && waited > STARTUP_GRACE
                 && !std::mem::replace(&mut has_warned, true)
             {
                 eprintln!(
@@ -335,7 +366,8 @@ impl<E: Environment> Run<'_, E> {
 
 /// Fails if the operator could not fence, back up or restore this cluster.
 fn check_replaceable(cluster: &CretoCluster) -> Result<(), Error> {
-    let (name, spec) = (cluster.name_any(), &cluster.spec);
+    let name = cluster.name_any();
+    let spec = &cluster.spec;
     let is_in_manifest = cluster.managed_fields().iter().any(|entry| {
         entry.operation.as_deref() == Some("Apply") && owns(entry, "/f:spec/f:bootstrap")
     });
@@ -344,7 +376,8 @@ fn check_replaceable(cluster: &CretoCluster) -> Result<(), Error> {
     let applied = applied.and_then(|text| serde_json::from_str::<serde_json::Value>(text).ok());
     let is_in_manifest =
         is_in_manifest || applied.is_some_and(|manifest| manifest["spec"]["bootstrap"].is_object());
-    let obstacle = if spec.backup.is_none() {
+
+    let blocker = if spec.backup.is_none() {
         return Err(Error::NoDestination(name));
     } else if spec.members.is_some() {
         "has validators elsewhere, which cannot be fenced from here; restore under another name"
@@ -355,5 +388,5 @@ fn check_replaceable(cluster: &CretoCluster) -> Result<(), Error> {
     } else {
         return Ok(());
     };
-    Err(failed(format!("CretoCluster {name} {obstacle}")))
+    Err(failed(format!("CretoCluster {name} {blocker}")))
 }

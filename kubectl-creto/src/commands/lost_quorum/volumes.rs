@@ -1,4 +1,5 @@
-//! What the volumes of a chain hold, and whether the bucket has all of that.
+//! Finds out what the volumes of a chain hold, and whether the bucket has all of that, before
+//! `restore --lost-quorum` deletes them.
 //!
 //! A volume counts as read only if its node reports its records. Any other volume may hold the only
 //! copy of an acknowledged event, so only the user can give it up.
@@ -14,18 +15,18 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt;
 use std::ops::RangeInclusive;
 
-/// What is known of a volume.
+/// The content of a volume, as far as it is known.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Content {
     /// Its node reports these records.
     Records(RangeInclusive<u64>),
     /// It holds no record.
     Empty,
-    /// It holds no record, and has taken the place of a validator's volume that is gone.
+    /// It holds no record, and has replaced a validator's volume that is gone.
     Recreated,
     /// Its validator has left the chain, so the others have all later records.
     Retired,
-    /// The user has given it up.
+    /// The user has given it up with `--lost`.
     Lost,
 }
 
@@ -33,7 +34,7 @@ pub(super) enum Content {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Volume {
     pub(super) pod: String,
-    /// The UID of its claim.
+    /// The UID of the volume's claim.
     pub(super) uid: Option<String>,
     pub(super) content: Content,
 }
@@ -46,6 +47,7 @@ impl Volume {
         }
     }
 
+    /// Returns the volume's line in the confirmation prompt.
     pub(super) fn describe(&self) -> String {
         let content = match &self.content {
             Content::Records(records) => {
@@ -83,24 +85,25 @@ fn is_bound(claim: &PersistentVolumeClaim) -> bool {
     claim.spec.as_ref().is_none_or(|spec| spec.volume_name.is_some())
 }
 
-/// Fails if `claim` of `pod` may hold records that nobody has verified or given up. `surveyed` has
+/// Fails if `claim` of `pod` may hold records that nobody has verified or given up. `inspected` has
 /// the UIDs of the claims at the verification. For example, an admin may bind a retained volume
 /// again between two runs of the command.
 pub(super) fn check_inspected(
     claim: &PersistentVolumeClaim,
     pod: &String,
-    surveyed: &[&str],
+    inspected: &[&str],
     lost: &[String],
 ) -> Result<(), Error> {
-    let is_surveyed = claim.uid().is_some_and(|uid| surveyed.contains(&&*uid));
-    if is_surveyed || !is_bound(claim) || lost.contains(pod) {
+    let is_inspected = claim.uid().is_some_and(|uid| inspected.contains(&&*uid));
+    if is_inspected || !is_bound(claim) || lost.contains(pod) {
         return Ok(());
     }
-    let why = format!(
+
+    let reason = format!(
         "the claim data-{pod} is newer than the verified backup, and may hold acknowledged events; \
          copy its volume or set its reclaim policy to Retain, and run this again"
     );
-    Err(Error::UnreadVolumes { pods: vec![pod.clone()], why })
+    Err(Error::UnreadVolumes { pods: vec![pod.clone()], why: reason })
 }
 
 /// Returns the content of a volume that has neither a record nor a validator's key.
@@ -110,8 +113,8 @@ fn blank(snapshot: &Snapshot, pod: &str) -> Content {
     if was_validator { Content::Recreated } else { Content::Empty }
 }
 
-/// Whether `pod` is gone because of a scale-down. The status must list all validators without it:
-/// an operator that has restarted may know only those of the genesis.
+/// Returns true if `pod` is gone because of a scale-down. The status must list all validators
+/// without it: an operator that has restarted may know only those with which the chain started.
 fn has_left(snapshot: &Snapshot, pod: &str) -> bool {
     let Some(status) = &snapshot.cluster.status else { return false };
     let validators = status.members.iter().filter(|member| member.node_id.is_some()).count();
@@ -128,6 +131,7 @@ fn read(snapshot: &Snapshot, pod: &str) -> Result<Content, String> {
     if has_left(snapshot, pod) {
         return Ok(Content::Retired);
     }
+
     let node = snapshot.node_statuses.get(pod).ok_or("it has no pod")?.as_ref()?;
     let member = status.members.iter().find(|member| member.name == pod);
     if node.chain_id.is_none() {
@@ -139,6 +143,7 @@ fn read(snapshot: &Snapshot, pod: &str) -> Result<Content, String> {
     } else if member.is_some_and(|member| member.role == "Dissenting") {
         return Err("its records differ from those of the others".into());
     }
+
     // An empty node of a restored chain is at the restore point, and its first record follows that.
     let records = node.first.max(1)..=node.sequence;
     Ok(match node.role {
@@ -157,34 +162,40 @@ pub(super) fn inspect_volumes(
     claims: &[PersistentVolumeClaim],
     lost: &[String],
 ) -> Result<Vec<Volume>, Error> {
-    let (name, members) = (snapshot.cluster.name_any(), members(&snapshot.cluster));
-    let (mut volumes, mut unread, mut pods) = (Vec::new(), Vec::new(), Vec::new());
+    let name = snapshot.cluster.name_any();
+    let members = members(&snapshot.cluster);
+    let mut volumes = Vec::new();
+    let mut unread = Vec::new();
+    let mut pods = Vec::new();
+
     for claim in claims {
         let Some(pod) = pod_of(claim, &name, &members) else { continue };
         let content =
             if is_bound(claim) { read(snapshot, &pod) } else { Ok(blank(snapshot, &pod)) };
         // A node that has returned is backed up like any other, even if it was named as lost.
         let content =
-            content.or_else(|why| lost.contains(&pod).then_some(Content::Lost).ok_or(why));
+            content.or_else(|reason| lost.contains(&pod).then_some(Content::Lost).ok_or(reason));
         match content {
             Ok(content) => volumes.push(Volume { pod, uid: claim.uid(), content }),
-            Err(why) => {
-                unread.push(format!("{pod} ({why})"));
+            Err(reason) => {
+                unread.push(format!("{pod} ({reason})"));
                 pods.push(pod);
             }
         }
     }
-    let is_node = |pod: &String| members.contains(pod) || volumes.iter().any(|it| it.pod == *pod);
+
+    let is_node =
+        |pod: &String| members.contains(pod) || volumes.iter().any(|volume| volume.pod == *pod);
     if let Some(unknown) = lost.iter().find(|pod| !is_node(pod)) {
         return Err(failed(format!("--lost {unknown}: the nodes are {}", members.join(", "))));
     }
     if !unread.is_empty() {
-        let why = format!(
+        let reason = format!(
             "the volumes of {} cannot be read, and may hold acknowledged events that no other node \
              has; bring these nodes back, or have their volumes deleted unread",
             unread.join(", ")
         );
-        return Err(Error::UnreadVolumes { pods, why });
+        return Err(Error::UnreadVolumes { pods, why: reason });
     }
     Ok(volumes)
 }
@@ -213,7 +224,7 @@ mod tests {
     use cretoai_control::api::NodeStatus;
     use serde_json::json;
 
-    /// Surveys one bound claim whose node gives this response.
+    /// Inspects one bound claim whose node gives this response.
     fn inspect_with(
         node: Result<NodeStatus, String>,
         lost: &[String],
@@ -223,10 +234,10 @@ mod tests {
             let claim = json!({ "metadata": { "name": name }, "spec": { "volumeName": "pv" } });
             serde_json::from_value(claim).unwrap()
         });
-        inspect_volumes(&seen_with(node), &claims, lost)
+        inspect_volumes(&snapshot_with(node), &claims, lost)
     }
 
-    fn seen_with(node: Result<NodeStatus, String>) -> Snapshot {
+    fn snapshot_with(node: Result<NodeStatus, String>) -> Snapshot {
         let cluster = json!({
             "metadata": { "name": "prod" }, "spec": { "replicas": 4 },
             "status": { "chainId": "old", "members": [{ "name": "prod-0", "role": "Validator" }] },
@@ -257,12 +268,14 @@ mod tests {
         let read = inspect_with(node(Some("old"), Role::Validator), &[]).unwrap();
         assert_eq!(read, only(Content::Records(5..=94)));
         assert_eq!(inspect_with(node(None, Role::Waiting), &[]).unwrap(), only(Content::Empty));
+
         let opening = node(Some("old"), Role::Waiting);
         for unread in [Err("timeout".into()), opening, node(Some("other"), Role::Validator)] {
             let error = inspect_with(unread.clone(), &[]).unwrap_err().to_string();
             assert!(error.ends_with("--lost prod-0"), "{error}");
             assert_eq!(inspect_with(unread, &["prod-0".into()]).unwrap(), only(Content::Lost));
         }
+
         let returned = inspect_with(node(Some("old"), Role::Validator), &["prod-0".into()]);
         assert_eq!(returned.unwrap(), read);
         assert!(inspect_with(node(None, Role::Waiting), &["prod-9".into()]).is_err());
@@ -271,10 +284,11 @@ mod tests {
     #[test]
     fn empty_node_of_a_validator_is_recreated_and_the_claim_of_one_that_left_needs_no_node() {
         let learner = node(Some("old"), Role::Learner).map(|node| NodeStatus { first: 95, ..node });
-        let mut snapshot = seen_with(learner);
+        let mut snapshot = snapshot_with(learner);
         let status = snapshot.cluster.status.as_mut().unwrap();
         status.members[0].node_id = Some(0);
         assert_eq!(read(&snapshot, "prod-0"), Ok(Content::Recreated));
+
         // The status lists one validator, so it is complete only if the chain has one.
         for (size, pod, has_left) in
             [(1, "prod-4", true), (5, "prod-4", false), (1, "prod-3", false)]
@@ -295,6 +309,7 @@ mod tests {
             check_inspected(&serde_json::from_value(claim).unwrap(), &pod, &["a", "b"], lost)
                 .is_ok()
         };
+
         assert!(check("b", Some("pv"), &[]) && check("c", None, &[]));
         assert!(!check("c", Some("pv"), &[]) && check("c", Some("pv"), &["prod-2".into()]));
     }
@@ -303,6 +318,7 @@ mod tests {
     fn bucket_must_prove_the_oldest_and_the_newest_record_of_each_volume() {
         let volumes = [Content::Records(40..=94), Content::Records(5..=80), Content::Lost]
             .map(|content| Volume { pod: "prod-0".into(), uid: None, content });
+
         for (proved, is_enough) in
             [(5..=94, true), (1..=99, true), (6..=94, false), (1..=93, false)]
         {

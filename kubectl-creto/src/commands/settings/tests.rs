@@ -1,3 +1,4 @@
+//! Tests how the client lists in the bucket update the spec and the Secrets of a recovery file.
 #![allow(clippy::unwrap_used)]
 
 use super::*;
@@ -104,8 +105,9 @@ fn waiting_manifest_has_to_state_each_stored_digest_rule() {
         let waiting = spec(json!({ "intake": { "topics": [topic] } }), "chains");
         stored.check_rules(&serde_json::from_value(waiting).unwrap())
     };
-    let refusal = check(json!({ "name": "patients" })).unwrap_err().to_string();
-    assert!(refusal.contains("topic patients"), "{refusal}");
+
+    let error = check(json!({ "name": "patients" })).unwrap_err().to_string();
+    assert!(error.contains("topic patients"), "{error}");
     check(json!({ "name": "patients", "digestOnly": true })).unwrap();
     check(json!({ "name": "patients", "digestOnly": false })).unwrap();
 }
@@ -113,7 +115,9 @@ fn waiting_manifest_has_to_state_each_stored_digest_rule() {
 #[test]
 fn clients_from_the_file_still_get_the_rules_from_the_bucket() {
     let mut file = file();
+
     apply(&mut file, &[later_list().encode(SEED)], &[], true).unwrap();
+
     assert_eq!(clients(&file), json!([writer("shipper", &["audit"])]));
     assert_eq!(file.spec.digest_topics(), ["patients"]);
 }
@@ -139,7 +143,9 @@ fn list_without_settings_admits_no_writer_to_a_topic_that_the_file_does_not_know
         reader.clone(),
     ];
     let mut file = file();
+
     apply(&mut file, &[list(2, &later).encode(SEED)], &[], false).unwrap();
+
     let expected = [writer("shipper", &["audit"]), writer("shop", &["audit"]), reader];
     assert_eq!(clients(&file), json!(expected));
 }
@@ -166,7 +172,9 @@ fn file_without_a_seed_restores_an_open_ledger_unless_that_got_clients_or_rules(
 fn newer_tokens_file_without_settings_needs_a_confirmation_or_a_manifest() {
     let later = ClientList { tokens_file: Some(ByteString("[[token]]".into())), ..list(2, &[]) };
     let mut file = file();
+
     let stored = apply(&mut file, &[later.encode(SEED)], &[], false).unwrap();
+
     assert!(stored.question("prod", &file.spec, None).is_some());
     assert_eq!(stored.question("prod", &file.spec, Some(&file.spec)), None);
 }
@@ -176,13 +184,14 @@ fn waiting_manifest_whose_defaults_would_refuse_the_writers_needs_a_confirmation
     let stored = apply(&mut file(), &[], &[], false).unwrap();
     let with = |api: Value| serde_json::from_value(spec(api, "chains")).unwrap();
     let plain = json!({ "tls": { "generate": false } });
-    for (lost, waiting, asks) in [
+
+    for (lost, waiting, needs_confirmation) in [
         (json!({ "disabled": true }), Value::Null, true),
         (plain.clone(), Value::Null, true),
         (plain.clone(), plain, false),
         (Value::Null, Value::Null, false),
     ] {
         let question = stored.question("prod", &with(lost.clone()), Some(&with(waiting)));
-        assert_eq!(question.is_some(), asks, "{lost}");
+        assert_eq!(question.is_some(), needs_confirmation, "{lost}");
     }
 }

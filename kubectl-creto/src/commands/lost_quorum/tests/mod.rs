@@ -1,4 +1,7 @@
-//! Runs the command against a cluster in memory.
+//! Runs `restore --lost-quorum` against a cluster in memory.
+//!
+//! A randomized test kills the command at each of its calls, disturbs the cluster, and then follows
+//! the advice of `kubectl creto status`. The other tests cover single scenarios.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 mod world;
@@ -25,7 +28,9 @@ fn run(world: &World, lost: &[String]) -> Result<Outcome, Error> {
     let mut args = Command::parse_from(["restore", "--lost-quorum", "--timeout=5m"]).restore;
     args.lost = lost.to_vec();
     world.state().named_lost.extend_from_slice(lost);
-    let (uid, flags) = (Some("u".into()), String::new());
+
+    let uid = Some("u".into());
+    let flags = String::new();
     let run = Run { environment: world, args: &args, name: "prod", uid, flags };
     let outcome = Box::pin(run.recover()).now_or_never().unwrap();
     world.state().calls_left = None;
@@ -52,7 +57,8 @@ fn lose_all_volumes(state: &mut State) {
     state.reconcile();
 }
 
-/// Whether the ledger serves clients, and nothing of a recovery is left on the CretoCluster.
+/// Returns true if the ledger serves clients, and nothing of a recovery is left on the
+/// CretoCluster.
 fn works(world: &World) -> bool {
     let cluster = world.state().cluster();
     cluster.status.as_ref().is_some_and(is_ready) && Replacement::of(&cluster).is_none()
@@ -61,15 +67,19 @@ fn works(world: &World) -> bool {
 /// Does what `kubectl creto status` and the command's errors say, until the ledger works. Returns
 /// the outcome of the last run.
 fn follow_advice(world: &World) -> Option<Outcome> {
-    let (mut lost, mut outcome, mut errors) = (Vec::new(), None, Vec::new());
+    let mut lost = Vec::new();
+    let mut outcome = None;
+    let mut errors = Vec::new();
     for _ in 0..6 {
         world.state().reconcile();
         if works(world) {
             return outcome;
         }
+
         let steps = status_report(&world.state().snapshot()).next;
-        let advises =
-            |flag| steps.iter().flat_map(|step| &step.command).any(|it| it.contains(flag));
+        let advises = |flag| {
+            steps.iter().flat_map(|step| &step.command).any(|command| command.contains(flag))
+        };
         if advises("--lost-quorum") {
             match run(world, &lost) {
                 Ok(done) => outcome = Some(done),
@@ -112,6 +122,7 @@ fn lose_quorum(state: &mut State, random: &mut Random) -> Vec<String> {
         drop(state.back_up());
     }
     state.write(random.below(3) * 5);
+
     let survivors = usize::try_from(random.below(state.quorum as u64)).unwrap();
     let mut unreachable = Vec::new();
     for ordinal in survivors..state.disks.len() {
@@ -127,7 +138,7 @@ fn lose_quorum(state: &mut State, random: &mut Random) -> Vec<String> {
     pods(unreachable)
 }
 
-/// Changes the world behind a stopped command. Returns whether it has removed the annotation.
+/// Changes the cluster while the command is stopped. Returns true if it removed the annotation.
 fn disturb(state: &mut State, random: &mut Random) -> bool {
     if random.is_one_in(2) {
         state.reconcile();
@@ -147,7 +158,8 @@ fn disturb(state: &mut State, random: &mut Random) -> bool {
 
 #[test]
 fn advice_leads_to_a_working_ledger_wherever_the_command_stops() {
-    let (mut kept, mut losses) = (0, 0);
+    let mut kept = 0;
+    let mut losses = 0;
     for seed in 0..600_u64 {
         println!("seed {seed}");
         let mut random = Random(seed);
@@ -155,13 +167,16 @@ fn advice_leads_to_a_working_ledger_wherever_the_command_stops() {
             [(1, 1), (4, 3), (6, 4)][usize::try_from(random.below(3)).unwrap()];
         let world = World::new(validators, quorum);
         world.state().enforces_policies = random.is_one_in(2);
+
         // The second loss strikes the chain that the first recovery has restored. The longest run
         // makes fewer than 40 calls, so the first one is stopped at each of them 15 times.
         for calls in [seed % 40, random.below(40)] {
             let lost = lose_quorum(&mut world.state(), &mut random);
             let old = world.state().chain.clone().unwrap();
-            (world.state().deleted_claims, world.state().questions) = (0, Vec::new());
+            world.state().deleted_claims = 0;
+            world.state().questions = Vec::new();
             world.state().calls_left = Some(u32::try_from(calls).unwrap());
+
             let is_finished = run(&world, &lost).is_ok();
             let has_no_annotation = disturb(&mut world.state(), &mut random);
             let must_keep = {
@@ -169,8 +184,8 @@ fn advice_leads_to_a_working_ledger_wherever_the_command_stops() {
                 state.reconcile();
                 let keys = state.snapshot().node_statuses.into_values().flatten();
                 let keys = keys.filter(|node| node.role == cretoai_control::api::Role::Validator);
-                let is_whole = state.deleted_claims == 0 && keys.count() >= quorum;
-                is_whole && state.chain.as_ref().is_some_and(|chain| chain.id == old.id)
+                let is_intact = state.deleted_claims == 0 && keys.count() >= quorum;
+                is_intact && state.chain.as_ref().is_some_and(|chain| chain.id == old.id)
             };
             let is_undisturbed =
                 chain_id(&world).is_none_or(|id| id == old.id) && !has_no_annotation;
@@ -180,7 +195,8 @@ fn advice_leads_to_a_working_ledger_wherever_the_command_stops() {
             assert!(!must_keep || new.id == old.id, "a chain with a quorum was replaced");
             kept += usize::from(must_keep);
             if new.id != old.id && new.start() < old.sequence {
-                let (first, since) = (new.start() + 1, TIME.parse().ok());
+                let first = new.start() + 1;
+                let since = TIME.parse().ok();
                 let loss = Loss { first, last: old.sequence, since };
                 let is_named = |question: &String| question.contains(&loss.to_string());
                 assert!(world.state().questions.iter().any(is_named), "{loss} was not confirmed");
@@ -190,11 +206,15 @@ fn advice_leads_to_a_working_ledger_wherever_the_command_stops() {
                     losses += 1;
                 }
             }
-            (world.state().is_bucket_away, world.state().named_lost) = (false, Vec::new());
+
+            world.state().is_bucket_away = false;
+            world.state().named_lost = Vec::new();
             // The operator replaces the validators that are still missing.
             let mut state = world.state();
             for disk in state.disks.iter_mut().flatten() {
-                (disk.has_key, disk.is_reachable, disk.last) = (true, true, new.sequence);
+                disk.has_key = true;
+                disk.is_reachable = true;
+                disk.last = new.sequence;
             }
             merge(&mut state.resource, &json!({ "spec": { "bootstrap": null } }));
         }
@@ -211,8 +231,13 @@ fn restored_ledger_that_loses_all_volumes_recovers_with_and_without_a_backup_of_
             world.state().back_up().unwrap();
         }
         lose_all_volumes(&mut world.state());
+
         let Ok(Outcome::Replaced { loss, .. }) = run(&world, &[]) else { panic!("{has_backup}") };
-        assert_eq!(loss.map(|it| it.contains("Records 41 to 45 ")), (!has_backup).then_some(true));
+
+        assert_eq!(
+            loss.map(|line| line.contains("Records 41 to 45 ")),
+            (!has_backup).then_some(true)
+        );
         let cluster = world.state().cluster();
         assert!(works(&world) && cluster.spec.bootstrap.is_none());
         assert_eq!(cluster.metadata.annotations.unwrap_or_default(), [].into());
@@ -225,12 +250,16 @@ fn last_line_repeats_the_loss_of_a_replacement_that_no_run_has_finished() {
     world.state().write(7);
     world.state().is_partitioned = true;
     lose_all_volumes(&mut world.state());
+
     // The new chain has no quorum, so the command ends by its timeout.
     run(&world, &[]).unwrap_err();
+
     world.state().write(2);
     world.state().is_partitioned = false;
     lose_all_volumes(&mut world.state());
+
     let Ok(Outcome::Replaced { loss: Some(line), .. }) = run(&world, &[]) else { panic!() };
+
     assert!(line.contains("Records 31 to 37 ") && line.contains("Records 31 to 32 "), "{line}");
 }
 
@@ -239,7 +268,9 @@ fn tail_that_stays_in_the_bucket_is_confirmed_and_repeated() {
     let world = World::new(1, 1);
     world.state().withheld_from = Some(28);
     lose_all_volumes(&mut world.state());
+
     let Ok(Outcome::Replaced { loss: Some(line), .. }) = run(&world, &[]) else { panic!() };
+
     assert!(line.contains("Records 28 to 30 "), "{line}");
     assert!(world.state().questions.iter().any(|question| line.ends_with(question)));
 }
@@ -250,6 +281,7 @@ fn declined_loss_deletes_nothing() {
     world.state().write(37);
     lose_all_volumes(&mut world.state());
     world.state().declines = Some("31 to 67".into());
+
     assert!(matches!(run(&world, &[]), Err(Error::NotConfirmed)));
     assert_eq!(world.state().deleted_claims, 0);
 }
@@ -261,9 +293,11 @@ fn quorum_that_returns_during_the_backup_keeps_its_chain_although_the_fence_hide
         let chain = chain_id(&world);
         set_reachable(&mut world.state(), 2..6, false);
         let mut state = world.state();
-        (state.enforces_policies, state.returns_during_backup) = (true, true);
+        state.enforces_policies = true;
+        state.returns_during_backup = true;
         state.is_bucket_away = is_bucket_away;
         drop(state);
+
         assert!(matches!(run(&world, &pods(2..6)), Ok(Outcome::Kept { loss: None })));
         assert!(works(&world) && chain_id(&world) == chain);
     }
@@ -275,8 +309,10 @@ fn validators_that_respond_and_never_decide_can_be_replaced_and_only_their_recor
     world.state().write(1000);
     world.state().is_partitioned = true;
     world.state().reconcile();
+
     // The new chain is as partitioned as the old one, so the command ends by its timeout.
     run(&world, &[]).unwrap_err();
+
     assert_eq!(world.state().chain.as_ref().unwrap().start(), 1030);
     assert_eq!(world.state().proofs, [1011]);
 }
@@ -284,13 +320,17 @@ fn validators_that_respond_and_never_decide_can_be_replaced_and_only_their_recor
 #[test]
 fn whole_quorum_is_named_as_lost_only_after_a_further_confirmation() {
     // With six validators, a quorum has five members or four, depending on the protocol.
-    for (quorum, is_asked) in [(5, false), (4, true)] {
+    for (quorum, needs_confirmation) in [(5, false), (4, true)] {
         let world = World::new(6, quorum);
         set_reachable(&mut world.state(), 2..6, false);
         assert!(matches!(run(&world, &[]), Err(Error::UnreadVolumes { .. })));
+
         world.state().declines = Some("POWERED OFF".into());
-        assert_eq!(matches!(run(&world, &pods(2..6)), Err(Error::NotConfirmed)), is_asked);
-        assert_eq!(world.state().deleted_claims == 0, is_asked);
+        assert_eq!(
+            matches!(run(&world, &pods(2..6)), Err(Error::NotConfirmed)),
+            needs_confirmation
+        );
+        assert_eq!(world.state().deleted_claims == 0, needs_confirmation);
     }
 }
 
@@ -300,5 +340,6 @@ fn validator_whose_claim_was_deleted_counts_towards_that_quorum() {
     world.state().disks[2] = None;
     set_reachable(&mut world.state(), 3..6, false);
     world.state().declines = Some("POWERED OFF".into());
+
     assert!(matches!(run(&world, &pods(3..6)), Err(Error::NotConfirmed)));
 }

@@ -1,4 +1,7 @@
-//! A cluster in memory: its volumes, its bucket, and the operator's part in a replacement.
+//! A cluster in memory for the tests of `restore --lost-quorum`: its volumes, its bucket, and the
+//! operator's part in replacing a chain.
+//!
+//! It panics if the command deletes the last copy of a record that the user has not given up.
 
 use super::super::environment::{Environment, Objects, Proof};
 use crate::{error::Error, recovery_file::failed, snapshot::Snapshot};
@@ -23,7 +26,7 @@ pub(super) struct Disk {
     uid: u32,
     /// Whether it has a validator's key. A recreated one has none.
     pub(super) has_key: bool,
-    /// Its last record. It has none if that is the restore point, and it has no key.
+    /// The last record on the volume. A volume without a key that is at the restore point has none.
     pub(super) last: u64,
     pub(super) is_reachable: bool,
 }
@@ -57,9 +60,9 @@ pub(super) struct State {
     pub(super) is_bucket_away: bool,
     /// Whether the validators cannot reach each other, although they respond.
     pub(super) is_partitioned: bool,
-    /// Whether they cannot while the chain is fenced, as where NetworkPolicies are enforced.
+    /// Whether the fence keeps the validators apart, as where NetworkPolicies are enforced.
     pub(super) enforces_policies: bool,
-    /// The calls of the environment after which the command is killed.
+    /// The number of calls of the environment after which the command is killed.
     pub(super) calls_left: Option<u32>,
     /// The validators become reachable while a backup runs.
     pub(super) returns_during_backup: bool,
@@ -77,6 +80,7 @@ pub(super) struct State {
     next_id: u32,
 }
 
+/// Applies a JSON merge patch.
 pub(super) fn merge(target: &mut Value, patch: &Value) {
     let Some(fields) = patch.as_object() else { return target.clone_from(patch) };
     if !target.is_object() {
@@ -112,7 +116,9 @@ impl State {
         let chain = Chain { id: format!("{:064}", self.next_id), origin, sequence: 0 };
         self.disks = (0..self.disks.len()).map(|_| self.new_disk(true, chain.start())).collect();
         self.chain = Some(Chain { sequence: chain.start(), ..chain });
-        (self.has_stateful_set, self.has_pods, self.has_genesis) = (true, true, true);
+        self.has_stateful_set = true;
+        self.has_pods = true;
+        self.has_genesis = true;
     }
 
     /// Decides further records on all validators.
@@ -139,9 +145,12 @@ impl State {
 
     fn replacement(&self) -> Option<Replacement> {
         let replacement = Replacement::of(&self.cluster());
-        replacement.filter(|it| self.chain.as_ref().is_none_or(|chain| chain.id == it.chain_id))
+        replacement.filter(|replacement| {
+            self.chain.as_ref().is_none_or(|chain| chain.id == replacement.chain_id)
+        })
     }
 
+    /// Returns true if a quorum of validators can reach each other.
     fn decides(&self) -> bool {
         let is_apart =
             self.is_partitioned || self.enforces_policies && self.replacement().is_some();
@@ -151,13 +160,16 @@ impl State {
     /// Does what the operator and Kubernetes would, and writes the status.
     pub(super) fn reconcile(&mut self) {
         let replacement = self.replacement();
-        let is_deleting = replacement.as_ref().is_some_and(|it| it.verified.is_some());
+        let is_deleting =
+            replacement.as_ref().is_some_and(|replacement| replacement.verified.is_some());
         let is_gone =
             !self.has_stateful_set && !self.has_genesis && self.disks.iter().all(Option::is_none);
         self.chain.take_if(|_| is_deleting && is_gone);
+
         if self.chain.is_none() {
-            let requested = self.cluster().spec.bootstrap.and_then(|it| it.recovery.chain_id);
-            let awaited = replacement.map(|it| it.chain_id);
+            let requested =
+                self.cluster().spec.bootstrap.and_then(|bootstrap| bootstrap.recovery.chain_id);
+            let awaited = replacement.map(|replacement| replacement.chain_id);
             if requested.is_some() && (awaited.is_none() || awaited == requested) {
                 self.start_chain(requested);
                 return self.reconcile();
@@ -168,16 +180,19 @@ impl State {
             self.resource["status"] = json!({ "conditions": conditions });
             return;
         }
+
         let chain = self.chain.clone().unwrap();
         self.has_genesis |= !is_deleting && self.responding().next().is_some();
         if self.has_genesis && !is_deleting {
-            (self.has_stateful_set, self.has_pods) = (true, true);
+            self.has_stateful_set = true;
+            self.has_pods = true;
             for ordinal in 0..self.disks.len() {
                 if self.disks[ordinal].is_none() {
                     self.disks[ordinal] = self.new_disk(false, chain.start());
                 }
             }
         }
+
         let quorum = match () {
             () if is_deleting => "WaitingForDeletion",
             () if !self.has_genesis => "GenesisMissing",
@@ -186,6 +201,7 @@ impl State {
         };
         let is_fenced = replacement.is_some() && !is_deleting && self.has_genesis;
         let ready = if is_fenced { "ReplacingChain" } else { quorum };
+
         let members = (0..self.disks.len())
             .map(|id| json!({ "name": format!("prod-{id}"), "nodeId": id, "role": "Validator" }));
         let restored = chain
@@ -215,9 +231,12 @@ impl State {
     }
 
     pub(super) fn snapshot(&self) -> Snapshot {
-        let (chain, is_fenced) =
-            (self.chain.clone().unwrap_or_default(), self.replacement().is_some());
-        let (mut pods, mut answers, decides) = (BTreeMap::new(), BTreeMap::new(), self.decides());
+        let chain = self.chain.clone().unwrap_or_default();
+        let is_fenced = self.replacement().is_some();
+        let mut pods = BTreeMap::new();
+        let mut node_statuses = BTreeMap::new();
+        let decides = self.decides();
+
         for (ordinal, disk) in self.disks.iter().enumerate() {
             let Some(disk) = disk.as_ref().filter(|_| self.has_pods) else { continue };
             let name = format!("prod-{ordinal}");
@@ -233,8 +252,9 @@ impl State {
             };
             let pod = json!({ "metadata": { "name": name }, "status": { "phase": "Running" } });
             pods.insert(name.clone(), serde_json::from_value(pod).unwrap());
-            answers.insert(name, disk.is_reachable.then_some(node).ok_or("timeout".into()));
+            node_statuses.insert(name, disk.is_reachable.then_some(node).ok_or("timeout".into()));
         }
+
         Snapshot {
             used_bytes: Vec::new(),
             now: TIME.parse().unwrap(),
@@ -246,7 +266,7 @@ impl State {
             other_pods: Vec::new(),
             claims: Ok(self.claims()),
             backups: Ok(Vec::new()),
-            node_statuses: answers,
+            node_statuses,
         }
     }
 
@@ -255,6 +275,7 @@ impl State {
         let ordinal: usize = claim.name_any().rsplit('-').next().unwrap().parse().unwrap();
         let is_same = |disk: &mut Disk| claim.uid() == Some(disk.uid.to_string());
         let Some(disk) = self.disks[ordinal].take_if(is_same) else { return };
+
         let chain = self.chain.as_ref().unwrap();
         let stored = self.bucket.get(&chain.id).copied().unwrap_or(chain.start());
         let is_given_up = self.named_lost.contains(&format!("prod-{ordinal}"));
@@ -361,8 +382,10 @@ impl Environment for World {
         let found = chains.find_map(|id| Some((id, *state.bucket.get(id)?)));
         let (id, end) =
             found.filter(|_| !state.is_bucket_away).ok_or_else(|| failed("no backup"))?;
+
         state.proofs.push(first);
-        let (records, time) = (first.min(end)..=end, TIME.parse::<Timestamp>().ok());
+        let records = first.min(end)..=end;
+        let time = TIME.parse::<Timestamp>().ok();
         let withheld_from = state.withheld_from;
         Ok(Proof { chain_id: id.into(), records, time, withheld_from, questions: Vec::new() })
     }
