@@ -1,4 +1,8 @@
-//! What a reconcile has found, as opposed to what it is to do, and to what it has done.
+//! The facts that planning establishes about a cluster, from which its status is derived.
+//!
+//! An [`Assessment`] holds neither the planned steps nor their outcome. Its fields use these terms:
+//! the genesis is a chain's first document; a validator is a node that votes; an epoch is a period
+//! with one set of validators and keys; an attested node has proved its pod and its key.
 
 use super::{
     Membership,
@@ -23,36 +27,36 @@ use cretoai_roster::budget::Denial;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// Where the cluster stands.
+/// The lifecycle stage of a cluster.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Stage {
-    /// Something of an earlier CretoCluster still has to go.
+    /// The bootstrap waits for a deletion, such as that of an earlier CretoCluster's objects.
     Terminating(String),
-    /// A person has to decide.
+    /// No retry fixes the problem, so a person has to decide.
     Refused(TerminalError),
-    /// No genesis yet; the sentence says what it waits for.
+    /// There is no genesis yet. The message says what the bootstrap waits for.
     Bootstrapping(String),
     /// The chain exists.
     Bootstrapped,
 }
 
-/// How a restore is doing.
+/// The state of a restore from a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Restore {
-    /// Its Job has been started, and no node has a record yet.
+    /// The restore Job has been started, and some node has no record yet.
     Starting,
     /// The nodes receive records, or have all of them.
     Running,
-    /// Something holds it up that may pass, such as an unscheduled pod.
+    /// Something that may be temporary blocks the restore, such as an unscheduled pod.
     Blocked,
-    /// Its Job failed, or the spec names no usable backup.
+    /// The restore Job failed, or the spec names no usable backup.
     Failed,
 }
 
 /// The warning of a restore's Job that has succeeded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RestoreWarning {
-    /// What the nodes have not got.
+    /// The text for the condition, which says what the nodes lack.
     pub message: String,
     /// The kind, which decides the reason of the condition.
     pub kind: WarningKind,
@@ -74,11 +78,11 @@ pub enum WarningKind {
 /// What a reconcile has found out about the chain. The status is derived from it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Assessment {
-    /// Where the cluster stands.
+    /// The lifecycle stage.
     pub stage: Stage,
-    /// Which chain its pods belong to.
+    /// The chain that the pods belong to.
     pub identity: Option<ChainIdentity>,
-    /// The members, and whether each takes part.
+    /// The validators, and whether each participates in consensus.
     pub participation: Participation,
     /// Whether there was a later epoch than that of `participation`, with other validators or keys.
     pub lacks_epochs: bool,
@@ -88,11 +92,11 @@ pub struct Assessment {
     pub time_ahead_ms: u64,
     /// The fault of the operator's clock, if it has one.
     pub clock_fault: Option<String>,
-    /// Why no control key can be made. Without it no node can be asked, and no pod made.
+    /// Why the control key cannot be created. Without it no node can be polled, and no pod created.
     pub control_key_waits: Option<String>,
-    /// Pods that were not made from the newest template.
+    /// Pods that were not created from the newest template.
     pub outdated: Vec<String>,
-    /// The image of the StatefulSet, if it is as wanted and its controller has seen that.
+    /// The image of the StatefulSet, if that is up to date and its controller has observed it.
     pub settled_image: Option<String>,
     /// The newest protocol version that this image supports, once all pods run it.
     pub supported_protocol: Option<u32>,
@@ -106,30 +110,31 @@ pub struct Assessment {
     pub(crate) full_volumes: Vec<usize>,
     /// Why an outdated pod is not replaced now.
     pub rollout_waits: Option<Denial>,
-    /// Whether the StatefulSet is not as wanted yet, or its controller has not seen its newest
-    /// template.
+    /// Whether the StatefulSet is outdated, or its controller has not observed its newest template.
     pub stateful_set_pending: bool,
-    /// When the first template since the last proven one was made, in Unix milliseconds.
+    /// When the first pod template after the last one proven to work was applied, in Unix
+    /// milliseconds.
     pub unproven_since: Option<u64>,
-    /// Members that are about to take part again.
+    /// Validators whose pods are missing or new, and which are expected to participate again.
     pub returning: Vec<String>,
-    /// Whether the container of one of them was restarted, so that it has to be ready for longer.
+    /// Whether a returning validator's container has restarted, so that it must be ready for
+    /// longer.
     pub returning_restarted: bool,
     /// A returning member has to be ready for this many milliseconds.
     pub min_ready_ms: u64,
     /// Validators that do not run the newest settings yet.
     pub behind: Vec<String>,
-    /// Pods that were made from the newest template.
+    /// The number of pods that were created from the newest template.
     pub updated: usize,
-    /// Why objects of ours are not there, if somebody else's have their names.
+    /// The error if someone else's objects have names that this cluster needs.
     pub name_conflict: Option<TerminalError>,
-    /// Objects of ours that are being deleted. They are made again afterwards.
+    /// Owned objects that are being deleted. They are recreated afterwards.
     pub terminating_objects: Vec<String>,
     /// Why the StatefulSet creates no pods.
     pub pods_refused: Option<Failure>,
-    /// Members that share a host, so many that its loss takes the quorum.
+    /// Groups of validators that share a host whose loss would break the quorum.
     pub shared_hosts: Vec<String>,
-    /// Members that share a zone, so many that its loss takes the quorum.
+    /// Groups of validators that share a zone whose loss would break the quorum.
     pub shared_zones: Vec<String>,
     /// Whether the zone of every pod is known.
     pub zones_known: bool,
@@ -137,13 +142,13 @@ pub struct Assessment {
     pub foreign_pods: Vec<String>,
     /// The owners of a multi-owner chain.
     pub owners: Vec<OwnerStatus>,
-    /// How the restore is doing, once all nodes are attested.
+    /// The state of the restore, once all nodes are attested.
     pub restore: Option<Restore>,
     /// What the restore that completes now leaves out.
     pub restore_warning: Option<RestoreWarning>,
     /// How many pods are still there, if the cluster hibernates.
     pub hibernation: Option<usize>,
-    /// How far the cluster has come, if it drains.
+    /// The state of the drain that precedes hibernation, if there is one.
     pub drain: Option<drain::Drain>,
     /// Whether nothing is left of a chain that is being replaced, so that its status has to go.
     pub is_discarded: bool,
@@ -155,7 +160,7 @@ pub struct Assessment {
     pub gateway_window_waits: Option<String>,
     /// Pods whose file systems grow only when they restart.
     pub awaiting_restart: Vec<String>,
-    /// Changes among the validators.
+    /// The progress of membership changes.
     pub membership: Membership,
     /// The gateway's pods, if there is to be a gateway.
     pub gateway: Option<GatewayStatus>,
@@ -167,9 +172,9 @@ pub struct Assessment {
     pub gateway_warnings: Option<u32>,
     /// Why the Service for clients does not let them in from outside yet.
     pub service_waits: Option<String>,
-    /// Disks, clocks and the network of nodes that were attested in this pass.
+    /// Measurements of the disks, clocks and network of the nodes that this reconcile attested.
     pub preflight: Option<Preflight>,
-    /// Why optional objects that the spec asks for are not made or of no use, by their API.
+    /// Why optional objects that the spec asks for are missing or ineffective, keyed by their API.
     pub unavailable: BTreeMap<&'static str, String>,
     /// The size of the smallest volume of a validator.
     pub volume_size: Option<String>,
@@ -190,14 +195,20 @@ pub struct Assessment {
 }
 
 impl Assessment {
-    /// Whether a member's disk is below its reserve. One that has fallen behind for that reason
-    /// does not say `storageLow`, so only the report of its volume shows it.
+    /// Returns true if a member's free space is below its reserve.
+    ///
+    /// A node that has fallen behind for that reason does not report `storageLow`, so only the
+    /// report of its volume shows it.
     pub(crate) fn is_full(&self, member: &cretoai_roster::participation::Member) -> bool {
-        let has_no_space = member.ordinal.is_some_and(|it| self.full_volumes.contains(&it));
-        member.report.as_ref().is_some_and(|it| it.storage_low || (!it.ready && has_no_space))
+        let has_no_space =
+            member.ordinal.is_some_and(|ordinal| self.full_volumes.contains(&ordinal));
+        member
+            .report
+            .as_ref()
+            .is_some_and(|report| report.storage_low || (!report.ready && has_no_space))
     }
 
-    /// The facts that do not depend on the steps. Planning adds the others.
+    /// Collects the facts that do not depend on the steps. Planning adds the others.
     pub(super) fn new(
         view: &ClusterView,
         settings: &Settings,
@@ -207,6 +218,7 @@ impl Assessment {
     ) -> Self {
         let participation = members::evaluate_participation(view, now_ms);
         let voters = participation.members.iter().filter(|member| member.votes());
+
         let drain = drain::assess(view, voters.map(|member| member.name.as_str()), now_ms);
         Self {
             stage: Stage::Bootstrapped,
@@ -228,7 +240,7 @@ impl Assessment {
                 .or_else(|| too_old_image_message(view)),
             storage: view.storage.values().copied().collect(),
             full_volumes: (view.storage.iter())
-                .filter_map(|(ordinal, it)| (it.available_bytes == 0).then_some(*ordinal))
+                .filter_map(|(ordinal, storage)| (storage.available_bytes == 0).then_some(*ordinal))
                 .collect(),
             stateful_set_pending: true,
             unproven_since: None,
@@ -242,7 +254,10 @@ impl Assessment {
                 .iter()
                 .map(|(key, _)| key.to_string())
                 .collect(),
-            pods_refused: view.pods_refused.as_ref().map(|why| Failure::of_creation("pods", why)),
+            pods_refused: view
+                .pods_refused
+                .as_ref()
+                .map(|message| Failure::of_creation("pods", message)),
             shared_hosts: Vec::new(),
             shared_zones: Vec::new(),
             zones_known: !view.pods.is_empty() && view.pods.values().all(|pod| pod.zone.is_some()),
@@ -297,21 +312,22 @@ impl Assessment {
         }
     }
 
-    /// The refusal about which a person has to decide.
+    /// Returns the error that needs a person's decision, if there is one.
     #[must_use]
     pub const fn terminal_error(&self) -> Option<&TerminalError> {
         match &self.stage {
-            Stage::Refused(refusal) => Some(refusal),
+            Stage::Refused(error) => Some(error),
             _ => self.name_conflict.as_ref(),
         }
     }
 }
 
-/// The objects under our names that have this owner.
+/// Returns the live objects that have names which the cluster needs, and this kind of `owner`.
 pub(super) fn objects_of(view: &ClusterView, owner: Owner) -> Vec<(&Key, &Value)> {
     // A name that only a gateway needs may be somebody else's while there is none.
     let optional = resources::gateway_keys(&view.cluster);
-    let needed = |key: &Key| view.cluster.spec.api.is_some() || !optional.contains(key);
-    let needed = view.live.iter().filter(|(key, _)| needed(key) && !key.kind.is_optional());
+    let is_needed = |key: &Key| view.cluster.spec.api.is_some() || !optional.contains(key);
+
+    let needed = view.live.iter().filter(|(key, _)| is_needed(key) && !key.kind.is_optional());
     needed.filter(|(_, live)| resources::owner_of(live, &view.cluster) == owner).collect()
 }

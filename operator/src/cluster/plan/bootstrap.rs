@@ -1,4 +1,8 @@
-//! The birth of a chain: the genesis, and the members that still need it.
+//! Decides whether a new chain may start, and plans the delivery of its genesis.
+//!
+//! The genesis is the chain's immutable first document. It lists the keys of the validators (the
+//! nodes that vote), and the admin key signs it. So it is created only after every node is
+//! attested, which means that the node has proved which pod it runs in and which key it holds.
 
 use super::step::Step;
 use crate::{
@@ -18,17 +22,17 @@ use std::sync::Arc;
 /// The reason why there is no genesis yet.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum BootstrapWait {
-    /// The admin key signs it.
+    /// The admin key, which signs the genesis, is missing.
     #[error("waiting for the admin key")]
     AdminKey,
     /// Not every validator is attested.
     #[error("{attested} of {of} nodes are attested; waiting for {}", .waits.join(", "))]
     Nodes {
-        /// The number of those that are.
+        /// The number of attested nodes.
         attested: usize,
         /// The number of validators.
         of: usize,
-        /// The others, each with the reason.
+        /// The pods that are not attested, each with the reason.
         waits: Vec<String>,
     },
     /// The backup destination may hold a ledger to restore.
@@ -37,7 +41,7 @@ pub(super) enum BootstrapWait {
     /// The spec declares a standby, which only a restore gives a chain.
     #[error("standing by for `kubectl creto restore`; {0}")]
     Standby(String),
-    /// A pod that is replaced after the birth would take the quorum away.
+    /// Some pod is outdated, and replacing it after the bootstrap would break the quorum.
     #[error("all nodes are attested; waiting until their pods are of the newest template")]
     Template,
     /// The spec asks for better disks, clocks or a better network.
@@ -54,21 +58,24 @@ pub(super) enum BootstrapWait {
     Unmeasured,
 }
 
-/// The admin key and the validators, if this pass attested each of them. `preflight` is what it
-/// found out about their hosts and their network.
+/// Returns the admin key and the members for the genesis, if this reconcile attested all of them.
+///
+/// `pods_are_current` says whether all pods have the newest template. `preflight` holds the
+/// measurements of their hosts and their network.
 ///
 /// # Errors
-/// The reason why the chain does not begin yet.
+/// Returns the reason why the chain cannot start yet.
 pub(super) fn attested(
     view: &ClusterView,
     identity: &ChainIdentity,
     participation: &Participation,
-    current: bool,
+    pods_are_current: bool,
     preflight: Option<&Preflight>,
 ) -> Result<(PublicKey, Vec<GenesisMember>), BootstrapWait> {
     let AdminKey::Present { key: admin_key, .. } = &view.admin_key else {
         return Err(BootstrapWait::AdminKey);
     };
+
     let mut members = Vec::new();
     let mut waits = Vec::new();
     for ordinal in 0..view.cluster.replicas {
@@ -76,63 +83,74 @@ pub(super) fn attested(
         let volume_is_ours = view.volumes.get(&ordinal).is_some_and(|volume| {
             volume.cluster_uid.as_deref() == Some(identity.cluster_uid.as_str())
         });
-        let pod_is_current = view.pods.get(&ordinal).is_some_and(|pod| !pod.terminating);
+        let pod_is_live = view.pods.get(&ordinal).is_some_and(|pod| !pod.terminating);
         match view.reports.get(&ordinal) {
             Some(Report::Attested(Attested { key, possession, chain_id: None, .. }))
-                if volume_is_ours && pod_is_current =>
+                if volume_is_ours && pod_is_live =>
             {
                 members.push(GenesisMember { name, key: key.clone(), proof: possession.clone() });
             }
             _ => {
-                let why = participation
+                let reason = participation
                     .at(ordinal)
                     .and_then(|member| member.message.as_ref())
-                    .map(|why| format!(" ({why})"))
+                    .map(|reason| format!(" ({reason})"))
                     .unwrap_or_default();
-                waits.push(format!("{name}{why}"));
+                waits.push(format!("{name}{reason}"));
             }
         }
     }
+
     if !waits.is_empty() {
-        let (attested, of) = (members.len(), view.cluster.replicas);
-        return Err(BootstrapWait::Nodes { attested, of, waits });
-    }
-    if view.cluster.awaits_destination() {
-        let found = view.cluster.earlier_ledger().map(|condition| condition.message.as_str());
-        let found = found.unwrap_or("searching for an earlier ledger").to_owned();
-        let is_standby = view.cluster.is_standby();
-        return Err(if is_standby {
-            BootstrapWait::Standby(found)
-        } else {
-            BootstrapWait::Destination(found)
+        return Err(BootstrapWait::Nodes {
+            attested: members.len(),
+            of: view.cluster.replicas,
+            waits,
         });
     }
-    if !current {
+
+    if view.cluster.awaits_destination() {
+        let message = view.cluster.earlier_ledger().map(|condition| condition.message.as_str());
+        let message = message.unwrap_or("searching for an earlier ledger").to_owned();
+        let is_standby = view.cluster.is_standby();
+        return Err(if is_standby {
+            BootstrapWait::Standby(message)
+        } else {
+            BootstrapWait::Destination(message)
+        });
+    }
+
+    if !pods_are_current {
         return Err(BootstrapWait::Template);
     }
     if view.cluster.spec.preflight == PreflightPolicy::Require {
-        let found = preflight.ok_or(BootstrapWait::Unmeasured)?;
-        if !found.passed() {
-            return Err(BootstrapWait::Preflight(found.message.clone()));
+        let measured = preflight.ok_or(BootstrapWait::Unmeasured)?;
+        if !measured.passed() {
+            return Err(BootstrapWait::Preflight(measured.message.clone()));
         }
     }
     Ok((admin_key.clone(), members))
 }
 
-/// Members that proved their key and have no chain yet. Not the one that this very plan replaces:
-/// with the genesis it would be a voter, and free to be taken away no more.
+/// Plans to send the genesis to each of its members that has proved its key and has no chain yet.
+///
+/// The pod that this plan replaces is skipped: with the genesis it would vote, and its removal
+/// would no longer be harmless.
 pub(super) fn pushes(
     view: &ClusterView,
     genesis: &Arc<SignedGenesis>,
     replaced: Option<&Step>,
 ) -> Vec<Step> {
-    let goes =
-        |at: usize| matches!(replaced, Some(Step::ReplacePod { ordinal, .. }) if *ordinal == at);
+    let is_replaced = |candidate: usize| match replaced {
+        Some(Step::ReplacePod { ordinal, .. }) => *ordinal == candidate,
+        _ => false,
+    };
     let ordinal = |name: &str| view.cluster.names.ordinal(name);
+
     let members = genesis.genesis.members.iter();
     members
         .filter_map(|member| Some((ordinal(&member.name)?, member)))
-        .filter(|(ordinal, _)| !goes(*ordinal))
+        .filter(|(ordinal, _)| !is_replaced(*ordinal))
         .filter_map(|(ordinal, member)| {
             let Some(Report::Status(status)) = view.reports.get(&ordinal) else { return None };
             let ip = view.pods.get(&ordinal)?.ip?;

@@ -1,10 +1,14 @@
-//! Validators that broke the protocol, where the spec has them replaced.
+//! Plans the replacement of a validator (a node that votes) that provably violated the consensus
+//! protocol, if `spec.remediation.byzantine` is `Replace`. It is one of a reconcile's membership
+//! changes.
 //!
-//! The rules: `w` validators of the newest epoch report in this very pass that the chain holds
-//! proof against the key that the node shows; where the pods are no quorum, any of them suffices.
-//! One validator is replaced at a time, and only while a quorum stays without it. Its pod and its
-//! volume go together, so the pod comes back as after the loss of its volume: with a new key, as a
-//! learner, until an order gives it the validator's place.
+//! In this very reconcile, `w` validators of the newest epoch (the current validator set) must
+//! report that the chain holds proof against the key that the node presents. That many include an
+//! honest one. If the pods alone are no quorum, any one of them suffices.
+//!
+//! One validator is replaced at a time, and only while a quorum remains without it. Its pod and its
+//! volume are deleted together, so it returns as after the loss of a volume: with a new key, and as
+//! a non-voting learner until a reconfiguration makes it the validator again.
 
 use super::step::{Removal, Step};
 use crate::cluster::view::{ClusterView, Report};
@@ -18,20 +22,20 @@ use cretoai_roster::{
 
 /// Why a validator that broke the protocol is not replaced now.
 #[derive(Debug, thiserror::Error)]
-enum Waits {
-    /// Another member has to stay, or to come back first.
+enum ReplacementWait {
+    /// The disruption budget does not allow the removal.
     #[error(transparent)]
     Denied(#[from] Denial),
-    /// Its volume may hold records that another validator has not copied yet.
+    /// The validator's volume may hold records that another validator has not copied yet.
     #[error(transparent)]
     History(WaitReason),
-    /// The pods of two members are never away at once.
+    /// Another validator is still returning, and two pods are never down at once.
     #[error("waiting until {0} has participated for long enough")]
     Returning(String),
-    /// The node takes no part now, and may begin to at any moment.
+    /// The node does not participate now, and may start to at any moment.
     #[error("its node is not participating now; retrying")]
     Absent,
-    /// Without a quorum of the old keys no order gives its place to a new one.
+    /// The other keys are no quorum, so no reconfiguration could install the new key.
     #[error(
         "the other validators are not a quorum by themselves, so the chain would stop permanently; \
          add validators first (spec.replicas), or replace its volume by hand"
@@ -39,7 +43,8 @@ enum Waits {
     NoQuorum,
 }
 
-impl Waits {
+impl ReplacementWait {
+    /// Returns true if only a person, or the return of absent validators, ends the wait.
     const fn blocks(&self) -> bool {
         match self {
             Self::Denied(denial) => denial.blocks(),
@@ -49,17 +54,17 @@ impl Waits {
     }
 }
 
-/// A replacement as the status tells it.
+/// A replacement that is due, and its progress for the status.
 pub(super) struct Replacement {
     /// The step, if it may be done now.
     pub(super) step: Option<Step>,
     /// The sentence for the status.
     pub(super) progress: String,
-    /// Whether only a person, or the return of absent validators, lets it go on.
+    /// Whether it waits for a person, or for the return of absent validators.
     pub(super) blocked: bool,
 }
 
-/// The next validator that is replaced because it broke the protocol.
+/// Returns the first replacement that may proceed, or else the first one that waits.
 pub(super) fn replacement(
     view: &ClusterView,
     epoch: &ProvenEpoch,
@@ -68,13 +73,14 @@ pub(super) fn replacement(
     if view.cluster.spec.remediation.byzantine != Byzantine::Replace {
         return None;
     }
-    let mut waits = None;
+
+    let mut first_waiting = None;
     let w = budget.participation.quorum.w;
     for member in
         budget.participation.members.iter().filter(|member| is_proven(view, epoch, member, w))
     {
         const PROOF: &str = "because the chain holds proof that it violated the protocol";
-        match may_go(budget, member) {
+        match check_removable(budget, member) {
             Ok(()) => {
                 return Some(Replacement {
                     step: step(view, member),
@@ -82,43 +88,48 @@ pub(super) fn replacement(
                     blocked: false,
                 });
             }
-            Err(why) => {
-                let blocked = why.blocks();
-                let progress = format!("{} is to be replaced, {PROOF}; {why}", member.name);
-                waits.get_or_insert(Replacement { step: None, progress, blocked });
+            Err(reason) => {
+                let blocked = reason.blocks();
+                let progress = format!("{} is to be replaced, {PROOF}; {reason}", member.name);
+                first_waiting.get_or_insert(Replacement { step: None, progress, blocked });
             }
         }
     }
-    waits
+    first_waiting
 }
 
-/// Whether `w` nodes report proof against the very key that the member's node shows.
+/// Returns true if `w` nodes report proof against the very key that the member's node presents.
 fn is_proven(view: &ClusterView, epoch: &ProvenEpoch, member: &Member, w: usize) -> bool {
-    let shown = member.ordinal.and_then(|ordinal| view.reports.get(&ordinal));
+    let own_report = member.ordinal.and_then(|ordinal| view.reports.get(&ordinal));
     let accuses = |report: &&Report| match report {
         Report::Status(status) => {
             status.epoch == epoch.validators.epoch.0 && status.suspected.contains(&member.name)
         }
         _ => false,
     };
-    matches!(shown, Some(Report::Status(_))) && view.reports.values().filter(accuses).count() >= w
+    matches!(own_report, Some(Report::Status(_)))
+        && view.reports.values().filter(accuses).count() >= w
 }
 
-fn may_go(budget: &Budget<'_>, member: &Member) -> Result<(), Waits> {
+/// Checks that the chain keeps its quorum and its records without `member`.
+fn check_removable(budget: &Budget<'_>, member: &Member) -> Result<(), ReplacementWait> {
     let mut others = budget.participation.members.iter().filter(|other| other.id != member.id);
     if let Some(other) = others.find(|other| budget.is_returning(other)) {
-        return Err(Waits::Returning(other.name.clone()));
+        return Err(ReplacementWait::Returning(other.name.clone()));
     }
     if let Some(wait_reason) = backfilling(budget.participation, member.id) {
-        return Err(Waits::History(wait_reason));
+        return Err(ReplacementWait::History(wait_reason));
     }
+
     match budget.allows(member.id)? {
         Allowance::QuorumStays => Ok(()),
-        Allowance::Free => Err(Waits::Absent),
-        Allowance::Pauses | Allowance::Accepted => Err(Waits::NoQuorum),
+        Allowance::Free => Err(ReplacementWait::Absent),
+        Allowance::Pauses | Allowance::Accepted => Err(ReplacementWait::NoQuorum),
     }
 }
 
+/// Returns the step that deletes the member's pod and volume, unless the pod is already
+/// terminating.
 fn step(view: &ClusterView, member: &Member) -> Option<Step> {
     let ordinal = member.ordinal?;
     let pod = view.pods.get(&ordinal).filter(|pod| !pod.terminating)?;

@@ -1,5 +1,6 @@
-//! Keeps an image that is too old for the operator or for the chain's protocol version out
-//! of the pod template.
+//! Keeps a node image out of the pod template if it is too old for the operator, or for the version
+//! of the consensus protocol that the chain runs. The reconcile then renders the StatefulSet with
+//! an earlier image, and reports the reason in the status.
 //!
 //! It is not enough to stop the rollout, because every pod that is deleted or evicted would return
 //! with that image. An image that nothing is known about is rolled out like any other.
@@ -17,15 +18,15 @@ pub struct HeldImage {
 }
 
 /// Returns the reason why the pods must not get `image`, as its tag or an earlier run shows it.
-fn objection(view: &ClusterView, image: &str, protocol: u32) -> Option<String> {
+fn rejection_reason(view: &ClusterView, image: &str, protocol: u32) -> Option<String> {
     let template = view.stateful_set().and_then(|set| set.image());
     let is_in_use = [template, view.running_image()].contains(&Some(image));
     if !is_in_use && has_old_tag(image) {
         return Some(version::too_old_message(&format!("image {image}"), "spec.image"));
     }
 
-    let seen = view.cluster.status.image_history.iter().find(|seen| seen.image == image)?;
-    let newest = u32::try_from(seen.protocol_version).ok().filter(|newest| *newest < protocol)?;
+    let entry = view.cluster.status.image_history.iter().find(|entry| entry.image == image)?;
+    let newest = u32::try_from(entry.protocol_version).ok().filter(|newest| *newest < protocol)?;
     Some(format!(
         "image {image} supports protocol versions up to {newest}, and the chain runs version \
          {protocol}; set spec.image to a newer one, or restore a backup from before the version \
@@ -33,6 +34,7 @@ fn objection(view: &ClusterView, image: &str, protocol: u32) -> Option<String> {
     ))
 }
 
+/// Returns true if the tag of `image` names a release that the operator does not support.
 fn has_old_tag(image: &str) -> bool {
     let name = image.split('@').next().and_then(|name| name.rsplit('/').next());
     let tag = name.and_then(|name| name.split_once(':')).map(|(_, tag)| tag);
@@ -48,16 +50,18 @@ pub(crate) fn too_old_image_message(view: &ClusterView) -> Option<String> {
     version::too_old_nodes_message(&cluster.status).filter(|_| !is_upgrading)
 }
 
-/// The hold on the image that the pods would get, if it is too old.
+/// Returns the image to keep instead, if the desired one is too old and no person has accepted it.
 pub(crate) fn held_image(view: &ClusterView) -> Option<HeldImage> {
-    let (cluster, protocol) = (&view.cluster, view.protocol()?);
+    let cluster = &view.cluster;
+    let protocol = view.protocol()?;
     let desired = cluster.spec.image.as_deref().or(view.running_image())?;
-    let reason = objection(view, desired, protocol)?;
+    let reason = rejection_reason(view, desired, protocol)?;
 
     let live = view.stateful_set().and_then(|set| set.image());
-    let history = cluster.status.image_history.iter().rev().map(|seen| seen.image.as_str());
+    let history = cluster.status.image_history.iter().rev().map(|entry| entry.image.as_str());
     let mut candidates = live.into_iter().chain(history).chain(view.running_image());
-    let kept = candidates.find(|image| objection(view, image, protocol).is_none())?;
+    let kept = candidates.find(|image| rejection_reason(view, image, protocol).is_none())?;
+
     let message = format!(
         "{reason}; until then the nodes keep {kept}; if the tag now names a newer release, set \
          the annotation {ACCEPT_DISRUPTION}={}",

@@ -1,4 +1,8 @@
-//! Hibernation first refuses clients, and stops the nodes once the archive has all records.
+//! Assesses the drain that precedes hibernation: the cluster first refuses clients, and stops its
+//! nodes once the archive (the continuous backup in the bucket) has all records.
+//!
+//! Records are numbered by their sequence. A quorum is `q` validators, the nodes that vote, and any
+//! `w` validators include an honest one.
 //!
 //! Only validators that respond after clients were refused can establish where the chain ends.
 //! `status.sequence` is merely a lower bound: if ten events are acknowledged while the operator is
@@ -10,8 +14,8 @@ use cretoai_control::api::NodeStatus;
 use cretoai_crds::conditions::kind;
 use cretoai_types::believed;
 
-/// The quorum must have been missing for this long before the nodes stop without an end, so that
-/// one slow response does not cost a switchover its end.
+/// How long the quorum must be lost before the nodes stop without a confirmed last sequence. One
+/// slow response thus does not cost a switchover that confirmation.
 const QUORUM_TIMEOUT_MS: i64 = 60_000;
 
 /// How far a draining cluster has come.
@@ -46,16 +50,18 @@ pub(super) fn assess<'a>(
     voters: impl Iterator<Item = &'a str>,
     now_ms: u64,
 ) -> Option<Drain> {
-    let (cluster, quorum) = (&view.cluster, view.quorum());
+    let cluster = &view.cluster;
+    let quorum = view.quorum();
     if !cluster.drains() {
         return None;
     }
     if let Some(wait_reason) = unmet_precondition(view) {
         return Some(Drain::Waiting(wait_reason));
     }
+
     let archived = cluster.status.archive.as_ref().and_then(|archive| archive.sequence);
     let archived = archived.map_or(0, i64::unsigned_abs);
-    let reported = believed(responses(view).map(|node| node.sequence), quorum.w);
+    let reported = believed(node_statuses(view).map(|node| node.sequence), quorum.w);
     let lacks_records =
         reported.max(cluster.status.sequence.map(i64::unsigned_abs)) > Some(archived);
 
@@ -68,6 +74,7 @@ pub(super) fn assess<'a>(
         let since_ms = quorum.last_transition_time.0.as_millisecond();
         quorum.status != "True" && now_ms.cast_signed() - since_ms >= QUORUM_TIMEOUT_MS
     });
+
     Some(if confirming >= quorum.q && !lacks_records {
         Drain::Confirmed
     } else if closed.len() >= quorum.q {
@@ -86,24 +93,26 @@ fn status_of(report: &Report) -> Option<&NodeStatus> {
     }
 }
 
-fn responses(view: &ClusterView) -> impl Iterator<Item = &NodeStatus> {
+fn node_statuses(view: &ClusterView) -> impl Iterator<Item = &NodeStatus> {
     view.reports.values().filter_map(status_of)
 }
 
 /// Returns what must happen before the archive's sequence can be compared with the validators'.
 fn unmet_precondition(view: &ClusterView) -> Option<DrainWaitReason> {
     let cluster = &view.cluster;
-    // Payloads that were pending get at least one pass to become final.
+    // Pending writes get at least one reconcile to become final.
     let has_waited = cluster.hibernation_reason() == Some("WaitingForArchive");
-    let open = responses(view).filter(|node| node.gateway.is_none()).count();
+    let open = node_statuses(view).filter(|node| node.gateway.is_none()).count();
     if !has_waited || view.gateway_remains || open >= view.quorum().w {
         return Some(DrainWaitReason::Clients);
     }
+
     // After a rollback the archive's sequence belongs to another history.
     let problems = cluster.status.archive.as_ref().map_or(&[][..], |archive| &archive.problems);
     if problems.iter().any(|code| code == ROLLBACK) {
         return Some(DrainWaitReason::Rollback);
     }
+
     // A revocation reaches the bucket only through a new archiver pod. If the old one sufficed, a
     // client that was revoked just before a switchover would be admitted again after it.
     view.awaits_client_list.then_some(DrainWaitReason::ClientList)

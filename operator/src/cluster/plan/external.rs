@@ -1,12 +1,13 @@
-//! Validators on machines outside of Kubernetes (`spec.members.external`): which of them joins,
-//! gets another key or leaves next.
+//! Plans the next membership change of the validators (the nodes that vote) that run on machines
+//! outside of Kubernetes, as listed in `spec.members.external`: one joins, gets another key, or
+//! leaves.
 //!
-//! The operator speaks to none of these machines. The validators let a new one copy the chain, and
-//! pass the order by which it joins on to its node, which has to agree.
+//! The operator contacts none of these machines. The validators let a new one copy the chain as a
+//! learner, and forward the reconfiguration that adds it to its node, which has to consent.
 //!
-//! The rules: no change is ordered unless a quorum of the validators after it takes part now, and
-//! the next machine joins only once the one before takes part. What keeps one from voting, such as
-//! a firewall, may keep them all.
+//! Invariants: a change is submitted only if a quorum of the resulting validators participates now.
+//! The next machine joins only once the previous one participates, because whatever keeps one from
+//! voting, such as a firewall, may affect them all.
 
 use super::step::{Reconfiguration, ReconfigurationKind};
 use crate::{
@@ -22,13 +23,13 @@ use cretoai_roster::{
 };
 use cretoai_types::{Change, GenesisMember, Member, NodeId, PublicKey};
 
-/// The next change, and the machines that are no validators yet.
+/// The next change, and the machines that are not validators yet.
 #[derive(Default)]
 pub(super) struct Next {
-    /// The order of that change, if it can be given now.
+    /// The reconfiguration, if it can be submitted now.
     pub(super) order: Option<Reconfiguration>,
-    /// The reason why the first of the others waits, in one sentence; empty if none waits. Only a
-    /// person, or the return of absent validators, lets it go on.
+    /// Why the first waiting change waits, or empty if none does. Only a person, or the return of
+    /// absent validators, ends the wait.
     pub(super) waits: String,
     /// The machines that are to join under a new name.
     pub(super) candidates: Vec<Candidate>,
@@ -37,40 +38,45 @@ pub(super) struct Next {
 /// A change that the spec asks for.
 struct DesiredChange {
     change: Change,
-    /// Its effect, for people.
+    /// A human-readable description of the effect.
     description: String,
     /// The reason why it waits, if it does.
     waits: Option<String>,
-    /// The validators that take its order, those first that can pass it on.
-    takers: Vec<Contact>,
+    /// The validators to submit it to, starting with those that can forward it to the machine.
+    recipients: Vec<Contact>,
 }
 
-/// The machines whose keys are no validators'.
-fn waiting<'a>(
+/// Returns the listed machines whose keys belong to no validator.
+fn non_validators<'a>(
     view: &'a ClusterView,
     epoch: &ProvenEpoch,
 ) -> impl Iterator<Item = &'a GenesisMember> {
-    view.cluster.external.iter().filter(move |one| epoch.validators.by_key(&one.key).is_none())
+    view.cluster
+        .external
+        .iter()
+        .filter(move |machine| epoch.validators.by_key(&machine.key).is_none())
 }
 
-/// The keys of the machines that may copy the chain.
+/// Returns the keys of the machines that may copy the chain.
 pub(super) fn learners(view: &ClusterView, epoch: &ProvenEpoch) -> impl Iterator<Item = PublicKey> {
-    waiting(view, epoch).filter(move |one| !view.is_key_used(&one.key)).map(|one| one.key.clone())
+    non_validators(view, epoch)
+        .filter(move |machine| !view.is_key_used(&machine.key))
+        .map(|machine| machine.key.clone())
 }
 
-/// Whether the node of a machine is connected to a validator, to copy the chain.
-fn hears(view: &ClusterView, validator: &Contact, machine: &GenesisMember) -> bool {
+/// Returns true if `validator` reports that the machine's node is connected to copy the chain.
+fn is_connected_to(view: &ClusterView, validator: &Contact, machine: &GenesisMember) -> bool {
     let ordinal = view.cluster.names.ordinal(&validator.pod);
     let report = ordinal.and_then(|ordinal| view.reports.get(&ordinal));
     let key = machine.key.fingerprint().to_string();
     matches!(report, Some(Report::Status(status)) if status.guests.contains(&key))
 }
 
-/// The machine joins, or its new key takes the place of the one that the chain knows.
+/// Returns the change that adds the machine, or replaces the key that the chain has for its name.
 fn joins(
     view: &ClusterView,
     epoch: &ProvenEpoch,
-    mut takers: Vec<Contact>,
+    mut recipients: Vec<Contact>,
     machine: &GenesisMember,
 ) -> DesiredChange {
     let GenesisMember { name, key, .. } = machine;
@@ -85,14 +91,16 @@ fn joins(
             format!("{name} becomes a validator"),
         ),
     };
-    takers.sort_by_key(|one| !hears(view, one, machine));
-    let is_heard = takers.first().is_some_and(|one| hears(view, one, machine));
+
+    recipients.sort_by_key(|validator| !is_connected_to(view, validator, machine));
+    let is_connected =
+        recipients.first().is_some_and(|validator| is_connected_to(view, validator, machine));
     let waits = if view.is_key_used(key) {
         Some(
             "its key was a validator's before and never votes again; restart its node, which then \
              generates a new key, and put that into spec.members.external",
         )
-    } else if is_heard {
+    } else if is_connected {
         None
     } else {
         Some(
@@ -100,45 +108,50 @@ fn joins(
              genesis of this chain",
         )
     };
-    DesiredChange { change, description, waits: waits.map(str::to_string), takers }
+    DesiredChange { change, description, waits: waits.map(str::to_string), recipients }
 }
 
-/// The validator leaves.
-fn leaves(takers: Vec<Contact>, member: &Member) -> DesiredChange {
+/// Returns the change that removes `member`.
+fn leaves(recipients: Vec<Contact>, member: &Member) -> DesiredChange {
     let description = format!("{} leaves the validators", member.name);
-    DesiredChange { change: Change::Remove { id: member.id }, description, waits: None, takers }
+    DesiredChange { change: Change::Remove { id: member.id }, description, waits: None, recipients }
 }
 
-/// The next change that `spec.members.external` asks for. `takers` are the validators that answer,
-/// and `joined` is the one with whose joining the epoch began.
+/// Returns the next change that `spec.members.external` asks for.
+///
+/// `recipients` are the validators that respond. `joined` is the validator whose joining started
+/// the current epoch, the period since the last reconfiguration.
 pub(super) fn next(
     view: &ClusterView,
     epoch: &ProvenEpoch,
     participation: &Participation,
-    takers: &[Contact],
+    recipients: &[Contact],
     joined: Option<NodeId>,
 ) -> Next {
-    let (cluster, mut next) = (&view.cluster, Next::default());
-    // Without the list, the validators that are no pods leave as surplus ones. And a machine that
-    // is no validator in an earlier epoch may be one by now.
-    let is_listing = cluster.spec.members.is_some() && cluster.spec.owners().is_none();
-    if !is_listing || view.lacks_epochs() {
+    let cluster = &view.cluster;
+    let mut next = Next::default();
+
+    // Without the list, validators that are not pods are removed as surplus elsewhere. And if only
+    // an earlier epoch is known, a machine may have become a validator since.
+    let has_list = cluster.spec.members.is_some() && cluster.spec.owners().is_none();
+    if !has_list || view.lacks_epochs() {
         return next;
     }
-    let is_listed = |name: &str| cluster.external.iter().any(|one| one.name == name);
+
+    let is_listed = |name: &str| cluster.external.iter().any(|machine| machine.name == name);
     let members = epoch.validators.members.iter();
     let surplus = members
-        .filter(|one| cluster.names.ordinal(&one.name).is_none() && !is_listed(&one.name))
-        .map(|member| leaves(takers.to_vec(), member));
-    let joining = waiting(view, epoch).map(|machine| {
-        let desired = joins(view, epoch, takers.to_vec(), machine);
+        .filter(|member| cluster.names.ordinal(&member.name).is_none() && !is_listed(&member.name))
+        .map(|member| leaves(recipients.to_vec(), member));
+    let joining = non_validators(view, epoch).map(|machine| {
+        let desired = joins(view, epoch, recipients.to_vec(), machine);
         if matches!(desired.change, Change::Add { .. }) {
-            let is_heard = desired.waits.is_none();
-            let copies = || Some("its node is syncing the chain".to_string());
+            let is_connected = desired.waits.is_none();
+            let syncing = || Some("its node is syncing the chain".to_string());
             next.candidates.push(Candidate {
                 name: machine.name.clone(),
-                state: if is_heard { MemberState::Learner } else { MemberState::Unreachable },
-                message: desired.waits.clone().or_else(copies),
+                state: if is_connected { MemberState::Learner } else { MemberState::Unreachable },
+                message: desired.waits.clone().or_else(syncing),
                 fingerprint: Some(machine.key.fingerprint().to_string()),
                 sequence: None,
                 version: None,
@@ -147,33 +160,36 @@ pub(super) fn next(
         desired
     });
     let desired: Vec<DesiredChange> = joining.chain(surplus).collect();
-    for DesiredChange { change, description, waits, takers } in desired {
-        let (goes, joins) = match &change {
+
+    for DesiredChange { change, description, waits, recipients } in desired {
+        let (removed, added) = match &change {
             Change::Replace { id, .. } => (Some(*id), 1),
             Change::Remove { id } => (Some(*id), 0),
             _ => (None, 1),
         };
-        // One that has to join again does not wait for itself.
-        let last = joined.filter(|id| joins > 0 && goes != Some(*id));
+
+        // A validator that has to join again does not wait for itself.
+        let last = joined.filter(|id| added > 0 && removed != Some(*id));
         let last = last.and_then(|id| participation.member(id)).filter(|last| !last.votes());
         let joining = last.map(|last| WaitReason::Joining(last.name.clone()));
-        let history = || backfilling(participation, goes.filter(|_| joins == 0)?);
-        let lacks = || {
+        let backfill = || backfilling(participation, removed.filter(|_| added == 0)?);
+        let unmet_rule = || {
             joining
-                .or_else(|| too_few(participation, goes, joins))
-                .or_else(history)
-                .map(|it| it.to_string())
+                .or_else(|| too_few(participation, removed, added))
+                .or_else(backfill)
+                .map(|wait_reason| wait_reason.to_string())
         };
-        if let Some(why) = waits.or_else(lacks) {
+        if let Some(reason) = waits.or_else(unmet_rule) {
             if next.waits.is_empty() {
-                next.waits = format!("before {description}: {why}");
+                next.waits = format!("before {description}: {reason}");
             }
             continue;
         }
+
         next.order = Some(Reconfiguration {
             epoch: epoch.validators.epoch,
             change: ReconfigurationKind::Change(change),
-            validators: takers,
+            validators: recipients,
             description,
             signed: None,
         });

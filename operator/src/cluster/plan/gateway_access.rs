@@ -1,12 +1,14 @@
-//! Whom port 8080 of the nodes serves: everybody, or the gateway alone.
+//! Decides whom the nodes' client port, 8080, serves: all clients, or only the gateway. The gateway
+//! is the proxy that authenticates clients, and it has a key by which the nodes recognize it. The
+//! planner uses this module to order its steps when `spec.api` changes.
 //!
-//! A cluster that starts with authentication is closed from the start, and no node of it opens. So
-//! is any other one, until its generated backup key is saved.
+//! A cluster that starts with authentication is closed from the start, and none of its nodes ever
+//! opens. Any other cluster is closed until its generated backup key is saved.
 //!
-//! Otherwise clients always have a way in. The nodes serve the gateway alone only after clients
-//! are led to it and all of its pods have its key. Clients are led back to the nodes only after
-//! these serve everybody, and after no route leads clients from outside to the Service any more.
-//! Clients from outside are let in only while all pods of the gateway ask for tokens.
+//! Apart from that, clients are never cut off. The nodes serve only the gateway once the Service
+//! selects it and all of its pods have its key. The Service selects the nodes again only once they
+//! serve everybody, and no route exposes the Service. External clients are admitted only while all
+//! gateway pods require tokens.
 
 use super::{membership::validators, step::Step};
 use crate::{
@@ -18,20 +20,23 @@ use cretoai_crds::Gateway;
 use cretoai_roster::epoch::ProvenEpoch;
 use cretoai_types::Hash;
 
-/// The fingerprint of no key. A node that serves only this one refuses every client.
+/// A fingerprint that no key has. A node that serves only this one refuses every client.
 const NOBODY: Hash = Hash::ZERO;
 
-/// The validators that answer, each with the only key that it serves.
-fn served<'a>(view: &'a ClusterView, epoch: &ProvenEpoch) -> Vec<(Contact, Option<&'a str>)> {
-    let told = |node: Contact| {
+/// Returns each validator that responds, and the only key that it serves, if it is restricted.
+fn admitted_keys<'a>(
+    view: &'a ClusterView,
+    epoch: &ProvenEpoch,
+) -> Vec<(Contact, Option<&'a str>)> {
+    let with_key = |node: Contact| {
         let report = view.reports.get(&view.cluster.names.ordinal(&node.pod)?)?;
         let Report::Status(status) = report else { return None };
         Some((node, status.gateway.as_deref()))
     };
-    validators(view, epoch).into_iter().filter_map(told).collect()
+    validators(view, epoch).into_iter().filter_map(with_key).collect()
 }
 
-/// The only key that a node may serve once it has the genesis, if the cluster is closed.
+/// Returns the only key that a node may serve from its start, if the cluster is closed.
 pub(crate) fn initial_key(view: &ClusterView) -> Option<Hash> {
     if view.cluster.spec.api.is_none() {
         return view.cluster.holds_writes().then_some(NOBODY);
@@ -41,24 +46,25 @@ pub(crate) fn initial_key(view: &ClusterView) -> Option<Hash> {
     is_closed.then(|| view.gateway_key.unwrap_or(NOBODY))
 }
 
-/// Whether a route leads clients from outside to the Service.
+/// Returns true if an HTTPRoute of this cluster exposes the Service to external clients.
 fn is_routed(view: &ClusterView) -> bool {
     let route = view.live.get(&Key { kind: Kind::HTTPRoute, name: view.cluster.names.api() });
     route.is_some_and(|live| resources::owner_of(live, &view.cluster) != Owner::Foreign)
 }
 
-/// Whether the gateway has to go on although it is disabled: clients have no other way in yet,
-/// or a route still leads clients from outside to the Service.
+/// Returns true if a disabled gateway has to keep running, because the nodes still refuse other
+/// clients, or a route still exposes the Service.
 pub(super) fn is_still_needed(view: &ClusterView) -> bool {
-    let is_led = resources::service_selects_gateway(&view.cluster, &view.live);
-    let is_closed =
-        |epoch: &ProvenEpoch| served(view, epoch).iter().any(|(_, only)| only.is_some());
+    let is_selected = resources::service_selects_gateway(&view.cluster, &view.live);
+    let is_closed = |epoch: &ProvenEpoch| {
+        admitted_keys(view, epoch).iter().any(|(_, admitted)| admitted.is_some())
+    };
     view.cluster.spec.api.is_none()
-        && is_led
+        && is_selected
         && (is_routed(view) || view.epoch.as_deref().is_some_and(is_closed))
 }
 
-/// Whether a step changes or removes the way through the gateway.
+/// Returns true if `step` changes or removes an object through which clients reach the gateway.
 pub(super) fn affects_client_path(view: &ClusterView, step: &Step) -> bool {
     let key = match step {
         Step::Apply { desired, .. } => &desired.key,
@@ -68,48 +74,57 @@ pub(super) fn affects_client_path(view: &ClusterView, step: &Step) -> bool {
     resources::client_path_keys(&view.cluster).contains(key)
 }
 
-/// Whether a step makes pods that ask for no tokens while clients from outside are still let in.
+/// Returns true if `step` creates pods that require no token while the Service is still exposed.
 pub(super) fn is_unguarded(view: &ClusterView, step: &Step) -> bool {
-    let makes_pods =
+    let creates_pods =
         matches!(step, Step::Apply { desired, .. } if desired.key.kind == Kind::Deployment);
-    makes_pods
+    creates_pods
         && view.cluster.spec.api.as_ref().is_some_and(Gateway::admits_anonymous)
         && (is_routed(view) || resources::is_exposed(&view.cluster, &view.live))
 }
 
-/// Makes the gateway's key, and tells the nodes whom they serve.
+/// Plans to create the gateway's key, and to tell the nodes whom they serve.
 ///
-/// Unless the cluster authenticates, a node that served another key serves everybody while the
-/// pods roll. So a gateway from before there was a key, or one that gets another key, is never cut
-/// off. A node that serves this key already goes on with it, whatever else changes at the pods.
+/// Unless the cluster authenticates, a node that served another key serves everybody during the
+/// gateway's rollout. So a gateway without a key, or one that gets another key, is never cut off. A
+/// node that already serves this key keeps it, whatever else changes in the pods.
 pub(super) fn steps(view: &ClusterView, epoch: &ProvenEpoch) -> Vec<Step> {
     let wants_gateway = view.cluster.spec.api.is_some();
     if wants_gateway && view.gateway_key.is_none() {
         return vec![Step::CreateGatewayKey];
     }
+
     if view.cluster.is_being_replaced() {
         // A gateway on a Node that is cut off keeps running, so its key is refused too.
         let nobody = NOBODY.to_string();
-        let open = served(view, epoch).into_iter().filter(|(_, only)| *only != Some(&nobody));
+        let open = admitted_keys(view, epoch)
+            .into_iter()
+            .filter(|(_, admitted)| *admitted != Some(&nobody));
         return open.map(|(to, _)| Step::AdmitGateway { to, key: Some(NOBODY) }).collect();
     }
+
     if view.cluster.drains() {
-        let open = served(view, epoch).into_iter().filter(|(_, only)| only.is_none());
+        let open =
+            admitted_keys(view, epoch).into_iter().filter(|(_, admitted)| admitted.is_none());
         let key = Some(view.gateway_key.unwrap_or(NOBODY));
         return open.map(|(to, _)| Step::AdmitGateway { to, key }).collect();
     }
-    let is_led = wants_gateway && resources::service_selects_gateway(&view.cluster, &view.live);
-    let key = view.gateway_key.filter(|_| is_led);
-    let known = initial_key(view).is_some()
+
+    let is_selected =
+        wants_gateway && resources::service_selects_gateway(&view.cluster, &view.live);
+    let key = view.gateway_key.filter(|_| is_selected);
+    let is_key_ready = initial_key(view).is_some()
         || key.is_some_and(|key| resources::gateway_has(&view.cluster, &view.live, key));
-    let text = key.map(|key| key.to_string());
-    let told = served(view, epoch).into_iter().filter_map(|(to, only)| {
+    let fingerprint = key.map(|key| key.to_string());
+
+    let changes = admitted_keys(view, epoch).into_iter().filter_map(|(to, admitted)| {
         let is_held = key.is_none() && view.cluster.closes_nodes();
-        let stays = only == text.as_deref() || is_held;
-        let key = key.filter(|_| known);
-        (!stays && (key.is_some() || only.is_some())).then_some(Step::AdmitGateway { to, key })
+        let is_unchanged = admitted == fingerprint.as_deref() || is_held;
+        let key = key.filter(|_| is_key_ready);
+        (!is_unchanged && (key.is_some() || admitted.is_some()))
+            .then_some(Step::AdmitGateway { to, key })
     });
-    told.collect()
+    changes.collect()
 }
 
 #[cfg(test)]
@@ -123,7 +138,7 @@ mod tests {
     };
     use serde_json::json;
 
-    /// The next steps while so many of the gateway's two pods are of its newest template.
+    /// Plans the steps while `updated` of the gateway's two pods have its newest template.
     fn next(world: &World, updated: u32) -> Vec<Step> {
         let mut view = world.view();
         let deployment = Key { kind: Kind::Deployment, name: "prod-api".into() };
@@ -131,15 +146,15 @@ mod tests {
         plan(&view, &settings(), world.now_ms).steps
     }
 
-    /// How many nodes are told to serve the gateway alone, and how many to serve everybody, while
-    /// so many of the gateway's two pods are of its newest template.
-    fn told(world: &World, updated: u32) -> (usize, usize) {
+    /// Counts the nodes that are told to serve only the gateway, and those told to serve everybody,
+    /// while `updated` of the gateway's two pods have its newest template.
+    fn access_changes(world: &World, updated: u32) -> (usize, usize) {
         let steps = next(world, updated);
-        let told = steps.iter().filter_map(|step| match step {
+        let restrictions = steps.iter().filter_map(|step| match step {
             Step::AdmitGateway { key, .. } => Some(key.is_some()),
             _ => None,
         });
-        let (alone, all): (Vec<bool>, Vec<bool>) = told.partition(|alone| *alone);
+        let (alone, all): (Vec<bool>, Vec<bool>) = restrictions.partition(|alone| *alone);
         (alone.len(), all.len())
     }
 
@@ -148,23 +163,24 @@ mod tests {
         let mut world = World::alive(4);
         world.resource.spec.api = serde_json::from_value(json!({})).unwrap();
         world.settle(3);
-        assert_eq!(told(&world, 1), (0, 0), "one pod is from before there was a key");
-        assert_eq!(told(&world, 2), (4, 0));
+        assert_eq!(access_changes(&world, 1), (0, 0), "one pod is from before there was a key");
+        assert_eq!(access_changes(&world, 2), (4, 0));
         world.settle(1);
-        assert_eq!(told(&world, 1), (0, 0), "a change of the pods opens no node");
+        assert_eq!(access_changes(&world, 1), (0, 0), "a change of the pods opens no node");
+
         world.gateway = Some(key(99));
-        assert_eq!(told(&world, 2), (0, 4), "no pod has the new key yet");
+        assert_eq!(access_changes(&world, 2), (0, 4), "no pod has the new key yet");
         world.settle(1);
-        assert_eq!(told(&world, 1), (0, 0));
-        assert_eq!(told(&world, 2), (4, 0));
+        assert_eq!(access_changes(&world, 1), (0, 0));
+        assert_eq!(access_changes(&world, 2), (4, 0));
     }
 
-    /// Ticks while the API server refuses changes of the kind `refused`. Returns whether clients
-    /// from outside are let in afterwards, by a route or by the type of the Service. At no time
-    /// they are led to nodes, or to pods that ask for no token.
+    /// Advances the world while the API server refuses changes of the kind `refused`, and returns
+    /// whether the Service is exposed afterwards, by a route or by its type. Asserts that external
+    /// clients never reach the nodes, or pods that require no token.
     fn is_open(world: &mut World, refused: Option<Kind>) -> bool {
         let key = |kind| Key { kind, name: "prod-api".into() };
-        let lets_in = |world: &World| {
+        let is_exposed = |world: &World| {
             world.live.contains_key(&key(Kind::HTTPRoute))
                 || world.live[&key(Kind::Service)]["spec"]["type"] != "ClusterIP"
         };
@@ -178,7 +194,7 @@ mod tests {
                 if kind.is_none() || kind != refused {
                     world.take(&step);
                 }
-                if lets_in(world) {
+                if is_exposed(world) {
                     let selector = &world.live[&key(Kind::Service)]["spec"]["selector"];
                     assert_eq!(selector["app.kubernetes.io/name"], "cretoai-api");
                     let pods = &world.live[&key(Kind::Deployment)]["spec"]["template"]["spec"];
@@ -187,7 +203,7 @@ mod tests {
             }
             world.tick();
         }
-        lets_in(world)
+        is_exposed(world)
     }
 
     #[test]
@@ -205,16 +221,21 @@ mod tests {
                 for step in world.plan().steps {
                     world.take(&step);
                     assert!(
-                        world.disks.values().all(|it| it.chain.is_none() || it.gateway.is_some())
+                        world
+                            .disks
+                            .values()
+                            .all(|disk| disk.chain.is_none() || disk.gateway.is_some())
                     );
-                    let selector = world.live.get(&service).map(|it| &it["spec"]["selector"]);
+                    let selector = world.live.get(&service).map(|live| &live["spec"]["selector"]);
                     assert!(
-                        selector.is_none_or(|it| it["app.kubernetes.io/name"] == "cretoai-api")
+                        selector
+                            .is_none_or(|labels| labels["app.kubernetes.io/name"] == "cretoai-api")
                     );
                 }
                 world.tick();
                 world.remember();
             }
+
             let key = world.view().gateway_key;
             assert_eq!(world.disks.values().filter(|disk| disk.gateway == key).count(), 5);
         }
@@ -224,21 +245,24 @@ mod tests {
     fn nobody_comes_from_outside_past_the_tokens() {
         let route = json!({ "route": { "parentRefs": [{ "name": "public" }] } });
         let by_type = json!({ "type": "LoadBalancer" });
-        for (service, way) in [(route, Kind::HTTPRoute), (by_type, Kind::Service)] {
+        for (service, exposing_kind) in [(route, Kind::HTTPRoute), (by_type, Kind::Service)] {
             let mut world = World::alive(4);
             world.resource.spec.api = serde_json::from_value(json!({})).unwrap();
             assert!(!is_open(&mut world, None));
             let api = json!({ "tokens": { "secretName": "tokens" }, "service": service });
             world.resource.spec.api = serde_json::from_value(api).unwrap();
             assert!(!is_open(&mut world, Some(Kind::Deployment)), "no pod asks for tokens yet");
-            assert!(!is_open(&mut world, Some(way)));
+            assert!(!is_open(&mut world, Some(exposing_kind)));
             assert_eq!(next(&world, 1).len(), 0, "one pod asks for no tokens");
             assert_eq!(next(&world, 2).len(), 1);
             assert!(is_open(&mut world, None));
             assert_eq!(next(&world, 1).len(), 0, "it stays open while pods are replaced");
 
             world.resource.spec.api = serde_json::from_value(json!({})).unwrap();
-            assert!(is_open(&mut world, Some(way)), "pods require tokens as long as it is open");
+            assert!(
+                is_open(&mut world, Some(exposing_kind)),
+                "pods require tokens as long as it is open"
+            );
             assert!(!is_open(&mut world, None));
             let deployment = Key { kind: Kind::Deployment, name: "prod-api".into() };
             assert!(!world.live[&deployment].to_string().contains("tokens"));
@@ -252,6 +276,7 @@ mod tests {
         let api = json!({ "tokens": { "secretName": "tokens" }, "service": service });
         let mut world = World::alive(4);
         world.resource.spec.api = serde_json::from_value(api).unwrap();
+
         let mut is_exposed = false;
         for _ in 0..5 {
             world.settle(1);
@@ -273,6 +298,7 @@ mod tests {
         world.resource.spec.api = serde_json::from_value(api.clone()).unwrap();
         assert!(!is_open(&mut world, Some(Kind::Deployment)), "its pods ask for no token yet");
         assert!(is_open(&mut world, None));
+
         world.resource.spec.api = None;
         assert!(
             is_open(&mut world, Some(Kind::HTTPRoute)),

@@ -1,9 +1,18 @@
-//! The next steps: a pure function of the input of one pass.
+//! Plans one reconcile of a CretoCluster: a pure function from the observed [`ClusterView`] to the
+//! [`Step`]s that are applied next, and to the [`Assessment`] from which the status is derived.
 //!
-//! Rules: nothing is done while a person has to decide; the genesis is made only when every
-//! validator was attested in this very pass, on a volume of this cluster that holds nothing; at
-//! most one step of a plan disturbs a node, and only within the one
-//! [`Budget`] that all such steps share.
+//! A cluster runs one chain, which is a replicated ledger. Its genesis is the immutable first
+//! document: it lists the validators (the nodes that vote), and the admin key signs it. A node is
+//! attested once it has proved which pod it runs in and which key it holds. The operator
+//! authenticates to the nodes with the control key.
+//!
+//! Invariants:
+//!
+//! - Nothing is done while a terminal error needs a person's decision.
+//! - The genesis is created only if this very reconcile attested every validator, on an empty
+//! volume of this cluster.
+//! - At most one step of a plan disrupts a node, and only within the disruption [`Budget`] that all
+//! such steps share.
 
 mod assessment;
 mod bootstrap;
@@ -57,32 +66,36 @@ use rollout::{behind, next_replacement, returning, shared};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// The result of planning. Nothing changes it afterwards: [`super::apply::ApplyResult`] has what came
-/// of the steps.
+/// The result of planning. Nothing changes it afterwards: [`super::apply::ApplyResult`] records the
+/// outcome of the steps.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Plan {
-    /// What was found.
+    /// What the reconcile has found out about the chain.
     pub assessment: Assessment,
     /// What to do, in this order.
     pub steps: Vec<Step>,
 }
 
-/// Plans the next steps. `now_ms` is written into a genesis, and members are timed by it.
+/// Plans the next steps. `now_ms` is written into a new genesis, and all timeouts are measured
+/// against it.
 #[must_use]
 pub fn plan(view: &ClusterView, settings: &Settings, now_ms: u64) -> Plan {
     let foreign = objects_of(view, Owner::Foreign);
     let name_conflict = name_conflict(view, &foreign);
-    // A living chain goes on without one of its objects, but not without its pods.
+    // A bootstrapped chain can run without one of its objects, but not without its pods.
     let has_pods = !foreign.iter().any(|(key, _)| key.kind == Kind::StatefulSet);
-    let goes_on = view.cluster.status.bootstrapped && has_pods;
+    let can_continue = view.cluster.status.bootstrapped && has_pods;
+
     let decision = match (replacement::waits(view), &name_conflict) {
-        (Some(waits), _) => Err(Blocker::Terminating(waits)),
-        (None, Some(refusal)) if !goes_on => Err(Blocker::Refused(refusal.clone())),
-        _ => hindrance(view).map_or_else(|| identity::decide(view), Err),
+        (Some(message), _) => Err(Blocker::Terminating(message)),
+        (None, Some(error)) if !can_continue => Err(Blocker::Refused(error.clone())),
+        _ => bootstrap_blocker(view).map_or_else(|| identity::decide(view), Err),
     };
+
     let identity = decision.as_ref().ok().cloned();
     let assessment = Assessment::new(view, settings, identity, name_conflict, now_ms);
     let mut plan = Plan { assessment, steps: Vec::new() };
+
     match decision {
         Err(Blocker::NoAdminKey) => {
             plan.assessment.stage =
@@ -93,21 +106,21 @@ pub fn plan(view: &ClusterView, settings: &Settings, now_ms: u64) -> Plan {
             }
         }
         Err(Blocker::Terminating(what)) => plan.assessment.stage = Stage::Terminating(what),
-        Err(Blocker::Refused(refusal)) => plan.assessment.stage = Stage::Refused(refusal),
+        Err(Blocker::Refused(error)) => plan.assessment.stage = Stage::Refused(error),
         Ok(identity) if identity.control.is_none() && view.control_key_terminating => {
             let name = view.cluster.names.control_key();
-            let waits = format!(
+            let message = format!(
                 "waiting until Secret {name} is deleted, to generate a new control key; if it \
                  stays, whoever set its finalizers has to remove them: `kubectl get secret {name} \
                  -o jsonpath='{{.metadata.finalizers}}'`"
             );
             if identity.genesis.is_none() {
-                plan.assessment.stage = Stage::Terminating(waits);
+                plan.assessment.stage = Stage::Terminating(message);
             } else {
-                plan.assessment.control_key_waits = Some(waits);
+                plan.assessment.control_key_waits = Some(message);
             }
         }
-        // Pods are made for a control key, so it comes first.
+        // The pod template depends on the control key, so that key is created first.
         Ok(identity) if identity.control.is_none() => {
             plan.steps.push(Step::CreateControlKey);
             if identity.genesis.is_none() {
@@ -115,58 +128,71 @@ pub fn plan(view: &ClusterView, settings: &Settings, now_ms: u64) -> Plan {
                     Stage::Bootstrapping("the control key is being generated".to_string());
             }
         }
-        Ok(identity) => with_identity(view, settings, &identity, now_ms, &mut plan),
+        Ok(identity) => plan_chain(view, settings, &identity, now_ms, &mut plan),
     }
-    let of_gateway = resources::gateway_keys(&view.cluster);
-    let of_nodes = |key: &Key| key.kind.precedes_replacement() && !of_gateway.contains(key);
-    if foreign.iter().any(|(key, _)| of_nodes(key)) {
+
+    let gateway_keys = resources::gateway_keys(&view.cluster);
+    let affects_nodes = |key: &Key| key.kind.precedes_replacement() && !gateway_keys.contains(key);
+    if foreign.iter().any(|(key, _)| affects_nodes(key)) {
         plan.steps.retain(|step| !step.restarts_a_node());
     }
     if view.cluster.spec.paused {
-        // The record changes nothing that runs, and has to be there if the resource is deleted.
+        // Recording the safeguards changes nothing that runs, and the record is needed if the
+        // CretoCluster is deleted.
         plan.steps.retain(|step| matches!(step, Step::NoteSafeguards(_)));
     }
     plan
 }
 
-/// Why objects of ours are not there, if somebody else's have their names.
+/// Returns an error if `foreign` objects, which belong to someone else, have names that we need.
 fn name_conflict(view: &ClusterView, foreign: &[(&Key, &Value)]) -> Option<TerminalError> {
-    let told = foreign.iter().map(|(key, live)| match resources::holder(live) {
+    let conflicts = foreign.iter().map(|(key, live)| match resources::holder(live) {
         Some(holder) => format!("{key} of {holder}"),
         None => key.to_string(),
     });
-    let of_gateway = resources::gateway_keys(&view.cluster);
-    let of_gateway = foreign.iter().all(|(key, _)| of_gateway.contains(key));
-    let ways_out = match (view.cluster.status.bootstrapped, of_gateway) {
+
+    let gateway_keys = resources::gateway_keys(&view.cluster);
+    let only_gateway = foreign.iter().all(|(key, _)| gateway_keys.contains(key));
+    let remedies = match (view.cluster.status.bootstrapped, only_gateway) {
         (true, true) => "delete it, or set spec.api.disabled",
         (true, false) => "delete it",
         (false, true) => "delete it, set spec.api.disabled, or choose another metadata.name",
         (false, false) => "delete it, or choose another metadata.name",
     };
+
     let message = format!(
-        "{} exists but does not belong to this CretoCluster; {ways_out}",
-        told.collect::<Vec<_>>().join(", ")
+        "{} exists but does not belong to this CretoCluster; {remedies}",
+        conflicts.collect::<Vec<_>>().join(", ")
     );
     (!foreign.is_empty()).then_some(TerminalError { reason: TerminalReason::NameTaken, message })
 }
 
-/// Why no chain can be born yet, if objects or volumes stand in its way.
-fn hindrance(view: &ClusterView) -> Option<Blocker> {
-    // A living chain goes on while an object of it goes, which is made anew afterwards. And it goes
-    // on without the pods that would get the volume of somebody else.
+/// Returns why the bootstrap cannot start: a terminating object, or someone else's volume claim.
+fn bootstrap_blocker(view: &ClusterView) -> Option<Blocker> {
+    // Neither blocks a bootstrapped chain. A terminating object is recreated afterwards, and the
+    // chain runs without the pods that would get someone else's volume.
     if view.cluster.status.bootstrapped {
         return None;
     }
+
     let terminating = objects_of(view, Owner::Terminating);
     if !terminating.is_empty() {
-        let told: Vec<String> = terminating.iter().map(|(key, _)| key.to_string()).collect();
-        return Some(Blocker::Terminating(format!("waiting until {} is deleted", told.join(", "))));
+        let names: Vec<String> = terminating.iter().map(|(key, _)| key.to_string()).collect();
+        return Some(Blocker::Terminating(format!(
+            "waiting until {} is deleted",
+            names.join(", ")
+        )));
     }
+
     let message = volumes::foreign(view).filter(|_| view.genesis == GenesisConfigMap::Missing)?;
     Some(Blocker::Refused(TerminalError { reason: TerminalReason::NameTaken, message }))
 }
 
-fn with_identity(
+/// Adds the steps for a cluster whose chain identity is decided, and which has a control key.
+///
+/// They maintain the stored genesis, the owned objects and the volumes. Then they bootstrap the
+/// chain or change its membership, and last they replace at most one pod.
+fn plan_chain(
     view: &ClusterView,
     settings: &Settings,
     identity: &ChainIdentity,
@@ -174,46 +200,55 @@ fn with_identity(
     plan: &mut Plan,
 ) {
     if let GenesisConfigMap::Present { genesis, created_for, stored: false, .. } = &view.genesis {
-        let (genesis, created_for) = (Arc::clone(genesis), created_for.clone());
+        let genesis = Arc::clone(genesis);
+        let created_for = created_for.clone();
         plan.steps.push(Step::RestoreGenesis { genesis, created_for });
     }
-    if let GenesisConfigMap::Present { image: noted, stored: true, .. } = &view.genesis
+    if let GenesisConfigMap::Present { image: recorded_image, stored: true, .. } = &view.genesis
         && let Some(image) = &view.cluster.status.image
-        && noted.as_ref() != Some(image)
+        && recorded_image.as_ref() != Some(image)
     {
         plan.steps.push(Step::NoteImage(image.clone()));
     }
+
     let safeguards = json!(view.cluster.safeguards).to_string();
     if matches!(view.genesis, GenesisConfigMap::Present { stored: true, .. })
         && view.noted_safeguards.as_ref() != Some(&safeguards)
     {
         plan.steps.push(Step::NoteSafeguards(safeguards));
     }
+
     let retention = volumes::retention(view, identity);
-    // No node takes payloads before its volume outlives the CretoCluster, if it is to.
-    let released =
+    // If the volumes are to outlive the CretoCluster, no node may accept writes until their owner
+    // references are removed.
+    let is_retention_settled =
         !retention.iter().any(|step| matches!(step, Step::SetRetention { goes: false, .. }));
     plan.steps.extend(retention);
-    let others = plan
+
+    let remote_voters = plan
         .assessment
         .participation
         .members
         .iter()
-        .filter(|one| !one.is_ours() && one.votes())
+        .filter(|member| !member.is_ours() && member.votes())
         .count();
-    let closed = window::closed(&view.cluster.spec, now_ms);
-    // An earlier image may require tokens as soon as there are any, which would cut off writers.
+    let closed_window = window::closed(&view.cluster.spec, now_ms);
+    // While clients migrate to tokens, the gateway keeps no earlier image. That one may require
+    // tokens as soon as there are any, which would cut off writers.
     let api = view.cluster.spec.api.as_ref();
     let is_migrating = api.is_some_and(|api| api.authenticates() && api.admits_anonymous());
-    let kept_gateway_image =
-        window::kept_gateway_image(view, settings).filter(|_| closed.is_some() && !is_migrating);
-    plan.assessment.gateway_window_waits = kept_gateway_image.and(closed.clone());
-    let mut applied = repair::objects(view, settings, identity, others, kept_gateway_image);
-    applied.extend(repair::leftovers(view));
+    let kept_gateway_image = window::kept_gateway_image(view, settings)
+        .filter(|_| closed_window.is_some() && !is_migrating);
+    plan.assessment.gateway_window_waits = kept_gateway_image.and(closed_window.clone());
+
+    let mut object_steps =
+        repair::objects(view, settings, identity, remote_voters, kept_gateway_image);
+    object_steps.extend(repair::leftovers(view));
     if gateway_access::is_still_needed(view) {
-        applied.retain(|step| !gateway_access::affects_client_path(view, step));
+        object_steps.retain(|step| !gateway_access::affects_client_path(view, step));
     }
-    applied.retain(|step| !gateway_access::is_unguarded(view, step));
+    object_steps.retain(|step| !gateway_access::is_unguarded(view, step));
+
     if view.cluster.hibernates() {
         // A paused operator stops no pod, so the cluster hibernates only if it already did.
         let is_stopped = view.stateful_set().and_then(|set| set.replicas()) == Some(0);
@@ -223,11 +258,12 @@ fn with_identity(
             // Without nodes only the first epoch may be known. Later members stay in the status.
             plan.assessment.membership.candidates =
                 members::candidates(view, &plan.assessment.participation, now_ms);
-            plan.steps.extend(applied);
+            plan.steps.extend(object_steps);
             return;
         }
     }
-    let settled = !applied.iter().any(|step| match step {
+
+    let is_stateful_set_current = !object_steps.iter().any(|step| match step {
         Step::Apply { desired, .. } => desired.key.kind == Kind::StatefulSet,
         other => matches!(other, Step::RecreateStatefulSet { .. } | Step::StampPod { .. }),
     });
@@ -237,37 +273,44 @@ fn with_identity(
     if let Some(signed) = &identity.genesis {
         plan.steps.extend(ceremony::again(view, &signed.genesis));
     }
-    plan.assessment.behind = behind(view, &applied);
-    plan.steps.extend(applied);
+    plan.assessment.behind = behind(view, &object_steps);
+    plan.steps.extend(object_steps);
     plan.steps.extend(repair::retry_pods(view, now_ms));
     plan.steps.extend(volumes::expansions(view));
-    let revision = view.revision().filter(|_| settled);
+
+    let revision = view.revision().filter(|_| is_stateful_set_current);
     if revision.is_some() {
         plan.steps.extend(volumes::failed_claims(view, identity));
     }
     let outdated: Vec<usize> = match revision {
         Some(revision) => {
-            let current =
+            let is_current =
                 |pod: &crate::cluster::view::Pod| pod.revision.as_deref() == Some(revision);
-            view.pods.iter().filter(|(_, pod)| !current(pod)).map(|(ordinal, _)| *ordinal).collect()
+            view.pods
+                .iter()
+                .filter(|(_, pod)| !is_current(pod))
+                .map(|(ordinal, _)| *ordinal)
+                .collect()
         }
         None => Vec::new(),
     };
+
     plan.assessment.settled_image = revision
         .and_then(|_| view.stateful_set())
         .and_then(crate::cluster::view::StatefulSet::image)
         .map(str::to_string);
-    // The highest counts, so that no faulty node gets the running image held.
+    // The highest version counts, so that a faulty node cannot get the running image held back.
     let supported = view.pods.keys().filter_map(|ordinal| view.supported_protocol(*ordinal));
     plan.assessment.supported_protocol = supported.max().filter(|_| outdated.is_empty());
     plan.assessment.outdated =
         outdated.iter().map(|ordinal| view.cluster.names.pod(*ordinal)).collect();
-    let known = view.cluster.status.sequence.unwrap_or_default();
+
+    let last_sequence = view.cluster.status.sequence.unwrap_or_default();
     let budget = Budget {
         participation: &plan.assessment.participation,
         bootstrapped: identity.genesis.is_some(),
         now_ms,
-        known_head: u64::try_from(known).unwrap_or_default(),
+        known_head: u64::try_from(last_sequence).unwrap_or_default(),
         accepted: view.cluster.accepts_disruption,
         min_ready_ms: plan.assessment.min_ready_ms,
     };
@@ -284,92 +327,107 @@ fn with_identity(
         shared(view, plan.assessment.participation.quorum, "on host", |pod| &pod.host);
     plan.assessment.shared_zones =
         shared(view, plan.assessment.participation.quorum, "in zone", |pod| &pod.zone);
-    let (mut changes, mut membership) = match &identity.genesis {
-        Some(genesis) if released => membership::steps(view, genesis, &budget),
+
+    let (mut membership_steps, mut membership) = match &identity.genesis {
+        Some(genesis) if is_retention_settled => membership::steps(view, genesis, &budget),
         _ => Default::default(),
     };
     if let Some(lost) = &identity.admin_key_lost {
-        // Without the admin key no order can be signed, so a rollout does not wait for one.
-        let ordered =
+        // Without the admin key no reconfiguration can be signed, so a rollout does not wait for
+        // one.
+        let is_reconfiguration =
             |step: &Step| matches!(step, Step::Reconfigure(_) | Step::RequestSignatures(_));
-        if changes.iter().any(ordered) {
+        if membership_steps.iter().any(is_reconfiguration) {
             membership.progress = format!("{}; {}", membership.progress, lost.message);
             membership.blocked = true;
         }
-        changes.retain(|step| !ordered(step) && !matches!(step, Step::SignReconfiguration(_)));
+        membership_steps.retain(|step| {
+            !is_reconfiguration(step) && !matches!(step, Step::SignReconfiguration(_))
+        });
     }
-    let due = if closed.is_some() { window::unhealthy(view, &outdated) } else { outdated.clone() };
+
+    // Outside of a maintenance window, only unhealthy pods are replaced.
+    let due =
+        if closed_window.is_some() { window::unhealthy(view, &outdated) } else { outdated.clone() };
     let resizing = volumes::awaiting_restart(view, now_ms);
     plan.assessment.awaiting_restart =
         resizing.iter().map(|ordinal| view.cluster.names.pod(*ordinal)).collect();
-    let resizing = if closed.is_some() { window::unhealthy(view, &resizing) } else { resizing };
-    plan.assessment.window_waits = closed.filter(|_| due.is_empty() && !outdated.is_empty());
-    let (replaced, waits) = next_replacement(view, &due, &budget, rollout::NEWEST)
+    let resizing =
+        if closed_window.is_some() { window::unhealthy(view, &resizing) } else { resizing };
+    plan.assessment.window_waits = closed_window.filter(|_| due.is_empty() && !outdated.is_empty());
+
+    let (pod_replacement, waits) = next_replacement(view, &due, &budget, rollout::NEWEST)
         .map_or_else(|waits| (None, Some(waits)), |step| (step, None));
-    // A rollout restarts these pods anyway.
-    let replaced = replaced.or_else(|| {
+    // Pods restart for a resize only if no rollout is due, which would restart them anyway.
+    let pod_replacement = pod_replacement.or_else(|| {
         let is_due = revision.is_some() && due.is_empty() && !resizing.is_empty();
         is_due.then(|| next_replacement(view, &resizing, &budget, rollout::RESIZE).ok())??
     });
-    let replaced = replaced.or_else(|| {
+    let pod_replacement = pod_replacement.or_else(|| {
         rollout::next_full(view, &resizing, &budget, &plan.assessment)
             .filter(|_| revision.is_some())
     });
-    // An order moves the quorum, so no pod is taken away beside it. One that failed holds nothing up
-    // until it is given again: it may need what the next template brings.
-    let disturbs = |step: &Step| match step {
+
+    // A reconfiguration changes the quorum, so no pod is replaced in the same plan. A failed one
+    // blocks nothing until it is retried, because it may need the next pod template.
+    let is_disruptive = |step: &Step| match step {
         Step::Reconfigure(_) => !view.reconfiguration_failed,
         other => matches!(other, Step::ReplacePod { .. }),
     };
-    let replaced = replaced.filter(|_| !changes.iter().any(disturbs));
+    let pod_replacement = pod_replacement.filter(|_| !membership_steps.iter().any(is_disruptive));
     plan.assessment.rollout_waits = waits;
     plan.assessment.membership = membership;
+
     if let Some(genesis) = &identity.genesis {
-        if released {
-            plan.steps.extend(pushes(view, genesis, replaced.as_ref()));
+        if is_retention_settled {
+            plan.steps.extend(pushes(view, genesis, pod_replacement.as_ref()));
         }
     } else {
-        let current = revision.is_some() && outdated.is_empty();
+        let pods_are_current = revision.is_some() && outdated.is_empty();
         let preflight = plan.assessment.preflight.as_ref();
-        // A genesis cannot be changed, so none is made for nodes that might not run it.
-        let refusal = view.reports.values().find_map(|report| match report {
+
+        // A genesis is immutable, so none is created for nodes that might be unable to run it.
+        let too_old = view.reports.values().find_map(|report| match report {
             Report::Attested(node) => version::too_old_release_message(&node.version),
             _ => None,
         });
-        if let Some(refusal) = refusal {
-            plan.assessment.image_held = Some(refusal.clone());
-            plan.assessment.stage = Stage::Bootstrapping(refusal);
-            plan.steps.extend(replaced);
+        if let Some(too_old) = too_old {
+            plan.assessment.image_held = Some(too_old.clone());
+            plan.assessment.stage = Stage::Bootstrapping(too_old);
+            plan.steps.extend(pod_replacement);
             return;
         }
-        plan.assessment.stage =
-            match attested(view, identity, &plan.assessment.participation, current, preflight) {
-                Ok((admin, members)) if view.cluster.spec.owners().is_some() => {
-                    let (step, waits) = ceremony::next(view, admin, members, now_ms);
-                    plan.steps.extend(step);
-                    Stage::Bootstrapping(waits)
+
+        let participation = &plan.assessment.participation;
+        let founders = attested(view, identity, participation, pods_are_current, preflight);
+        plan.assessment.stage = match founders {
+            Ok((admin, members)) if view.cluster.spec.owners().is_some() => {
+                let (step, waits) = ceremony::next(view, admin, members, now_ms);
+                plan.steps.extend(step);
+                Stage::Bootstrapping(waits)
+            }
+            Ok((admin, mut members)) => {
+                // Only pods restore a backup. The machines outside join that chain later.
+                if view.cluster.spec.bootstrap.is_none() {
+                    members.extend(view.cluster.external.iter().cloned());
                 }
-                Ok((admin, mut members)) => {
-                    // Only pods restore a backup. The machines outside join that chain later.
-                    if view.cluster.spec.bootstrap.is_none() {
-                        members.extend(view.cluster.external.iter().cloned());
-                    }
-                    let admins = AdminPolicy::one(admin);
-                    let genesis = Genesis {
-                        protocol: protocol::of_new_chain(view),
-                        ..Genesis::new(view.cluster.chain(), admins, members, now_ms)
-                    };
-                    plan.steps.push(Step::CreateGenesis(Box::new(genesis)));
-                    Stage::Bootstrapping(
-                        "all nodes are attested, the genesis is being created".to_string(),
-                    )
-                }
-                Err(waits) => {
-                    plan.assessment.is_standby_ready = matches!(waits, BootstrapWait::Standby(_));
-                    Stage::Bootstrapping(waits.to_string())
-                }
-            };
+                let admins = AdminPolicy::one(admin);
+                let genesis = Genesis {
+                    protocol: protocol::of_new_chain(view),
+                    ..Genesis::new(view.cluster.chain(), admins, members, now_ms)
+                };
+                plan.steps.push(Step::CreateGenesis(Box::new(genesis)));
+                Stage::Bootstrapping(
+                    "all nodes are attested, the genesis is being created".to_string(),
+                )
+            }
+            Err(waits) => {
+                plan.assessment.is_standby_ready = matches!(waits, BootstrapWait::Standby(_));
+                Stage::Bootstrapping(waits.to_string())
+            }
+        };
     }
+
     // If the quorum returned, a repair could replace a volume that is about to be backed up.
     if view.cluster.is_being_replaced() {
         // A pod that is recreated keeps its volume, and may bring the quorum back.
@@ -379,10 +437,10 @@ fn with_identity(
             }
             _ => false,
         };
-        plan.steps.extend(replaced.filter(is_stranded));
+        plan.steps.extend(pod_replacement.filter(is_stranded));
     } else {
-        plan.steps.extend(changes);
-        plan.steps.extend(replaced);
+        plan.steps.extend(membership_steps);
+        plan.steps.extend(pod_replacement);
     }
 }
 

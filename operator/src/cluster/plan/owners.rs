@@ -1,8 +1,12 @@
-//! The owners of a living chain: who joins them, and who leaves.
+//! Decides who joins and who leaves the owners of a running chain, and names them for the status.
+//! Membership planning turns the result into a reconfiguration.
 //!
-//! The rules: each owner has one admin key, and a quorum of the owners signs every change. A person
-//! compares the admin key of an owner who joins. Offers are unsigned, so an offer names a key only
-//! once: the name is then kept in `status.owners`, and later offers do not change it.
+//! Each owner runs its own operator and has one admin key, and a quorum of these keys signs every
+//! change. An owner introduces itself with an offer: a file in the ceremony ConfigMap that has its
+//! name and its admin key. A person verifies the key of an owner who joins.
+//!
+//! Offers are unsigned, so an offer names a key only once: the name is then kept in
+//! `status.owners`, and later offers do not change it.
 
 use super::step::ReconfigurationKind;
 use crate::cluster::view::{AdminKey, ClusterView, GenesisConfigMap};
@@ -11,10 +15,10 @@ use cretoai_roster::epoch::ProvenEpoch;
 use cretoai_types::{AdminPolicy, Change, Hash, MAX_ADMINS, PublicKey, owner_of};
 use std::collections::BTreeSet;
 
-/// The bound of `status.owners`.
+/// The maximum length of `status.owners`.
 const MAX_LISTED: usize = 64;
 
-/// The name that the genesis or the status has for an admin key.
+/// Returns the owner's name that the genesis or the status has for an admin key.
 fn recorded<'a>(view: &'a ClusterView, key: &Hash) -> Option<&'a str> {
     let GenesisConfigMap::Present { genesis, .. } = &view.genesis else { return None };
     let founder = genesis.genesis.founders().find(|(_, admin)| admin.fingerprint() == *key);
@@ -24,14 +28,16 @@ fn recorded<'a>(view: &'a ClusterView, key: &Hash) -> Option<&'a str> {
     })
 }
 
-/// The names under which offers claim an admin key.
+/// Returns the names under which offers claim an admin key.
 fn claims<'a>(view: &'a ClusterView, key: &Hash) -> BTreeSet<&'a str> {
     let offers = view.ceremony.offers.iter().filter(|offer| offer.admin.fingerprint() == *key);
     offers.map(|offer| offer.owner()).collect()
 }
 
-/// The owner of an admin key. An offer counts only if no other offer claims the key, and if no
-/// other present admin key has or claims the name.
+/// Returns the owner of the admin key with this fingerprint.
+///
+/// An offer counts only if no other offer claims the key, and if no other current admin key has or
+/// claims the name.
 fn name_of<'a>(view: &'a ClusterView, epoch: &ProvenEpoch, key: &Hash) -> Option<&'a str> {
     recorded(view, key).or_else(|| {
         let mut names = claims(view, key);
@@ -45,7 +51,7 @@ fn name_of<'a>(view: &'a ClusterView, epoch: &ProvenEpoch, key: &Hash) -> Option
     })
 }
 
-/// The owner of an admin key, if it is known.
+/// Returns the owner of an admin key, if it is known.
 pub(super) fn owner<'a>(
     view: &'a ClusterView,
     epoch: &ProvenEpoch,
@@ -54,40 +60,42 @@ pub(super) fn owner<'a>(
     name_of(view, epoch, &key.fingerprint())
 }
 
-/// Whether an owner of this name has one of the present admin keys.
+/// Returns true if an owner of this name has one of the current admin keys.
 fn is_owner(view: &ClusterView, epoch: &ProvenEpoch, name: &str) -> bool {
     epoch.validators.admins.keys.iter().any(|key| owner(view, epoch, key) == Some(name))
 }
 
-/// `status.owners`: the present owners, then the former ones.
+/// Returns `status.owners`: the current owners, then the former ones.
 pub(super) fn listed(view: &ClusterView) -> Vec<OwnerStatus> {
     let is_current = view.cluster.spec.owners().is_some() && !view.lacks_epochs();
     let Some(epoch) = view.epoch.as_deref().filter(|_| is_current) else {
         return view.cluster.status.owners.clone();
     };
+
     let present = &epoch.validators.admins.keys;
     let owners = epoch.admins_ever.iter().map(|key| OwnerStatus {
         name: name_of(view, epoch, key).map(str::to_owned),
         admin_key: key.to_string(),
-        expelled: present.iter().all(|one| one.fingerprint() != *key),
+        expelled: present.iter().all(|admin| admin.fingerprint() != *key),
     });
+
     let mut owners: Vec<OwnerStatus> = owners.collect();
     owners.sort_by(|left, right| (left.expelled, &left.name).cmp(&(right.expelled, &right.name)));
     owners.truncate(MAX_LISTED);
     owners
 }
 
-/// The present or former admin key that has `text` as its fingerprint.
+/// Returns the current or former admin key whose fingerprint is `text`.
 fn by_fingerprint<'a>(epoch: &'a ProvenEpoch, text: &str) -> Option<&'a Hash> {
     epoch.admins_ever.iter().find(|key| key.to_string().eq_ignore_ascii_case(text))
 }
 
-/// The name of the owner whose validators `spec.members.expels` removes.
+/// Returns the name of the owner whose validators `spec.members.expels` removes.
 pub(super) fn expelled<'a>(view: &'a ClusterView, epoch: &ProvenEpoch) -> Option<&'a str> {
     let text = view.cluster.spec.owners()?.expels.as_deref()?;
     let Some(key) = by_fingerprint(epoch, text) else { return Some(text) };
     // A former owner may have been admitted again with another key.
-    let is_present = epoch.validators.admins.keys.iter().any(|one| one.fingerprint() == *key);
+    let is_present = epoch.validators.admins.keys.iter().any(|admin| admin.fingerprint() == *key);
     name_of(view, epoch, key).filter(|name| is_present || !is_owner(view, epoch, name))
 }
 
@@ -106,9 +114,10 @@ fn expel(
                         have another owner expel you"
                 .to_owned());
         }
-        keys.retain(|one| one.fingerprint() != *key);
+        keys.retain(|admin| admin.fingerprint() != *key);
         return Ok(());
     }
+
     // An owner who is to leave may have put another key into its offer.
     if let Some(key) = keys.iter().find(|key| owner(view, epoch, key).is_none()) {
         return Err(format!(
@@ -124,11 +133,13 @@ fn expel(
              key is removed; set it to a fingerprint from status.owners, or remove it"
         ));
     }
+
     keys.retain(|key| owner(view, epoch, key) != Some(text));
     Ok(())
 }
 
-/// A warning if `change` adds a validator or replaces its key without its owner's signature.
+/// Returns a warning if `change` adds a validator or replaces its key without its owner's
+/// signature.
 pub(super) fn unsigned(epoch: &ProvenEpoch, change: &Change, signers: &[&str]) -> Option<String> {
     let validator = match change {
         Change::Add { name, .. } => name,
@@ -137,6 +148,7 @@ pub(super) fn unsigned(epoch: &ProvenEpoch, change: &Change, signers: &[&str]) -
         }
         _ => return None,
     };
+
     let owner = owner_of(validator);
     (!signers.contains(&owner)).then(|| {
         format!(
@@ -146,17 +158,19 @@ pub(super) fn unsigned(epoch: &ProvenEpoch, change: &Change, signers: &[&str]) -
     })
 }
 
-/// The admins that this owner's spec asks for, if they are not the present ones.
+/// Returns the description and the change, if this owner's spec asks for other admins.
 ///
 /// # Errors
-/// The reason why the change waits.
+/// Returns the mistake in the spec that keeps the change from being made.
 pub(super) fn desired(
     view: &ClusterView,
     epoch: &ProvenEpoch,
 ) -> Result<Option<(String, ReconfigurationKind)>, String> {
     let Some(members) = view.cluster.spec.owners() else { return Ok(None) };
-    let (present, map) = (&epoch.validators.admins, view.cluster.names.ceremony());
+    let present = &epoch.validators.admins;
+    let config_map = view.cluster.names.ceremony();
     let mut keys = present.keys.clone();
+
     let is_named = |key: &Hash| Some(key.to_string()) == members.admits;
     // Whoever was admitted may have left since.
     if let Some(id) = &members.admits
@@ -165,8 +179,8 @@ pub(super) fn desired(
         let mut offers = view.ceremony.offers.iter();
         let Some(offer) = offers.find(|offer| is_named(&offer.admin.fingerprint())) else {
             return Err(format!(
-                "spec.members.admits names admin key {id}, and no offer in ConfigMap {map} has it; \
-                 put the offer of its owner there, or remove the field"
+                "spec.members.admits names admin key {id}, and no offer in ConfigMap {config_map} \
+                 has it; put the offer of its owner there, or remove the field"
             ));
         };
         if is_owner(view, epoch, offer.owner()) {
@@ -178,12 +192,14 @@ pub(super) fn desired(
         }
         keys.push(offer.admin.clone());
     }
+
     if let Some(text) = members.expels.as_deref() {
         expel(view, epoch, text, &mut keys)?;
     }
     if keys == present.keys {
         return Ok(None);
     }
+
     let next = AdminPolicy::of_owners(keys);
     if next.is_sound() {
         Ok(Some((describe(view, epoch, &next), ReconfigurationKind::Owners(next))))
@@ -192,13 +208,14 @@ pub(super) fn desired(
     }
 }
 
-/// The effect of other admins, for people.
+/// Describes the change from the current admins to `next` for people.
 pub(super) fn describe(view: &ClusterView, epoch: &ProvenEpoch, next: &AdminPolicy) -> String {
     let present = &epoch.validators.admins;
     let named = |key: &PublicKey| {
         let owner = owner(view, epoch, key).unwrap_or("an unknown party");
         (owner.to_owned(), key.fingerprint())
     };
+
     let joins = next.keys.iter().filter(|key| !present.holds(key)).map(|key| {
         let (owner, key) = named(key);
         format!("{owner} becomes an owner with admin key {key}")
@@ -211,25 +228,28 @@ pub(super) fn describe(view: &ClusterView, epoch: &ProvenEpoch, next: &AdminPoli
     joins.chain(leaves).chain([count]).collect::<Vec<_>>().join(", ")
 }
 
-/// What the owners ask for who have sent an offer and are not admitted yet. An admin key that left
-/// the chain never comes back.
+/// Returns a message for each party that has sent an offer and is not admitted yet. An admin key
+/// that left the chain never returns.
 pub(super) fn applicants(view: &ClusterView, epoch: &ProvenEpoch) -> Vec<String> {
-    let is_ordered = |key: &PublicKey| {
-        let mut orders = view.ceremony.orders.values();
-        orders.any(
-            |order| matches!(&order.reconfig.change, Change::RotateAdmins(next) if next.holds(key)),
-        )
+    let is_being_admitted = |key: &PublicKey| {
+        let mut requests = view.ceremony.orders.values();
+        requests.any(|request| match &request.reconfig.change {
+            Change::RotateAdmins(next) => next.holds(key),
+            _ => false,
+        })
     };
-    let new = view.ceremony.offers.iter().filter(|offer| {
-        let is_known = view.is_key_used(&offer.admin) || is_ordered(&offer.admin);
+
+    let new_offers = view.ceremony.offers.iter().filter(|offer| {
+        let is_known = view.is_key_used(&offer.admin) || is_being_admitted(&offer.admin);
         !is_known && !is_owner(view, epoch, offer.owner())
     });
-    let asks = new.map(|offer| {
-        let (owner, key) = (offer.owner(), offer.admin.fingerprint());
+    let messages = new_offers.map(|offer| {
+        let owner = offer.owner();
+        let key = offer.admin.fingerprint();
         format!(
             "{owner} wants to join the owners with admin key {key}; compare the key with {owner}, \
              then have one owner set spec.members.admits to it"
         )
     });
-    asks.collect()
+    messages.collect()
 }

@@ -1,4 +1,6 @@
-//! Decides the protocol version of a chain.
+//! Decides which version of the consensus protocol a chain runs. The planner uses it for the
+//! genesis (the first document) of a new chain, and as the last of a running chain's membership
+//! changes. An epoch is a period with one set of validators, the nodes that vote.
 //!
 //! A new chain names the newest one in its genesis. An older chain of one owner is raised to
 //! [`DEFAULT_PROTOCOL`] once all its validators support that. The version after it changes the
@@ -16,9 +18,9 @@ pub(super) fn of_new_chain(view: &ClusterView) -> u32 {
     view.cluster.protocol.map_or(PROTOCOL, |pinned| pinned.clamp(GENESIS_PROTOCOL, PROTOCOL))
 }
 
-/// The validators, and the newest protocol version that each speaks, if it answers. Other owners
-/// ask theirs.
-fn spoken<'a>(
+/// Returns each validator's name and, if it responds, the newest protocol version that it supports.
+/// The validators of other owners are left out, because their own operators check them.
+fn supported_versions<'a>(
     view: &'a ClusterView,
     epoch: &'a ProvenEpoch,
 ) -> impl Iterator<Item = (&'a str, Option<u32>)> {
@@ -30,13 +32,13 @@ fn spoken<'a>(
     })
 }
 
-/// The reason why the chain cannot adopt a protocol version yet.
+/// Returns why the chain cannot adopt version `protocol` yet, if it cannot.
 pub(super) fn wait_reason(
     view: &ClusterView,
     epoch: &ProvenEpoch,
     protocol: u32,
 ) -> Option<String> {
-    let missing = spoken(view, epoch).filter(|(_, newest)| *newest < Some(protocol));
+    let missing = supported_versions(view, epoch).filter(|(_, newest)| *newest < Some(protocol));
     let missing: Vec<&str> = missing.map(|(name, _)| name).collect();
     if !missing.is_empty() {
         return Some(format!(
@@ -45,6 +47,7 @@ pub(super) fn wait_reason(
             missing.join(", ")
         ));
     }
+
     (protocol >= PROTOCOL_4 && !view.before_protocol_4.is_empty()).then(|| {
         format!(
             "protocol version {protocol} needs every gateway to report that it supports it, and \
@@ -55,15 +58,15 @@ pub(super) fn wait_reason(
     })
 }
 
-/// Whether only gateways or backup pods hold up the version that is asked for. That is no fault,
+/// Returns true if only gateways or backup pods delay the requested version. That is no fault,
 /// because a rollout of these pods ends it.
 pub(super) fn waits_only_for_pods(view: &ClusterView, epoch: &ProvenEpoch) -> bool {
     !view.before_protocol_4.is_empty()
         && view.cluster.protocol >= Some(PROTOCOL_4)
-        && spoken(view, epoch).all(|(_, newest)| newest >= view.cluster.protocol)
+        && supported_versions(view, epoch).all(|(_, newest)| newest >= view.cluster.protocol)
 }
 
-/// The effect of a higher protocol version, for people.
+/// Describes the effect of a higher protocol version for people.
 pub(super) fn describe(protocol: u32) -> String {
     let verifiers = if protocol >= PROTOCOL_4 {
         "; auditors, monitors and standbys need release 0.9 or later"
@@ -76,20 +79,21 @@ pub(super) fn describe(protocol: u32) -> String {
     )
 }
 
-/// The higher protocol version that the chain is to get now. `decides` is whether it has a quorum.
+/// Returns the description and the change for a higher protocol version that is due now.
+/// `can_commit` says whether the chain has a quorum.
 ///
 /// # Errors
-/// The reason why a change that a user has asked for waits.
+/// Returns the reason why a change that a user has requested waits.
 pub(super) fn desired(
     view: &ClusterView,
     epoch: &ProvenEpoch,
-    decides: bool,
+    can_commit: bool,
 ) -> Result<Option<(String, ReconfigurationKind)>, String> {
     // Nobody has asked for this raise, so a validator that is away or too old is no fault.
-    let is_raised_unasked = decides
+    let is_automatic = can_commit
         && view.cluster.spec.owners().is_none()
         && wait_reason(view, epoch, DEFAULT_PROTOCOL).is_none();
-    let desired = view.cluster.protocol.or(is_raised_unasked.then_some(DEFAULT_PROTOCOL));
+    let desired = view.cluster.protocol.or(is_automatic.then_some(DEFAULT_PROTOCOL));
     let Some(protocol) = desired.filter(|desired| *desired > epoch.validators.protocol) else {
         return Ok(None);
     };
@@ -99,20 +103,24 @@ pub(super) fn desired(
     if !view.pods.values().all(is_newest) {
         return Ok(None);
     }
-    if let Some(why) = wait_reason(view, epoch, protocol) {
-        return Err(format!("{why}, or remove the annotation {PROTOCOL_VERSION}"));
+    if let Some(reason) = wait_reason(view, epoch, protocol) {
+        return Err(format!("{reason}, or remove the annotation {PROTOCOL_VERSION}"));
     }
+
     Ok(Some((describe(protocol), ReconfigurationKind::Change(Change::Upgrade { protocol }))))
 }
 
-/// The way to a higher protocol version for a chain that is pinned, or has several owners.
+/// Returns advice on raising the version, for a chain that is pinned or has several owners.
 pub(super) fn offer(view: &ClusterView, epoch: &ProvenEpoch) -> Option<String> {
-    let newest =
-        spoken(view, epoch).map(|(_, newest)| newest).min().flatten()?.min(DEFAULT_PROTOCOL);
-    let present = epoch.validators.protocol;
-    (newest > present && !view.lacks_epochs()).then(|| {
+    let newest = supported_versions(view, epoch)
+        .map(|(_, newest)| newest)
+        .min()
+        .flatten()?
+        .min(DEFAULT_PROTOCOL);
+    let current = epoch.validators.protocol;
+    (newest > current && !view.lacks_epochs()).then(|| {
         format!(
-            "all validators here support protocol version {newest}, and {present} is in force; \
+            "all validators here support protocol version {newest}, and {current} is in force; \
              once you are sure that you need no older release again, type `kubectl creto protocol \
              {} {newest}`",
             view.cluster.names.cluster

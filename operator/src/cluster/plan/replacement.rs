@@ -1,4 +1,6 @@
-//! The operator's part in `kubectl creto restore --lost-quorum`.
+//! Plans the operator's part in `kubectl creto restore --lost-quorum`, which replaces a chain that
+//! has too few validators left to commit. The plugin records its progress in an annotation on the
+//! CretoCluster, and each reconcile checks that first.
 //!
 //! 1. While the annotation names the chain, the operator fences it: the gateways stop, the Service
 //!    selects no node, the nodes refuse clients, and their NetworkPolicies admit no client.
@@ -11,7 +13,7 @@
 use crate::cluster::view::{ClusterView, GenesisConfigMap};
 use cretoai_crds::replacement::{ANNOTATION, Replacement};
 
-/// The replacement, if the plugin has verified the bucket.
+/// Returns the replacement once the plugin has verified the backup in the bucket.
 fn verified(view: &ClusterView) -> Option<&Replacement> {
     view.cluster.replacement.as_ref().filter(|replacement| replacement.verified.is_some())
 }
@@ -21,16 +23,20 @@ fn is_restore_requested(view: &ClusterView, replacement: &Replacement) -> bool {
     recovery.is_some_and(|recovery| recovery.chain_id.as_ref() == Some(&replacement.chain_id))
 }
 
-/// Says why the operator takes no step, if it has to wait for the plugin.
+/// Returns why the operator takes no step, if it has to wait for the plugin.
 pub(super) fn waits(view: &ClusterView) -> Option<String> {
-    let (cluster, replacement) = (&view.cluster, verified(view)?);
-    let (chain, name) = (&replacement.chain_id, &cluster.names.cluster);
+    let cluster = &view.cluster;
+    let replacement = verified(view)?;
+    let chain = &replacement.chain_id;
+    let name = &cluster.names.cluster;
     let command = format!("`kubectl creto restore {name} --lost-quorum`");
+
     if cluster.is_being_replaced() {
         return Some(format!(
             "{command} is deleting the volumes of chain {chain}; if it has stopped, run it again"
         ));
     }
+
     let may_start_another =
         !cluster.status.bootstrapped && !is_restore_requested(view, replacement);
     may_start_another.then(|| {
@@ -41,7 +47,7 @@ pub(super) fn waits(view: &ClusterView) -> Option<String> {
     })
 }
 
-/// Whether nothing is left of the replaced chain.
+/// Returns true if nothing is left of the replaced chain.
 pub(super) fn is_discarded(view: &ClusterView) -> bool {
     view.cluster.is_being_replaced()
         && verified(view).is_some()

@@ -1,10 +1,15 @@
-//! The bootstrap of a chain that continues an old one: `spec.bootstrap.recovery`.
+//! Plans the bootstrap of a chain that continues an old one from a backup:
+//! `spec.bootstrap.recovery`.
 //!
-//! Invariant: the genesis is made only when *every* validator has all records, replayed up to the
-//! same checkpoint that a quorum of the old chain signed. The chain id comes from the spec or from
-//! the CretoBackup, never from the bucket, and no single node is believed. The new chain has an id
-//! of its own, so that it is never taken for the old one, should that be alive. What the nodes have
-//! counts only once the Job for the backup and the point in the spec has succeeded.
+//! When a plan would create the genesis (the new chain's first document), the reconcile first runs
+//! a Job that writes the old records into every node. [`gate_genesis`] withholds the genesis until
+//! that is complete, and then records the end of the old chain in it as its origin.
+//!
+//! Invariant: the genesis is created only when *every* validator has all records, replayed up to
+//! the same checkpoint that a quorum of the old chain signed. The chain id comes from the spec or
+//! from the CretoBackup, never from the bucket, and no single node is trusted. The new chain has an
+//! id of its own, so that it is never mistaken for the old one, should that be alive. What the
+//! nodes have counts only once the Job for the backup and the point in the spec has succeeded.
 
 use super::{Plan, Restore, RestoreWarning, Stage, Step, WarningKind};
 use crate::{
@@ -43,9 +48,11 @@ const HARMLESS_WARNINGS: [&str; 7] = [
     "unrelated_chain",
 ];
 
-/// The end of the old chain, and a warning if the restore leaves something out.
+/// The end of the old chain, the new chain's protocol version, and a warning if the restore leaves
+/// something out.
 pub(crate) type Complete = (Origin, u32, Option<RestoreWarning>);
 
+/// One write that advances a restore.
 pub(crate) enum RestoreStep {
     CreateKey(Box<Secret>),
     /// Lets the Job's key write the old chain into every node.
@@ -61,7 +68,7 @@ pub(crate) enum RestoreStep {
 /// The backup that is restored.
 pub(crate) struct Target {
     /// The arguments that name the backup, and the point in it.
-    what: Vec<String>,
+    args: Vec<String>,
     chain_id: Hash,
     destination: Destination,
 }
@@ -69,14 +76,14 @@ pub(crate) struct Target {
 /// Why the bootstrap waits.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RestoreWait {
-    /// The API server did not do what was asked.
+    /// A request to the API server failed.
     #[error("{}", Failure::of_request(.0))]
     Api(#[from] kube::Error),
     #[error("Secret {0} with the control key is not usable")]
     ControlKey(String),
     #[error(transparent)]
     Key(#[from] KeyError),
-    /// A node does not take the records.
+    /// A node does not accept the records.
     #[error("{pod}: {source}")]
     Node { pod: String, source: ControlError },
     /// A payload of the old chain could execute again.
@@ -84,15 +91,15 @@ pub(crate) enum RestoreWait {
         "all nodes have it; waits {0} s more, until no payload of the old chain can execute again"
     )]
     Payloads(u64),
-    /// The nodes take the records from the Job.
+    /// The nodes are receiving the records from the Job.
     #[error("the slowest node has {sequence} sequences; see `kubectl logs job/{job}`")]
     Records { sequence: u64, job: String },
-    /// The Job cannot, or its pod does not begin. It is tried again.
-    #[error("Job {job}: {why}")]
-    Job { job: String, why: Failure },
+    /// The Job is blocked, or one of its pods failed. It is retried.
+    #[error("Job {job}: {failure}")]
+    Job { job: String, failure: Failure },
     /// The Job failed. Another one is created after a delay.
-    #[error("Job {job} failed: {why}")]
-    Failed { job: String, why: String },
+    #[error("Job {job} failed: {reason}")]
+    Failed { job: String, reason: String },
     /// The spec names no bucket.
     #[error("neither spec.bootstrap.recovery.destination nor spec.backup says where the backup is")]
     NoDestination,
@@ -122,7 +129,8 @@ pub(crate) enum RestoreWait {
     Unverified(String),
 }
 
-/// The restore that has to complete before the genesis in `plan` is created, if there is one.
+/// Returns the restore that has to complete before the genesis in `plan` is created, if there is
+/// one.
 pub(crate) fn pending<'a>(cluster: &'a Cluster, plan: &Plan) -> Option<&'a Recovery> {
     plan.steps.iter().find(|step| matches!(step, Step::CreateGenesis(_)))?;
     Some(&cluster.spec.bootstrap.as_ref()?.recovery)
@@ -136,7 +144,7 @@ pub(crate) fn gate_genesis(plan: Plan, result: Result<Complete, RestoreWait>) ->
             assessment.restore_warning = warning;
             for step in &mut steps {
                 let Step::CreateGenesis(genesis) = step else { continue };
-                // The genesis was planned before its nodes were asked.
+                // The genesis was planned before its nodes were polled.
                 genesis.created_ms = genesis.created_ms.max(origin.time_ms);
                 genesis.origin = Some(origin.clone());
                 genesis.protocol = protocol;
@@ -154,10 +162,11 @@ pub(crate) fn gate_genesis(plan: Plan, result: Result<Complete, RestoreWait>) ->
                 | RestoreWait::Job { .. } => Restore::Blocked,
                 _ => Restore::Failed,
             });
+
             let message = format!("restores the old chain: {waits}");
             let reason = match &waits {
                 RestoreWait::Api(error) => Failure::of_request(error).reason,
-                RestoreWait::Job { why, .. } => why.reason,
+                RestoreWait::Job { failure, .. } => failure.reason,
                 _ => None,
             };
             assessment.stage = Stage::Bootstrapping(message.clone());
@@ -167,37 +176,45 @@ pub(crate) fn gate_genesis(plan: Plan, result: Result<Complete, RestoreWait>) ->
     Plan { assessment, steps }
 }
 
-/// The next steps, and the state of the restore if they succeed.
+/// Returns the next steps of the restore, and its state if they succeed.
 pub(crate) fn plan(
     cluster: &Cluster,
     settings: &Settings,
     target: &Target,
     snapshot: &RestoreSnapshot,
 ) -> (Vec<RestoreStep>, Result<Complete, RestoreWait>) {
-    let (chain_id, mut steps) = (target.chain_id.to_string(), Vec::new());
+    let chain_id = target.chain_id.to_string();
+    let mut steps = Vec::new();
     let builder = JobBuilder::new(cluster, settings, &target.destination, &chain_id);
     let result = advance(&builder, target, snapshot, &mut steps);
     (steps, result)
 }
 
+/// Adds the next steps to `steps`, and returns the completed restore or the reason to wait.
+///
+/// A Job for another backup or revision is deleted. While the nodes lack records, the Job gets a
+/// key that they authorize, and a finished Job is retried after a delay.
 fn advance(
     builder: &JobBuilder<'_>,
     target: &Target,
     snapshot: &RestoreSnapshot,
     steps: &mut Vec<RestoreStep>,
 ) -> Result<Complete, RestoreWait> {
-    let (job, live, now) = (restore_name(builder.name), snapshot.job.as_ref(), snapshot.now);
+    let job = restore_name(builder.name);
+    let live = snapshot.job.as_ref();
+    let now = snapshot.now;
     let sequences = snapshot
         .responses
         .iter()
         .map(|response| response.as_ref().map_or(0, |restored| restored.sequence));
     let sequence = sequences.min().unwrap_or_default();
+
     if let Some(live) = live {
         let Some(restores) = live.annotation(RESTORES) else {
-            let why = "it exists but does not belong to this CretoCluster; delete or rename it";
-            return Err(RestoreWait::Job { job, why: why.to_owned().into() });
+            let message = "it exists but does not belong to this CretoCluster; delete or rename it";
+            return Err(RestoreWait::Job { job, failure: message.to_owned().into() });
         };
-        if *restores != builder.restores(&target.what) || live.is_outdated(&builder.revision()) {
+        if *restores != builder.restores(&target.args) || live.is_outdated(&builder.revision()) {
             steps.push(RestoreStep::DeleteJob(Box::new(live.job.clone())));
             return Err(RestoreWait::Records { sequence, job });
         }
@@ -205,6 +222,7 @@ fn advance(
             live.stop_sidecars().map(|_| RestoreStep::StopSidecars(Box::new(live.clone()))),
         );
     }
+
     let run = live.map(|live| &live.run);
     if let Some(origin) = agreed(run, &snapshot.responses, target.chain_id) {
         return match origin.time_ms.saturating_sub(now.as_millisecond().unsigned_abs()) {
@@ -212,40 +230,42 @@ fn advance(
                 let warning = live.and_then(|live| with_untested_write(warning(run), &live.job));
                 Ok((origin, genesis_protocol(&snapshot.responses), warning))
             }
-            left => Err(RestoreWait::Payloads(left.div_ceil(1000))),
+            remaining_ms => Err(RestoreWait::Payloads(remaining_ms.div_ceil(1000))),
         };
     }
+
     let Some(seed) = snapshot.key.as_ref().map_or(Some(snapshot.entropy), |key| builder.seed(key))
     else {
-        let why = format!("Secret {job} is not of this CretoCluster; delete it, if it stays");
-        return Err(RestoreWait::Job { job, why: why.into() });
+        let message = format!("Secret {job} is not of this CretoCluster; delete it, if it stays");
+        return Err(RestoreWait::Job { job, failure: message.into() });
     };
     if snapshot.key.is_none() {
         steps.push(RestoreStep::CreateKey(Box::new(builder.key(&job, &seed))));
     }
     let writer = SecretKey::from_seed(&seed)?.public_key().fingerprint();
     steps.push(RestoreStep::Authorize { writer, chain_id: target.chain_id });
+
     let Some(live) = live else {
         let nodes = Vec::from_iter(snapshot.nodes.iter().map(|(node, _)| node.clone()));
-        steps.push(RestoreStep::CreateJob(Box::new(builder.restore(&target.what, &nodes))));
+        steps.push(RestoreStep::CreateJob(Box::new(builder.restore(&target.args, &nodes))));
         return Err(RestoreWait::Records { sequence, job });
     };
     if live.finished_at.is_some_and(|at| now.duration_since(at).unsigned_abs() > RETRY_DELAY) {
         steps.push(RestoreStep::DeleteJob(Box::new(live.job.clone())));
     }
-    Err(
-        match (&live.run, live.blocker.clone().or_else(|| live.last_failure().map(Failure::from))) {
-            (Run::Failed(why), _) => RestoreWait::Failed { job, why: why.clone() },
-            (_, Some(why)) => RestoreWait::Job { job, why },
-            (_, None) => RestoreWait::Records { sequence, job },
-        },
-    )
+
+    let failure = live.blocker.clone().or_else(|| live.last_failure().map(Failure::from));
+    Err(match (&live.run, failure) {
+        (Run::Failed(reason), _) => RestoreWait::Failed { job, reason: reason.clone() },
+        (_, Some(failure)) => RestoreWait::Job { job, failure },
+        (_, None) => RestoreWait::Records { sequence, job },
+    })
 }
 
-/// A warning if the Job found a newer backup of this cluster than the one that it restored, or had
-/// to leave records out.
-fn warning(ran: Option<&Run>) -> Option<RestoreWarning> {
-    let Some(Run::Succeeded(result)) = ran else { return None };
+/// Returns a warning if the Job found a newer backup of this cluster than the one that it restored,
+/// or had to leave records out.
+fn warning(run: Option<&Run>) -> Option<RestoreWarning> {
+    let Some(Run::Succeeded(result)) = run else { return None };
     let result: serde_json::Value = serde_json::from_str(result).ok()?;
     let newer = result["newerBackup"].as_str().map(|newer| {
         format!(
@@ -253,12 +273,14 @@ fn warning(ran: Option<&Run>) -> Option<RestoreWarning> {
              payloads, stop the clients and restore that backup instead"
         )
     });
+
     let codes = result["warningCodes"].as_array().map(|codes| {
         let codes = codes.iter().filter_map(serde_json::Value::as_str);
         Vec::from_iter(codes.filter(|code| !HARMLESS_WARNINGS.contains(code)))
     });
     let is_harmless = newer.is_none() && codes.as_ref().is_some_and(Vec::is_empty);
     let omitted = result["warning"].as_str().filter(|_| !is_harmless).map(str::to_owned);
+
     let codes = codes.filter(|_| newer.is_none()).unwrap_or_default();
     let kind = if codes == ["only_copy"] {
         WarningKind::Short
@@ -267,6 +289,7 @@ fn warning(ran: Option<&Run>) -> Option<RestoreWarning> {
     } else {
         WarningKind::RolledBack
     };
+
     let message = newer.into_iter().chain(omitted).reduce(|all, next| format!("{all}; {next}"))?;
     Some(RestoreWarning { message, kind })
 }
@@ -277,10 +300,13 @@ fn with_untested_write(warning: Option<RestoreWarning>, job: &Job) -> Option<Res
     let pod = job.spec.iter().filter_map(|spec| spec.template.spec.as_ref());
     let containers = pod.flat_map(|pod| &pod.containers);
     let mut variables = containers.flat_map(|container| container.env.iter().flatten());
-    let why = variables.find(|set| set.name == UNTESTED).and_then(|set| set.value.as_ref());
-    let Some(why) = why else { return warning };
+    let reason = variables
+        .find(|variable| variable.name == UNTESTED)
+        .and_then(|variable| variable.value.as_ref());
+    let Some(reason) = reason else { return warning };
+
     let message = format!(
-        "the restore has tested no write to the destination, because {why}; check that a backup \
+        "the restore has tested no write to the destination, because {reason}; check that a backup \
          succeeds"
     );
     Some(match warning {
@@ -289,10 +315,10 @@ fn with_untested_write(warning: Option<RestoreWarning>, job: &Job) -> Option<Res
     })
 }
 
-/// The end of the old chain, if the Job for it ended well, every node has it and all have the same.
-fn agreed(ran: Option<&Run>, answers: &[Option<Restored>], chain_id: Hash) -> Option<Origin> {
-    matches!(ran, Some(Run::Succeeded(_))).then_some(())?;
-    agreed_origin(answers, chain_id)
+/// Returns the end of the old chain, if the Job succeeded and all nodes report the same one.
+fn agreed(run: Option<&Run>, responses: &[Option<Restored>], chain_id: Hash) -> Option<Origin> {
+    matches!(run, Some(Run::Succeeded(_))).then_some(())?;
+    agreed_origin(responses, chain_id)
 }
 
 /// Refuses volumes that are smaller than a whole backup. The Job checks the size of a partial one.
@@ -315,6 +341,7 @@ fn check_size(
     }
 }
 
+/// Resolves the backup that `recovery` names, and checks that this cluster can restore it.
 pub(crate) fn target(view: &ClusterView, recovery: &Recovery) -> Result<Target, RestoreWait> {
     let target = locate(view, recovery)?;
     if recovery.newest_mb.is_some() && !view.cluster.spec.reads_history_from(&target.destination) {
@@ -323,34 +350,40 @@ pub(crate) fn target(view: &ClusterView, recovery: &Recovery) -> Result<Target, 
     Ok(target)
 }
 
+/// Finds the backup by its id and chain in the spec, or else through a verified CretoBackup.
 fn locate(view: &ClusterView, recovery: &Recovery) -> Result<Target, RestoreWait> {
     let cluster = &view.cluster;
-    let own = cluster.spec.backup.as_ref().map(|backup| &backup.destination);
-    let named = recovery.destination.clone();
-    let mut what = Vec::new();
-    what.extend(recovery.sequence.map(|sequence| format!("--sequence={sequence}")));
-    what.extend(recovery.time.as_ref().map(|time| format!("--time={}", time.0)));
+    let own_destination = cluster.spec.backup.as_ref().map(|backup| &backup.destination);
+    let named_destination = recovery.destination.clone();
+
+    let mut args = Vec::new();
+    args.extend(recovery.sequence.map(|sequence| format!("--sequence={sequence}")));
+    args.extend(recovery.time.as_ref().map(|time| format!("--time={}", time.0)));
     // An older image would ignore a variable, and lose records. It refuses this flag instead.
-    what.extend(recovery.end.as_ref().map(|end| format!("--end={end}")));
+    args.extend(recovery.end.as_ref().map(|end| format!("--end={end}")));
+
     if let (Some(id), Some(chain_id)) = (&recovery.id, &recovery.chain_id) {
-        let destination = named.or_else(|| own.cloned()).ok_or(RestoreWait::NoDestination)?;
-        what.extend(recovery.chain_hash.iter().map(|hash| format!("--chain-hash={hash}")));
-        what.push(id.clone());
-        return Ok(Target { what, chain_id: chain_id.parse()?, destination });
+        let destination = named_destination
+            .or_else(|| own_destination.cloned())
+            .ok_or(RestoreWait::NoDestination)?;
+        args.extend(recovery.chain_hash.iter().map(|hash| format!("--chain-hash={hash}")));
+        args.push(id.clone());
+        return Ok(Target { args, chain_id: chain_id.parse()?, destination });
     }
+
     let name = recovery.backup.as_deref().ok_or(RestoreWait::NoBackup)?;
     let status = view.recovery_backup.clone().unwrap_or_default();
-    let destination = named.or_else(|| status.source(own));
+    let destination = named_destination.or_else(|| status.source(own_destination));
     check_size(cluster, recovery, status.restore_bytes)?;
     match (status.id, status.chain_id, status.chain_hash, status.verified_at) {
         (Some(id), Some(chain_id), chain_hash, Some(_)) => {
             let destination = destination.ok_or_else(|| match status.place {
-                Some(place) => RestoreWait::Elsewhere(place),
+                Some(location) => RestoreWait::Elsewhere(location),
                 None => RestoreWait::NoDestination,
             })?;
-            what.extend(chain_hash.map(|hash| format!("--chain-hash={hash}")));
-            what.push(id);
-            Ok(Target { what, chain_id: chain_id.parse()?, destination })
+            args.extend(chain_hash.map(|hash| format!("--chain-hash={hash}")));
+            args.push(id);
+            Ok(Target { args, chain_id: chain_id.parse()?, destination })
         }
         _ => Err(RestoreWait::Unverified(name.to_owned())),
     }
@@ -372,17 +405,19 @@ mod tests {
     use k8s_openapi::jiff::Timestamp;
     use serde_json::{Value, json};
 
-    /// The steps and the message for a Job after `edit`, whose pods' containers have these
+    /// Returns the steps and the message for a Job after `edit`, whose pods' containers have these
     /// `states`.
     fn planned(edit: fn(&mut Job), states: &[Value]) -> (Vec<RestoreStep>, String) {
-        let (cluster, settings) = (testing::cluster(crate::golden::plain()), testing::settings());
+        let cluster = testing::cluster(crate::golden::plain());
+        let settings = testing::settings();
         let builder = testing::builder(&cluster, &settings);
         let target = Target {
-            what: vec!["id".into()],
+            args: vec!["id".into()],
             chain_id: Hash::ZERO,
             destination: builder.destination.clone(),
         };
-        let (mut job, now) = (builder.restore(&target.what, &[]), Timestamp::UNIX_EPOCH);
+        let mut job = builder.restore(&target.args, &[]);
+        let now = Timestamp::UNIX_EPOCH;
         edit(&mut job);
         let pods = Vec::from_iter(states.iter().map(|state| {
             let status = json!({ "containerStatuses": [{ "name": "backup", "state": state }] });
@@ -399,6 +434,7 @@ mod tests {
             job,
             key: None,
         };
+
         let mut steps = Vec::new();
         let message = advance(&builder, &target, &snapshot, &mut steps).unwrap_err().to_string();
         (steps, message)
@@ -418,7 +454,8 @@ mod tests {
 
     #[test]
     fn job_gets_the_end_as_a_flag_and_the_other_options_as_variables() {
-        let (chain, end) = (Hash::ZERO.to_string(), format!("{}:9", Hash::ZERO));
+        let chain = Hash::ZERO.to_string();
+        let end = format!("{}:9", Hash::ZERO);
         let recovery = json!({
             "id": "latest", "chainId": chain, "end": end, "newestMb": 256, "startAfterHidden": true,
         });
@@ -428,9 +465,12 @@ mod tests {
         });
         let bootstrap = json!({ "recovery": recovery });
         let spec = json!({ "replicas": 4, "api": {}, "backup": backup, "bootstrap": bootstrap });
-        let (view, settings) = (testing::World::new(spec).view(), testing::settings());
+        let view = testing::World::new(spec).view();
+        let settings = testing::settings();
+
         let target = target(&view, &serde_json::from_value(recovery).unwrap()).unwrap();
-        let job = json!(testing::builder(&view.cluster, &settings).restore(&target.what, &[]));
+        let job = json!(testing::builder(&view.cluster, &settings).restore(&target.args, &[]));
+
         let container = &job["spec"]["template"]["spec"]["containers"][0];
         assert!(container["args"].as_array().unwrap().contains(&json!(format!("--end={end}"))));
         for (name, value) in [
@@ -445,16 +485,17 @@ mod tests {
 
     #[test]
     fn job_tests_a_write_to_the_destination_of_the_cluster_unless_it_is_a_drill() {
-        let place =
+        let destination_of =
             |bucket: &str| json!({ "s3": { "bucket": bucket, "credentialsSecret": bucket } });
-        let (source, settings) =
-            (serde_json::from_value(place("old")).unwrap(), testing::settings());
+        let source = serde_json::from_value(destination_of("old")).unwrap();
+        let settings = testing::settings();
+
         for (own, expected) in [
             (None, json!([null, null])),
             (Some("old"), json!(["true", null])),
             (Some("new"), json!(["true", "new"])),
         ] {
-            let backup = own.map(|bucket| json!({ "destination": place(bucket) }));
+            let backup = own.map(|bucket| json!({ "destination": destination_of(bucket) }));
             let cluster = testing::cluster(json!({ "replicas": 4, "backup": backup }));
             let job = json!(JobBuilder::new(&cluster, &settings, &source, "").restore(&[], &[]));
             let env = job["spec"]["template"]["spec"]["containers"][0]["env"].as_array().unwrap();
@@ -466,16 +507,17 @@ mod tests {
 
     #[test]
     fn destination_with_another_service_account_is_reported_as_untested() {
-        let place =
+        let destination_of =
             |name: &str| json!({ "s3": { "bucket": "chains" }, "serviceAccountName": name });
-        let (source, settings) =
-            (serde_json::from_value(place("reader")).unwrap(), testing::settings());
-        let warn = |account: &str, result: &str| {
-            let backup = json!({ "destination": place(account) });
+        let source = serde_json::from_value(destination_of("reader")).unwrap();
+        let settings = testing::settings();
+        let warn = |identity: &str, result: &str| {
+            let backup = json!({ "destination": destination_of(identity) });
             let cluster = testing::cluster(json!({ "replicas": 4, "backup": backup }));
             let job = JobBuilder::new(&cluster, &settings, &source, "").restore(&[], &[]);
             with_untested_write(warning(Some(&Run::Succeeded(result.into()))), &job)
         };
+
         assert_eq!(warn("reader", "{}"), None);
         let alone = warn("writer", "{}").unwrap();
         assert!(alone.kind == WarningKind::Untested && alone.message.contains("ServiceAccount"));
@@ -492,13 +534,13 @@ mod tests {
 
     #[test]
     fn failed_pod_does_not_hide_that_the_next_one_restores() {
-        let failed = |why: &str| json!({ "terminated": { "exitCode": 1, "message": why } });
+        let failed = |message: &str| json!({ "terminated": { "exitCode": 1, "message": message } });
         let message = |next| planned(|_| (), &[failed("connection reset"), next]).1;
         assert!(message(json!({ "running": {} })).contains("the slowest node"));
         assert!(message(failed("the bucket is empty")).ends_with("the bucket is empty"));
     }
 
-    fn answer(sequence: u64, complete: bool) -> Option<Restored> {
+    fn response(sequence: u64, complete: bool) -> Option<Restored> {
         let state = CheckpointState {
             epoch: Epoch(0),
             sequence: Sequence(sequence),
@@ -520,9 +562,9 @@ mod tests {
 
     #[test]
     fn restored_chain_starts_with_protocol_4_only_if_every_node_reports_that_of_its_origin() {
-        let of = |protocol| answer(9, true).map(|answer| Restored { protocol, ..answer });
-        let protocol = |answers: &[_]| {
-            agreed_origin(answers, Hash([1; 32])).map(|_| genesis_protocol(answers))
+        let of = |protocol| response(9, true).map(|response| Restored { protocol, ..response });
+        let protocol = |responses: &[_]| {
+            agreed_origin(responses, Hash([1; 32])).map(|_| genesis_protocol(responses))
         };
         assert_eq!(protocol(&[of(Some(4)), of(Some(4))]), Some(4));
         assert_eq!(protocol(&[of(Some(3)), of(None)]), Some(3));
@@ -533,16 +575,16 @@ mod tests {
     #[test]
     fn a_chain_is_born_again_only_when_every_node_has_all_of_it() {
         let ended = Run::Succeeded(String::new());
-        let agreed = |answers: &[_], chain| agreed(Some(&ended), answers, chain);
+        let agreed = |responses: &[_], chain| agreed(Some(&ended), responses, chain);
         let chain = Hash([1; 32]);
-        let origin = agreed(&[answer(9, true), answer(9, true)], chain).unwrap();
+        let origin = agreed(&[response(9, true), response(9, true)], chain).unwrap();
         assert_eq!((origin.sequence(), origin.time_ms), (Sequence(9), 5 + REMEMBERED_MS));
-        let odd = answer(9, true).map(|answer| Restored { time_ms: u64::MAX, ..answer });
+        let odd = response(9, true).map(|response| Restored { time_ms: u64::MAX, ..response });
         assert_eq!(agreed(std::slice::from_ref(&odd), chain).unwrap().time_ms, u64::MAX);
-        for other in [None, answer(9, false), answer(8, true), odd] {
-            assert_eq!(agreed(&[answer(9, true), other], chain), None);
+        for other in [None, response(9, false), response(8, true), odd] {
+            assert_eq!(agreed(&[response(9, true), other], chain), None);
         }
-        assert_eq!(agreed(&[answer(9, true)], Hash([2; 32])), None);
+        assert_eq!(agreed(&[response(9, true)], Hash([2; 32])), None);
         assert_eq!(agreed(&[], chain), None);
     }
 
@@ -589,8 +631,8 @@ mod tests {
     #[test]
     fn what_another_job_restored_does_not_count() {
         // The nodes may have a whole backup from before the spec named a point in it.
-        for ran in [None, Some(Run::Active), Some(Run::Failed("empty volume".into()))] {
-            assert_eq!(agreed(ran.as_ref(), &[answer(9, true)], Hash([1; 32])), None, "{ran:?}");
+        for run in [None, Some(Run::Active), Some(Run::Failed("empty volume".into()))] {
+            assert_eq!(agreed(run.as_ref(), &[response(9, true)], Hash([1; 32])), None, "{run:?}");
         }
     }
 }

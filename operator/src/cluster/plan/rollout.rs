@@ -1,4 +1,8 @@
-//! Pods of an older template, and the one that is replaced next.
+//! Chooses the next pod to replace in a rollout, and reports the rollout's progress.
+//!
+//! The operator replaces outdated pods itself, one per reconcile. A validator (a node that votes)
+//! is replaced only if the disruption [`Budget`] allows it. A learner only copies the chain, so it
+//! needs no budget. An epoch is a period with one set of validators.
 
 use super::{
     Assessment,
@@ -19,55 +23,68 @@ use cretoai_roster::{
 use cretoai_types::{NodeId, Quorum};
 use std::collections::BTreeMap;
 
-/// Why an outdated pod is replaced.
+/// The reason for replacing an outdated pod.
 pub(super) const NEWEST: &str = "it is to run the newest template";
-/// Why a pod is replaced whose volume has grown.
+/// The reason for replacing a pod whose volume has grown.
 pub(super) const RESIZE: &str = "its file system grows only when it restarts";
 
-/// The next outdated pod to replace.
+/// Returns the step that replaces the next of the `outdated` pods, learners first.
+///
+/// # Errors
+/// Returns the reason why no outdated validator may be replaced now.
 pub(super) fn next_replacement(
     view: &ClusterView,
     outdated: &[usize],
     budget: &Budget<'_>,
-    why: &'static str,
+    reason: &'static str,
 ) -> Result<Option<Step>, Denial> {
-    // A node that is no validator yet is free. An operator that was started again and hears too few
-    // nodes may know an early epoch alone, and a later one has more validators. One of several
-    // owners may have nobody to ask. Then its nodes go one at a time, and only if the kubelet says
-    // that they do not vote, or a person accepts it.
-    let stays = |pod: &Pod| pod.running && !pod.terminating;
-    let is_known = view.confirms_epoch(false);
-    let one_may_go = view.cluster.spec.owners().is_some()
+    // A learner may be replaced at any time, but only a confirmed epoch shows which nodes are
+    // learners. A restarted operator that reaches too few nodes may know only an early epoch, with
+    // fewer validators. One of several owners may have no validator to ask. Its pods are then
+    // replaced one at a time, and only if the kubelet shows that they do not vote, or a person
+    // accepts the disruption.
+    let is_running = |pod: &Pod| pod.running && !pod.terminating;
+    let is_epoch_confirmed = view.confirms_epoch(false);
+    let may_remove_one = view.cluster.spec.owners().is_some()
         && view.pods.len() >= view.cluster.replicas
-        && view.pods.values().all(stays);
-    let is_free = |pod: &Pod| !pod.running || one_may_go && (!pod.ready || budget.accepted);
-    let learns =
-        |at: &&usize| **at < view.cluster.replicas && budget.participation.at(**at).is_none();
-    let learners = outdated.iter().filter(learns).filter(|_| budget.bootstrapped);
+        && view.pods.values().all(is_running);
+    let is_removable =
+        |pod: &Pod| !pod.running || may_remove_one && (!pod.ready || budget.accepted);
+
+    let is_learner = |ordinal: &&usize| {
+        **ordinal < view.cluster.replicas && budget.participation.at(**ordinal).is_none()
+    };
+    let learners = outdated.iter().filter(is_learner).filter(|_| budget.bootstrapped);
     let learner = learners
-        .filter_map(|at| Some((*at, view.pods.get(at)?)))
-        .find(|(_, pod)| !pod.terminating && (is_known || is_free(pod)));
+        .filter_map(|ordinal| Some((*ordinal, view.pods.get(ordinal)?)))
+        .find(|(_, pod)| !pod.terminating && (is_epoch_confirmed || is_removable(pod)));
     if let Some((ordinal, pod)) = learner {
         return Ok(Some(Step::ReplacePod {
             ordinal,
             pod: pod.name.clone(),
             uid: pod.uid.clone(),
             how: Removal::Delete,
-            why,
+            why: reason,
             volume: None,
         }));
     }
-    let (kept, ids): (Vec<&Member>, Vec<&Member>) =
-        outdated.iter().filter_map(|at| budget.participation.at(*at)).partition(|member| {
-            budget.bootstrapped && member.ordinal.is_some_and(|at| view.loses_volume(at))
+
+    let (losing_volume, ids): (Vec<&Member>, Vec<&Member>) = outdated
+        .iter()
+        .filter_map(|ordinal| budget.participation.at(*ordinal))
+        .partition(|member| {
+            budget.bootstrapped && member.ordinal.is_some_and(|ordinal| view.loses_volume(ordinal))
         });
     let ids: Vec<NodeId> = ids.into_iter().map(|member| member.id).collect();
     let Some((id, allowance)) = rollout::next(budget, &ids)? else {
-        let kept = kept.first().map(|member| Denial::VolumeGoes(member.name.clone()));
-        return kept.map_or(Ok(None), Err);
+        let denial = losing_volume.first().map(|member| Denial::VolumeGoes(member.name.clone()));
+        return denial.map_or(Ok(None), Err);
     };
+
     let ordinal = budget.participation.member(id).and_then(|member| member.ordinal);
-    let Some((ordinal, pod)) = ordinal.and_then(|at| Some((at, view.pods.get(&at)?))) else {
+    let Some((ordinal, pod)) =
+        ordinal.and_then(|ordinal| Some((ordinal, view.pods.get(&ordinal)?)))
+    else {
         return Ok(None);
     };
     Ok(Some(Step::ReplacePod {
@@ -80,14 +97,14 @@ pub(super) fn next_replacement(
             Allowance::Free | Allowance::QuorumStays if pod.ready => Removal::Evict,
             Allowance::Free | Allowance::QuorumStays => Removal::Delete,
         },
-        why,
+        why: reason,
         volume: None,
     }))
 }
 
-/// The next pod to restart among those whose full volumes grow only then.
+/// Returns the step that restarts the next pod whose full volume grows only on a restart.
 ///
-/// A full node counts as absent already, so no quorum has to stay. For example, none would on a
+/// A full node already counts as absent, so no quorum has to remain. For example, none would on a
 /// ledger whose four volumes are full. The pods still restart one at a time, so that reads go on.
 pub(super) fn next_full(
     view: &ClusterView,
@@ -97,49 +114,62 @@ pub(super) fn next_full(
 ) -> Option<Step> {
     let participation = budget.participation;
     if participation.agreement.divided_at.is_some()
-        || participation.ours().any(|it| budget.is_returning(it))
+        || participation.ours().any(|member| budget.is_returning(member))
     {
         return None;
     }
+
     let is_full =
-        |ordinal: usize| participation.at(ordinal).is_some_and(|it| assessment.is_full(it));
-    let ordinal = resizing.iter().copied().find(|it| is_full(*it) && !view.loses_volume(*it))?;
+        |ordinal: usize| participation.at(ordinal).is_some_and(|member| assessment.is_full(member));
+    let ordinal = resizing
+        .iter()
+        .copied()
+        .find(|ordinal| is_full(*ordinal) && !view.loses_volume(*ordinal))?;
+
     let pod = view.pods.get(&ordinal)?;
-    let (uid, pod) = (pod.uid.clone(), pod.name.clone());
-    Some(Step::ReplacePod { ordinal, pod, uid, how: Removal::Delete, why: RESIZE, volume: None })
+    Some(Step::ReplacePod {
+        ordinal,
+        pod: pod.name.clone(),
+        uid: pod.uid.clone(),
+        how: Removal::Delete,
+        why: RESIZE,
+        volume: None,
+    })
 }
 
-/// Members whose pod is not there, or was made a short while ago and has not taken part for long
-/// enough.
+/// Returns the validators whose pod is missing, or is new and has not participated for long enough.
 pub(super) fn returning(view: &ClusterView, budget: &Budget<'_>) -> Vec<String> {
     let members = budget.participation.ours();
-    let returns = |member: &&Member| {
+    let is_returning = |member: &&Member| {
         let pod = member.ordinal.and_then(|ordinal| view.pods.get(&ordinal));
         pod.is_none() || budget.is_returning(member)
     };
-    members.filter(returns).map(|member| member.name.clone()).collect()
+    members.filter(is_returning).map(|member| member.name.clone()).collect()
 }
 
-/// The validators that report another configuration than the newest one. That is the one in
-/// `applied`, if the ConfigMap changes in this pass, or else the one in the live ConfigMap.
+/// Returns the validators that report a configuration other than the newest one.
+///
+/// The newest one is in `applied` if this reconcile changes the ConfigMap, and otherwise in the
+/// live ConfigMap.
 pub(super) fn behind(view: &ClusterView, applied: &[Step]) -> Vec<String> {
     let key = Key { kind: Kind::ConfigMap, name: view.cluster.names.config() };
     let desired = applied.iter().find_map(|step| match step {
         Step::Apply { desired, .. } if desired.key == key => Some(&desired.object),
         _ => None,
     });
-    let map = desired.or_else(|| view.live.get(&key));
-    let text = map.and_then(|map| map.pointer("/data/node.toml")?.as_str());
+    let config_map = desired.or_else(|| view.live.get(&key));
+    let text = config_map.and_then(|config_map| config_map.pointer("/data/node.toml")?.as_str());
     let Some(newest) = text.map(|text| config_hash(text).to_string()) else { return Vec::new() };
-    let other = |report: &Report| match report {
-        Report::Status(status) => status.config.as_ref().is_some_and(|runs| *runs != newest),
+
+    let is_behind = |report: &Report| match report {
+        Report::Status(status) => status.config.as_ref().is_some_and(|running| *running != newest),
         _ => false,
     };
-    let behind = view.reports.iter().filter(|(_, report)| other(report));
+    let behind = view.reports.iter().filter(|(_, report)| is_behind(report));
     behind.map(|(ordinal, _)| view.cluster.names.pod(*ordinal)).collect()
 }
 
-/// Hosts or zones with so many members that the loss of one takes the quorum.
+/// Describes each failure domain (a host or a zone) whose loss would break the quorum.
 pub(super) fn shared(
     view: &ClusterView,
     quorum: Quorum,
@@ -152,6 +182,8 @@ pub(super) fn shared(
             domains.entry(name).or_default().push(&pod.name);
         }
     }
-    let many = domains.into_iter().filter(|(_, pods)| pods.len() > quorum.may_be_absent().max(1));
-    many.map(|(name, pods)| format!("{} {preposition} {name}", pods.join(", "))).collect()
+
+    let crowded =
+        domains.into_iter().filter(|(_, pods)| pods.len() > quorum.may_be_absent().max(1));
+    crowded.map(|(name, pods)| format!("{} {preposition} {name}", pods.join(", "))).collect()
 }

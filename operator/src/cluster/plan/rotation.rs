@@ -1,7 +1,8 @@
-//! Keys that are older than the spec allows: one validator at a time gets a new one.
+//! Decides which validator (a node that votes) gets a new signing key next, as `spec.keys.rotation`
+//! asks. Membership planning then submits the change, for one validator at a time.
 //!
-//! The node makes its next key itself, and the chain takes it by an order that both keys sign. The
-//! node takes the next key for its own when it starts again, so a quorum has to stay without it.
+//! The node generates its next key itself, and the chain adopts it by a reconfiguration that both
+//! keys sign. The node loads that key only when it restarts, so a quorum has to remain without it.
 
 use super::window;
 use crate::{cluster::view::ClusterView, schedule};
@@ -17,35 +18,39 @@ use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
 const MINUTE_MS: i64 = 60_000;
 const HOUR_MS: i64 = 60 * MINUTE_MS;
 
-/// Whether the key that `pod` has used since `since` is to be replaced now.
+/// Returns true if the key that `pod` has used since `since` is to be replaced now.
 fn is_due(rotation: &Rotation, pod: &str, since: &Time, now_ms: u64) -> bool {
     let milliseconds = |time: &Time| time.0.as_millisecond();
     let now = i64::try_from(now_ms).unwrap_or(i64::MAX);
     let requested = rotation.requested_at.as_ref().filter(|_| rotation.concerns(pod));
     let requested = requested.map(milliseconds);
+
     let scheduled = rotation.schedule.as_deref().and_then(|text| {
         if let Some(interval) = schedule::interval(text) {
             let interval = i64::try_from(interval.as_millis()).ok()?;
             return Some(milliseconds(since).saturating_add(interval.max(HOUR_MS)));
         }
-        // A key is new enough for all times of the hour in which it was made. Whoever forgets the
-        // minute of a schedule names 60 of them.
+        // A key satisfies all scheduled times of the hour in which it was created, because a
+        // schedule whose minute was forgotten fires 60 times in that hour.
         let last_minute = milliseconds(since).div_euclid(HOUR_MS) * HOUR_MS + HOUR_MS - MINUTE_MS;
         let start = Timestamp::from_millisecond(last_minute).ok()?;
         Some(schedule::next(text, start)?.as_millisecond())
     });
+
     requested.is_some_and(|time| milliseconds(since) < time && time <= now)
         || scheduled.is_some_and(|time| time <= now)
 }
 
-/// What is wrong with the rotation that the spec asks for: a pod that there never was, or a schedule
-/// that names no times.
+/// Describes a mistake in `spec.keys.rotation`: a pod that never existed, or a schedule that never
+/// fires.
 pub(super) fn fault(view: &ClusterView, epoch: &ProvenEpoch) -> Option<String> {
-    let (names, rotation) = (&view.cluster.names, &view.cluster.spec.keys.rotation);
+    let names = &view.cluster.names;
+    let rotation = &view.cluster.spec.keys.rotation;
+
     // A pod may have left since its key was replaced. A chain with fewer ids never had it.
-    let ids = usize::try_from(epoch.validators.next_id.0).unwrap_or(usize::MAX);
-    let ever = ids.max(view.cluster.replicas);
-    let is_pod = |name: &str| names.ordinal(name).is_some_and(|ordinal| ordinal < ever);
+    let issued_ids = usize::try_from(epoch.validators.next_id.0).unwrap_or(usize::MAX);
+    let ordinal_limit = issued_ids.max(view.cluster.replicas);
+    let is_pod = |name: &str| names.ordinal(name).is_some_and(|ordinal| ordinal < ordinal_limit);
     if let Some(name) = rotation.pods.iter().find(|name| !is_pod(name)) {
         return Some(format!(
             "{name:?} in spec.keys.rotation.pods is not a pod of this CretoCluster, so no key is \
@@ -53,24 +58,28 @@ pub(super) fn fault(view: &ClusterView, epoch: &ProvenEpoch) -> Option<String> {
             names.pod(0)
         ));
     }
+
     schedule::fault("spec.keys.rotation.schedule", rotation.schedule.as_deref()?)
 }
 
-/// The validators whose keys are to be replaced, the leader last.
+/// Returns the validators whose keys are to be replaced, with the consensus leader last.
 pub(super) fn due(view: &ClusterView, budget: &Budget<'_>) -> Vec<NodeId> {
     let mut rotation = view.cluster.spec.keys.rotation.clone();
     // A requested rotation may be urgent, so only a scheduled one waits for a window.
     if window::closed(&view.cluster.spec, budget.now_ms).is_some() {
         rotation.schedule = None;
     }
-    let of = |member: &Member| -> Option<&MemberStatus> {
-        let known = view.cluster.status.members.iter().find(|known| known.name == member.name)?;
-        (known.key_fingerprint == member.fingerprint).then_some(known)
+
+    let status_of = |member: &Member| -> Option<&MemberStatus> {
+        let status =
+            view.cluster.status.members.iter().find(|status| status.name == member.name)?;
+        (status.key_fingerprint == member.fingerprint).then_some(status)
     };
     let is_old = |member: &&Member| {
-        let since = of(member).and_then(|known| known.key_since.as_ref());
+        let since = status_of(member).and_then(|status| status.key_since.as_ref());
         since.is_some_and(|since| is_due(&rotation, &member.name, since, budget.now_ms))
     };
+
     let leader =
         budget.participation.agreement.term.as_ref().and_then(|term| term.leader.as_deref());
     let mut due: Vec<&Member> = budget.participation.ours().filter(is_old).collect();
@@ -78,10 +87,10 @@ pub(super) fn due(view: &ClusterView, budget: &Budget<'_>) -> Vec<NodeId> {
     due.into_iter().map(|member| member.id).collect()
 }
 
-/// The first of `due` that may be away for a while.
+/// Returns the first validator in `due` that the disruption budget allows to restart.
 ///
 /// # Errors
-/// Why none may.
+/// Returns the first denial, if none may restart.
 pub(super) fn next(
     view: &ClusterView,
     budget: &Budget<'_>,
@@ -89,7 +98,7 @@ pub(super) fn next(
 ) -> Result<Option<NodeId>, Denial> {
     let mut denial = None;
     for id in due {
-        // Only who votes can sign with its old key.
+        // Only a validator that votes can sign with its old key.
         let Some(member) = budget.participation.member(*id).filter(|member| member.votes()) else {
             continue;
         };
@@ -103,7 +112,7 @@ pub(super) fn next(
                 return Ok(Some(*id));
             }
             Ok(Allowance::Free) => {}
-            Err(why) => denial = denial.or(Some(why)),
+            Err(reason) => denial = denial.or(Some(reason)),
         }
     }
     denial.map_or(Ok(None), Err)
@@ -125,27 +134,34 @@ mod tests {
             let now = u64::try_from(at(now).0.as_millisecond()).unwrap();
             is_due(rotation, "prod-1", &at(since), now)
         };
-        let (before, then, after) =
-            ("2026-03-31T23:00:00Z", "2026-04-01T03:00:00Z", "2026-04-01T03:00:05Z");
+        let before = "2026-03-31T23:00:00Z";
+        let then = "2026-04-01T03:00:00Z";
+        let after = "2026-04-01T03:00:05Z";
+
         let never = Rotation::default();
         assert!(!due(&never, before, after));
+
         let requested = Rotation { requested_at: Some(at(then)), ..Rotation::default() };
         assert!(due(&requested, before, after));
         assert!(!due(&requested, before, before), "not yet");
         assert!(!due(&requested, after, after), "it is newer than the request");
         let of = |pod: &str| Rotation { pods: vec![pod.into()], ..requested.clone() };
         assert!(due(&of("prod-1"), before, after) && !due(&of("prod-2"), before, after));
+
         let schedule = Some("0 3 1 */3 *".to_string());
         let scheduled = Rotation { schedule, ..of("prod-2") };
         assert!(due(&scheduled, before, after));
         assert!(!due(&scheduled, before, "2026-04-01T02:59:59Z"));
         assert!(!due(&scheduled, after, "2026-06-30T00:00:00Z"));
+
         let each_minute = Rotation { schedule: Some("* 3 1 * *".into()), ..Rotation::default() };
         assert!(due(&each_minute, before, after));
         assert!(!due(&each_minute, after, "2026-04-30T00:00:00Z"), "once a month is meant");
+
         let every = |text: &str| Rotation { schedule: Some(text.into()), ..Rotation::default() };
         assert!(due(&every("@every 4h"), before, then) && !due(&every("@every 1d"), before, then));
         assert!(!due(&every("@every 1s"), then, after), "at most once an hour");
+
         let each_hour = Rotation { schedule: Some("0 * * * *".into()), ..Rotation::default() };
         // The keys of a chain are replaced one after the other.
         for since in [after, "2026-04-01T03:05:00Z"] {

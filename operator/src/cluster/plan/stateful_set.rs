@@ -1,4 +1,5 @@
-//! Changes the StatefulSet in the two ways that Kubernetes makes hard, and restarts no validator.
+//! Plans two changes of the nodes' StatefulSet that a plain apply cannot make without restarting a
+//! validator. The repair of owned objects calls this before it applies the StatefulSet.
 //!
 //! Its claim template is immutable, so a new class or new metadata needs a new StatefulSet, which
 //! adopts the pods. Inherited metadata is part of the pod template, because admission may require
@@ -18,26 +19,27 @@ fn live(view: &ClusterView) -> Option<&Value> {
     view.live.get(&Key { kind: Kind::StatefulSet, name: view.cluster.names.cluster.clone() })
 }
 
-/// The class and the inherited metadata of new claims.
+/// Returns the storage class and the inherited metadata of the claim template in `set`.
 fn claim_settings(set: &Value) -> (Option<&str>, InheritedMetadata) {
     let claim = &set["spec"]["volumeClaimTemplates"][0];
     (claim["spec"]["storageClassName"].as_str(), InheritedMetadata::of(&metadata_of(claim)))
 }
 
-/// The StatefulSet without inherited metadata or a required spread, and with the class and replicas
-/// of the live one.
+/// Renders the StatefulSet without inherited metadata or a required zone spread, and with the class
+/// and replicas of the live one. Its template changes only if the pods really have to restart.
 fn bare(view: &ClusterView, params: &RenderParams<'_>) -> Value {
     let mut cluster = view.cluster.clone();
     cluster.spec.inherited_metadata = InheritedMetadata::default();
     cluster.spec.storage.storage_class_name =
         live(view).and_then(|live| claim_settings(live).0).map(str::to_owned);
     let pod_count = view.stateful_set().and_then(|set| set.replicas()).unwrap_or(params.pod_count);
+
     let bare =
         RenderParams { cluster: &cluster, pod_count, requires_zone_spread: false, ..*params };
     json!(resources::stateful_set(&bare))
 }
 
-/// The StatefulSet as it should be.
+/// Renders the desired StatefulSet, annotated with the hash of its bare template if stamps need it.
 pub(in crate::cluster) fn desired_object(
     view: &ClusterView,
     params: &RenderParams<'_>,
@@ -51,6 +53,7 @@ pub(in crate::cluster) fn desired_object(
         let base = resources::short_hash(&bare(view, params)["spec"]["template"].to_string());
         set["metadata"]["annotations"][BASE_TEMPLATE] = json!(base);
     }
+
     // While a validator leaves, only the live StatefulSet records that its pod has to stay.
     if let Some(live) = live(view)
         && params.pod_count > view.cluster.replicas
@@ -61,25 +64,28 @@ pub(in crate::cluster) fn desired_object(
     seal(Kind::StatefulSet, set)
 }
 
-/// The steps that take the place of applying `desired`, if that would not do.
+/// Returns the steps to take instead of applying `desired`, or `None` if a plain apply suffices.
+///
+/// An empty list means to wait until the StatefulSet controller has observed the live object.
 pub(in crate::cluster) fn instead_of_apply(
     view: &ClusterView,
     params: &RenderParams<'_>,
     desired: &DesiredObject,
 ) -> Option<Vec<Step>> {
     let (live, set) = live(view).zip(view.stateful_set())?;
-    // What differs although the spec has not changed is the work of a webhook, or an edit.
+    // If the desired hash is unchanged, a difference comes from a webhook or a manual edit.
     if desired.key.kind != Kind::StatefulSet || desired_hash(live) == desired_hash(&desired.object)
     {
         return None;
     }
-    let of_pods = |set: &Value| {
+
+    let pod_settings = |set: &Value| {
         let metadata = InheritedMetadata::of(&metadata_of(&set["spec"]["template"]));
         let set = StatefulSet::new(set);
         (metadata, set.requires_zone_spread(), set.min_zones())
     };
     if let Some(base) = desired.object["metadata"]["annotations"][BASE_TEMPLATE].as_str()
-        && of_pods(live) != of_pods(&desired.object)
+        && pod_settings(live) != pod_settings(&desired.object)
     {
         let has_same_base = match set.annotation(BASE_TEMPLATE) {
             Some(old) => old == base,
@@ -99,6 +105,7 @@ pub(in crate::cluster) fn instead_of_apply(
             }
         }
     }
+
     if claim_settings(live) == claim_settings(&desired.object) {
         return None;
     }
@@ -109,6 +116,7 @@ pub(in crate::cluster) fn instead_of_apply(
     Some(vec![Step::RecreateStatefulSet { desired, uid: set.uid()?.to_owned() }])
 }
 
+/// Plans to stamp each pod of `revision` as up to date with the bare template whose hash is `base`.
 fn stamps(view: &ClusterView, base: &str, revision: &str) -> Vec<Step> {
     let current = view.pods.values().filter(|pod| pod.revision.as_deref() == Some(revision));
     let unstamped = current.filter(|pod| pod.stamp != Some(pod.stamp_for(base)));

@@ -1,4 +1,10 @@
-//! The steps of a plan. Each is safe to repeat and safe to die after.
+//! The steps that the planner emits and that the apply stage of a reconcile executes.
+//!
+//! Invariant: every step is safe to repeat, and the operator may crash after any of them.
+//!
+//! The genesis is a chain's first document, signed with the admin key. A validator votes, whereas a
+//! learner only copies the chain. An epoch is a period with one set of validators and admins, and a
+//! reconfiguration ends it. Several owners, each with an operator of its own, may share a chain.
 
 use crate::{
     nodes::Contact,
@@ -10,69 +16,69 @@ use cretoai_types::{
 };
 use std::{collections::BTreeSet, sync::Arc};
 
-/// One thing to do. Each is safe to repeat and safe to die after.
+/// One write to the API server, or one request to the nodes.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {
-    /// Create the Secret with a fresh admin key. Created, never applied: whoever finds one uses it.
+    /// Create the Secret with a new admin key. It is never applied, so an existing key is kept.
     CreateAdminKey,
-    /// The same for the control key.
+    /// Create the Secret with the key by which the operator authenticates to the nodes.
     CreateControlKey,
-    /// The same for the key by which the gateway makes itself known to the nodes.
+    /// Create the Secret with the key by which the gateway authenticates to the nodes.
     CreateGatewayKey,
     /// Apply an object.
     Apply {
         /// The object.
         desired: Box<DesiredObject>,
-        /// The edit by hand that it undoes, if there was one.
+        /// The manual edit that this reverts, if there was one.
         drift: Option<String>,
     },
     /// Replace the StatefulSet, whose claim template is immutable. Its pods keep running.
     RecreateStatefulSet {
-        /// The new one.
+        /// The new StatefulSet.
         desired: Box<DesiredObject>,
         /// The UID of the old one.
         uid: String,
     },
     /// Mark a pod as up to date, before a change of inherited metadata outdates its revision.
     StampPod {
-        /// Its name.
+        /// The name of the pod.
         pod: String,
         /// The merge patch.
         patch: serde_json::Value,
     },
-    /// Delete an object that there is no more reason for.
+    /// Delete an object that is no longer needed.
     Remove {
         /// The object.
         key: Key,
-        /// Only if it is still this one.
+        /// The UID that is a precondition of the deletion.
         uid: String,
     },
-    /// Let a part of the chain go with the CretoCluster, or outlive it.
+    /// Add or remove the owner reference that deletes a part of the chain with the CretoCluster.
     SetRetention {
-        /// Which one.
+        /// The object to change.
         part: Part,
-        /// Whether it goes.
+        /// Whether it is deleted with the CretoCluster.
         goes: bool,
     },
     /// Have the StatefulSet controller create pods again that the API server refused.
     RetryPods {
-        /// The time.
+        /// The time of the retry, in Unix milliseconds.
         now_ms: u64,
     },
-    /// Sign this genesis and create its ConfigMap. Created, never applied: whoever finds one adopts
-    /// it.
+    /// Sign this genesis and create its ConfigMap. It is never applied, so an existing one is
+    /// adopted.
     CreateGenesis(Box<Genesis>),
-    /// Write this owner's offer for a chain of several owners.
+    /// Publish this owner's offer: its admin key and validators for the genesis of a shared chain.
     WriteOffer(Box<Offer>),
     /// Sign the genesis of a chain of several owners, and write the signature for the others.
     SignGenesis(Box<Genesis>),
     /// Create the ConfigMap of a genesis that enough owners signed.
     KeepGenesis(Arc<SignedGenesis>),
-    /// Create the ConfigMap of a living chain's genesis again.
+    /// Recreate the ConfigMap with the genesis of a running chain.
     RestoreGenesis {
         /// The genesis, as a node gave it.
         genesis: Arc<SignedGenesis>,
-        /// UID of the CretoCluster that it was made for.
+        /// The UID of the CretoCluster that the genesis was created for.
         created_for: String,
     },
     /// Give a node the genesis.
@@ -98,31 +104,31 @@ pub enum Step {
         /// Its newest sequence.
         sequence: u64,
     },
-    /// Have port 8080 of a node serve the gateway alone, or everybody.
+    /// Restrict a node's client port, 8080, to the gateway, or open it to all clients.
     AdmitGateway {
         /// The node.
         to: Contact,
         /// The gateway's key, if it alone is served.
         key: Option<Hash>,
     },
-    /// Order a change of the validators, and wait until the next epoch begins. Valid in one epoch
-    /// alone, so that a second operator changes nothing twice.
+    /// Submit a reconfiguration, and wait until the next epoch begins. It is valid in only one
+    /// epoch, so a second operator cannot repeat the change.
     Reconfigure(Box<Reconfiguration>),
-    /// Sign an order and write it into a file, so that the other owners can sign it as well.
+    /// Sign a reconfiguration and publish it as a file, so that the other owners can sign it too.
     RequestSignatures(Box<Reconfiguration>),
-    /// Sign the order of another owner, and write the signature for that owner.
+    /// Sign another owner's reconfiguration, and publish the signature for that owner.
     SignReconfiguration(Box<Reconfig>),
-    /// Note on the genesis which pods are validators now.
+    /// Record on the genesis ConfigMap which pod ordinals are validators now.
     NoteValidators(BTreeSet<usize>),
-    /// Note on the genesis which image all nodes run.
+    /// Record on the genesis ConfigMap which image all nodes run.
     NoteImage(String),
-    /// Record the safeguards on the genesis, as this JSON.
+    /// Record the safeguards on the genesis ConfigMap, as this JSON.
     NoteSafeguards(String),
-    /// Mark the volume of a validator that left, or take the mark away from one that joined.
+    /// Mark the volume of a validator that left as retired, or unmark that of one that joined.
     MarkVolume {
         /// Name of the claim.
         claim: String,
-        /// The epoch that began without it.
+        /// The first epoch without the validator, or `None` to remove the mark.
         retired: Option<u64>,
     },
     /// Ask for a larger volume.
@@ -132,52 +138,53 @@ pub enum Step {
         /// The size.
         size: String,
     },
-    /// Take a pod away, so that the StatefulSet makes it anew. The only step that disturbs a node.
+    /// Remove a pod, so that the StatefulSet recreates it. No other step disrupts a node.
     ReplacePod {
-        /// Its ordinal.
+        /// The ordinal of the pod.
         ordinal: usize,
-        /// Its name.
+        /// The name of the pod.
         pod: String,
-        /// Only if it is still this one.
+        /// The UID that is a precondition of the removal.
         uid: String,
-        /// By which request.
+        /// Whether the pod is evicted or deleted.
         how: Removal,
-        /// For people.
+        /// The human-readable reason.
         why: &'static str,
-        /// Name and UID of the volume claim that goes with it, if the pod is to lose its data.
+        /// The name and UID of the volume claim to delete too, if the pod is to lose its data.
         volume: Option<(String, String)>,
     },
 }
 
-/// The change of an order, and the node that has to agree.
+/// What a reconfiguration changes, and which node has to consent.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ReconfigurationKind {
     /// The node's key becomes a validator's.
     Joins(Change, Contact),
-    /// No single node is asked. A validator leaves. Or a machine outside of Kubernetes gets a
-    /// validator's place: the validators pass the order on to its node, which agrees. Or all
-    /// validators agree to a higher protocol version.
+    /// The operator asks no single node for consent. Either a validator leaves; or a machine
+    /// outside of Kubernetes joins, and the validators forward the reconfiguration to it for
+    /// consent; or all validators consent to a higher protocol version.
     Change(Change),
     /// The validator gets the next key of its node.
     NewKey(NodeId, Contact),
-    /// This key becomes the admin key. The present admin key signs the order.
+    /// This key becomes the admin key. The current admin key signs the reconfiguration.
     NewAdmin(PublicKey),
-    /// Owners join or leave. Those who join agree in files.
+    /// Owners join or leave. Those who join send their consent as files.
     Owners(AdminPolicy),
 }
 
-/// An order that changes the validators or the admins.
+/// A change of the validators or the admins, to be signed and submitted to the chain.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Reconfiguration {
     /// The epoch that it ends.
     pub epoch: Epoch,
-    /// Its change.
+    /// What it changes.
     pub change: ReconfigurationKind,
-    /// The nodes that take it: the validators that answer, or the new node if there is none.
+    /// The nodes to submit it to: the validators that respond, or the joining node if there is
+    /// none.
     pub validators: Vec<Contact>,
-    /// Its effect, for people.
+    /// A human-readable description of the effect.
     pub description: String,
-    /// In a chain of several owners, the order with the signatures of enough owners.
+    /// In a chain of several owners, the reconfiguration with the signatures of enough owners.
     pub signed: Option<SignedReconfig>,
 }
 
@@ -192,11 +199,11 @@ pub enum Part {
     Volume(String),
 }
 
-/// How a pod is taken away.
+/// How a pod is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Removal {
-    /// By eviction, so that the API server compares with the PodDisruptionBudget: drains and
-    /// another operator meet the same fence.
+    /// By eviction, so that the API server enforces the PodDisruptionBudget, as it does for Node
+    /// drains and for a second operator.
     Evict,
     /// By deletion: the pod is not ready, or the chain tolerates no absent node, or a person
     /// accepts that it pauses.
@@ -204,8 +211,7 @@ pub enum Removal {
 }
 
 impl Step {
-    /// Whether a pod that is replaced now would be made from, or guarded by, what this step
-    /// changes.
+    /// Returns true if this step changes what a replaced pod would be created from or protected by.
     #[must_use]
     pub const fn precedes_replacement(&self) -> bool {
         match self {
@@ -219,18 +225,19 @@ impl Step {
         }
     }
 
-    /// Whether a node has to start again because of it: now, or to take the next key that the chain
-    /// has given to its validator.
+    /// Returns true if this step makes a node restart: now, or later to load its rotated key.
     #[must_use]
     pub fn restarts_a_node(&self) -> bool {
         match self {
             Self::ReplacePod { .. } => true,
-            Self::Reconfigure(order) => matches!(order.change, ReconfigurationKind::NewKey(..)),
+            Self::Reconfigure(reconfiguration) => {
+                matches!(reconfiguration.change, ReconfigurationKind::NewKey(..))
+            }
             _ => false,
         }
     }
 
-    /// Whether nothing more is to be done in this pass because of it.
+    /// Returns true if the reconcile must do nothing more after this step.
     #[must_use]
     pub const fn ends_reconcile(&self) -> bool {
         matches!(
@@ -242,7 +249,7 @@ impl Step {
         )
     }
 
-    /// For metrics: one of few words.
+    /// Returns the metrics label of this step, which comes from a small fixed set.
     #[must_use]
     pub const fn name(&self) -> &'static str {
         match self {
@@ -278,7 +285,7 @@ impl Step {
 }
 
 impl Step {
-    /// The subject of the step: two steps with one subject are one try and the next.
+    /// Returns a key that is equal for a step and its retries.
     #[must_use]
     pub fn subject(&self) -> String {
         match self {
@@ -289,7 +296,7 @@ impl Step {
 }
 
 impl std::fmt::Display for Step {
-    /// For the log: what, and to which object.
+    /// Describes the action and its object for the log.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Apply { desired, drift: None } => write!(f, "apply {}", desired.key),
@@ -307,11 +314,15 @@ impl std::fmt::Display for Step {
             Self::AdmitGateway { to, key: None } => {
                 write!(f, "let port 8080 of {} serve everybody", to.pod)
             }
-            Self::Reconfigure(order) => {
-                write!(f, "reconfiguration in epoch {}: {}", order.epoch, order.description)
+            Self::Reconfigure(reconfiguration) => {
+                write!(
+                    f,
+                    "reconfiguration in epoch {}: {}",
+                    reconfiguration.epoch, reconfiguration.description
+                )
             }
-            Self::RequestSignatures(order) => {
-                write!(f, "ask the other owners: {}", order.description)
+            Self::RequestSignatures(reconfiguration) => {
+                write!(f, "ask the other owners: {}", reconfiguration.description)
             }
             Self::NoteValidators(ordinals) => write!(f, "note {} validators", ordinals.len()),
             Self::NoteSafeguards(_) => write!(f, "record the safeguards on the genesis"),

@@ -1,4 +1,9 @@
-//! Volumes: their size, and whether they outlive the CretoCluster.
+//! Plans the validators' volume claims: their size, their storage class, and whether they outlive
+//! the CretoCluster. It also describes their problems for the status.
+//!
+//! A validator is a node that votes, and a retired volume is that of a validator that left. The
+//! genesis (the chain's first document) and the admin key (which signs changes of the chain) are
+//! retained together with the volumes.
 
 use super::step::{Part, Step};
 use crate::{
@@ -11,7 +16,7 @@ use crate::{
 use cretoai_crds::RetentionPolicy;
 use cretoai_types::believed;
 
-/// The days before a volume is full from which the status warns and `autoExpand` acts.
+/// How many days before a volume is full the status warns, and `autoExpand` acts.
 pub(crate) const WARNING_DAYS: u64 = 14;
 /// The days of growth that one expansion makes room for. Providers limit how often a volume grows.
 const EXPANSION_DAYS: u64 = 2 * WARNING_DAYS;
@@ -21,21 +26,29 @@ const RESERVE: u64 = 256 << 20;
 /// kubelet's next sync. So a pod restarts only once the condition has lasted this long.
 const ONLINE_RESIZE_MS: u64 = 300_000;
 
+/// Parses a Kubernetes quantity as bytes. An invalid one counts as zero.
 fn bytes(size: &str) -> u64 {
-    quantity::thousandths(size).and_then(|it| u64::try_from(it / 1000).ok()).unwrap_or_default()
+    quantity::thousandths(size)
+        .and_then(|thousandths| u64::try_from(thousandths / 1000).ok())
+        .unwrap_or_default()
 }
 
-/// The size that all volumes are to have. Under `autoExpand`, the largest claim records how far
-/// they have grown.
+/// Returns the size that all volumes are to have.
+///
+/// Under `autoExpand`, the largest claim records how far they have grown. They grow again once `w`
+/// nodes, which include an honest one, report that they are short of space.
 pub(in crate::cluster) fn desired_size(view: &ClusterView) -> String {
     let storage = &view.cluster.spec.storage;
-    let Some(auto) = &storage.auto_expand else { return storage.size.clone() };
-    let claims = view.volumes.values().filter(|it| !it.retired).map(|volume| &volume.size);
+    let Some(auto_expand) = &storage.auto_expand else { return storage.size.clone() };
+
+    let claims = view.volumes.values().filter(|volume| !volume.retired).map(|volume| &volume.size);
     let largest =
         claims.chain([&storage.size]).max_by_key(|size| bytes(size)).unwrap_or(&storage.size);
     let size = bytes(largest);
+
     let short = view.storage.iter().filter(|(ordinal, report)| {
-        let has_grown = view.volumes.get(ordinal).is_some_and(|it| bytes(size_of(it)) >= size);
+        let has_grown =
+            view.volumes.get(ordinal).is_some_and(|volume| bytes(size_of(volume)) >= size);
         // A report from before the last expansion accounts for at most two thirds of the size.
         let total =
             report.used_bytes.saturating_add(report.available_bytes).saturating_add(RESERVE);
@@ -44,6 +57,7 @@ pub(in crate::cluster) fn desired_size(view: &ClusterView) -> String {
             || report.search_paused;
         has_grown && total > size / 4 * 3 && is_short
     });
+
     // One faulty node must not run up the bill.
     let growths = short.map(|(_, report)| {
         // Without a day on which it is full, retention ends the growth.
@@ -56,7 +70,8 @@ pub(in crate::cluster) fn desired_size(view: &ClusterView) -> String {
         }
         None => largest.clone(),
     };
-    let capped = if is_less(&auto.max_size, &next) { &auto.max_size } else { &next };
+
+    let capped = if is_less(&auto_expand.max_size, &next) { &auto_expand.max_size } else { &next };
     if is_less(&storage.size, capped) { capped.clone() } else { storage.size.clone() }
 }
 
@@ -65,29 +80,35 @@ fn has_another_class(view: &ClusterView, volume: &Volume) -> bool {
     class.is_some() && volume.class != *class
 }
 
-/// The claims that follow the wanted size. An earlier class may not allow expansion, and a failed
-/// one would block the migration. `autoExpand` implies a class that does.
+/// Returns the claims that follow the desired size.
+///
+/// An earlier class may not allow expansion, and a failed expansion would block the migration to
+/// the new class. `autoExpand` implies a class that allows it.
 fn resizable(view: &ClusterView) -> impl Iterator<Item = (&usize, &Volume)> {
     let expands = view.cluster.spec.storage.auto_expand.is_some();
     view.volumes.iter().filter(move |(_, volume)| expands || !has_another_class(view, volume))
 }
 
-/// Claims to resize: those that request less than the spec, and those whose unfinished expansion
-/// can be lowered to it. This never waits for the chain's health. The API server refuses to resize
-/// an unbound claim, and to lower a request to the capacity or below.
+/// Plans to resize the claims that request less than the desired size, and those whose unfinished
+/// expansion can be lowered to it.
+///
+/// This never waits for the chain's health. The API server refuses to resize an unbound claim, and
+/// to lower a request to the capacity or below.
 pub(super) fn expansions(view: &ClusterView) -> Vec<Step> {
-    let (size, pod_count) = (&desired_size(view), view.pod_count());
-    let small = resizable(view).filter(|(ordinal, volume)| {
+    let size = &desired_size(view);
+    let pod_count = view.pod_count();
+
+    let to_resize = resizable(view).filter(|(ordinal, volume)| {
         let overshoots = is_less(size, &volume.size)
             && volume.capacity.as_ref().is_some_and(|capacity| is_less(capacity, size));
         **ordinal < pod_count && !volume.pending && (is_less(&volume.size, size) || overshoots)
     });
-    small
+    to_resize
         .map(|(_, volume)| Step::ExpandVolume { claim: volume.name.clone(), size: size.clone() })
         .collect()
 }
 
-/// Why waiting does not get a claim its volume.
+/// Why a pending claim will never be bound.
 #[derive(PartialEq, Eq)]
 enum FailingClass {
     /// The claim has an earlier class, which fails to provision it.
@@ -101,6 +122,7 @@ fn failing_class(view: &ClusterView, claim: &Volume) -> Option<FailingClass> {
     // Kubernetes reports a missing class only in the text of an Event.
     let not_found = |class: &String| format!("storage.k8s.io {class:?} not found");
     let is_missing = claim.class.as_ref().is_some_and(|class| failure.contains(&not_found(class)));
+
     match &view.cluster.spec.storage.storage_class_name {
         Some(_) if has_another_class(view, claim) => Some(FailingClass::Outdated),
         Some(_) => is_missing.then_some(FailingClass::Missing),
@@ -114,6 +136,7 @@ pub(super) fn unbound(view: &ClusterView) -> Option<String> {
     if !view.cluster.status.bootstrapped {
         return None;
     }
+
     view.validators().into_iter().find_map(|ordinal| {
         let claim =
             view.volumes.get(&ordinal).filter(|claim| claim.pending && !claim.terminating)?;
@@ -167,17 +190,22 @@ pub(super) fn failed_claims(view: &ClusterView, identity: &ChainIdentity) -> Vec
     steps.collect()
 }
 
+/// Compares two Kubernetes quantities. Returns false if either is invalid.
 fn is_less(left: &str, right: &str) -> bool {
     let sizes = quantity::thousandths(left).zip(quantity::thousandths(right));
     sizes.is_some_and(|(left, right)| left < right)
 }
 
-/// The size of a volume: its request, or its capacity if that is less.
+/// Returns the size of a volume: its request, or its capacity if that is less.
 fn size_of(volume: &Volume) -> &String {
-    volume.capacity.as_ref().filter(|has| is_less(has, &volume.size)).unwrap_or(&volume.size)
+    volume
+        .capacity
+        .as_ref()
+        .filter(|capacity| is_less(capacity, &volume.size))
+        .unwrap_or(&volume.size)
 }
 
-/// The size of the smallest volume of a validator.
+/// Returns the size of the smallest volume of a validator.
 pub(super) fn smallest(view: &ClusterView) -> Option<String> {
     let validators = view.validators();
     let volumes = view.volumes.iter().filter(|(ordinal, _)| validators.contains(ordinal));
@@ -186,27 +214,30 @@ pub(super) fn smallest(view: &ClusterView) -> Option<String> {
     known.min().map(|(_, size)| size.clone())
 }
 
-/// The claims of validators that have another class than the spec names.
+/// Returns the validators' claims that have another class than the spec names.
 pub(super) fn of_another_class(view: &ClusterView) -> Vec<String> {
     let claims = view.validators().into_iter().filter_map(|ordinal| view.volumes.get(&ordinal));
     claims.filter(|claim| has_another_class(view, claim)).map(|claim| claim.name.clone()).collect()
 }
 
-/// The claims of pods whose volumes are smaller than the spec or the claim asks. A volume without a
-/// pod cannot grow.
+/// Returns the claims whose volumes are smaller than the spec or the claim requests. Claims without
+/// a pod are left out, because their volumes cannot grow.
 pub(super) fn awaiting_expansion(view: &ClusterView) -> Vec<String> {
     let size = &desired_size(view);
     let claims = resizable(view).filter(|(ordinal, volume)| {
         // A failed expansion no longer matters once the spec is back at the capacity.
-        let is_abandoned = volume.capacity.as_ref().is_some_and(|has| !is_less(has, size));
+        let is_abandoned =
+            volume.capacity.as_ref().is_some_and(|capacity| !is_less(capacity, size));
         let is_small = volume.awaiting_expansion && !is_abandoned || is_less(&volume.size, size);
         view.pods.contains_key(ordinal) && is_small
     });
     claims.map(|(_, volume)| volume.name.clone()).collect()
 }
 
-/// The pods whose file systems grow only when they restart. A pod that is newer than its claim's
-/// condition has had that restart, so a driver that fails causes no restart loop.
+/// Returns the ordinals of the pods whose file systems grow only when they restart.
+///
+/// A pod that is newer than its claim's condition has had that restart, so a failing driver causes
+/// no restart loop.
 pub(super) fn awaiting_restart(view: &ClusterView, now_ms: u64) -> Vec<usize> {
     let awaiting = view.pods.iter().filter_map(|(ordinal, pod)| {
         let since_ms = view.volumes.get(ordinal)?.resize_pending_ms?;
@@ -216,48 +247,53 @@ pub(super) fn awaiting_restart(view: &ClusterView, now_ms: u64) -> Vec<usize> {
     awaiting.collect()
 }
 
-/// Why new pods are not made that would get the volumes of somebody else, with the ways out.
+/// Describes the claims of someone else that new pods would mount, and the remedies. Those pods are
+/// not created.
 pub(super) fn foreign(view: &ClusterView) -> Option<String> {
     let names: Vec<&str> = view.foreign_claims().into_values().collect();
-    let (uid, instead) = match &view.genesis {
+    let (uid, alternative) = match &view.genesis {
         GenesisConfigMap::Present { created_for, .. } => (created_for, "set spec.replicas back"),
         _ => (&view.cluster.uid, "choose another metadata.name"),
     };
     (!names.is_empty()).then(|| {
         format!(
             "PersistentVolumeClaim {} was not created for this CretoCluster, and a pod would write \
-             to its volume; delete it, {instead}, or let the pod have it: `kubectl label pvc {} \
-             {CLUSTER_UID}={uid}`",
+             to its volume; delete it, {alternative}, or let the pod have it: `kubectl label \
+             pvc {} {CLUSTER_UID}={uid}`",
             names.join(", "),
             names.join(" ")
         )
     })
 }
 
-/// Admin key, genesis and volumes carry an owner reference exactly if they are to go with the
-/// CretoCluster: all of them until the chain is born, so that a chain that never was leaves nothing
-/// behind, and from then on as the retention policy says. An admin key that the user brings is left
-/// alone.
+/// Plans the owner references of the admin key, the genesis and the volumes.
+///
+/// They have one exactly if they are to be deleted with the CretoCluster. Before the bootstrap all
+/// are, so that a chain that never started leaves nothing behind. Afterwards the retention policy
+/// decides. An admin key that the user supplies is left alone.
 pub(super) fn retention(view: &ClusterView, identity: &ChainIdentity) -> Vec<Step> {
-    let goes = identity.genesis.is_none()
+    let is_deleted = identity.genesis.is_none()
         || view.cluster.spec.storage.retention_policy == RetentionPolicy::Delete;
+
     let mut parts = Vec::new();
     if !view.cluster.brings_admin_key()
-        && matches!(view.admin_key, AdminKey::Present { owned, .. } if owned != goes)
+        && matches!(view.admin_key, AdminKey::Present { owned, .. } if owned != is_deleted)
     {
         parts.push(Part::AdminKey);
     }
-    if matches!(view.genesis, GenesisConfigMap::Present { owned, .. } if owned != goes) {
+    if matches!(view.genesis, GenesisConfigMap::Present { owned, .. } if owned != is_deleted) {
         parts.push(Part::Genesis);
     }
+
     let pod_count = view.pod_count();
-    // Also those of validators that left, and of pods that never became validators. A volume that
-    // was put back by hand may lack the chain's label.
+    // This includes the volumes of validators that left, and of pods that never became validators.
+    // A volume that was restored by hand may lack the chain's label.
     let volumes = view.volumes.iter().filter(|(ordinal, volume)| {
-        let of_chain = volume.cluster_uid.as_ref() == Some(&identity.cluster_uid);
-        let ours = **ordinal < pod_count || volume.retired || of_chain;
-        ours && !volume.terminating && volume.owned != goes
+        let has_chain_label = volume.cluster_uid.as_ref() == Some(&identity.cluster_uid);
+        let is_ours = **ordinal < pod_count || volume.retired || has_chain_label;
+        is_ours && !volume.terminating && volume.owned != is_deleted
     });
     parts.extend(volumes.map(|(_, volume)| Part::Volume(volume.name.clone())));
-    parts.into_iter().map(|part| Step::SetRetention { part, goes }).collect()
+
+    parts.into_iter().map(|part| Step::SetRetention { part, goes: is_deleted }).collect()
 }

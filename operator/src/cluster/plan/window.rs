@@ -1,4 +1,5 @@
-//! Maintenance windows: when healthy nodes and gateways may be restarted.
+//! Evaluates `spec.maintenanceWindows` for the planner. Outside of a window, a rollout restarts no
+//! healthy node, and a working gateway (the proxy for clients) keeps its default image.
 
 use crate::{
     cluster::view::{ClusterView, Report},
@@ -8,11 +9,13 @@ use crate::{
 use cretoai_crds::{CretoClusterSpec, MaintenanceWindow};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-/// What a restart waits for, if the spec has windows and none is open.
+/// Returns a message that says when the next window opens, if the spec has windows and none is
+/// open.
 pub(super) fn closed(spec: &CretoClusterSpec, now_ms: u64) -> Option<String> {
     if spec.maintenance_windows.is_empty() {
         return None;
     }
+
     let now = Timestamp::from_millisecond(i64::try_from(now_ms).ok()?).ok()?;
     // The start of the window that is open, or else of the next one.
     let start = |window: &MaintenanceWindow| {
@@ -26,7 +29,7 @@ pub(super) fn closed(spec: &CretoClusterSpec, now_ms: u64) -> Option<String> {
     }
 }
 
-/// The outdated pods that may be replaced outside of a window: replacing them is a repair.
+/// Returns the outdated pods that may be replaced outside of a window, because that is a repair.
 pub(super) fn unhealthy(view: &ClusterView, outdated: &[usize]) -> Vec<usize> {
     let is_healthy = |ordinal: &usize| {
         view.pods.get(ordinal).is_some_and(|pod| pod.ready)
@@ -35,8 +38,8 @@ pub(super) fn unhealthy(view: &ClusterView, outdated: &[usize]) -> Vec<usize> {
     outdated.iter().copied().filter(|ordinal| !is_healthy(ordinal)).collect()
 }
 
-/// The image that a working gateway keeps outside of a window, although the operator has another
-/// default by now. Otherwise one upgrade would replace the gateways of all clusters at once.
+/// Returns the image that a working gateway keeps outside of a window, if the operator's default
+/// has changed. Otherwise one operator upgrade would replace the gateways of all clusters at once.
 pub(super) fn kept_gateway_image<'a>(
     view: &'a ClusterView,
     settings: &Settings,

@@ -1,11 +1,12 @@
-//! Decides whether the scheduler must spread the validators evenly over the zones.
+//! Decides whether the scheduler must spread the validators (the pods that vote) evenly over the
+//! zones. Each reconcile renders the result into the StatefulSet's topology spread constraint.
 //!
 //! A ledger survives the loss of a zone only if the spread is even, so it is required where that
 //! can be met. A requirement would keep a pod pending for ever in two cases:
 //!
 //! - The Nodes have no zone, because the scheduler then rejects every Node.
-//! - A volume binds its pod to a crowded zone. For example, a fourth zone is added to a cluster whose
-//!   six validators run in three. A pod that restarts could then only go to the new zone.
+//! - A volume binds its pod to a crowded zone. For example, a fourth zone is added to a cluster
+//!   whose six validators run in three. A pod that restarts could then only go to the new zone.
 //!
 //! The spread is only preferred in those cases. A change between the two restarts no running pod;
 //! see [`super::stateful_set`].
@@ -15,6 +16,7 @@
 
 use crate::cluster::view::{ClusterView, StatefulSet};
 
+/// Returns true if the spread is to be required, and false if it is only to be preferred.
 pub(in crate::cluster) fn is_required(view: &ClusterView) -> bool {
     let is_required_now = view.stateful_set().is_none_or(StatefulSet::requires_zone_spread);
     // The requirement returns only once every such pod has a host. Otherwise it would return as
@@ -24,6 +26,7 @@ pub(in crate::cluster) fn is_required(view: &ClusterView) -> bool {
         Some(pod) => pod.host.is_none(),
         None => !is_required_now,
     };
+
     view.is_sized_for_zones()
         && (view.has_several_zones || min_zones(view).is_some())
         && !(0..view.pod_count()).filter(|ordinal| has_volume(view, *ordinal)).any(is_stranded)

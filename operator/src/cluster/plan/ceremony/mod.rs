@@ -1,11 +1,13 @@
-//! The birth of a chain of several owners. Each operator writes an offer, and signs the genesis
-//! that all offers together give. Once enough owners have signed it, each operator hands the
-//! genesis to its own nodes.
+//! Plans the bootstrap of a chain that several owners share, each with its own operator. The owners
+//! exchange files through the ceremony ConfigMap.
 //!
-//! An owner who joins a living chain finds its genesis among the files.
+//! Each operator writes an offer, which has its owner's admin key and validators (the nodes that
+//! vote). All offers together determine the genesis, the chain's first document. Once enough admin
+//! keys have signed it, each operator hands it to its own nodes. An owner who joins a running chain
+//! finds its genesis among the files instead.
 //!
-//! The rule: the admin key signs a chain, or nodes join a living one, only after a person has
-//! written its id into the spec.
+//! Invariant: the admin key signs a genesis, or nodes join a running chain, only after a person has
+//! written the chain id into the spec.
 
 use super::step::Step;
 use crate::cluster::view::{AdminKey, ClusterView};
@@ -20,16 +22,18 @@ use std::{
     sync::Arc,
 };
 
-/// The next step of this owner, and the reason why the chain does not begin yet. `members` are our
-/// own validators, which this pass attested.
+/// Returns this owner's next step, and a message that says why the chain has not started yet.
+///
+/// `members` are this owner's validators, whose keys this reconcile has verified.
 pub(super) fn next(
     view: &ClusterView,
     admin: PublicKey,
     members: Vec<GenesisMember>,
     now_ms: u64,
 ) -> (Option<Step>, String) {
-    let (names, ceremony) = (&view.cluster.names, &view.ceremony);
-    let folder = names.ceremony();
+    let names = &view.cluster.names;
+    let ceremony = &view.ceremony;
+    let config_map = names.ceremony();
     let chain_name = view.cluster.chain();
     let keys = |members: &[GenesisMember]| -> Vec<PublicKey> {
         members.iter().map(|member| member.key.clone()).collect()
@@ -40,49 +44,55 @@ pub(super) fn next(
             && offer.admin == admin
             && keys(&offer.members) == keys(&members)
     };
+
     if !ceremony.offers.iter().any(|offer| is_ours(&offer)) {
         let offer = Offer { version: Version, chain_name, admin, members, made_ms: now_ms };
-        let waits = format!("the offer of this owner is written into ConfigMap {folder}");
-        return (Some(Step::WriteOffer(Box::new(offer))), waits);
+        let message = format!("the offer of this owner is written into ConfigMap {config_map}");
+        return (Some(Step::WriteOffer(Box::new(offer))), message);
     }
+
     if !ceremony.unreadable.is_empty() {
         let files = ceremony.unreadable.join(", ");
-        let waits = format!(
-            "{files} in ConfigMap {folder} is neither an offer nor a signature of this version; \
-             remove it, or ask its owner for another one"
+        let message = format!(
+            "{files} in ConfigMap {config_map} is neither an offer nor a signature of this \
+             version; remove it, or ask its owner for another one"
         );
-        return (None, waits);
+        return (None, message);
     }
-    if let Some(found) = living(view) {
-        return found;
+
+    if let Some(joining) = join_running_chain(view) {
+        return joining;
     }
     if ceremony.offers.len() == 1 {
-        let waits = format!(
-            "waiting for the offers of the other owners: send them {} of ConfigMap {folder}, and \
-             put theirs beside it",
+        let message = format!(
+            "waiting for the offers of the other owners: send them {} of ConfigMap {config_map}, \
+             and put theirs beside it",
             names.offer()
         );
-        return (None, waits);
+        return (None, message);
     }
+
     let genesis = match Genesis::of_owners(&ceremony.offers, &MlDsa87) {
         Ok(genesis) => genesis,
-        Err(why) => {
+        Err(error) => {
             return (
                 None,
-                format!("the offers in ConfigMap {folder} do not form a valid genesis: {why}"),
+                format!(
+                    "the offers in ConfigMap {config_map} do not form a valid genesis: {error}"
+                ),
             );
         }
     };
     let id = genesis.chain_id().to_string();
-    let approved = view.cluster.spec.owners().and_then(|it| it.sign.as_deref());
+    let approved = view.cluster.spec.owners().and_then(|spec| spec.sign.as_deref());
     if approved != Some(id.as_str()) {
         return (None, proposal(view, &genesis, approved));
     }
-    signing(view, &admin, genesis)
+    sign_or_keep(view, &admin, genesis)
 }
 
-/// The next step of an owner who joins a living chain, if a file has the genesis of one.
-fn living(view: &ClusterView) -> Option<(Option<Step>, String)> {
+/// Returns the next step and message for a joining owner, if a file has a valid signed genesis.
+fn join_running_chain(view: &ClusterView) -> Option<(Option<Step>, String)> {
     let chain_name = view.cluster.chain();
     let geneses = view.ceremony.geneses.iter().filter(|signed| {
         signed.genesis.chain_name == chain_name && signed.verify(&MlDsa87).is_ok()
@@ -90,28 +100,30 @@ fn living(view: &ClusterView) -> Option<(Option<Step>, String)> {
     let geneses: Vec<&Arc<SignedGenesis>> = geneses.collect();
     let id = |signed: &SignedGenesis| signed.genesis.chain_id().to_string();
     let approved = view.cluster.spec.owners()?.sign.as_deref();
-    if let Some(signed) = geneses.iter().find(|one| approved == Some(id(one).as_str())) {
-        let waits = format!("the nodes of this owner join chain {}", id(signed));
-        return Some((Some(Step::KeepGenesis(Arc::clone(signed))), waits));
+    if let Some(signed) = geneses.iter().find(|signed| approved == Some(id(signed).as_str())) {
+        let message = format!("the nodes of this owner join chain {}", id(signed));
+        return Some((Some(Step::KeepGenesis(Arc::clone(signed))), message));
     }
+
     let signed = geneses.first()?;
     let founders: Vec<&str> = signed.genesis.founders().map(|(owner, _)| owner).collect();
-    let waits = format!(
+    let message = format!(
         "chain {} of {} already exists; compare the id with its owners, then set spec.members.sign \
          to it, or remove the file ending with {GENESIS} if they have no such chain",
         id(signed),
         founders.join(", ")
     );
-    Some((None, waits))
+    Some((None, message))
 }
 
-/// The names of the owners, in alphabetical order.
+/// Returns the names of the owners who have made an offer, in alphabetical order.
 fn owners(view: &ClusterView) -> Vec<&str> {
     let owners: BTreeSet<&str> = view.ceremony.offers.iter().map(Offer::owner).collect();
     owners.into_iter().collect()
 }
 
-/// The warning about owners who could stop a chain of these validators alone.
+/// Returns a warning if a single owner has enough of these validators to stop the chain, and
+/// otherwise an empty string.
 pub(super) fn warning(view: &ClusterView, chain: Hash, validators: &Validators) -> String {
     let roster = Roster::of_epoch(chain, validators, |name| view.cluster.names.ordinal(name));
     let dominant = participation::evaluate(&roster, &BTreeMap::new()).dominant();
@@ -126,12 +138,12 @@ pub(super) fn warning(view: &ClusterView, chain: Hash, validators: &Validators) 
     )
 }
 
-/// The status before the approval: everything that a person has to compare.
+/// Returns the message that asks for approval, with everything that a person has to compare.
 fn proposal(view: &ClusterView, genesis: &Genesis, approved: Option<&str>) -> String {
-    let other = approved.map_or("", |_| "spec.members.sign names another chain; ");
+    let mismatch = approved.map_or("", |_| "spec.members.sign names another chain; ");
     format!(
-        "{other}the offers of {} make chain {} with {} validators{}; compare the id with all \
-         owners, then set spec.members.sign to it",
+        "{mismatch}the offers of {} make chain {} with {} validators{}; compare the id with \
+         all owners, then set spec.members.sign to it",
         owners(view).join(", "),
         genesis.chain_id(),
         genesis.members.len(),
@@ -140,22 +152,23 @@ fn proposal(view: &ClusterView, genesis: &Genesis, approved: Option<&str>) -> St
 }
 
 /// Signs the genesis, or creates its ConfigMap once enough owners have signed.
-fn signing(view: &ClusterView, admin: &PublicKey, genesis: Genesis) -> (Option<Step>, String) {
-    let message = genesis.signing_message();
-    let signatures = genesis.admins.valid(&message, &view.ceremony.signatures, &MlDsa87);
+fn sign_or_keep(view: &ClusterView, admin: &PublicKey, genesis: Genesis) -> (Option<Step>, String) {
+    let signed_bytes = genesis.signing_message();
+    let signatures = genesis.admins.valid(&signed_bytes, &view.ceremony.signatures, &MlDsa87);
     let is_signed =
-        |position: usize| signatures.iter().any(|(one, _)| usize::from(*one) == position);
-    let own = genesis.admins.keys.iter().position(|key| key == admin);
-    if !own.is_some_and(is_signed) {
+        |position: usize| signatures.iter().any(|(signer, _)| usize::from(*signer) == position);
+    let own_position = genesis.admins.keys.iter().position(|key| key == admin);
+    if !own_position.is_some_and(is_signed) {
         return (Some(Step::SignGenesis(Box::new(genesis))), "this owner signs".to_string());
     }
+
     let required = usize::from(genesis.admins.required);
     if signatures.len() < required {
         let owners = owners(view).into_iter().enumerate();
         let missing = owners.filter(|(position, _)| !is_signed(*position));
         let missing: Vec<String> =
             missing.map(|(_, owner)| format!("{owner}{SIGNATURE}")).collect();
-        let waits = format!(
+        let message = format!(
             "{} of {} owners have signed, and {required} have to; waiting for one of these files \
              in ConfigMap {}: {}",
             signatures.len(),
@@ -163,14 +176,15 @@ fn signing(view: &ClusterView, admin: &PublicKey, genesis: Genesis) -> (Option<S
             view.cluster.names.ceremony(),
             missing.join(", ")
         );
-        return (None, waits);
+        return (None, message);
     }
+
     let signed = Arc::new(SignedGenesis { genesis, signatures });
     (Some(Step::KeepGenesis(signed)), "enough owners have signed, and the chain starts".to_string())
 }
 
-/// Writes this owner's offer again if it is missing. Its ConfigMap is deleted with the
-/// CretoCluster, and a new CretoCluster of the same name needs the offer to exchange orders.
+/// Rewrites this owner's offer if it is missing. Its ConfigMap is deleted with the CretoCluster,
+/// and a new CretoCluster of the same name needs the offer to exchange reconfigurations.
 pub(super) fn again(view: &ClusterView, genesis: &Genesis) -> Option<Step> {
     let AdminKey::Present { key, .. } = &view.admin_key else { return None };
     let names = &view.cluster.names;
@@ -178,14 +192,16 @@ pub(super) fn again(view: &ClusterView, genesis: &Genesis) -> Option<Step> {
     if view.cluster.spec.owners().is_none() || is_there {
         return None;
     }
+
     let ours = genesis.members.iter().filter(|member| names.ordinal(&member.name).is_some());
     let mut members: Vec<GenesisMember> = ours.cloned().collect();
     if members.is_empty() {
-        // This owner joined later. Nobody founds a chain with the offer: it only tells whose the
-        // admin key is.
+        // This owner joined later. No genesis is built from the offer, which only says who owns the
+        // admin key.
         let proof = Signature::from_slice(&[0; Signature::SIZE])?;
         members.push(GenesisMember { name: names.pod(0), key: key.clone(), proof });
     }
+
     Some(Step::WriteOffer(Box::new(Offer {
         version: Version,
         chain_name: genesis.chain_name.clone(),

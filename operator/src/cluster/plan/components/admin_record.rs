@@ -1,8 +1,9 @@
-//! Stores changes of retention, holds, destination, intake rules and restores in `creto.admin`,
-//! unless `spec.api.accessRecord` is off.
+//! Plans the audit events that record changes of the cluster's settings in the ledger's own topic
+//! `creto.admin`: retention, holds, destination, intake rules and restores. It is one of a
+//! reconcile's components, and is off if `spec.api.accessRecord` is.
 //!
-//! Only the operator's memory knows what it has recorded, so each start records all settings again.
-//! A change that could not be stored stays due, and is tried again at the next check.
+//! Only the operator's in-memory state knows what it has recorded, so each start records all
+//! settings again. A change that could not be stored stays due, and is retried at the next check.
 
 use super::{Component, Planner, Write};
 use crate::{
@@ -25,6 +26,7 @@ pub(crate) fn is_enabled(cluster: &Cluster) -> bool {
     cluster.spec.api.as_ref().is_some_and(|api| api.access_record.is_some())
 }
 
+/// Returns `value`, or its hash if it exceeds [`MAX_VALUE`].
 fn bounded(value: Value) -> Value {
     let text = value.to_string();
     if text.len() <= MAX_VALUE {
@@ -33,9 +35,11 @@ fn bounded(value: Value) -> Value {
     json!({ "sha256": hex::encode(digest(&SHA256, text.as_bytes())) })
 }
 
-/// The spec names Secrets and holds none, so its parts are safe to store.
+/// Returns the current settings, keyed by the action that records each. The spec names Secrets and
+/// holds none, so its parts are safe to store.
 fn settings(cluster: &Cluster, backups: &[CretoBackup]) -> Settings {
-    let (api, backup) = (cluster.spec.api.as_ref(), cluster.spec.backup.as_ref());
+    let api = cluster.spec.api.as_ref();
+    let backup = cluster.spec.backup.as_ref();
     let retention = json!({
         "nodes": cluster.spec.storage.records,
         "volumes": cluster.spec.storage.retention_policy,
@@ -45,6 +49,7 @@ fn settings(cluster: &Cluster, backups: &[CretoBackup]) -> Settings {
     let holds: BTreeSet<_> =
         backups.iter().filter(|backup| is_held(backup)).map(ResourceExt::name_any).collect();
     let anchoring = backup.and_then(|backup| backup.continuous.as_ref()?.anchoring.as_ref());
+
     let always = [
         (ACCESS_RECORD, json!(api.and_then(|api| api.access_record))),
         ("setAnchoring", json!(anchoring)),
@@ -57,7 +62,7 @@ fn settings(cluster: &Cluster, backups: &[CretoBackup]) -> Settings {
     always.into_iter().chain(restore).map(|(action, value)| (action, bounded(value))).collect()
 }
 
-/// One event for each setting that differs. Turning the record off is its last event.
+/// Returns one event for each setting that differs. Turning the record off is its last event.
 fn events(
     cluster: &Cluster,
     recorded: &Settings,
@@ -77,6 +82,7 @@ fn events(
         let previous = recorded.get(*action).map(|previous| ("previous", previous.clone()));
         fields.into_iter().chain(previous).map(|(name, value)| (name.to_owned(), value)).collect()
     };
+
     if recorded.is_empty() && !is_enabled(cluster) {
         Vec::new()
     } else {
@@ -105,7 +111,7 @@ mod tests {
     use crate::testing::cluster;
     use cretoai_crds::HOLD_ANNOTATION;
 
-    fn with(mode: Option<&str>, days: u32) -> Cluster {
+    fn cluster_with(mode: Option<&str>, days: u32) -> Cluster {
         let destination = json!({ "s3": { "bucket": "chains", "credentialsSecret": "bucket" } });
         let records = json!({ "maxAgeDays": days });
         let backup = json!({ "destination": destination, "continuous": {}, "records": records });
@@ -121,19 +127,22 @@ mod tests {
         let events = |cluster: &Cluster, old: &Settings, new: &Settings| {
             events(cluster, old, new, Timestamp::UNIX_EPOCH)
         };
-        let (off, on) = (with(None, 400), with(Some("bestEffort"), 400));
+        let off = cluster_with(None, 400);
+        let on = cluster_with(Some("bestEffort"), 400);
         assert!(events(&off, &Settings::new(), &settings(&off, &[])).is_empty());
+
         let recorded = settings(&on, &[]);
         let first = events(&on, &Settings::new(), &recorded);
         assert!(first.len() == 6 && first.iter().all(|event| !event.contains_key("previous")));
         assert!(events(&on, &recorded, &recorded).is_empty());
 
-        let mut shorter = with(Some("bestEffort"), 30);
+        let mut shorter = cluster_with(Some("bestEffort"), 30);
         let restored = json!({ "chainId": "9b07", "sequence": 7, "time": "2026-03-01T00:00:00Z" });
         shorter.status.restored = serde_json::from_value(restored).unwrap();
         let spec = serde_json::from_value(json!({ "cluster": "prod" })).unwrap();
         let mut held = CretoBackup::new("case-17", spec);
         held.annotations_mut().insert(HOLD_ANNOTATION.into(), "true".into());
+
         let changes = events(&shorter, &recorded, &settings(&shorter, &[held]));
         assert_eq!(actions(&changes), ["restore", "setHolds", "setRetention"]);
         assert_eq!(changes[1]["value"], json!(["case-17"]));

@@ -1,4 +1,6 @@
-//! Plans the archiver and the history reader, with their keys.
+//! Plans two Deployments of the components stage, with their keys: the archiver, which streams the
+//! chain's records from the nodes to the bucket, and the history reader, which serves old records
+//! from that bucket.
 
 use super::{Component, Planner, Write, expiry, secrets::SecretWrite};
 use crate::{
@@ -17,6 +19,7 @@ use cretoai_crds::client_list::{LIST_KEY, list_secret};
 use cretoai_types::Hash;
 use k8s_openapi::api::core::v1::Secret;
 
+/// Plans the archiver and has the nodes authorize its key, or removes both if the spec has none.
 pub(super) fn plan_archiver(planner: &mut Planner<'_>) -> Result<()> {
     let Planner { cluster, settings, snapshot, .. } = *planner;
     let Some((backup, spec)) = cluster.spec.backup.as_ref().zip(cluster.continuous()) else {
@@ -25,13 +28,15 @@ pub(super) fn plan_archiver(planner: &mut Planner<'_>) -> Result<()> {
         return Ok(());
     };
     let Some(chain_id) = &cluster.status.chain_id else { return Ok(()) };
+
     let pods = require(snapshot.pods.as_ref())?;
     let builder = JobBuilder::new(cluster, settings, &backup.destination, chain_id);
     let seed = seed(planner, &builder, &cluster.names.archiver())?;
     let inputs = inputs(planner, &builder, &seed)?;
-    let reader = SecretKey::from_seed(&seed)?.public_key().fingerprint();
+    let fingerprint = SecretKey::from_seed(&seed)?.public_key().fingerprint();
     planner.plan.assessment.archiver_inputs = Some(inputs.to_string());
-    planner.write(Component::ArchiverKey, Write::AuthorizeArchiver(Some(reader)));
+    planner.write(Component::ArchiverKey, Write::AuthorizeArchiver(Some(fingerprint)));
+
     let expiry = match expiry::max_age_days(cluster) {
         Some(days) => expiry::setting(cluster, days, snapshot.backups()?),
         None => Ok(Vec::new()),
@@ -44,13 +49,16 @@ pub(super) fn plan_archiver(planner: &mut Planner<'_>) -> Result<()> {
     };
     planner.plan.assessment.expiry_note = note;
     variables.extend(expiry::holds(snapshot.backups()?));
-    let (mut spec, known) = (spec.clone(), &snapshot.due.destinations);
-    spec.anchoring.take_if(|_| destinations::has_later_source(known, backup));
-    let source = destinations::source(known, backup);
-    let objects = deployments::archiver(&builder, &spec, (reader, inputs), &variables, source);
+
+    let mut spec = spec.clone();
+    let known_destinations = &snapshot.due.destinations;
+    spec.anchoring.take_if(|_| destinations::has_later_source(known_destinations, backup));
+    let source = destinations::source(known_destinations, backup);
+    let objects = deployments::archiver(&builder, &spec, (fingerprint, inputs), &variables, source);
     objects.into_iter().try_for_each(|object| planner.converge(Component::Archiver, object))
 }
 
+/// Plans the history reader, or removes it if the cluster serves no history.
 pub(super) fn plan_history(planner: &mut Planner<'_>) -> Result<()> {
     let Planner { cluster, settings, .. } = *planner;
     let spec = cluster.continuous().and_then(|spec| spec.history.as_ref());
@@ -60,6 +68,7 @@ pub(super) fn plan_history(planner: &mut Planner<'_>) -> Result<()> {
         return remove(planner, Component::History, deployments::history_keys(&cluster.names));
     };
     let Some(chain_id) = &cluster.status.chain_id else { return Ok(()) };
+
     let destination = deployments::history_destination(&backup.destination, spec);
     let builder = JobBuilder::new(cluster, settings, &destination, chain_id);
     let seed = seed(planner, &builder, &cluster.names.history())?;
@@ -77,8 +86,9 @@ fn remove(
     keys.into_iter().try_for_each(|key| planner.converge(component, Desired { key, object: None }))
 }
 
-/// The seed in the Secret `name`, which is created on first use. A deleted one gets the same seed
-/// again, because kubelets and running pods keep the one that they have.
+/// Returns the key seed in the Secret `name`, which is created on first use.
+///
+/// A deleted Secret gets the same seed again, because kubelets and running pods keep the old one.
 fn seed(planner: &mut Planner<'_>, builder: &JobBuilder<'_>, name: &str) -> Result<[u8; 32]> {
     let Planner { cluster, snapshot, secrets, .. } = planner;
     let known = secrets.get_or_copy(name)?;
@@ -88,6 +98,7 @@ fn seed(planner: &mut Planner<'_>, builder: &JobBuilder<'_>, name: &str) -> Resu
     );
     let seed = known.map_or(Some(snapshot.random(name).0), |known| builder.seed(known));
     let seed = seed.with_context(|| format!("Secret {name} has another owner; delete it"))?;
+
     if secrets.get(name)?.is_none() {
         // A kubelet never refreshes an immutable Secret, even one that was recreated.
         secrets.write(
@@ -99,13 +110,15 @@ fn seed(planner: &mut Planner<'_>, builder: &JobBuilder<'_>, name: &str) -> Resu
     Ok(seed)
 }
 
-/// The value of [`deployments::INPUTS`]. The `salt` keeps it from confirming a guessed password.
+/// Returns the value of [`deployments::INPUTS`]: a digest of the Secrets and the CA that a pod
+/// reads. The `salt` keeps it from confirming a guessed password.
 fn inputs(planner: &Planner<'_>, builder: &JobBuilder<'_>, salt: &[u8]) -> Result<Hash> {
     let Planner { cluster, snapshot, plan, .. } = planner;
-    // No pod may encrypt with a key that the ring lacks.
+    // No pod may encrypt with a key that the key ring, which keeps all backup keys, lacks.
     if let Some(failure) = plan.assessment.failure(Component::KeyRing) {
         bail!(failure);
     }
+
     let mut values = Vec::new();
     for source in deployments::secret_inputs(cluster, builder.destination) {
         values.push(text(snapshot.secret(&source.name)?, &source.key));

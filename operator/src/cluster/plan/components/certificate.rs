@@ -1,4 +1,5 @@
-//! Decides when the gateway gets a CA and a new certificate.
+//! Decides when the gateway (the proxy for clients) gets a CA and a new TLS certificate. This is
+//! part of the pure component plan, so the keys are generated later, when its writes are applied.
 
 use super::{Planner, secrets::SecretWrite};
 use crate::{cluster::snapshot::text, spec::Cluster};
@@ -12,11 +13,12 @@ const RENEW_AFTER: SignedDuration = SignedDuration::from_hours(60 * 24);
 /// Certificates are backdated for clients whose clocks are behind.
 pub(crate) const SKEW: SignedDuration = SignedDuration::from_hours(1);
 
-/// The Service's names, those of a forwarded port, and the user's.
+/// Returns the certificate's hosts: the Service's names, those of a port-forward, and the user's.
 fn hosts(cluster: &Cluster, tls: &GatewayTls) -> Vec<String> {
-    let (service, namespace) = (cluster.names.api(), &cluster.names.namespace);
+    let service = cluster.names.api();
+    let namespace = &cluster.names.namespace;
     let qualified =
-        ["", ".svc", ".svc.cluster.local"].map(|end| format!("{service}.{namespace}{end}"));
+        ["", ".svc", ".svc.cluster.local"].map(|suffix| format!("{service}.{namespace}{suffix}"));
     [&qualified[..], &[service, "localhost".into(), "127.0.0.1".into()], &tls.hosts].concat()
 }
 
@@ -24,32 +26,41 @@ fn is_fresh(issued_at: &str, now: Timestamp) -> bool {
     issued_at.parse().is_ok_and(|at| (-SKEW..RENEW_AFTER).contains(&now.duration_since(at)))
 }
 
+/// Plans a CA if there is none, and a certificate if its CA or hosts differ, or it is too old.
 pub(super) fn plan(Planner { cluster, snapshot, secrets, .. }: &mut Planner<'_>) -> Result<()> {
     let Some(tls) = cluster.spec.api.as_ref().and_then(|api| api.tls.as_ref()) else {
         return Ok(());
     };
     let Some(ca_name) = tls.ca_secret(&cluster.names.cluster) else { return Ok(()) };
-    let (name, hosts) = (tls.secret(&cluster.names.cluster), hosts(cluster, tls));
-    let known = secrets.get_or_copy(&ca_name)?;
-    if known.is_none() {
+    let name = tls.secret(&cluster.names.cluster);
+    let hosts = hosts(cluster, tls);
+
+    let ca_secret = secrets.get_or_copy(&ca_name)?;
+    if ca_secret.is_none() {
         if secrets.get(&name)?.is_some_and(|issued| secrets.owns(issued)) {
             secrets.announce_loss(&ca_name, "there is a new CA; give clients its ca.crt");
         }
         return secrets.write(&ca_name, SecretWrite::GenerateCa(secrets.with_data(&ca_name, &[])?));
     }
-    let (ca, ca_key) = (text(known, "ca.crt"), text(known, "ca.key"));
+
+    let ca = text(ca_secret, "ca.crt");
+    let ca_key = text(ca_secret, "ca.key");
     secrets.put(&ca_name, &[("ca.crt", &ca), ("ca.key", &ca_key)])?;
     if KeyPair::from_pem(&ca_key).is_ok() {
         secrets.update_copy(&ca_name);
     }
-    let (live, listed, now) = (secrets.get_owned(&name)?, hosts.join(","), snapshot.now);
+
+    let live = secrets.get_owned(&name)?;
+    let host_list = hosts.join(",");
+    let now = snapshot.now;
     if text(live, "ca.crt") == ca
-        && text(live, "hosts") == listed
+        && text(live, "hosts") == host_list
         && is_fresh(&text(live, "issued-at"), now)
     {
         return Ok(());
     }
-    let data = [("ca.crt", ca.as_str()), ("hosts", &listed), ("issued-at", &now.to_string())];
+
+    let data = [("ca.crt", ca.as_str()), ("hosts", &host_list), ("issued-at", &now.to_string())];
     let secret = secrets.with_data(&name, &data)?;
     secrets.write(&name, SecretWrite::Issue { secret, ca_key, hosts })
 }

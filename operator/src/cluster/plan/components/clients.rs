@@ -1,10 +1,14 @@
-//! Issues, rotates and revokes the tokens of `spec.api.clients`.
+//! Issues, rotates and revokes the tokens of `spec.api.clients`, as one of a reconcile's
+//! components.
+//!
+//! Tokens are derived from a secret seed. The client list records what was issued, and is backed
+//! up. The tokens file holds the hashes that the gateways (the proxies for clients) load.
 //!
 //! Invariant: a client's Secret shows only a token that every gateway admits. A new token is
 //! published once all gateways have loaded it, and the old one expires an overlap after that. An
-//! overlap of zero is the exception: it is meant for a leak, so the old token waits for nothing. The
-//! tokens file has only the grants that [need not wait](crate::cluster::protection) for a rule. The
-//! list also has those that wait, so that their tokens survive a restore.
+//! overlap of zero is the exception: it is meant for a leak, so the old token waits for nothing.
+//! The tokens file has only the grants that [need not wait](crate::cluster::protection) for a rule.
+//! The list also has those that wait, so that their tokens survive a restore.
 
 use super::{Planner, secrets::Secrets, stored_settings};
 use crate::{
@@ -31,14 +35,14 @@ const OVERLAP_SECONDS: i32 = 3600;
 /// The files that every gateway has to load.
 #[derive(Default)]
 pub(crate) struct TokenFiles {
-    /// Where they come from, for messages.
+    /// The origins of the files, for messages.
     pub(crate) sources: String,
     pub(crate) hashes: Vec<String>,
     /// Says which clients wait for a rule that a gateway lacks.
     pub(crate) waiting: Option<String>,
 }
 
-/// The tokens of a client after `before`. A new token gets `nonce`.
+/// Returns a client's token state, given its state `before`. A new token gets `nonce`.
 pub(crate) fn advance(
     spec: &ApiClient,
     before: Option<&Issued>,
@@ -58,13 +62,15 @@ pub(crate) fn advance(
     };
     next.sha256 = hex::encode(digest(&SHA256, next.token(seed).as_bytes()));
     let Some(before) = before else { return next };
+
     let overlap = i64::from(spec.overlap_seconds.unwrap_or(OVERLAP_SECONDS));
     if overlap == 0 {
         return next;
     }
 
     if before.published_at.is_none_or(|at| now.saturating_sub(at) < overlap) {
-        (next.retiring, next.published_at) = (before.retiring.clone(), before.published_at);
+        next.retiring = before.retiring.clone();
+        next.published_at = before.published_at;
     }
     if before.sha256 != next.sha256 {
         next.retiring.retain(|hash| *hash != next.sha256);
@@ -74,7 +80,7 @@ pub(crate) fn advance(
     next
 }
 
-/// The gateway's tokens file. JSON strings and arrays are valid TOML.
+/// Renders the gateway's tokens file. JSON strings and arrays are valid TOML.
 pub(crate) fn tokens_file(clients: &[Issued]) -> String {
     let mut lines = vec!["# Generated from spec.api.clients.".to_owned()];
     for client @ Issued { sha256, retiring, .. } in clients {
@@ -95,8 +101,10 @@ pub(crate) fn tokens_file(clients: &[Issued]) -> String {
     lines.join("\n")
 }
 
-/// Returns the clients as the gateways of the previous release can load them during an upgrade. They
-/// would reject a file with `expires_at`, and with it every revocation, so expired clients are left out.
+/// Returns the clients in a form that gateways without support for `expires_at` can load.
+///
+/// Those would reject a file with that field, and with it every revocation. So the field is
+/// dropped, and expired clients are left out.
 fn without_expiry(clients: &[Issued], now: Timestamp) -> Vec<Issued> {
     let unless_expired = |client: &Issued| {
         let mut spec = client.granted().clone();
@@ -106,29 +114,32 @@ fn without_expiry(clients: &[Issued], now: Timestamp) -> Vec<Issued> {
     clients.iter().filter_map(unless_expired).collect()
 }
 
+/// Returns the seed from which all tokens are derived, and creates or rebuilds its Secret.
 fn seed(secrets: &mut Secrets<'_>, cluster: &Cluster) -> Result<Vec<u8>> {
     let name = seed_secret(&cluster.names.cluster);
-    let known = secrets.get_or_copy(&name)?;
-    let seed = if known.is_some() { text(known, SEED_KEY) } else { secrets.random(&name) };
+    let stored = secrets.get_or_copy(&name)?;
+    let seed = if stored.is_some() { text(stored, SEED_KEY) } else { secrets.random(&name) };
     ensure!(seed.len() >= 64, "Secret {name} has no seed; delete it, and it is created again");
-    if known.is_none() && secrets.get(&list_secret(&cluster.names.cluster))?.is_some() {
+    if stored.is_none() && secrets.get(&list_secret(&cluster.names.cluster))?.is_some() {
         secrets.announce_loss(&name, "all tokens rotate; the old ones work during their overlap");
     }
+
     secrets.put(&name, &[(SEED_KEY, &seed)])?;
     secrets.update_copy(&name);
     Ok(seed.into())
 }
 
-/// The stored list. If it is lost, the tokens in the clients' Secrets stand in for it, so that they
-/// retire with an overlap.
+/// Returns the stored client list. If it is lost, the tokens in the clients' Secrets stand in for
+/// it, so that they retire with an overlap.
 fn stored_list(secrets: &mut Secrets<'_>, cluster: &Cluster) -> Result<ClientList> {
     let name = list_secret(&cluster.names.cluster);
-    if let Some(known) = secrets.get_or_copy(&name)? {
-        let list = ClientList::decode(&text(Some(known), LIST_KEY));
+    if let Some(stored) = secrets.get_or_copy(&name)? {
+        let list = ClientList::decode(&text(Some(stored), LIST_KEY));
         let list = list.with_context(|| format!("Secret {name}"))?;
         secrets.update_copy(&name);
         return Ok(list);
     }
+
     let mut list = ClientList::default();
     for spec in cluster.clients() {
         let name = ApiClient::secret_name(&cluster.names.cluster, &spec.name);
@@ -145,6 +156,7 @@ fn stored_list(secrets: &mut Secrets<'_>, cluster: &Cluster) -> Result<ClientLis
             });
         }
     }
+
     if !list.clients.is_empty() {
         secrets.announce_loss(&name, "all tokens rotate; the old ones work during their overlap");
     }
@@ -165,10 +177,11 @@ fn publish<'a>(
         None => ("http", String::new()),
     };
     let url = format!("{scheme}://{}.{}.svc:{}", names.api(), names.namespace, api_port(cluster));
+
     let mut result = Ok(());
     for client in clients {
-        let (name, token) =
-            (ApiClient::secret_name(&names.cluster, &client.spec.name), client.token(seed));
+        let name = ApiClient::secret_name(&names.cluster, &client.spec.name);
+        let token = client.token(seed);
         let data = [("token", token.as_str()), ("url", &url), ("ca.crt", &ca)];
         let written = secrets.put(&name, &data);
         if written.is_ok() && !client.retiring.is_empty() {
@@ -185,14 +198,20 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
     if !cluster.has_client_list() {
         return Ok(());
     }
-    let (gateways, now) = (&snapshot.gateways, snapshot.now);
-    let (api, name) = (cluster.spec.api.as_ref(), list_secret(&cluster.names.cluster));
+
+    let gateways = &snapshot.gateways;
+    let now = snapshot.now;
+    let api = cluster.spec.api.as_ref();
+    let name = list_secret(&cluster.names.cluster);
     let declared = api.and_then(|api| api.clients.as_ref());
-    let (seed, live) = (seed(secrets, cluster)?, secrets.get_owned(&name)?);
+    let seed = seed(secrets, cluster)?;
+    let live = secrets.get_owned(&name)?;
     let before = stored_list(secrets, cluster)?;
-    let (missing, mut waiting) = (MissingRules::new(api, &gateways.protections), Vec::new());
+
+    let missing = MissingRules::new(api, &gateways.protections);
+    let mut waiting = Vec::new();
     let clients = declared.into_iter().flatten().map(|spec| {
-        let before = before.clients.iter().find(|it| it.spec.name == spec.name);
+        let before = before.clients.iter().find(|issued| issued.spec.name == spec.name);
         let nonce = secrets.random(&format!("nonce of {}", spec.name));
         let permitted = missing.permitted(spec, before.map(Issued::granted));
         let narrowed = (permitted != *spec).then_some(permitted);
@@ -208,9 +227,12 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
     };
 
     // Only a failure to read may delay a revocation; others are reported after it is written.
-    let (mut sources, mut hashes, mut result) = (Vec::new(), Vec::new(), Ok(()));
+    let mut sources = Vec::new();
+    let mut hashes = Vec::new();
+    let mut result = Ok(());
     if let Some(tokens) = api.and_then(|api| api.tokens.as_ref()) {
-        let (secret, key) = (&tokens.secret_name, &tokens.key);
+        let secret = &tokens.secret_name;
+        let key = &tokens.key;
         list.tokens_file =
             secrets.get(secret)?.and_then(|secret| secret.data.as_ref()?.get(key).cloned());
         sources.push(format!("Secret {secret}"));
@@ -218,14 +240,16 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
         result = hash.map(|hash| hashes.push(hash)).with_context(|| {
             format!("create Secret {secret} with {key}; running gateways keep their last tokens")
         });
-        // So does a restore.
+        // If the Secret is gone, the list keeps the last tokens too, for a restore.
         list.tokens_file = list.tokens_file.or_else(|| before.tokens_file.clone());
     }
+
     if cluster.spec.backup.is_some() {
         let collected = stored_settings::collect(cluster, snapshot, &before, &seed)?;
         list.settings = Some(collected.encrypted);
         result = result.and(collected.problem.map_or(Ok(()), Err));
     }
+
     // A gateway that cannot load the file never starts, so it could not report what it supports.
     let unexpired = without_expiry(&list.clients, now);
     let is_unchanged = !gateways.is_reported() && tokens_file(&unexpired) == text(live, TOKENS_KEY);
@@ -245,12 +269,14 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
         sources.push("spec.api.clients".to_owned());
         hashes.push(hash);
     }
+
     for Issued { spec, .. } in &before.clients {
         if list.clients.iter().all(|kept| kept.spec.name != spec.name) {
             let name = ApiClient::secret_name(&cluster.names.cluster, &spec.name);
             result = result.and(secrets.delete(&name));
         }
     }
+
     if list.encode(&seed) != text(live, LIST_KEY) {
         list.revision = now.as_millisecond().max(before.revision.saturating_add(1));
     }
@@ -279,9 +305,11 @@ mod tests {
     fn old_token_expires_only_an_overlap_after_the_new_one_is_published() {
         let first = advance(&spec(1), None, b"seed", 0);
         assert_eq!(advance(&spec(1), Some(&first), b"seed", 9), first);
+
         let second = advance(&spec(2), Some(&first), b"seed", 10);
         let mut third = advance(&spec(3), Some(&second), b"seed", 1_000_000);
         assert_eq!(third.retiring, [first.sha256, second.sha256]);
+
         third.published_at = Some(2_000_000);
         assert_eq!(advance(&spec(3), Some(&third), b"seed", 2_003_599), third);
         let settled = advance(&spec(3), Some(&third), b"seed", 2_003_600);

@@ -1,4 +1,8 @@
-//! `spec.backup.records.maxAgeDays`: whether the archiver may expire records.
+//! Decides whether the archiver, which streams records to the bucket, may delete those older than
+//! `spec.backup.records.maxAgeDays`. The result becomes environment variables of its Deployment.
+//!
+//! Expiry is withheld while a CretoBackup is held (annotated against deletion), while the backup
+//! key is not saved in a recovery file, and while the nodes' image or protocol does not support it.
 
 use crate::{
     cluster::backups::is_held,
@@ -14,10 +18,12 @@ const CONFIRMATION: &str = "CRETO_RECORDS_CONFIRM_EXPIRY_BEFORE";
 const PAUSE: &str = "CRETO_RECORDS_PAUSE_EXPIRY";
 const ANCESTORS: &str = "CRETO_RECORDS_EXPIRE_ANCESTORS";
 
-/// A warning about a pod that still has the setting after it was withheld.
+/// Returns a warning if `pod` still has the setting after it was withheld.
 pub(crate) fn still_enabled(pod: &Pod) -> Option<String> {
     let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
-    containers.flat_map(|it| it.env.iter().flatten()).find(|it| it.name == VARIABLE)?;
+    containers
+        .flat_map(|container| container.env.iter().flatten())
+        .find(|env| env.name == VARIABLE)?;
     Some(format!("{} still expires records; check spec.paused and its rollout", pod.name_any()))
 }
 
@@ -25,14 +31,14 @@ pub(crate) fn max_age_days(cluster: &Cluster) -> Option<i32> {
     cluster.spec.backup.as_ref()?.records.as_ref()?.max_age_days
 }
 
-/// The archiver's settings, or the reason why they are withheld. The archiver itself sees only the
-/// holds in the bucket.
+/// Returns the archiver's expiry variables, or the reason why they are withheld. The archiver
+/// itself sees only the holds in the bucket.
 pub(crate) fn setting(
     cluster: &Cluster,
     days: i32,
     backups: &[CretoBackup],
 ) -> Result<Vec<EnvVar>, String> {
-    if let Some(held) = backups.iter().find(|it| is_held(it)) {
+    if let Some(held) = backups.iter().find(|backup| is_held(backup)) {
         return Err(format!("no records expire: CretoBackup {} is held", held.name_any()));
     }
     if cluster.has_unsaved_key() {
@@ -41,6 +47,7 @@ pub(crate) fn setting(
     if !cluster.runs_supported_image() || cluster.status.protocol_version < Some(2) {
         return Err("no records expire until all nodes run one image and protocol 2".to_owned());
     }
+
     let records = cluster.spec.backup.as_ref().and_then(|backup| backup.records.as_ref());
     let mut variables = vec![variable(VARIABLE, days.to_string())];
     if records.is_some_and(|records| records.expire_ancestors == Some(true)) {
@@ -92,13 +99,16 @@ mod tests {
         assert!(setting(&cluster, 400, &[]).unwrap_err().contains("one image"));
         cluster.status.version = Some("0.9.0".into());
         setting(&cluster, 400, &[]).unwrap_err();
+
         cluster.status.protocol_version = Some(2);
         let spec = serde_json::from_value(json!({ "cluster": "prod" })).unwrap();
         let mut backups = [CretoBackup::new("case-17", spec)];
         assert_eq!(setting(&cluster, 400, &backups).unwrap(), [variable(VARIABLE, "400")]);
+
         let backup = json!({ "destination": {}, "records": { "expireAncestors": true } });
         cluster.spec.backup = serde_json::from_value(backup).unwrap();
         assert_eq!(setting(&cluster, 400, &backups).unwrap()[1], variable(ANCESTORS, "true"));
+
         backups[0].annotations_mut().insert(HOLD_ANNOTATION.into(), "yes".into());
         assert!(setting(&cluster, 400, &backups).unwrap_err().contains("case-17 is held"));
     }

@@ -1,4 +1,7 @@
-//! Generates the backup key, and remembers each one, so that replacing it strands no history.
+//! Plans the backup encryption key and the key ring, a Secret that keeps every key ever used, so
+//! that replacing the key leaves no backup unreadable. It is one of a reconcile's components.
+//!
+//! A recovery file is the export of the keys that a person saves outside of the cluster.
 //!
 //! Invariant: a running ledger encrypts with a generated key only once a recovery file has it. A
 //! key that replaces a deleted one therefore waits in its Secret as [`NEXT_BACKUP_KEY`].
@@ -24,6 +27,7 @@ use kube::ResourceExt;
 use serde_json::json;
 use std::slice;
 
+/// Returns the hexadecimal keys in `text`, whatever separates them.
 fn parse(text: &str) -> impl Iterator<Item = Hash> {
     text.split(|letter: char| !letter.is_ascii_hexdigit()).filter_map(|key| key.parse().ok())
 }
@@ -91,6 +95,7 @@ pub(super) fn plan(Planner { cluster, secrets, plan, .. }: &mut Planner<'_>) -> 
             }
         }
     }
+
     if !ring.is_empty() {
         let lines: Vec<String> = ring.iter().map(Hash::to_string).collect();
         secrets.put(&name, &[(OLD_KEYS, &lines.join("\n"))])?;
@@ -106,6 +111,7 @@ pub(super) fn plan(Planner { cluster, secrets, plan, .. }: &mut Planner<'_>) -> 
             drop(secrets.write(&name, SecretWrite::Put(patch)));
         }
     }
+
     let destination = cluster.spec.backup.as_ref().map(|backup| &backup.destination);
     if let Some(own) = destination.and_then(|destination| destination.encryption_secret.as_ref()) {
         plan.assessment.key_ids = ring.iter().map(key_id).collect();

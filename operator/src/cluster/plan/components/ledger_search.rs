@@ -1,4 +1,6 @@
-//! Searches the backup destination for other ledgers of a cluster: the condition EarlierLedger.
+//! Plans a Job that searches the backup destination for other ledgers of this cluster, and derives
+//! the condition EarlierLedger from its result. A recreated cluster can thus wait for a restore,
+//! instead of starting an empty chain. It is one of a reconcile's components.
 //!
 //! Invariant: the condition is False only after a Job has listed this destination. An unreadable
 //! bucket or result never counts as empty.
@@ -24,7 +26,7 @@ const RESULT_GONE: &str = "the result of its Job is gone";
 
 /// The result of `cretoai-backup ledgers`.
 #[derive(Deserialize)]
-struct Found {
+struct SearchOutput {
     ledgers: Vec<Ledger>,
     omitted: usize,
 }
@@ -34,11 +36,12 @@ struct Found {
 struct Ledger {
     chain_id: String,
     sequence: Option<u64>,
-    made_at: Option<String>,
+    #[serde(rename = "madeAt")]
+    created_at: Option<String>,
 }
 
-/// The finding for a destination without another ledger. The message names all inputs of the
-/// search, so an equal message needs no new one.
+/// Returns the finding for a destination without another ledger. The message names all inputs of
+/// the search, so an equal message needs no new search.
 pub(crate) fn clear(backup: &Backup) -> Finding {
     let abandoned: Vec<String> =
         backup.abandoned_chains.iter().map(|chain| format!("{chain:.12}")).collect();
@@ -46,53 +49,59 @@ pub(crate) fn clear(backup: &Backup) -> Finding {
         [] => String::new(),
         chains => format!(", except the abandoned chains {}", chains.join(", ")),
     };
-    let place = backup.destination.location();
-    ("False", "NoneFound", format!("{place} had no other ledger of this cluster{except}"))
+    let location = backup.destination.location();
+    ("False", "NoneFound", format!("{location} had no other ledger of this cluster{except}"))
 }
 
-pub(crate) fn failed(backup: &Backup, why: &str) -> Finding {
-    let place = backup.destination.location();
-    let message = format!("cannot search {place} for an earlier ledger: {}", why.trim_end());
+/// Returns the finding for a search that has no result.
+pub(crate) fn failed(backup: &Backup, reason: &str) -> Finding {
+    let location = backup.destination.location();
+    let message = format!("cannot search {location} for an earlier ledger: {}", reason.trim_end());
     ("Unknown", FAILED, message)
 }
 
+/// Turns the JSON `result` of a successful Job into the condition.
 fn evaluate(
     cluster: &Cluster,
     backup: &Backup,
     status: &CretoClusterStatus,
     result: &str,
 ) -> Finding {
-    let Ok(Found { mut ledgers, omitted }) = serde_json::from_str(result) else {
+    let Ok(SearchOutput { mut ledgers, omitted }) = serde_json::from_str(result) else {
         return failed(backup, RESULT_GONE);
     };
     if ledgers.is_empty() {
         return clear(backup);
     }
+
     // The condition Superseded reports the successors.
     ledgers.retain(|ledger| {
         !status.successors.iter().any(|next| next.authentic && next.chain_id == ledger.chain_id)
     });
     if ledgers.is_empty() && omitted == 0 {
-        let place = backup.destination.location();
-        return ("True", "Continued", format!("{place} has a chain that continues this one"));
+        let location = backup.destination.location();
+        return ("True", "Continued", format!("{location} has a chain that continues this one"));
     }
-    let chains = ledgers.iter().map(|Ledger { chain_id, sequence, made_at, .. }| {
-        match sequence.zip(made_at.as_ref()) {
+
+    let chains = ledgers.iter().map(|Ledger { chain_id, sequence, created_at, .. }| {
+        let newest = sequence.zip(created_at.as_ref());
+        match newest {
             Some((sequence, time)) => format!("{chain_id} (up to sequence {sequence}, at {time})"),
             None => format!("{chain_id} (no readable manifest)"),
         }
     });
     let more = (omitted > 0).then(|| format!("{omitted} more"));
     // Beside a running chain, the other one may also be a successor that no archiver has reported.
-    let which = if status.bootstrapped { "another" } else { "an earlier" };
+    let article = if status.bootstrapped { "another" } else { "an earlier" };
     let message = format!(
-        "{} has {which} ledger of this cluster; continue it with `kubectl creto restore \
+        "{} has {article} ledger of this cluster; continue it with `kubectl creto restore \
          --recovery-file {}.recovery.age`, or give it up by listing its chains in \
          spec.backup.abandonedChains: {}",
         backup.destination.location(),
         cluster.names.cluster,
         chains.chain(more).collect::<Vec<_>>().join(", ")
     );
+
     // An upgrade must not degrade a cluster that has long been running beside another ledger.
     let is_new = status.bootstrap_version.is_some();
     let reason = if is_new || !status.bootstrapped { "LedgerFound" } else { "OlderLedger" };
@@ -103,7 +112,7 @@ fn is_owned(job: &Job, cluster: &Cluster) -> bool {
     job.owner_references().iter().any(|owner| owner.uid == cluster.uid)
 }
 
-/// How far the search is.
+/// The state of the search.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Phase {
     /// The cluster is paused or hibernates, so the last result stands.
@@ -111,19 +120,23 @@ pub(crate) enum Phase {
     NotNeeded,
     /// This destination has been found to hold no other ledger.
     Done,
+    /// The search waits until the nodes' version is known.
     VersionUnknown,
     Searching,
 }
 
+/// Decides whether to search. A restored cluster, and one without backups, needs no search.
 pub(crate) fn phase(cluster: &Cluster, chain: &CretoClusterStatus) -> Phase {
     if cluster.spec.paused || cluster.refuses_clients() {
         return Phase::Suspended;
     }
+
     let is_restored = cluster.spec.bootstrap.is_some() || chain.restored.is_some();
     let applies = !is_restored && (chain.bootstrapped || cluster.waits_for_restore());
     let Some(backup) = cluster.spec.backup.as_ref().filter(|_| applies) else {
         return Phase::NotNeeded;
     };
+
     let last = cluster.condition(EARLIER_LEDGER).filter(|_| !cluster.is_standby());
     if last.is_some_and(|last| last.message == clear(backup).2) {
         return Phase::Done;
@@ -135,7 +148,7 @@ pub(crate) fn phase(cluster: &Cluster, chain: &CretoClusterStatus) -> Phase {
     }
 }
 
-/// Whether there is a Job to run, or one to delete.
+/// Returns true if there is a Job to run, or one to delete.
 pub(crate) fn is_due(cluster: &Cluster, chain: &CretoClusterStatus) -> bool {
     match phase(cluster, chain) {
         Phase::NotNeeded => cluster.condition(EARLIER_LEDGER).is_some(),
@@ -143,9 +156,11 @@ pub(crate) fn is_due(cluster: &Cluster, chain: &CretoClusterStatus) -> bool {
     }
 }
 
+/// Creates, replaces or deletes the search Job, and records its finding.
 pub(super) fn plan(planner: &mut Planner<'_>, chain: &CretoClusterStatus) -> Result<()> {
     let Planner { cluster, settings, snapshot, .. } = *planner;
-    let (name, live) = (cluster.names.ledger_search(), require(snapshot.search.as_ref())?);
+    let name = cluster.names.ledger_search();
+    let live = require(snapshot.search.as_ref())?;
     let delete = |job: &Job| Write::DeleteJob(Box::new(job.clone()));
     let is_searching = phase(cluster, chain) == Phase::Searching;
     let Some(backup) = cluster.spec.backup.as_ref().filter(|_| is_searching) else {
@@ -154,6 +169,7 @@ pub(super) fn plan(planner: &mut Planner<'_>, chain: &CretoClusterStatus) -> Res
         }
         return Ok(());
     };
+
     // Manifests are not encrypted, and the key may have been lost with the namespace.
     let destination = Destination { encryption_secret: None, ..backup.destination.clone() };
     let chain_id = chain.chain_id.as_deref().unwrap_or_default();
@@ -164,6 +180,7 @@ pub(super) fn plan(planner: &mut Planner<'_>, chain: &CretoClusterStatus) -> Res
         planner.write(Component::LedgerSearch, Write::CreateJob(Box::new(desired)));
         return Ok(());
     };
+
     ensure!(live.annotation(SEARCHES).is_some(), "Job {name} has another owner; delete it");
     if live.job.metadata.deletion_timestamp.is_some() {
         return Ok(());
@@ -177,6 +194,7 @@ pub(super) fn plan(planner: &mut Planner<'_>, chain: &CretoClusterStatus) -> Res
         planner.write(Component::LedgerSearch, delete(&live.job));
         return Ok(());
     }
+
     let finding = match (&live.run, &live.blocker) {
         (Run::Succeeded(result), _) if cluster.is_standby() => {
             let (replica, finding) = standby::evaluate(backup, result)
@@ -185,10 +203,12 @@ pub(super) fn plan(planner: &mut Planner<'_>, chain: &CretoClusterStatus) -> Res
             finding
         }
         (Run::Succeeded(result), _) => evaluate(cluster, backup, chain, result),
-        (Run::Failed(why), _) => failed(backup, why),
+        (Run::Failed(reason), _) => failed(backup, reason),
         (Run::Active, Some(blocker)) => failed(backup, &blocker.message),
         (Run::Active, None) => return Ok(()),
     };
+
+    // Deleting a finished Job makes a later reconcile search again.
     let interval = match (chain.bootstrapped, finding.1 == FAILED) {
         (false, true) => SignedDuration::from_secs(30),
         (false, false) | (true, true) => SignedDuration::from_mins(5),

@@ -1,4 +1,6 @@
-//! Brings `spec.inheritedMetadata` to the objects that are never applied again.
+//! Patches `spec.inheritedMetadata` onto the objects that the operator never applies again, such as
+//! pods, Secrets and CretoBackups. It is one of the components that a reconcile plans after the
+//! chain.
 
 use super::{Component, Planner, Write};
 use crate::{
@@ -13,17 +15,19 @@ use kube::{ResourceExt, api::ObjectMeta};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// What an object inherits.
+/// Returns the labels and annotations that the object of this kind and name inherits.
 pub(crate) fn inherited(cluster: &Cluster, kind: Kind, name: &str) -> InheritedMetadata {
-    let (mut all, template) = (cluster.spec.inherited_metadata.clone(), &cluster.spec.pod_template);
+    let mut all = cluster.spec.inherited_metadata.clone();
+    let template = &cluster.spec.pod_template;
     if kind == Kind::Pod {
         return all.except(&template.labels, &template.annotations);
     }
-    let is_its = |client: &&ApiClient| {
+
+    let owns_secret = |client: &&ApiClient| {
         kind == Kind::Secret && ApiClient::secret_name(&cluster.names.cluster, &client.name) == name
     };
     all.annotations.extend(
-        cluster.clients().filter(is_its).flat_map(|client| client.secret_annotations.clone()),
+        cluster.clients().filter(owns_secret).flat_map(|client| client.secret_annotations.clone()),
     );
     all.except(&BTreeMap::new(), &retained_annotations())
 }
@@ -35,6 +39,7 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
             planner.write(Component::Metadata, Write::Patch(key, json!({ "metadata": metadata })));
         }
     }
+
     for backup in planner.snapshot.backups()? {
         if let Some(metadata) =
             backup_patch(&planner.cluster.spec.inherited_metadata, &backup.metadata)
@@ -46,17 +51,20 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Users create CretoBackups too, and a different value that they set takes precedence.
+/// Returns the metadata patch for a CretoBackup. Users create these too, and a different value that
+/// they set takes precedence.
 fn backup_patch(desired: &InheritedMetadata, live: &ObjectMeta) -> Option<Value> {
     let old = InheritedMetadata::of(live);
     let mut labels = live.labels.clone().unwrap_or_default();
     labels.retain(|key, value| {
         !old.labels.contains_key(key) && desired.labels.get(key) != Some(&*value)
     });
+
     let mut annotations = live.annotations.clone().unwrap_or_default();
     annotations.retain(|key, value| {
         !old.annotations.contains_key(key) && desired.annotations.get(key) != Some(&*value)
     });
+
     desired.except(&labels, &annotations).patch(live)
 }
 
@@ -73,6 +81,7 @@ mod tests {
         let labels = Some(labelled(&["own"], "mine").labels);
         let mut live = ObjectMeta { labels, ..ObjectMeta::default() };
         labelled(&["team", "removed"], "old").add_to(&mut live);
+
         let patch = backup_patch(&labelled(&["team", "own"], "new"), &live).unwrap_or_default();
         assert_eq!(patch["labels"], json!({ "team": "new", "removed": null }));
         assert_eq!(backup_patch(&labelled(&["team", "removed", "own"], "old"), &live), None);

@@ -1,6 +1,11 @@
-//! The plan for the components: a pure function of the spec and a [`Snapshot`].
+//! Plans the components around a chain, such as its certificates, client tokens and backups.
 //!
-//! A component that fails holds up neither the chain nor the other components.
+//! A reconcile runs this after it has planned the chain itself. It is a pure function of the spec
+//! and a [`Snapshot`] of the live objects. The archiver streams the chain's records to a bucket,
+//! and the history reader serves them from there. The watermark tells the nodes what they may
+//! prune.
+//!
+//! Invariant: a component that fails blocks neither the chain nor the other components.
 
 pub(crate) mod admin_record;
 mod archive;
@@ -86,7 +91,8 @@ pub(crate) type Errors = Vec<(Component, anyhow::Error)>;
 /// The result of planning. Nothing changes it afterwards.
 #[derive(Default)]
 pub(crate) struct Plan {
-    /// If there are any, the rest is provisional: the plan is made again once they are written.
+    /// The writes to Secrets. If there are any, the rest is provisional, and is planned again after
+    /// them.
     pub(crate) secrets: Vec<(String, SecretWrite)>,
     pub(crate) writes: Vec<(Component, Write)>,
     pub(crate) notices: Vec<Notice>,
@@ -102,8 +108,9 @@ pub(crate) struct Assessment {
     pub(crate) key_ids: Vec<String>,
     /// The ID of the key that encrypts, if its Secret was read.
     pub(crate) key_in_use: Option<String>,
-    /// The digest of the Secrets that an up-to-date archiver has read, and that of a reader.
+    /// The digest of the Secrets that an up-to-date archiver has read.
     pub(crate) archiver_inputs: Option<String>,
+    /// The digest of the Secrets that an up-to-date history reader has read.
     pub(crate) history_inputs: Option<String>,
     /// Why records do not expire as the spec asks.
     pub(crate) expiry_note: Option<String>,
@@ -111,10 +118,12 @@ pub(crate) struct Assessment {
     pub(crate) search_result: Option<Finding>,
     /// What the search of a standby has found, if its Job has succeeded.
     pub(crate) replica: Option<StandbyStatus>,
-    /// What `creto.admin` has once [`Write::LogAdminEvents`] has succeeded.
+    /// The settings that the topic `creto.admin` holds once [`Write::LogAdminEvents`] has
+    /// succeeded.
     pub(crate) recorded: Option<RecordedSettings>,
 }
 
+/// The inputs and the growing plan, which the components' planners share.
 struct Planner<'a> {
     cluster: &'a Cluster,
     settings: &'a Settings,
@@ -130,15 +139,17 @@ pub(crate) fn plan(
     chain: &CretoClusterStatus,
     snapshot: &Snapshot,
 ) -> Plan {
-    let (secrets, due) = (Secrets::new(cluster, snapshot), &snapshot.due);
+    let secrets = Secrets::new(cluster, snapshot);
+    let due = &snapshot.due;
     let mut planner = Planner { cluster, settings, snapshot, secrets, plan: Plan::default() };
+
     if due.metadata {
         planner.run(Component::Metadata, metadata::plan);
     }
     if due.ledger_search {
         planner.run(Component::LedgerSearch, |planner| {
             match version::too_old_nodes_message(chain) {
-                Some(refusal) => Err(PermanentError(refusal).into()),
+                Some(message) => Err(PermanentError(message).into()),
                 None => ledger_search::plan(planner, chain),
             }
         });
@@ -160,18 +171,20 @@ pub(crate) fn plan(
         planner.run(Component::AdminRecord, admin_record::plan);
         planner.run(Component::Watermark, watermark::plan);
     }
+
     Plan { secrets: planner.secrets.writes, notices: planner.secrets.notices, ..planner.plan }
 }
 
 impl Assessment {
-    /// The first error of a component.
+    /// Returns the first error of a component.
     pub(crate) fn failure(&self, component: Component) -> Option<Failure> {
-        let (_, error) = self.errors.iter().find(|(of, _)| *of == component)?;
+        let (_, error) = self.errors.iter().find(|(failed, _)| *failed == component)?;
         Some(Failure::of_error(error))
     }
 }
 
 impl Planner<'_> {
+    /// Plans one component, and records its error instead of returning it.
     fn run(&mut self, component: Component, plan: impl FnOnce(&mut Self) -> Result<()>) {
         if let Err(error) = plan(self) {
             self.plan.assessment.errors.push((component, error));
@@ -189,10 +202,12 @@ impl Planner<'_> {
         if self.cluster.spec.paused && key.kind != Kind::CronJob {
             return Ok(());
         }
+
         match (object, live.map(|live| resources::owner_of(live, self.cluster))) {
             (Some(_), Some(Owner::Foreign)) => {
-                let why = "exists but does not belong to this CretoCluster; delete or rename it";
-                return Err(anyhow!(PermanentError(format!("{key} {why}"))));
+                let problem =
+                    "exists but does not belong to this CretoCluster; delete or rename it";
+                return Err(anyhow!(PermanentError(format!("{key} {problem}"))));
             }
             (Some(object), None | Some(Owner::Ours)) => {
                 let desired = resources::seal(key.kind, object);

@@ -1,4 +1,5 @@
-//! Plans the CronJob with its rights, and the backup that a new chain takes at once.
+//! Plans the CronJob for scheduled backups with its RBAC objects, and the backup that a new chain
+//! takes at once. It is one of the components that a reconcile plans after the chain.
 
 use super::{Component, PermanentError, Planner, Write};
 use crate::{
@@ -14,23 +15,29 @@ use anyhow::Result;
 use cretoai_crds::{CretoBackup, CretoBackupSpec};
 use kube::ResourceExt;
 
-/// Whether the chain has a record, and no verified backup yet.
+/// Returns true if backups are scheduled, and a new chain has a record but no verified backup yet.
 pub(crate) fn is_first_backup_due(cluster: &Cluster) -> bool {
-    let (spec, status) = (&cluster.spec, &cluster.status);
-    let is_scheduled = spec.backup.iter().any(|it| it.schedule.is_some() && !it.suspend);
-    let opening = status.restored.as_ref().map_or(0, |restored| restored.sequence);
+    let spec = &cluster.spec;
+    let status = &cluster.status;
+    let is_scheduled =
+        spec.backup.iter().any(|backup| backup.schedule.is_some() && !backup.suspend);
+    let start_sequence = status.restored.as_ref().map_or(0, |restored| restored.sequence);
     let is_new = status.bootstrap_version.is_some() && status.last_backup.is_none();
-    is_scheduled && is_new && !spec.paused && !spec.hibernate && status.sequence > Some(opening)
+    is_scheduled
+        && is_new
+        && !spec.paused
+        && !spec.hibernate
+        && status.sequence > Some(start_sequence)
 }
 
 pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
     let Planner { cluster, settings, snapshot, .. } = *planner;
-    let mut has_foreign_rights = false;
+    let mut has_foreign_rbac = false;
     for mut desired in schedule::objects(cluster, settings, image(cluster, settings)) {
-        // The pods of the CronJob would have the rights of somebody else's account or role, and
-        // whoever writes the CretoCluster names their image.
+        // The CronJob's pods would get the permissions of someone else's ServiceAccount or Role,
+        // and whoever writes the CretoCluster chooses their image.
         let kind = desired.key.kind;
-        if has_foreign_rights && matches!(kind, Kind::RoleBinding | Kind::CronJob) {
+        if has_foreign_rbac && matches!(kind, Kind::RoleBinding | Kind::CronJob) {
             desired.object = None;
         }
         if let Some(cron_job) = desired.object.as_ref().filter(|_| kind == Kind::CronJob) {
@@ -38,12 +45,13 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
         }
         match planner.converge(Component::Schedule, desired) {
             Err(error) if error.is::<PermanentError>() => {
-                has_foreign_rights |= kind != Kind::NetworkPolicy;
+                has_foreign_rbac |= kind != Kind::NetworkPolicy;
                 planner.plan.assessment.errors.push((Component::Schedule, error));
             }
             result => result?,
         }
     }
+
     // The name is fixed, so a retry adds no backup.
     let chain = &cluster.status.chain_id;
     let name =
@@ -52,7 +60,7 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
         backup.name_any() == name || backup.status.iter().any(|status| status.chain_id == *chain)
     };
     if !snapshot.backups()?.iter().any(is_of_chain) && is_first_backup_due(cluster) {
-        planner.write(Component::Schedule, request(cluster, &name));
+        planner.write(Component::Schedule, create_backup(cluster, &name));
     }
     Ok(())
 }
@@ -71,7 +79,7 @@ fn unblock(planner: &mut Planner<'_>, spec: &serde_json::Value) {
             run.run == Run::Active && revision.is_some_and(|new| run.is_outdated(new));
         if is_outdated {
             // The CronJob would not repeat this run, so the operator does its work.
-            planner.write(Component::Cleanup, request(cluster, &run.job.name_any()));
+            planner.write(Component::Cleanup, create_backup(cluster, &run.job.name_any()));
         }
         if is_outdated || run.stop_sidecars().is_some() {
             planner.write(Component::Cleanup, Write::DeleteJob(Box::new(run.job.clone())));
@@ -79,7 +87,7 @@ fn unblock(planner: &mut Planner<'_>, spec: &serde_json::Value) {
     }
 }
 
-fn request(cluster: &Cluster, name: &str) -> Write {
+fn create_backup(cluster: &Cluster, name: &str) -> Write {
     Write::CreateBackup(Box::new(CretoBackup {
         metadata: metadata::named(cluster, name, [].into(), [].into()),
         spec: CretoBackupSpec { cluster: cluster.names.cluster.clone() },

@@ -1,4 +1,5 @@
-//! Plans the writes to the Secrets that the operator generates.
+//! Plans the writes to the Secrets that the operator generates. All component planners of a
+//! reconcile read and write Secrets through [`Secrets`].
 //!
 //! Invariant: nothing is derived from a value before it is stored. [`Secrets::put`] fails until the
 //! snapshot has the value, so a crash cannot lose a key that is in use.
@@ -24,9 +25,9 @@ use kube::{ResourceExt, api::ObjectMeta};
 /// A write to a Secret. It creates one that the snapshot lacks, and otherwise patches that version.
 pub(crate) enum SecretWrite {
     Put(Secret),
-    /// Like `Put`, with a new CA.
+    /// Writes the Secret with a newly generated CA.
     GenerateCa(Secret),
-    /// Like `Put`, with a new certificate.
+    /// Writes the Secret with a new certificate for `hosts`, signed with `ca_key`.
     Issue {
         secret: Secret,
         ca_key: String,
@@ -35,6 +36,7 @@ pub(crate) enum SecretWrite {
     Delete,
 }
 
+/// The Secrets in the snapshot, and the writes and Events that are planned for them.
 pub(super) struct Secrets<'a> {
     cluster: &'a Cluster,
     snapshot: &'a Snapshot,
@@ -51,18 +53,19 @@ impl<'a> Secrets<'a> {
         self.snapshot.secret(name)
     }
 
+    /// Returns a random value for `purpose`. It comes from the snapshot, so planning stays pure.
     pub(super) fn random(&self, purpose: &str) -> String {
         self.snapshot.random(purpose).to_string()
     }
 
-    /// Whether the operator generated `secret` for a cluster of this name.
+    /// Returns true if the operator generated `secret` for a cluster of this name.
     pub(super) fn owns(&self, secret: &Secret) -> bool {
         let label = |key: &str| secret.labels().get(key).map(String::as_str);
         label("app.kubernetes.io/managed-by") == Some(MANAGER)
             && label(CLUSTER) == Some(&self.cluster.names.cluster)
     }
 
-    /// Like [`Self::get`], but fails if the Secret belongs to somebody else.
+    /// Returns the Secret if it exists, and fails if it belongs to someone else.
     pub(super) fn get_owned(&self, name: &str) -> Result<Option<&'a Secret>> {
         let secret = self.get(name)?;
         ensure!(
@@ -80,11 +83,12 @@ impl<'a> Secrets<'a> {
         Ok(self.get(&copy_of(name))?.filter(|copy| self.is_copy(copy)))
     }
 
-    /// The Secret, or else its copy, from which the caller has to rebuild it.
+    /// Returns the Secret, or else its copy, from which the caller has to rebuild it.
     pub(super) fn get_or_copy(&mut self, name: &str) -> Result<Option<&'a Secret>> {
         if let Some(live) = self.get_owned(name)? {
             return Ok(Some(live));
         }
+
         let copy = self.copy(name)?;
         if copy.is_some() {
             let note = format!(
@@ -117,7 +121,8 @@ impl<'a> Secrets<'a> {
     /// Updates the copy of a valid Secret. Nothing waits for that, least of all a revocation.
     pub(super) fn update_copy(&mut self, name: &str) {
         let (Ok(Some(live)), Ok(copy)) = (self.get(name), self.get(&copy_of(name))) else { return };
-        let (name, uid) = (copy_of(name), original_uid(live));
+        let name = copy_of(name);
+        let uid = original_uid(live);
         let is_current =
             |copy: &Secret| copy.data == live.data && copy.annotations().get(ORIGINAL_UID) == uid;
         let metadata = match copy {
@@ -125,12 +130,13 @@ impl<'a> Secrets<'a> {
             Some(_) => ObjectMeta::default(),
             None => metadata::owned(self.cluster, &name, self.cluster.names.labels()),
         };
+
         let mut copy = Secret { metadata, data: live.data.clone(), ..Secret::default() };
         copy.annotations_mut().extend(uid.map(|uid| (ORIGINAL_UID.into(), uid.clone())));
         drop(self.write(&name, SecretWrite::Put(copy)));
     }
 
-    /// The new Secret or the patch that sets `data`. A new one outlives the CretoCluster.
+    /// Returns the new Secret, or the patch, that sets `data`. A new one outlives the CretoCluster.
     pub(super) fn with_data(&self, name: &str, data: &[(&str, &str)]) -> Result<Secret> {
         let data = data.iter().map(|&(key, value)| (key.into(), ByteString(value.into())));
         let mut secret = Secret { data: Some(data.collect()), ..Secret::default() };
@@ -173,6 +179,7 @@ impl<'a> Secrets<'a> {
         if let Some(failure) = self.snapshot.unwritable.get(name) {
             bail!(failure.clone());
         }
+
         self.writes.push((name.into(), write));
         bail!("Secret {name} is not written yet; retrying")
     }

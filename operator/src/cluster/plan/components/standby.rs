@@ -1,4 +1,6 @@
-//! Turns the result of a standby's Job into `status.standby` and the condition EarlierLedger.
+//! Turns the result of a standby's search Job into `status.standby` and the condition
+//! EarlierLedger. A standby is a cluster without a chain, which waits to restore a replicated
+//! bucket in a failover.
 //!
 //! The Job runs the restore's preflight and decides. This module only repeats what it says.
 
@@ -10,7 +12,7 @@ use serde::Deserialize;
 /// The result of `cretoai-backup ledgers`.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Found {
+struct SearchOutput {
     restore: Option<Restore>,
     anchor_log: Option<AnchorLog>,
 }
@@ -30,6 +32,7 @@ struct Restore {
     error: Option<String>,
 }
 
+/// The signing key of the anchor log, which publishes the chain's state to outside witnesses.
 #[derive(Default, Deserialize)]
 struct AnchorLog {
     key: Option<String>,
@@ -39,39 +42,48 @@ struct AnchorLog {
 /// Returns the new status, unless the check has failed, and the condition. Returns `None` if the
 /// Job's result is gone.
 pub(super) fn evaluate(backup: &Backup, result: &str) -> Option<(Option<StandbyStatus>, Finding)> {
-    let Found { restore, anchor_log } = serde_json::from_str(result).ok()?;
-    let (place, log) = (backup.destination.location(), anchor_log.unwrap_or_default());
+    let SearchOutput { restore, anchor_log } = serde_json::from_str(result).ok()?;
+    let location = backup.destination.location();
+    let log = anchor_log.unwrap_or_default();
     let mut status = StandbyStatus { anchor_key: log.key, ..StandbyStatus::default() };
+
     let Some(restore) = restore else {
         let message = format!(
-            "{place} has no readable backup of this namespace and name; check the replication of \
-             the bucket, and spec.backup.destination"
+            "{location} has no readable backup of this namespace and name; check the replication \
+             of the bucket, and spec.backup.destination"
         );
         return Some((Some(status), ("Unknown", "ReplicaEmpty", message)));
     };
-    if let Some(why) = restore.error {
-        return Some((None, ("Unknown", "CheckFailed", format!("cannot check {place}: {why}"))));
+    if let Some(reason) = restore.error {
+        return Some((
+            None,
+            ("Unknown", "CheckFailed", format!("cannot check {location}: {reason}")),
+        ));
     }
+
     // Kubernetes drops fractions of a second.
     let time = restore.archived_at.and_then(|time| time.parse::<Timestamp>().ok());
     let time = time.and_then(|time| Timestamp::from_second(time.as_second()).ok());
-    let mut found =
-        format!("{place} has chain {} up to sequence {}", restore.chain_id, restore.sequence);
-    found.extend(time.map(|time| format!(", archived at {time}")));
-    found.extend(restore.lagging.then_some("; later records are on their way"));
-    found.extend(restore.unchecked.map(|what| format!("; {what}")));
-    (status.chain_id, status.sequence) = (Some(restore.chain_id), Some(restore.sequence));
-    (status.archived_at, status.key_missing) =
-        (time.map(Time), restore.key_missing.then_some(true));
+    let mut summary =
+        format!("{location} has chain {} up to sequence {}", restore.chain_id, restore.sequence);
+    summary.extend(time.map(|time| format!(", archived at {time}")));
+    summary.extend(restore.lagging.then_some("; later records are on their way"));
+    summary.extend(restore.unchecked.map(|what| format!("; {what}")));
+
+    status.chain_id = Some(restore.chain_id);
+    status.sequence = Some(restore.sequence);
+    status.archived_at = time.map(Time);
+    status.key_missing = restore.key_missing.then_some(true);
+
     let has_origin = backup.anchoring().is_some_and(|anchoring| anchoring.origin.is_some());
     let (reason, message) = match restore.problem {
-        Some(problem) => ("FailoverAtRisk", format!("a failover is at risk: {problem}; {found}")),
+        Some(problem) => ("FailoverAtRisk", format!("a failover is at risk: {problem}; {summary}")),
         None if has_origin && status.anchor_key.is_none() => {
-            let why = log.error.as_deref().unwrap_or("the check has found no key of the log");
+            let reason = log.error.as_deref().unwrap_or("the check has found no key of the log");
             let field = "spec.backup.continuous.anchoring.origin";
-            ("OriginUnusable", format!("the witnesses cannot learn {field}: {why}; {found}"))
+            ("OriginUnusable", format!("the witnesses cannot learn {field}: {reason}; {summary}"))
         }
-        None => ("Standby", found),
+        None => ("Standby", summary),
     };
     Some((Some(status), ("True", reason, message)))
 }

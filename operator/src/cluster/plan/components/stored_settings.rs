@@ -1,4 +1,8 @@
-//! Collects the settings that the bucket keeps for a restore.
+//! Collects the settings that a restore needs: the spec, and the Secrets and ConfigMaps that it
+//! names.
+//!
+//! They are encrypted with the seed of the client tokens, and stored in the client list, which the
+//! backups copy to the bucket. The planner of that list calls this in each credentials check.
 
 use crate::{
     cluster::snapshot::Snapshot,
@@ -70,7 +74,7 @@ fn config_map(snapshot: &Snapshot, name: &str) -> Result<Option<ConfigMap>> {
     Ok(live.cloned().map(serde_json::from_value).transpose()?)
 }
 
-/// Returns the `live` object with its name and labels as its only metadata, or else the earlier one.
+/// Returns the `live` object with only its name and labels as metadata, or else the earlier one.
 ///
 /// Other metadata changes without the content, and each change restarts the archiver.
 fn current<K: Resource + Clone>(

@@ -1,5 +1,6 @@
-//! Tells the nodes which records the newest verified CretoBackup holds, so that they may prune
-//! them. The archiver sends a watermark of its own.
+//! Plans the watermark, which tells the nodes which records the newest verified CretoBackup holds,
+//! so that they may prune them. It is one of a reconcile's components. The archiver, which backs up
+//! continuously, sends a watermark of its own.
 
 use super::{Component, Planner, Write};
 use crate::{
@@ -16,8 +17,10 @@ use cretoai_crds::CretoBackup;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 
-/// The newest verified backup in the present destination, if one of `keys` decrypts it. A later
-/// backup that failed may have found damage in shared objects.
+/// Returns the watermark of the newest verified backup in the current destination.
+///
+/// There is none if no key in `keys` decrypts that backup, or if its verification is too old. Nor
+/// is there one if a later backup failed, because that may have found damage in shared objects.
 fn select(
     cluster: &Cluster,
     backups: &[CretoBackup],
@@ -26,12 +29,17 @@ fn select(
 ) -> Option<Watermark> {
     let spec = cluster.spec.backup.as_ref()?;
     let last = newest_verified(Some(spec), cluster.status.chain_id.as_deref(), backups)?;
-    let later =
-        backups.iter().filter(|it| it.creation_timestamp().is_some_and(|at| at > last.time));
-    let has_failed = later.flat_map(|it| &it.status).any(|it| it.phase.as_deref() == Some(FAILED));
-    let status = backups.iter().find(|it| it.name_any() == last.name)?.status.as_ref()?;
+    let later = backups
+        .iter()
+        .filter(|backup| backup.creation_timestamp().is_some_and(|at| at > last.time));
+    let has_failed = later
+        .flat_map(|backup| &backup.status)
+        .any(|status| status.phase.as_deref() == Some(FAILED));
+
+    let status = backups.iter().find(|backup| backup.name_any() == last.name)?.status.as_ref()?;
     let is_readable = status.destination.as_ref()?.encryption_secret.is_none()
         || status.key_id.as_ref().is_some_and(|id| keys.contains(id));
+
     // Nodes need not wait for a backup of expired records.
     let first = status.first_sequence?;
     let follows_cutoff = status.expired_sequence >= Some(first.saturating_sub(1));
@@ -41,6 +49,7 @@ fn select(
         ids: status.archive_ids.iter().cloned().collect(),
         replaces_others: is_complete || destinations::are_abandoned(cluster),
     });
+
     (is_readable && !has_failed && !is_stale).then_some(Watermark {
         first: if follows_cutoff { 1 } else { first.try_into().ok()? },
         sequence: last.sequence.try_into().ok()?,
@@ -49,7 +58,7 @@ fn select(
     })
 }
 
-/// Whether pruning depends on backups.
+/// Returns true if pruning depends on backups.
 pub(crate) fn is_required(cluster: &Cluster) -> bool {
     cluster.limits_records() && cluster.requires_archived() && cluster.status.bootstrapped
 }
@@ -98,18 +107,22 @@ mod tests {
             select(cluster, backups, keys, now)
         };
         let ring = ["k1".to_owned(), "k2".to_owned()];
+
         let expected = Watermark { first: 3, sequence: 9, chain_hash: "h".into(), archive: None };
         assert_eq!(select(&cluster, &backups[..1], &ring), Some(expected));
         assert_eq!(select(&cluster, &backups[..1], &ring[1..]), None);
         assert_eq!(select(&cluster, &backups, &ring), None);
+
         for (expired, first) in [(1, 3), (2, 1)] {
             let mut backup = backups[0].clone();
             backup.status.as_mut().unwrap().expired_sequence = Some(expired);
             assert_eq!(select(&cluster, &[backup], &ring).unwrap().first, first);
         }
+
         let mut named = [backups[0].clone()];
         let status = named[0].status.as_mut().unwrap();
-        (status.archive_ids, status.archive_complete) = (vec!["a".into()], Some(false));
+        status.archive_ids = vec!["a".into()];
+        status.archive_complete = Some(false);
         for abandoned in [vec![], vec!["s3://old".to_owned()]] {
             let expected = ArchiveIdentity {
                 ids: ["a".into()].into(),
@@ -118,6 +131,7 @@ mod tests {
             cluster.spec.backup.as_mut().unwrap().abandoned_destinations = abandoned;
             assert_eq!(select(&cluster, &named, &ring).unwrap().archive, Some(expected));
         }
+
         for (continuous, hours, counts) in
             [(json!(null), 34 * 24, true), (json!(null), 35 * 24, false), (json!({}), 2, false)]
         {
@@ -126,6 +140,7 @@ mod tests {
             let later = now + std::time::Duration::from_hours(hours);
             assert_eq!(super::select(&cluster, &named, &ring, later).is_some(), counts);
         }
+
         cluster.spec.backup.as_mut().unwrap().destination.s3.as_mut().unwrap().prefix = None;
         assert_eq!(select(&cluster, &backups[..1], &ring), None);
     }

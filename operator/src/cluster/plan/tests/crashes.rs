@@ -1,14 +1,15 @@
-//! The operator dies between two steps of a plan, and the next one finishes the work.
+//! Tests that the operator may crash after any step of any plan: the next one reaches the same end
+//! state, and no step takes the chain below its quorum.
 
 use super::*;
 use crate::testing::key;
 use cretoai_crds::Byzantine;
 use cretoai_types::Epoch;
 
-/// What asks for a kind of plan: its name, the number of validators before it, and the change.
-type Task = (&'static str, usize, fn(&mut World));
+/// A scenario's name, its initial number of validators, and the change that starts it.
+type Scenario = (&'static str, usize, fn(&mut World));
 
-const TASKS: [Task; 12] = [
+const SCENARIOS: [Scenario; 12] = [
     ("a birth", 4, |world| *world = World::new(json!({ "replicas": 4 }))),
     ("an adoption", 4, World::recreate),
     ("another template", 4, |world| change_template(world, "1")),
@@ -45,42 +46,48 @@ const TASKS: [Task; 12] = [
     }),
 ];
 
-/// Lives until nothing is left to do. The operator dies after its step `fatal`: the rest of that
-/// plan is not done, and its status not written. Returns the number of steps, and the number of
-/// births, the epoch and the validators at the end.
-fn live_on(mut world: World, fatal: Option<usize>) -> (usize, (u32, Epoch, Vec<String>)) {
+/// Reconciles until nothing is left to do. The operator crashes after step number `crash_after`:
+/// the rest of that plan is skipped, and its status is not written.
+///
+/// Returns the number of steps, and the end state: the number of bootstraps, the epoch (which
+/// counts the reconfigurations) and the validators.
+fn run_to_idle(mut world: World, crash_after: Option<usize>) -> (usize, (u32, Epoch, Vec<String>)) {
     let replicas = usize::try_from(world.resource.spec.replicas).unwrap();
-    let (mut taken, mut calm) = (0, 0);
+    let mut step_count = 0;
+    let mut idle_rounds = 0;
     for _ in 0..400 {
         let plan = world.plan();
-        let rests = plan.steps.is_empty()
+        let is_idle = plan.steps.is_empty()
             && plan.assessment.outdated.is_empty()
             && plan.assessment.returning.is_empty()
             && plan.assessment.membership.progress.is_empty()
             && world.participating() == replicas;
-        calm = if rests { calm + 1 } else { 0 };
-        if calm > 3 {
+        idle_rounds = if is_idle { idle_rounds + 1 } else { 0 };
+        if idle_rounds > 3 {
             let epoch = world.epoch().unwrap().validators.epoch;
-            return (taken, (world.bootstraps, epoch, members(&world)));
+            return (step_count, (world.bootstraps, epoch, members(&world)));
         }
-        let mut lives = true;
+
+        let mut is_alive = true;
         for step in &plan.steps {
             let before = world.staying();
             world.take(step);
-            let (after, needed) = (world.staying(), world.quorum().q);
+            let after = world.staying();
+            let needed = world.quorum().q;
             assert!(after >= before.min(needed), "{step}: {after} of {needed} voters stay");
-            // This one is repeated in every pass.
+            // This step is repeated in every reconcile.
             if matches!(step, Step::AdmitLearners { .. }) {
                 continue;
             }
-            taken += 1;
-            lives = fatal != Some(taken);
-            if !lives {
+            step_count += 1;
+            is_alive = crash_after != Some(step_count);
+            if !is_alive {
                 break;
             }
         }
+
         world.tick();
-        if lives {
+        if is_alive {
             world.remember();
         }
     }
@@ -90,15 +97,17 @@ fn live_on(mut world: World, fatal: Option<usize>) -> (usize, (u32, Epoch, Vec<S
 #[test]
 fn an_operator_that_dies_after_any_step_of_any_plan_is_followed_by_one_that_finishes() {
     std::thread::scope(|scope| {
-        for (what, validators, change) in TASKS {
+        for (name, validators, change) in SCENARIOS {
             scope.spawn(move || {
                 let mut world = World::alive(validators);
                 change(&mut world);
-                let (steps, end) = live_on(world.clone(), None);
-                assert!(steps > 0, "{what}");
-                for fatal in 1..=steps {
-                    let (_, after) = live_on(world.clone(), Some(fatal));
-                    assert_eq!(after, end, "{what}, killed after step {fatal}");
+
+                let (steps, end) = run_to_idle(world.clone(), None);
+                assert!(steps > 0, "{name}");
+
+                for crash_after in 1..=steps {
+                    let (_, after) = run_to_idle(world.clone(), Some(crash_after));
+                    assert_eq!(after, end, "{name}, killed after step {crash_after}");
                 }
             });
         }

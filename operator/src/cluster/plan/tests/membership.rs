@@ -1,4 +1,7 @@
-//! Validators that join, leave and are replaced, and who counts as one.
+//! Tests the plans by which validators (the nodes that vote) join, leave and are replaced.
+//!
+//! Each such change is a reconfiguration, which starts a new epoch. Until then a joining node is a
+//! learner, which only copies the chain.
 
 use super::*;
 use crate::{cluster::view::Report, testing::settings};
@@ -14,10 +17,12 @@ fn a_living_chain_grows_and_shrinks_one_validator_at_a_time_and_restarts_nobody(
             world.pods.values().take(4).map(|pod| pod.uid.clone()).collect()
         };
         let before = uids(&world);
+
         for _ in 0..400 {
             let plan = world.plan();
-            let orders = plan.steps.iter().filter(|step| matches!(step, Step::Reconfigure(_)));
-            assert!(orders.count() <= 1);
+            let reconfigurations =
+                plan.steps.iter().filter(|step| matches!(step, Step::Reconfigure(_)));
+            assert!(reconfigurations.count() <= 1);
             for step in &plan.steps {
                 world.take(step);
                 assert!(world.staying() >= world.quorum().q, "{step}");
@@ -27,13 +32,15 @@ fn a_living_chain_grows_and_shrinks_one_validator_at_a_time_and_restarts_nobody(
                 break;
             }
         }
+
         assert_eq!((world.participating(), world.pods.len()), (count, count));
         assert_eq!(uids(&world), before, "nobody else is restarted");
         assert_eq!(world.plan().assessment.membership.progress, "");
     }
+
     // The volumes of those that left are kept and marked, and the fifth came back as another.
     let retired: Vec<usize> =
-        world.disks.iter().filter(|(_, disk)| disk.retired).map(|(at, _)| *at).collect();
+        world.disks.iter().filter(|(_, disk)| disk.retired).map(|(ordinal, _)| *ordinal).collect();
     assert_eq!(retired, [5, 6, 7, 8, 9]);
     assert_eq!(world.noted, Some((0..5).collect()));
 }
@@ -43,14 +50,15 @@ fn a_change_that_would_stop_the_chain_is_told_and_not_begun() {
     let mut world = World::alive(4);
     world.pods.get_mut(&1).unwrap().up = false;
     scale(&mut world, 3);
+
     for _ in 0..20 {
         let plan = world.plan();
         assert!(!plan.steps.iter().any(|step| matches!(step, Step::Reconfigure(_))));
         assert!(plan.assessment.membership.blocked);
-        let told = &plan.assessment.membership.progress;
+        let progress = &plan.assessment.membership.progress;
         assert!(
-            told.starts_with("scaling from 4 to 3 ") && told.contains("prod-1 (Down"),
-            "{told}"
+            progress.starts_with("scaling from 4 to 3 ") && progress.contains("prod-1 (Down"),
+            "{progress}"
         );
         for step in &plan.steps {
             world.take(step);
@@ -58,7 +66,10 @@ fn a_change_that_would_stop_the_chain_is_told_and_not_begun() {
         world.tick();
     }
     assert_eq!(world.pods.len(), 4, "the pod of a validator is never taken away");
-    (world.pods.get_mut(&1).unwrap().up, world.pods.get_mut(&1).unwrap().starting) = (true, 0);
+
+    let pod = world.pods.get_mut(&1).unwrap();
+    pod.up = true;
+    pod.starting = 0;
     world.settle(60);
     assert_eq!(members(&world), ["prod-0", "prod-1", "prod-2"]);
     assert_eq!(world.pods.len(), 3);
@@ -71,9 +82,12 @@ fn a_validator_without_its_volume_comes_back_with_a_new_key_where_that_is_allowe
         world.resource.spec.remediation.lost_volume = policy;
         let lost = world.disks.remove(&2).unwrap();
         world.pods.remove(&2);
+
         world.settle(40);
+
         let epoch = world.epoch().unwrap().clone();
-        let member = epoch.validators.members.iter().find(|one| one.name == "prod-2").unwrap();
+        let member =
+            epoch.validators.members.iter().find(|member| member.name == "prod-2").unwrap();
         if policy == LostVolume::Replace {
             assert_ne!(member.key, *lost.key.public_key());
             assert_eq!((world.participating(), member.id), (4, NodeId(2)));
@@ -81,8 +95,8 @@ fn a_validator_without_its_volume_comes_back_with_a_new_key_where_that_is_allowe
             assert_eq!((world.participating(), epoch.validators.epoch), (3, Epoch(0)));
             let plan = world.plan();
             assert!(plan.assessment.membership.blocked);
-            let told = plan.assessment.membership.progress;
-            assert!(told.contains("spec.remediation.lostVolume"), "{told}");
+            let progress = plan.assessment.membership.progress;
+            assert!(progress.contains("spec.remediation.lostVolume"), "{progress}");
         }
     }
 }
@@ -97,6 +111,7 @@ fn no_order_is_given_once_a_quorum_of_keys_is_lost_until_an_original_volume_is_b
                 world.disks.remove(&ordinal).unwrap()
             })
             .collect();
+
         for _ in 0..30 {
             for step in world.plan().steps {
                 assert!(!matches!(step, Step::Reconfigure(_)), "nobody can carry it out: {step}");
@@ -104,6 +119,7 @@ fn no_order_is_given_once_a_quorum_of_keys_is_lost_until_an_original_volume_is_b
             }
             world.tick();
         }
+
         let change = world.plan().assessment.membership;
         assert!(change.lost && change.blocked, "{change:?}");
         let backup = if lost < replicas { "what the others have" } else { "restore a backup" };
@@ -125,18 +141,19 @@ fn a_validator_that_broke_the_protocol_is_replaced_where_that_is_allowed_and_a_q
         (4, Byzantine::Alert, &[1], false),
         (4, Byzantine::Replace, &[1], true),
         (7, Byzantine::Replace, &[1, 5], true),
-        // Without one of three no order becomes final, and so the place would be lost.
+        // Two of three cannot commit a reconfiguration, so the validator would be lost for good.
         (3, Byzantine::Replace, &[1], false),
     ];
-    for (replicas, policy, accused, goes) in cases {
+    for (replicas, policy, accused, is_replaced) in cases {
         let mut world = World::alive(replicas);
         world.resource.spec.remediation.byzantine = policy;
-        // The place of the accused does not hang on the policy for lost volumes.
+        // The replacement of the accused does not depend on the policy for lost volumes.
         world.resource.spec.remediation.lost_volume = LostVolume::Alert;
         world.accused = accused
             .iter()
             .map(|ordinal| world.disks[ordinal].key.public_key().fingerprint())
             .collect();
+
         for _ in 0..200 {
             for step in world.plan().steps {
                 world.take(&step);
@@ -146,13 +163,19 @@ fn a_validator_that_broke_the_protocol_is_replaced_where_that_is_allowed_and_a_q
             world.remember();
             assert!(world.participating() >= replicas - 1, "one at a time");
         }
+
         let members = &world.epoch().unwrap().validators.members;
-        let kept = members.iter().filter(|one| world.accused.contains(&one.key.fingerprint()));
-        assert_eq!(kept.count(), if goes { 0 } else { accused.len() }, "{replicas} {policy:?}");
+        let kept =
+            members.iter().filter(|member| world.accused.contains(&member.key.fingerprint()));
+        assert_eq!(
+            kept.count(),
+            if is_replaced { 0 } else { accused.len() },
+            "{replicas} {policy:?}"
+        );
         assert_eq!(world.participating(), replicas);
         let plan = world.plan();
         assert_eq!(plan.steps, []);
-        let blocked = policy == Byzantine::Replace && !goes;
+        let blocked = policy == Byzantine::Replace && !is_replaced;
         assert_eq!(
             plan.assessment.membership.blocked, blocked,
             "{}",
@@ -167,8 +190,9 @@ fn a_pod_that_finds_no_host_holds_up_neither_new_keys_nor_the_replacement_of_an_
     scale(&mut world, 5);
     world.settle(1);
     let pod = world.pods.get_mut(&4).unwrap();
-    (pod.starting, pod.up) = (0, false);
-    let live_on = |world: &mut World| {
+    pod.starting = 0;
+    pod.up = false;
+    let run_and_check = |world: &mut World| {
         for _ in 0..200 {
             for step in world.plan().steps {
                 world.take(&step);
@@ -177,32 +201,34 @@ fn a_pod_that_finds_no_host_holds_up_neither_new_keys_nor_the_replacement_of_an_
             world.remember();
         }
         assert_eq!(world.participating(), 4);
-        let told = world.plan().assessment.membership.progress;
+        let progress = world.plan().assessment.membership.progress;
         assert!(
-            told.starts_with("scaling from 4 to 5 validators; before prod-4 becomes"),
-            "{told}"
+            progress.starts_with("scaling from 4 to 5 validators; before prod-4 becomes"),
+            "{progress}"
         );
     };
+
     let now = k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(world.now());
     world.resource.spec.keys.rotation.requested_at = Some(now);
-    live_on(&mut world);
+    run_and_check(&mut world);
     assert_eq!(world.epoch().unwrap().validators.epoch, Epoch(4), "each has a new key");
 
     let attacker = world.disks[&1].key.public_key().clone();
     world.accused.insert(attacker.fingerprint());
     world.resource.spec.remediation.byzantine = Byzantine::Replace;
-    live_on(&mut world);
+    run_and_check(&mut world);
     assert_eq!(world.epoch().unwrap().validators.by_key(&attacker), None);
 }
 
 #[test]
 fn a_volume_that_missed_its_end_is_renewed_before_it_joins_again() {
     let mut world = World::alive(5);
-    // It is away while it leaves, so its volume knows nothing of that.
+    // The node is down while it leaves, so its volume has no record of that.
     world.pods.get_mut(&4).unwrap().up = false;
     scale(&mut world, 4);
     world.settle(40);
     assert_eq!(world.pods.len(), 4);
+
     let old = world.disks[&4].key.public_key().clone();
     scale(&mut world, 5);
     world.settle(60);
@@ -216,12 +242,14 @@ fn an_operator_that_hears_no_node_takes_no_validator_for_a_learner() {
     scale(&mut world, 7);
     world.settle(200);
     assert_eq!(members(&world).len(), 7);
-    // It was started again, and only the nodes could tell it that there are more than four.
+
+    // The operator has restarted, and only the nodes could tell it that there are more than four.
     world.pods.values_mut().for_each(|pod| pod.reachable = false);
     change_template(&mut world, "1");
     for step in world.plan().steps {
         world.take(&step);
     }
+
     let plan = world.plan();
     assert_eq!((plan.assessment.outdated.len(), replaced(&plan)), (7, vec![]));
     let key = crate::resources::Key { kind: Kind::PodDisruptionBudget, name: "prod".into() };
@@ -234,10 +262,12 @@ fn an_operator_that_hears_only_a_node_of_an_earlier_epoch_lets_no_drain_take_the
     scale(&mut world, 7);
     world.settle(200);
     world.remember();
+
     // The node was cut off when the chain had five validators.
     world.pods.values_mut().for_each(|pod| pod.reachable = false);
     world.pods.get_mut(&0).unwrap().reachable = true;
     world.disks.get_mut(&0).unwrap().epoch = 1;
+
     let view = world.view();
     assert_eq!(view.epoch.as_ref().unwrap().validators.members.len(), 5);
     assert_eq!((view.validators().len(), view.quorum().q), (7, 5));
@@ -249,11 +279,13 @@ fn scaling_down_and_byzantine_replacement_wait_for_a_backfill() {
     scale(&mut shrinking, 4);
     accusing.resource.spec.remediation.byzantine = Byzantine::Replace;
     accusing.accused.insert(accusing.disks[&1].key.public_key().fingerprint());
+
     let removes = |step: &Step| matches!(step, Step::Reconfigure(_) | Step::ReplacePod { .. });
     for mut world in [shrinking, accusing] {
         for _ in 0..40 {
             let mut view = world.view();
             view.histories.entry(2).or_default().backfill_percent = Some(40);
+
             let steps = plan(&view, &settings(), world.now_ms).steps;
             assert!(!steps.iter().any(removes), "{steps:?}");
             steps.iter().for_each(|step| world.take(step));
@@ -271,6 +303,7 @@ fn rejoin_annotation_applies_only_to_an_unready_node_at_its_sequence() {
         let Some(Report::Status(status)) = view.reports.get_mut(&2) else { panic!() };
         status.ready = ready;
         view.pods.get_mut(&2).unwrap().rejoin_at = Some(status.sequence + offset);
+
         let steps = plan(&view, &settings(), world.now_ms).steps;
         let rejoins = |step: &Step| matches!(step, Step::Rejoin { to, .. } if to.pod == "prod-2");
         assert_eq!(steps.iter().any(rejoins), expected);
@@ -287,7 +320,9 @@ fn backfill_guard_holds_while_the_node_misses_a_poll_or_opens_its_store() {
         backfill_percent: Some(40),
         ..Default::default()
     }];
-    let (complete, opening) = (view.reports.remove(&2).unwrap(), Report::Status(Box::default()));
+    let complete = view.reports.remove(&2).unwrap();
+    let opening = Report::Status(Box::default());
+
     for (report, waits) in
         [(Report::Silent("timeout".into()), true), (opening, true), (complete, false)]
     {

@@ -1,4 +1,8 @@
-//! Plans for worlds in memory, and what becomes of these worlds when the steps are taken.
+//! Tests of the planner against a `World`, an in-memory model of Kubernetes and the nodes.
+//!
+//! `World::plan` plans one reconcile, `take` applies a step, `tick` advances time, `remember`
+//! writes the status, and `settle` runs several reconciles. `World::alive(n)` has a running chain
+//! of `n` validators, the nodes that vote.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod bootstrap;
@@ -16,6 +20,7 @@ use super::*;
 use crate::testing::{World, settings};
 use serde_json::json;
 
+/// Returns the ordinals of the pods that `plan` replaces.
 fn replaced(plan: &Plan) -> Vec<usize> {
     plan.steps
         .iter()
@@ -35,7 +40,7 @@ fn scale(world: &mut World, replicas: i32) {
     *world.resource.metadata.generation.as_mut().unwrap() += 1;
 }
 
-/// Names of the validators, sorted.
+/// Returns the sorted names of the validators.
 fn members(world: &World) -> Vec<String> {
     let members = world.epoch().unwrap().validators.members.iter();
     let mut names: Vec<String> = members.map(|member| member.name.clone()).collect();

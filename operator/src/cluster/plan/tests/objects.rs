@@ -1,4 +1,5 @@
-//! Objects that somebody else changed, made or refuses.
+//! Tests the plans for Kubernetes objects that someone else edited or created under the cluster's
+//! names, for pods that the API server refuses, and for the choice of the node image.
 
 use super::*;
 use crate::testing::Disk;
@@ -8,14 +9,17 @@ fn drift_is_put_back_and_told_from_our_own_change() {
     let mut world = World::alive(4);
     let key = crate::resources::Key { kind: Kind::Service, name: "prod-api".into() };
     world.live.get_mut(&key).unwrap()["spec"]["ports"][0]["port"] = json!(81);
+
     let plan = world.plan();
     let [Step::Apply { desired, drift: Some(drift) }] = plan.steps.as_slice() else {
         panic!("{:?}", plan.steps)
     };
     assert_eq!(desired.key, key);
     assert!(drift.contains("spec.ports[0].port is 81 instead of 8080"), "{drift}");
+
     world.take(&plan.steps[0]);
     assert!(world.plan().steps.is_empty());
+
     change_template(&mut world, "ours");
     assert!(world.plan().steps.iter().all(|step| matches!(step, Step::Apply { drift: None, .. })));
 }
@@ -25,11 +29,12 @@ fn an_object_of_somebody_else_is_never_touched() {
     let mut world = World::new(json!({"replicas": 4}));
     let key = crate::resources::Key { kind: Kind::Service, name: "prod-api".into() };
     world.live.insert(key, json!({"metadata": {"name": "prod-api"}, "spec": {}}));
+
     let plan = world.plan();
     assert!(plan.steps.is_empty());
-    let Stage::Refused(refusal) = plan.assessment.stage else { panic!() };
-    assert_eq!(refusal.reason, TerminalReason::NameTaken);
-    assert!(refusal.message.contains("Service prod-api"), "{}", refusal.message);
+    let Stage::Refused(error) = plan.assessment.stage else { panic!() };
+    assert_eq!(error.reason, TerminalReason::NameTaken);
+    assert!(error.message.contains("Service prod-api"), "{}", error.message);
 }
 
 #[test]
@@ -46,12 +51,13 @@ fn a_name_that_another_cluster_needs_is_told_with_that_cluster() {
         matches!(world.plan().assessment.stage, Stage::Bootstrapping(_)),
         "without a gateway the names differ"
     );
+
     world.resource.spec.api = Some(serde_json::from_value(json!({})).unwrap());
-    let Stage::Refused(refusal) = world.plan().assessment.stage else { panic!() };
-    assert_eq!(refusal.reason, TerminalReason::NameTaken);
-    let told = "PodDisruptionBudget prod-api of CretoCluster prod-api exists";
-    assert!(refusal.message.starts_with(told), "{}", refusal.message);
-    assert!(refusal.message.contains("set spec.api.disabled"), "{}", refusal.message);
+    let Stage::Refused(error) = world.plan().assessment.stage else { panic!() };
+    assert_eq!(error.reason, TerminalReason::NameTaken);
+    let expected = "PodDisruptionBudget prod-api of CretoCluster prod-api exists";
+    assert!(error.message.starts_with(expected), "{}", error.message);
+    assert!(error.message.contains("set spec.api.disabled"), "{}", error.message);
 }
 
 #[test]
@@ -61,14 +67,16 @@ fn a_living_chain_is_looked_after_although_a_name_is_taken() {
     {
         let mut world = World::alive(4);
         let key = crate::resources::Key { kind, name: name.into() };
-        let theirs = json!({"metadata": {"name": name}, "spec": {}});
-        world.live.insert(key.clone(), theirs.clone());
+        let foreign = json!({"metadata": {"name": name}, "spec": {}});
+        world.live.insert(key.clone(), foreign.clone());
+
         scale(&mut world, 5);
         change_template(&mut world, "1");
         world.settle(300);
+
         let plan = world.plan();
         assert_eq!(plan.assessment.terminal_error().unwrap().reason, TerminalReason::NameTaken);
-        assert_eq!((world.participating(), &world.live[&key]), (5, &theirs));
+        assert_eq!((world.participating(), &world.live[&key]), (5, &foreign));
         assert_eq!(
             plan.assessment.outdated.is_empty(),
             restarts,
@@ -83,16 +91,18 @@ fn a_gateway_whose_name_is_taken_takes_no_clients_from_a_living_chain() {
     world.resource.spec.api = Some(serde_json::from_value(json!({})).unwrap());
     let key = |kind| crate::resources::Key { kind, name: "prod-api".into() };
     // The pods of the other Deployment are ready.
-    let theirs = json!({"metadata": {"name": "prod-api"}, "spec": {"replicas": 2}});
-    world.live.insert(key(Kind::Deployment), theirs);
+    let foreign = json!({"metadata": {"name": "prod-api"}, "spec": {"replicas": 2}});
+    world.live.insert(key(Kind::Deployment), foreign);
+
     change_template(&mut world, "1");
     world.settle(300);
+
     let plan = world.plan();
     assert!(plan.assessment.outdated.is_empty());
-    let told = &plan.assessment.terminal_error().unwrap().message;
+    let message = &plan.assessment.terminal_error().unwrap().message;
     assert!(
-        told.contains("Deployment prod-api") && told.contains("set spec.api.disabled"),
-        "{told}"
+        message.contains("Deployment prod-api") && message.contains("set spec.api.disabled"),
+        "{message}"
     );
     let selector = &world.live[&key(Kind::Service)]["spec"]["selector"];
     assert_ne!(selector["app.kubernetes.io/name"], "cretoai-api");
@@ -101,28 +111,31 @@ fn a_gateway_whose_name_is_taken_takes_no_clients_from_a_living_chain() {
 #[test]
 fn no_pod_gets_the_volume_of_somebody_else() {
     let mut world = World::new(json!({"replicas": 4}));
-    let theirs = Disk { cluster_uid: None, ..World::alive(4).disks[&0].clone() };
-    world.disks.insert(2, theirs);
+    let foreign = Disk { cluster_uid: None, ..World::alive(4).disks[&0].clone() };
+    world.disks.insert(2, foreign);
+
     let plan = world.plan();
     assert_eq!(plan.steps, vec![]);
-    let Stage::Refused(refusal) = plan.assessment.stage else {
+    let Stage::Refused(error) = plan.assessment.stage else {
         panic!("{:?}", plan.assessment.stage)
     };
-    assert_eq!(refusal.reason, TerminalReason::NameTaken);
-    let (told, label) = (refusal.message, "kubectl label pvc data-prod-2 cretoai.io/cluster-uid=");
-    assert!(told.contains(label) && told.contains("metadata.name"), "{told}");
+    assert_eq!(error.reason, TerminalReason::NameTaken);
+    let message = error.message;
+    let label = "kubectl label pvc data-prod-2 cretoai.io/cluster-uid=";
+    assert!(message.contains(label) && message.contains("metadata.name"), "{message}");
 }
 
 #[test]
 fn a_living_chain_only_does_not_grow_onto_the_volume_of_somebody_else() {
     let mut world = World::alive(4);
-    let theirs = Disk { cluster_uid: None, ..world.disks[&0].clone() };
-    world.disks.insert(5, theirs);
+    let foreign = Disk { cluster_uid: None, ..world.disks[&0].clone() };
+    world.disks.insert(5, foreign);
     assert_eq!(
         (world.plan().assessment.stage, world.plan().steps),
         (Stage::Bootstrapped, vec![]),
         "no pod needs it"
     );
+
     scale(&mut world, 7);
     change_template(&mut world, "1");
     world.settle(300);
@@ -132,12 +145,11 @@ fn a_living_chain_only_does_not_grow_onto_the_volume_of_somebody_else() {
         (plan.assessment.stage, plan.steps, plan.assessment.outdated),
         (Stage::Bootstrapped, vec![], vec![])
     );
-    let (told, label) = (
-        plan.assessment.membership.progress,
-        "kubectl label pvc data-prod-5 cretoai.io/cluster-uid=uid-1",
-    );
-    assert!(plan.assessment.membership.blocked && told.contains(label), "{told}");
-    assert!(told.contains("spec.replicas"), "{told}");
+    let message = plan.assessment.membership.progress;
+    let label = "kubectl label pvc data-prod-5 cretoai.io/cluster-uid=uid-1";
+    assert!(plan.assessment.membership.blocked && message.contains(label), "{message}");
+    assert!(message.contains("spec.replicas"), "{message}");
+
     world.disks.remove(&5);
     world.settle(300);
     assert_eq!(world.participating(), 7);
@@ -146,14 +158,15 @@ fn a_living_chain_only_does_not_grow_onto_the_volume_of_somebody_else() {
 #[test]
 fn a_number_of_pods_that_somebody_wrote_is_bounded() {
     let mut world = World::alive(4);
-    // Nobody tells whether the chain has so many validators.
+    // No node can report whether the chain has that many validators.
     world.pods.values_mut().for_each(|pod| pod.reachable = false);
     let key = crate::resources::Key { kind: Kind::StatefulSet, name: "prod".into() };
     world.live.get_mut(&key).unwrap()["spec"]["replicas"] = json!(2_000_000_000);
+
     assert_eq!(world.view().pod_count(), 31);
 }
 
-/// The image that the pods are to have, if the StatefulSet changes.
+/// Returns the image of the pod template, if the plan applies the StatefulSet.
 fn image(plan: &Plan) -> Option<String> {
     plan.steps.iter().find_map(|step| match step {
         Step::Apply { desired, .. } if desired.key.kind == Kind::StatefulSet => desired
@@ -170,6 +183,7 @@ fn a_misspelt_image_that_no_node_ran_goes_with_its_field() {
     let mut world = World::new(json!({"replicas": 4, "image": "misspelt"}));
     world.settle(2);
     assert!(image(&world.plan()).is_none(), "the pods are to have it");
+
     world.resource.spec.image = None;
     assert_eq!(image(&world.plan()), Some(settings().node_image));
 }
@@ -177,15 +191,17 @@ fn a_misspelt_image_that_no_node_ran_goes_with_its_field() {
 #[test]
 fn a_cluster_that_names_no_image_keeps_the_one_that_its_nodes_ran() {
     let mut world = World::alive(4);
-    let ran = settings().node_image;
-    assert_eq!(world.resource.status.as_ref().unwrap().image.as_ref(), Some(&ran));
+    let running_image = settings().node_image;
+    assert_eq!(world.resource.status.as_ref().unwrap().image.as_ref(), Some(&running_image));
+
     // Somebody sets another image by hand: it does not become the cluster's.
     let key = crate::resources::Key { kind: Kind::StatefulSet, name: "prod".into() };
-    let image_of = "/spec/template/spec/containers/0/image";
-    *world.live.get_mut(&key).unwrap().pointer_mut(image_of).unwrap() = json!("busybox");
+    let image_path = "/spec/template/spec/containers/0/image";
+    *world.live.get_mut(&key).unwrap().pointer_mut(image_path).unwrap() = json!("busybox");
     let plan = world.plan();
-    assert_eq!(image(&plan).as_ref(), Some(&ran));
+    assert_eq!(image(&plan).as_ref(), Some(&running_image));
     assert!(replaced(&plan).is_empty(), "and it is not rolled out");
+
     // A bad image of the spec that is taken back.
     let mut world = World::alive(4);
     world.resource.spec.image = Some("bad".into());
@@ -195,13 +211,15 @@ fn a_cluster_that_names_no_image_keeps_the_one_that_its_nodes_ran() {
     }
     world.remember();
     world.resource.spec.image = None;
-    assert_eq!(image(&world.plan()).as_ref(), Some(&ran));
+    assert_eq!(image(&world.plan()).as_ref(), Some(&running_image));
+
     // The StatefulSet is gone, and the operator's default is another by now.
     let mut world = World::alive(4);
     world.live.remove(&key);
+
     let newer = Settings { node_image: "newer".into(), ..settings() };
     let plan = super::plan(&world.view(), &newer, 1);
-    assert_eq!(image(&plan).as_ref(), Some(&ran));
+    assert_eq!(image(&plan).as_ref(), Some(&running_image));
 }
 
 #[test]
@@ -211,13 +229,16 @@ fn a_retained_chain_goes_on_with_the_image_that_its_nodes_ran() {
     world.settle(150);
     world.remember();
     world.settle(1);
+
     world.recreate();
     world.resource.spec.image = None;
     world.settle(1);
+
     // The operator has another default by now.
     let newer = Settings { node_image: "newer".into(), ..settings() };
     let plan = super::plan(&world.view(), &newer, world.now_ms);
     assert_eq!(image(&plan).as_deref(), Some("node:7"));
+
     // No node ever ran a misspelt one.
     world.resource.spec.image = Some("misspelt".into());
     world.settle(1);
@@ -233,16 +254,22 @@ fn pods_that_the_api_server_refused_are_asked_for_again_at_a_pace() {
         let plan = super::plan(view, &settings(), now_ms);
         plan.steps.into_iter().filter(|step| matches!(step, Step::RetryPods { .. })).count()
     };
+
     let mut view = world.view();
     assert_eq!(retries(&view, 100_000), 0, "nothing was refused");
     view.pods_refused = Some("exceeded quota: pods=3".into());
     assert_eq!(retries(&view, 100_000), 1);
+
     let key = crate::resources::Key { kind: Kind::StatefulSet, name: "prod".into() };
-    let mut at = |time: &str| {
+    let mut retries_after = |time: &str| {
         view.live.get_mut(&key).unwrap()["metadata"]["annotations"][crate::names::RETRY] =
             json!(time);
         retries(&view, 100_000)
     };
-    assert_eq!((at("99000"), at("85000")), (0, 1));
-    assert_eq!((at("900000000"), at("soon")), (1, 1), "a wrong clock, or no time at all");
+    assert_eq!((retries_after("99000"), retries_after("85000")), (0, 1));
+    assert_eq!(
+        (retries_after("900000000"), retries_after("soon")),
+        (1, 1),
+        "a wrong clock, or no time at all"
+    );
 }

@@ -1,4 +1,5 @@
-//! A chain that `kubectl creto restore --lost-quorum` replaces.
+//! Tests the plans while `kubectl creto restore --lost-quorum` replaces a chain: the operator first
+//! fences it off from clients, and then does not repair what the plugin deletes.
 
 use super::*;
 use crate::resources::{Key, Kind};
@@ -20,10 +21,12 @@ fn fence_holds_when_the_quorum_returns_and_ends_with_its_annotation() {
         world.resource.spec.api = serde_json::from_value(api).unwrap();
         world.settle(5);
         let gateway_keys =
-            |world: &World| Vec::from_iter(world.disks.values().map(|it| it.gateway));
-        let specs =
-            |world: &World| Vec::from_iter(world.live.values().map(|it| it["spec"].clone()));
+            |world: &World| Vec::from_iter(world.disks.values().map(|disk| disk.gateway));
+        let specs = |world: &World| {
+            Vec::from_iter(world.live.values().map(|object| object["spec"].clone()))
+        };
         let before = (gateway_keys(&world), specs(&world));
+
         annotate(&mut world, "another chain".into());
         assert_eq!(world.plan().steps, []);
 
@@ -31,11 +34,13 @@ fn fence_holds_when_the_quorum_returns_and_ends_with_its_annotation() {
         annotate(&mut world, chain);
         for is_cut_off in [true, false] {
             for pod in world.pods.values_mut().take(2) {
-                (pod.isolated, pod.reachable) = (is_cut_off, !is_cut_off);
+                pod.isolated = is_cut_off;
+                pod.reachable = !is_cut_off;
             }
             world.settle(2);
             world.remember();
             world.settle(1);
+
             let spec = |kind, name: &str| &world.live[&Key { kind, name: name.into() }]["spec"];
             match world.resource.spec.api {
                 Some(_) => assert_eq!(spec(Kind::Deployment, "prod-api")["replicas"], 0),
@@ -47,12 +52,14 @@ fn fence_holds_when_the_quorum_returns_and_ends_with_its_annotation() {
                 let name = world.view().cluster.names.network_policy(port);
                 assert_eq!(spec(Kind::NetworkPolicy, &name)["ingress"].is_null(), is_closed);
             }
+
             let conditions = &world.resource.status.as_ref().unwrap().conditions;
             let ready = conditions.iter().find(|condition| condition.type_ == "Ready").unwrap();
             assert_eq!(ready.message.contains("lifts the fence"), !is_cut_off, "{ready:?}");
             let closed = world.disks.values().filter(|disk| disk.gateway == Some(Hash::ZERO));
             assert_eq!(closed.count(), if is_cut_off { 2 } else { 4 });
         }
+
         let mut changed = world.clone();
         change_template(&mut changed, "1");
         changed.settle(20);
@@ -69,10 +76,12 @@ fn verified_chain_is_not_repaired_and_gives_way_only_to_its_restore() {
     let mut world = World::alive(4);
     let chain = chain_id(&world);
     annotate(&mut world, format!("{chain}:90"));
+
     let mut deleting = world.clone();
     deleting.remember();
     let summary = deleting.resource.status.unwrap().summary.unwrap();
     assert_eq!((&*summary.nodes, &*summary.quorum), ("0/4", "no (needs 3)"));
+
     let removals: [fn(&mut World); 4] = [
         |world| world.live.retain(|key, _| key.kind != Kind::StatefulSet),
         |world| world.disks.clear(),
@@ -86,8 +95,10 @@ fn verified_chain_is_not_repaired_and_gives_way_only_to_its_restore() {
         let plan = world.plan();
         assert!(plan.steps.is_empty() && !plan.assessment.is_discarded, "{kept}");
     }
+
     removals.iter().for_each(|remove| remove(&mut world));
     assert!(world.plan().assessment.is_discarded);
+
     world.resource.status = None;
     // Neither an empty chain starts, nor the restore from which the replaced one had come.
     for bootstrap in

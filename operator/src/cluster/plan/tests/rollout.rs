@@ -1,4 +1,6 @@
-//! Which changes restart pods, in which order, and what a rollout waits for.
+//! Tests the plans of a rollout: which changes restart pods, in which order, and what it waits for.
+//!
+//! The chain commits only while a quorum of its validators votes, which is three of four.
 
 use super::*;
 use crate::cluster::view::Report;
@@ -21,24 +23,27 @@ fn a_setting_that_running_nodes_take_up_restarts_nobody() {
         require_archived: Some(false),
     };
     world.resource.spec.storage.records = Some(kept);
+
     let plan = world.plan();
     let [Step::Apply { desired, .. }] = plan.steps.as_slice() else { panic!("{:?}", plan.steps) };
     assert_eq!(desired.key.kind, Kind::ConfigMap);
     let toml = desired.object["data"]["node.toml"].as_str().unwrap();
     assert!(toml.contains("\nretention_hours = 720\nretention_mb = 50000\n\n[crypto]"), "{toml}");
     assert_eq!(plan.assessment.behind.len(), 4, "none has it yet");
+
     world.take(&plan.steps[0]);
     let plan = world.plan();
     assert_eq!((plan.steps, plan.assessment.behind), (vec![], vec![]));
 }
 
-/// Earlier nodes say nothing about their settings. They are restarted for each change, and the
-/// template that this makes, as earlier operators made it, restarts no later nodes.
+/// Nodes that do not report their configuration are restarted for each change. The resulting
+/// template restarts no node that does report it.
 #[test]
 fn nodes_that_take_up_nothing_are_restarted_for_every_setting() {
     let mut world = World::alive(4);
     world.resource.spec.tuning.log_level = LogLevel::Debug;
     let mut view = world.view();
+
     let mut steps = Vec::new();
     for silent in 0..2 {
         let Some(Report::Status(status)) = view.reports.get_mut(&silent) else { panic!() };
@@ -46,6 +51,7 @@ fn nodes_that_take_up_nothing_are_restarted_for_every_setting() {
         steps = plan(&view, &settings(), world.now_ms).steps;
         assert_eq!(steps.len(), silent + 1, "one may lie: {steps:?}");
     }
+
     steps.iter().for_each(|step| world.take(step));
     assert_eq!(world.plan().assessment.outdated.len(), 4);
     world.settle(100);
@@ -56,6 +62,7 @@ fn nodes_that_take_up_nothing_are_restarted_for_every_setting() {
 fn a_change_rolls_one_pod_at_a_time_the_leader_last() {
     let mut world = World::alive(4);
     change_template(&mut world, "1");
+
     let mut order = Vec::new();
     for _ in 0..100 {
         let plan = world.plan();
@@ -67,6 +74,7 @@ fn a_change_rolls_one_pod_at_a_time_the_leader_last() {
         assert!(world.staying() >= 3);
         world.tick();
     }
+
     assert_eq!(order, vec![3, 2, 1, 0]);
     assert!(world.plan().assessment.outdated.is_empty());
 }
@@ -77,7 +85,9 @@ fn a_lost_admin_key_holds_no_rollout_up() {
     world.admin = None;
     scale(&mut world, 4);
     change_template(&mut world, "1");
+
     world.settle(150);
+
     assert_eq!(members(&world).len(), 5, "nobody signs that the fifth one leaves");
     let change = world.plan().assessment.membership;
     assert!(change.blocked && change.progress.contains("Secret prod-admin-key"), "{change:?}");
@@ -87,16 +97,19 @@ fn a_lost_admin_key_holds_no_rollout_up() {
 
 #[test]
 fn a_rotation_whose_time_never_comes_is_told_and_holds_no_rollout_up() {
-    for (schedule, why) in [("0 3 31 2 *", "never fires"), ("every day", "is not a valid schedule")]
+    for (schedule, expected) in
+        [("0 3 31 2 *", "never fires"), ("every day", "is not a valid schedule")]
     {
         let mut world = World::alive(4);
         world.resource.spec.keys.rotation.schedule = Some(schedule.into());
         change_template(&mut world, "1");
+
         world.settle(150);
+
         let plan = world.plan();
         assert_eq!((plan.assessment.outdated, world.participating()), (Vec::new(), 4));
         let change = plan.assessment.membership;
-        assert!(change.blocked && change.progress.contains(why), "{change:?}");
+        assert!(change.blocked && change.progress.contains(expected), "{change:?}");
     }
 }
 
@@ -108,6 +121,7 @@ fn a_pod_that_is_down_is_free_and_goes_first() {
     for step in world.plan().steps {
         world.take(&step);
     }
+
     assert_eq!(replaced(&world.plan()), vec![1]);
 }
 
@@ -121,6 +135,7 @@ fn a_node_that_we_only_cannot_reach_is_never_taken_away() {
     for step in world.plan().steps {
         world.take(&step);
     }
+
     let plan = world.plan();
     assert_eq!(replaced(&plan), Vec::<usize>::new());
     assert!(plan.assessment.rollout_waits.unwrap().to_string().contains("Unreachable"));
@@ -130,6 +145,7 @@ fn a_node_that_we_only_cannot_reach_is_never_taken_away() {
 fn a_bad_template_costs_one_pod_and_its_correction_is_free() {
     let mut world = World::alive(4);
     change_template(&mut world, "bad");
+
     for _ in 0..20 {
         for step in world.plan().steps {
             world.take(&step);
@@ -144,13 +160,14 @@ fn a_bad_template_costs_one_pod_and_its_correction_is_free() {
         }
     }
     assert_eq!(world.participating(), 3);
+
     change_template(&mut world, "good");
     world.settle(100);
     assert_eq!(world.participating(), 4);
     assert!(world.plan().assessment.outdated.is_empty());
 }
 
-/// Changes the template, with the note of the API server when that was.
+/// Changes the template, and records the time in `managedFields` as the API server would.
 fn apply_template(world: &mut World, label: &str) {
     change_template(world, label);
     for step in world.plan().steps {
@@ -174,13 +191,15 @@ fn a_wrong_correction_of_a_bad_template_costs_no_second_pod() {
             let outdated = world.plan().assessment.outdated;
             for (ordinal, pod) in &mut world.pods {
                 if !outdated.contains(&format!("prod-{ordinal}")) {
-                    (pod.up, pod.starting) = (false, 0);
+                    pod.up = false;
+                    pod.starting = 0;
                 }
             }
             world.remember();
         }
         assert_eq!((world.participating(), world.plan().assessment.updated), (6, 1), "{template}");
     }
+
     apply_template(&mut world, "good");
     world.settle(200);
     assert_eq!((world.participating(), world.plan().assessment.updated), (7, 7));
@@ -193,6 +212,7 @@ fn a_correction_arrives_by_itself_although_a_host_is_lost_during_the_bad_rollout
     let mut world = World::alive(7);
     apply_template(&mut world, "bad");
     let bad = world.view().revision().unwrap().to_string();
+
     for tick in 0..300 {
         if tick == 40 {
             apply_template(&mut world, "good");
@@ -202,14 +222,16 @@ fn a_correction_arrives_by_itself_although_a_host_is_lost_during_the_bad_rollout
         }
         world.tick();
         for (ordinal, pod) in &mut world.pods {
-            // The others do not hear a node with the bad template, so it may vote all the same.
+            // The others cannot reach a node with the bad template, but it may still vote.
             pod.isolated = pod.revision == bad;
             if *ordinal == 2 && tick >= 10 {
-                (pod.up, pod.starting) = (false, 0);
+                pod.up = false;
+                pod.starting = 0;
             }
         }
         world.remember();
     }
+
     assert_eq!((world.participating(), world.plan().assessment.outdated), (6, Vec::new()));
 }
 
@@ -217,12 +239,15 @@ fn a_correction_arrives_by_itself_although_a_host_is_lost_during_the_bad_rollout
 fn a_bad_template_costs_no_second_pod_although_somebody_deletes_the_first() {
     let mut world = World::alive(7);
     apply_template(&mut world, "bad");
-    let (revision, created_ms) = (world.view().revision().unwrap().to_string(), world.now_ms);
+    let revision = world.view().revision().unwrap().to_string();
+    let created_ms = world.now_ms;
     let pod = world.pods.get_mut(&6).unwrap();
-    (pod.revision, pod.up) = (revision, false);
+    pod.revision = revision;
+    pod.up = false;
     world.remember();
     world.pods.get_mut(&6).unwrap().created_ms = created_ms + 180_000;
     world.now_ms += 900_000;
+
     let plan = world.plan();
     assert_eq!(replaced(&plan), Vec::<usize>::new());
     assert!(plan.assessment.rollout_waits.unwrap().stalls());
@@ -232,6 +257,7 @@ fn a_bad_template_costs_no_second_pod_although_somebody_deletes_the_first() {
 fn without_tolerance_a_rollout_waits_until_all_take_part() {
     let mut world = World::alive(3);
     change_template(&mut world, "1");
+
     for _ in 0..90 {
         let before = world.participating();
         let plan = world.plan();
@@ -243,6 +269,7 @@ fn without_tolerance_a_rollout_waits_until_all_take_part() {
         }
         world.tick();
     }
+
     assert!(world.plan().assessment.outdated.is_empty());
     assert_eq!(world.participating(), 3);
 }
@@ -256,15 +283,19 @@ fn a_member_that_its_peers_do_not_hear_stops_the_rollout() {
         world.take(&step);
     }
     assert_eq!(replaced(&world.plan()), vec![1], "a quorum stays without it");
+
     let newest = world.view().revision().unwrap().to_string();
+
     let pod = world.pods.get_mut(&1).unwrap();
-    (pod.revision, pod.created_ms) = (newest, 0);
+    pod.revision = newest;
+    pod.created_ms = 0;
     assert_eq!(replaced(&world.plan()), Vec::<usize>::new(), "three hear each other, no more");
     let pod = world.pods.get_mut(&1).unwrap();
     pod.isolated = false;
     for _ in 0..7 {
         world.tick();
     }
+
     assert_eq!(replaced(&world.plan()), vec![3]);
 }
 
@@ -276,14 +307,17 @@ fn a_ready_pod_is_evicted_and_any_other_deleted() {
             _ => None,
         })
     };
+
     let mut world = World::alive(4);
     change_template(&mut world, "1");
     for step in world.plan().steps {
         world.take(&step);
     }
     assert_eq!(how(&world), Some((3, Removal::Evict)));
+
     world.pods.get_mut(&1).unwrap().up = false;
     assert_eq!(how(&world), Some((1, Removal::Delete)));
+
     // The PodDisruptionBudget of three nodes would never let one go.
     let mut world = World::alive(3);
     change_template(&mut world, "1");
@@ -306,6 +340,7 @@ fn a_person_may_accept_for_one_generation_that_the_chain_pauses() {
     assert_eq!(replaced(&world.plan()), Vec::<usize>::new());
     let denial = world.plan().assessment.rollout_waits.unwrap().to_string();
     assert!(denial.contains("cretoai.io/accept-disruption"), "{denial}");
+
     let accept = |world: &mut World, generation: &str| {
         let annotations = world.resource.metadata.annotations.get_or_insert_default();
         annotations.insert("cretoai.io/accept-disruption".into(), generation.into());
@@ -322,7 +357,10 @@ fn a_learner_on_a_lost_host_holds_no_rollout_up() {
     scale(&mut world, 5);
     world.settle(1);
     let pod = world.pods.get_mut(&4).unwrap();
-    (pod.starting, pod.up, pod.terminating) = (0, false, Some(u32::MAX));
+    pod.starting = 0;
+    pod.up = false;
+    pod.terminating = Some(u32::MAX);
+
     change_template(&mut world, "1");
     world.settle(100);
     assert_eq!(world.plan().assessment.outdated, ["prod-4"]);
@@ -330,6 +368,6 @@ fn a_learner_on_a_lost_host_holds_no_rollout_up() {
     let mut view = world.view();
     view.pods.get_mut(&4).unwrap().deletion_deadline_ms = Some(world.now_ms - 90_000);
     let plan = super::plan(&view, &settings(), world.now_ms);
-    let told = plan.assessment.membership.candidates[0].message.as_ref().unwrap();
-    assert!(told.contains("kubectl delete pod prod-4 --force"), "{told}");
+    let message = plan.assessment.membership.candidates[0].message.as_ref().unwrap();
+    assert!(message.contains("kubectl delete pod prod-4 --force"), "{message}");
 }

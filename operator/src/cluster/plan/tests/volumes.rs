@@ -1,4 +1,5 @@
-//! Volumes: their size, whether they go with the cluster, and pods whose volume would be lost.
+//! Tests the plans for volumes: their size and class, whether they are deleted with the
+//! CretoCluster, and that no pod is replaced whose volume would be lost with it.
 
 use super::*;
 use crate::cluster::view::Report;
@@ -10,13 +11,18 @@ fn no_pod_goes_whose_volume_would_be_gone_with_it() {
     for step in world.plan().steps {
         world.take(&step);
     }
+
     let mut view = world.view();
     // Without one of these volumes the chain of three would stop for good.
     view.volumes.values_mut().for_each(|volume| volume.terminating = true);
-    let told = plan(&view, &settings(), world.now_ms);
-    assert_eq!((replaced(&told), told.assessment.outdated.len()), (vec![], 3));
-    let why = told.assessment.rollout_waits.unwrap();
-    assert!(why.blocks() && why.to_string().contains("volume claim is being deleted"), "{why}");
+    let planned = plan(&view, &settings(), world.now_ms);
+    assert_eq!((replaced(&planned), planned.assessment.outdated.len()), (vec![], 3));
+    let denial = planned.assessment.rollout_waits.unwrap();
+    assert!(
+        denial.blocks() && denial.to_string().contains("volume claim is being deleted"),
+        "{denial}"
+    );
+
     view.volumes.get_mut(&1).unwrap().terminating = false;
     assert_eq!(replaced(&plan(&view, &settings(), world.now_ms)), [1]);
 
@@ -26,13 +32,13 @@ fn no_pod_goes_whose_volume_would_be_gone_with_it() {
     let now = k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(world.now());
     world.resource.spec.keys.rotation.requested_at = Some(now);
     let mut view = world.view();
-    let orders = |view: &crate::cluster::view::ClusterView| {
+    let reconfigurations = |view: &crate::cluster::view::ClusterView| {
         let steps = plan(view, &settings(), world.now_ms).steps;
         steps.iter().filter(|step| matches!(step, Step::Reconfigure(_))).count()
     };
-    assert_eq!(orders(&view), 1);
+    assert_eq!(reconfigurations(&view), 1);
     view.volumes.values_mut().for_each(|volume| volume.terminating = true);
-    assert_eq!(orders(&view), 0);
+    assert_eq!(reconfigurations(&view), 0);
 }
 
 #[test]
@@ -44,8 +50,10 @@ fn pod_restarts_once_if_its_file_system_does_not_grow_while_mounted() {
         view.volumes.values_mut().for_each(|volume| volume.resize_pending_ms = Some(since_ms));
         plan(&view, &settings(), world.now_ms)
     };
+
     world.now_ms += 120_000;
     assert_eq!(planned(&world).steps, []);
+
     world.now_ms += 200_000;
     let mut restarted = Vec::new();
     for _ in 0..100 {
@@ -56,6 +64,7 @@ fn pod_restarts_once_if_its_file_system_does_not_grow_while_mounted() {
         world.tick();
         world.remember();
     }
+
     restarted.sort_unstable();
     assert_eq!(restarted, [0, 1, 2, 3]);
 }
@@ -63,14 +72,17 @@ fn pod_restarts_once_if_its_file_system_does_not_grow_while_mounted() {
 #[test]
 fn full_nodes_restart_one_at_a_time_to_grow_although_no_quorum_has_space() {
     let mut world = World::alive(4);
-    let (since_ms, mut restarted) = (world.now_ms, Vec::new());
+    let since_ms = world.now_ms;
+    let mut restarted = Vec::new();
     world.now_ms += 320_000;
+
     for _ in 0..100 {
         let mut view = world.view();
         view.volumes.values_mut().for_each(|volume| volume.resize_pending_ms = Some(since_ms));
         for (ordinal, report) in &mut view.reports {
             if let (Report::Status(status), false) = (report, restarted.contains(ordinal)) {
-                (status.ready, status.storage_low) = (false, true);
+                status.ready = false;
+                status.storage_low = true;
             }
         }
         let plan = plan(&view, &settings(), world.now_ms);
@@ -80,6 +92,7 @@ fn full_nodes_restart_one_at_a_time_to_grow_although_no_quorum_has_space() {
         world.tick();
         world.remember();
     }
+
     restarted.sort_unstable();
     assert_eq!(restarted, [0, 1, 2, 3]);
 }
@@ -91,6 +104,7 @@ fn storage_grows_whatever_the_health() {
         pod.up = false;
     }
     world.resource.spec.storage.size = "20Gi".into();
+
     let steps = world.plan().steps;
     let grown: Vec<_> = steps
         .iter()
@@ -103,11 +117,13 @@ fn storage_grows_whatever_the_health() {
 fn retention_follows_the_policy() {
     let mut world = World::alive(4);
     world.resource.spec.storage.retention_policy = cretoai_crds::RetentionPolicy::Delete;
+
     let steps = world.plan().steps;
     assert!(
         steps.contains(&Step::SetRetention { part: Part::Genesis, goes: true })
             && steps.contains(&Step::SetRetention { part: Part::AdminKey, goes: true })
     );
+
     for step in steps {
         world.take(&step);
     }
@@ -122,6 +138,7 @@ fn the_volume_of_a_pod_that_never_joined_goes_with_the_cluster_too() {
     scale(&mut world, 4);
     world.settle(3);
     assert_eq!((world.disks.len(), members(&world).len()), (5, 4));
+
     world.resource.spec.storage.retention_policy = cretoai_crds::RetentionPolicy::Delete;
     world.settle(1);
     assert!(world.disks.values().all(|disk| disk.owned));
@@ -136,6 +153,7 @@ fn the_volume_of_a_validator_that_left_is_retained_although_it_lacks_the_label_o
         world.settle(200);
     }
     assert!(world.disks[&4].retired && world.disks[&4].owned);
+
     world.disks.get_mut(&4).unwrap().cluster_uid = None;
     world.resource.spec.storage.retention_policy = cretoai_crds::RetentionPolicy::Retain;
     world.settle(1);
@@ -149,18 +167,22 @@ fn mistyped_size_is_lowered_as_far_as_kubernetes_allows() {
         let mut view = world.view();
         view.cluster.spec.storage.size = size.into();
         for volume in view.volumes.values_mut() {
-            (volume.size, volume.awaiting_expansion) = ("100Ti".into(), true);
+            volume.size = "100Ti".into();
+            volume.awaiting_expansion = true;
             volume.capacity = Some("50Gi".into());
         }
         plan(&view, &settings(), world.now_ms)
     };
+
     let mistyped = planned("100Ti");
     assert_eq!(
         (mistyped.assessment.volume_size.as_deref(), mistyped.steps.len()),
         (Some("50Gi"), 0)
     );
+
     let lowered = Step::ExpandVolume { claim: "data-prod-0".into(), size: "100Gi".into() };
     assert!(planned("100Gi").steps.contains(&lowered));
+
     let abandoned = planned("50Gi");
     assert_eq!((abandoned.steps.len(), abandoned.assessment.awaiting_expansion.len()), (0, 0));
 }
@@ -187,6 +209,7 @@ fn auto_expansion_needs_a_weak_quorum_of_fresh_reports_and_stops_at_the_maximum(
             ..Default::default()
         };
         view.storage = (0..nodes).map(|ordinal| (ordinal, report)).collect();
+
         let steps = plan(&view, &settings(), world.now_ms).steps;
         let sizes = steps.iter().filter_map(|step| match step {
             Step::ExpandVolume { size, .. } => Some(size.as_str()),
@@ -210,6 +233,7 @@ fn auto_expansion_makes_room_for_the_search_index() {
             ..Default::default()
         };
         view.storage = (0..4).map(|ordinal| (ordinal, report)).collect();
+
         let expanded = Step::ExpandVolume { claim: "data-prod-0".into(), size: "15Gi".into() };
         let steps = plan(&view, &settings(), world.now_ms).steps;
         assert_eq!(steps.contains(&expanded), search_paused);
@@ -230,6 +254,7 @@ fn auto_expansion_makes_room_for_four_weeks_of_the_growth_that_a_weak_quorum_rep
         ..Default::default()
     };
     view.storage = [3, 3, 2, 900].map(report).into_iter().enumerate().collect();
+
     let expanded = Step::ExpandVolume { claim: "data-prod-0".into(), size: "94Gi".into() };
     assert!(plan(&view, &settings(), world.now_ms).steps.contains(&expanded));
 }
@@ -240,10 +265,12 @@ fn claims_of_an_earlier_class_grow_only_under_auto_expansion() {
     for (max_size, expected) in [(None, 1), (Some("50Gi"), 4)] {
         let mut view = world.view();
         let storage = &mut view.cluster.spec.storage;
-        (storage.size, storage.storage_class_name) = ("20Gi".into(), Some("new".into()));
+        storage.size = "20Gi".into();
+        storage.storage_class_name = Some("new".into());
         storage.auto_expand =
             max_size.map(|size| cretoai_crds::AutoExpand { max_size: size.into() });
         view.volumes.get_mut(&0).unwrap().class = Some("new".into());
+
         let plan = plan(&view, &settings(), world.now_ms);
         let expansions = plan.steps.iter().filter(|step| matches!(step, Step::ExpandVolume { .. }));
         assert_eq!(
@@ -261,6 +288,7 @@ fn missing_stateful_set_is_created_with_the_expanded_size() {
         Some(cretoai_crds::AutoExpand { max_size: "50Gi".into() });
     view.volumes.values_mut().for_each(|volume| volume.size = "15Gi".into());
     view.live.retain(|key, _| key.kind != crate::resources::Kind::StatefulSet);
+
     let steps = plan(&view, &settings(), world.now_ms).steps;
     let size = steps.iter().find_map(|step| {
         let Step::Apply { desired, .. } = step else { return None };
@@ -269,16 +297,21 @@ fn missing_stateful_set_is_created_with_the_expanded_size() {
     assert_eq!(size.unwrap(), "15Gi");
 }
 
-/// Whether a claim that asks for a missing class is deleted, once `edit` has changed the view.
+/// Returns true if a claim that requests a missing class is deleted, once `edit` has changed the
+/// view.
 fn deletes_unbound_claim(world: &World, ordinal: usize, edit: fn(&mut ClusterView)) -> bool {
     let mut view = world.view();
-    let (claim, pod) =
-        (view.volumes.get_mut(&ordinal).unwrap(), view.pods.get_mut(&ordinal).unwrap());
-    (claim.pending, claim.class) = (true, Some("typo".into()));
-    (pod.running, pod.ready, pod.host) = (false, false, None);
+    let claim = view.volumes.get_mut(&ordinal).unwrap();
+    let pod = view.pods.get_mut(&ordinal).unwrap();
+    claim.pending = true;
+    claim.class = Some("typo".into());
+    pod.running = false;
+    pod.ready = false;
+    pod.host = None;
     claim.provisioning_failure = Some("storageclass.storage.k8s.io \"typo\" not found".into());
     let key = Key { kind: Kind::PersistentVolumeClaim, name: claim.name.clone() };
     let deletion = Step::Remove { key, uid: claim.uid.clone() };
+
     view.reports.remove(&ordinal);
     edit(&mut view);
     plan(&view, &settings(), world.now_ms).steps.contains(&deletion)
@@ -297,6 +330,7 @@ fn unbound_claim_follows_a_corrected_class_before_bootstrap() {
             }
             world.tick();
         }
+
         assert_eq!(deletes_unbound_claim(&world, 0, |_| {}), expected, "{class:?}");
     }
 }
@@ -306,8 +340,10 @@ fn unbound_claim_of_a_running_chain_is_deleted_only_for_a_new_pod() {
     let mut world = World::alive(4);
     scale(&mut world, 5);
     world.settle(1);
+
     assert!(deletes_unbound_claim(&world, 4, |_| {}));
     assert!(!deletes_unbound_claim(&world, 0, |_| {}), "its volume may be being reattached");
+
     let exceptions: [fn(&mut ClusterView); 4] = [
         |view| view.volumes.get_mut(&4).unwrap().pending = false,
         |view| view.volumes.get_mut(&4).unwrap().cluster_uid = None,
